@@ -12,7 +12,7 @@ set -eu
 
 build_packages="ca-certificates clang g++ libclang-dev libvirt-dev make pkg-config"
 host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-clients libvirt-daemon-system nftables openipmi qemu-system-x86 util-linux"
-test_packages="dbus fence-agents openssl ovmf python3 python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
+test_packages="dbus fence-agents openssl ovmf polkitd python3 python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
 lint_packages="git python3 python3-venv shellcheck"
 guest_kernel_package="linux-image-cloud-amd64"
 
@@ -112,16 +112,17 @@ install_linters() {
 #
 #   take_program promtool prometheus        Prometheus' own tool, which tests the alerts
 #   take_program etcd etcd-server           another store, to measure ours beside it
+#   take_program qemu-ga qemu-guest-agent sbin   for the guests; its libraries come with QEMU
 take_program() {
     place="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/$1"
-    if [ -x "$place/usr/bin/$1" ]; then
+    if [ -x "$place/usr/${3:-bin}/$1" ]; then
         return 0
     fi
     echo "packages: taking $1 out of the Debian package $2"
     mkdir -p "$place"
     cd "$place"
     apt-get download -q "$2" || { apt_update_once && apt-get download -q "$2"; }
-    dpkg-deb --fsys-tarfile "$2"_*.deb | tar -x "./usr/bin/$1"
+    dpkg-deb --fsys-tarfile "$2"_*.deb | tar -x "./usr/${3:-bin}/$1"
     rm "$2"_*.deb
     cd - >/dev/null
 }
@@ -141,6 +142,7 @@ test)
     install_guest_kernel
     install_nextest
     take_program promtool prometheus
+    take_program qemu-ga qemu-guest-agent sbin
     ;;
 lint)
     install_packages $lint_packages
@@ -149,6 +151,7 @@ lint)
 demo)
     install_packages $build_packages $host_packages
     install_guest_kernel
+    take_program qemu-ga qemu-guest-agent sbin
     ;;
 package)
     install_packages $build_packages dpkg-dev lintian

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
+    "fencing/v1/monitor.proto",
     "fencing/v1/types.proto",
     "fencing/v1/lifecycle.proto",
     "fencing/v1/log.proto",

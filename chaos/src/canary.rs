@@ -44,6 +44,7 @@ impl Guilt {
             ping: false,
             nova: false,
             defined: false,
+            monitors: false,
             lifecycle: None,
             profile: Profile::Fast,
             drift: Vec::new(),

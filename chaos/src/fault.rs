@@ -346,10 +346,32 @@ pub enum GuestStep {
     RequestStop,
     /// An operator runs `instance forget`.
     Forget,
+    /// Its process dies.
+    Crash,
+    /// It stops answering and doing I/O.
+    Hang,
+    /// Its guest agent stops answering, and it goes on doing I/O.
+    FreezeAgent,
+    /// An I/O error pauses it.
+    IoError,
+    /// It recovers from one of those three by itself.
+    Recover,
 }
 
 impl GuestStep {
-    const ALL: [Self; 6] = [Self::Save, Self::OptIn, Self::OptOut, Self::RequestStart, Self::RequestStop, Self::Forget];
+    const ALL: [Self; 11] = [
+        Self::Save,
+        Self::OptIn,
+        Self::OptOut,
+        Self::RequestStart,
+        Self::RequestStop,
+        Self::Forget,
+        Self::Crash,
+        Self::Hang,
+        Self::FreezeAgent,
+        Self::IoError,
+        Self::Recover,
+    ];
 
     fn word(self) -> &'static str {
         match self {
@@ -359,6 +381,11 @@ impl GuestStep {
             Self::RequestStart => "request-start",
             Self::RequestStop => "request-stop",
             Self::Forget => "forget",
+            Self::Crash => "crash",
+            Self::Hang => "hang",
+            Self::FreezeAgent => "freeze-agent",
+            Self::IoError => "io-error",
+            Self::Recover => "recover",
         }
     }
 }

@@ -33,6 +33,7 @@ mod once;
 mod one_home;
 mod quorum_only;
 mod replicas_agree;
+mod restarts;
 #[cfg(test)]
 pub(crate) mod sample;
 mod token_order;

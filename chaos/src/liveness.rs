@@ -22,7 +22,7 @@ mod visible;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    BootId, Destination, Event, GuestEvent, HostId, InstanceId, Millis, Outcome, Parking, Refusal,
+    BootId, Destination, Event, FaultKind, GuestEvent, HostId, InstanceId, Millis, Outcome, Parking, Refusal,
 };
 
 use self::elsewhere::{Elsewhere, LATE};
@@ -244,6 +244,8 @@ struct Instance {
     opted_out: bool,
     /// An operator asked to stop it, or to leave it down by switching evacuation off, and it has not started since.
     stopped_by_request: bool,
+    /// It crashed, the log has said that no restart follows, and it has not started since.
+    is_left_down: bool,
 }
 
 impl Promise for Recovered {
@@ -282,7 +284,7 @@ impl Promise for Recovered {
             row.lost_on_its_way = false;
             row.has_run = true;
             row.runs_on.insert(host.clone());
-            (row.ended_by_hand, row.stopped_by_request) = (false, false);
+            (row.ended_by_hand, row.stopped_by_request, row.is_left_down) = (false, false, false);
         } else if let Seen::Ended { instance, host } = &observation.seen {
             let row = self.instances.entry(*instance).or_default();
             row.runs_on.remove(host);
@@ -365,6 +367,11 @@ impl Recovered {
                 && action.power() == Some(false)
             {
                 (row.stopped_by_request, row.parked) = (true, None);
+            } else if let GuestEvent::Fault(FaultKind::Crashed) | GuestEvent::KeepsCrashing(_) = what {
+                // No restart follows while a brake holds, or after too many.
+                row.is_left_down = true;
+            } else if matches!(what, GuestEvent::Requested(action) if action.is_remedy()) {
+                row.is_left_down = false;
             } else if let GuestEvent::Forgotten(_) = what {
                 row.registered = false;
             }
@@ -456,6 +463,7 @@ impl Recovered {
             let is_excused = row.ended_by_hand
                 || row.opted_out
                 || row.stopped_by_request
+                || row.is_left_down
                 || row.lost_on_its_way
                 || row.parked.is_some()
                 || row.holder.as_ref().is_some_and(|holder| self.is_unsettled(holder));

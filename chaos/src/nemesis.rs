@@ -6,6 +6,7 @@
 
 mod ambush;
 mod lifecycle;
+mod monitored;
 mod owners;
 mod storm;
 mod variety;
@@ -140,6 +141,8 @@ impl Nemesis {
             Kind::Owners => self.owners(now, sight),
             Kind::Lifecycle => self.lifecycle(now, sight),
             Kind::Orders => self.order(now, sight),
+            Kind::GuestFaults => self.guest_fault(now, sight),
+            Kind::HostFaults => self.host_fault(now, sight),
             Kind::Nova => Some(self.nova()),
             Kind::Guests => {
                 self.chance.pick(&sight.homes).map(|(name, _)| (Fault::Instance(name.clone(), Hands::End), None))

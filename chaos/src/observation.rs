@@ -102,6 +102,8 @@ pub enum Seen {
 pub enum HostFact {
     /// It is enrolled with probe addresses on this many networks: management, then storage.
     Probed { networks: u8 },
+    /// Its agent has monitors, and writes storage heartbeats.
+    Monitored,
     /// It has begun a slow boot, which lasts until its agent starts.
     Booting,
     /// Its agent started.
@@ -118,6 +120,7 @@ impl HostFact {
     fn describe(&self, host: &HostId, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Probed { networks } => write!(f, "{host} is probed on {networks} network(s)"),
+            Self::Monitored => write!(f, "{host} has monitors"),
             Self::Booting => write!(f, "{host} is booting"),
             Self::AgentStarted => write!(f, "the agent of {host} starts"),
             Self::StopAnnounced { kind, acknowledged } => {

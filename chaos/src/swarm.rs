@@ -33,6 +33,9 @@ pub struct Shape {
     /// The guests are defined and under the start guard, and half of them have autostart.
     #[serde(default)]
     pub defined: bool,
+    /// Agents check their guests, watch a service, and write storage heartbeats.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub monitors: bool,
     /// Set if the cluster is at the newest version and its hosts go through planned stops, slow boots and operators' orders.
     #[serde(default)]
     pub lifecycle: Option<Lifecycle>,
@@ -184,6 +187,10 @@ pub enum Kind {
     Lifecycle,
     /// Operators fence, cancel, power on, remove, disarm for a while, and change the segment.
     Orders,
+    /// Guests crash, hang, or are paused by an I/O error.
+    GuestFaults,
+    /// Services fail, mounts hang, and hosts save crash dumps.
+    HostFaults,
 }
 
 impl Kind {
@@ -234,6 +241,7 @@ impl Plan {
             ping: Chance::new(seed, "ping").percent(30),
             nova: false,
             defined: false,
+            monitors: false,
             lifecycle: None,
             profile: if chance.percent(60) { Profile::Fast } else { Profile::Default },
             drift: (0..controllers).map(|_| drift(&mut chance)).collect(),
@@ -289,6 +297,14 @@ impl Plan {
     pub fn with_defined_guests(mut self) -> Self {
         self.shape = Shape { defined: true, room_for: None, ..self.shape };
         self.kinds.push(Kind::Owners);
+        self
+    }
+
+    /// Returns the same plan with monitors, and with the faults that they find. Its guests must be defined or Nova's.
+    #[must_use]
+    pub fn with_monitors(mut self) -> Self {
+        self.shape.monitors = true;
+        self.kinds.extend([Kind::GuestFaults, Kind::GuestFaults, Kind::HostFaults]);
         self
     }
 }
@@ -386,6 +402,9 @@ impl fmt::Display for Shape {
         if self.defined {
             f.write_str("; the guests are defined")?;
         }
+        if self.monitors {
+            f.write_str("; agents have monitors")?;
+        }
         match self.outage {
             None => {}
             Some(Outage::OneHost(length)) => write!(f, "; once all is well, one host loses the network for {length}")?,
@@ -402,70 +421,4 @@ impl fmt::Display for Shape {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_seed_gives_the_same_plan_each_time() {
-        assert_eq!(Plan::of(7), Plan::of(7));
-    }
-
-    #[test]
-    fn a_plan_tells_every_choice() {
-        let shape = Shape {
-            controllers: 3,
-            hosts: 4,
-            instances_per_host: 2,
-            room_for: Some(3),
-            ping: true,
-            nova: true,
-            profile: Profile::Fast,
-            drift: vec![0, -1200, 7],
-            host_drift: vec![0, 0, 12, -9],
-            snapshot_after: 40,
-            crowded: false,
-            one_stays_off: true,
-            leader_is_blind: true,
-            outage: Some(Outage::EveryHost(Millis(2500))),
-            workload: Workload::default(),
-            defined: false,
-            lifecycle: None,
-        };
-        let plan = Plan { shape, kinds: vec![Kind::Hosts, Kind::Cuts], pause: Millis(1500), chaos: CHAOS };
-        assert_eq!(
-            plan.to_string(),
-            "3 controllers, 4 hosts, 8 instances, Fast settings, a snapshot each 40 entries, clocks off by [0, -1200, 7] \
-             ppm and those of the hosts by [0, 0, 12, -9]; 3 clients call within 3.000 s each, and write 50 times in 100; \
-             room for 3 on each host; hosts are pinged; the instances are Nova's; once all is well, the hosts lose the network for 2.500 s; in the end one host stays off, whose BMC the \
-             leader does not reach; a fault each 1.500 s on average: hosts, cuts"
-        );
-    }
-
-    #[test]
-    fn every_kind_shape_and_profile_comes_up() {
-        let plans: Vec<Plan> = (0..200).map(Plan::of).collect();
-        for kind in Kind::ALL {
-            assert!(plans.iter().any(|plan| plan.kinds.contains(&kind)), "{kind:?}");
-        }
-        for controllers in [3, 5] {
-            assert!(plans.iter().any(|plan| plan.shape.controllers == controllers));
-        }
-        for profile in [Profile::Fast, Profile::Default] {
-            assert!(plans.iter().any(|plan| plan.shape.profile == profile));
-        }
-        assert!(plans.iter().any(|plan| plan.shape.one_stays_off && plan.shape.leader_is_blind));
-        assert!(plans.iter().any(|plan| matches!(plan.shape.outage, Some(Outage::OneHost(_)))));
-        assert!(plans.iter().any(|plan| matches!(plan.shape.outage, Some(Outage::EveryHost(_)))));
-        let spares = |plan: &Plan| plan.shape.room_for.map(|room| room - plan.shape.instances_per_host);
-        for spare in [None, Some(0), Some(1)] {
-            assert!(plans.iter().any(|plan| spares(plan) == spare), "{spare:?}");
-        }
-        for (clients, write_percent) in [(2, 20), (3, 50), (4, 80)] {
-            let mut workloads = plans.iter().map(|plan| plan.shape.workload);
-            assert!(workloads.any(|load| (load.clients, load.write_percent) == (clients, write_percent)));
-        }
-        assert!(plans.iter().any(|plan| plan.shape.ping) && plans.iter().any(|plan| !plan.shape.ping));
-        assert!(plans.iter().any(|plan| plan.shape.drift.iter().any(|drift| *drift != 0)));
-        assert!(plans.iter().any(|plan| plan.shape.host_drift.iter().any(|drift| *drift != 0)));
-    }
-}
+mod tests;

@@ -282,6 +282,12 @@ tests:
         values: 1x300
       - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="probes_not_sent"}
         values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="service_failed"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="storage_lost"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="monitor_error"}
+        values: 1x300
       - series: quorumfence_fences_paused{job="lab", instance="c1"}
         values: 1x300
       - series: quorumfence_segment_enabled{job="lab", instance="c1", segment="default"}
@@ -316,6 +322,12 @@ tests:
           - labels: '{alertname="QuorumfenceHostQuarantined", host="host7"}'
             value: 1
           - labels: '{alertname="QuorumfenceHostWithoutFencingDevice", host="host8"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostServiceFailed", host="host9"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostStorageLost", host="host9"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceMonitorError", host="host9"}'
             value: 1
           - labels: '{alertname="QuorumfenceProbesNotSent"}'
             value: 1

@@ -91,6 +91,33 @@ groups:
           summary: "The hypervisor of host {{ $labels.host }} does not answer, so no guest is recovered there."
           action: "Run 'virsh list' there, and restart libvirtd if that fails."
 
+      - alert: QuorumfenceHostServiceFailed
+        expr: max by (job, host) (quorumfence_host_needs_person{problem="service_failed"})
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A service of host {{ $labels.host }} has failed and stays down, so the host takes no guests."
+          action: "Run 'systemctl --failed' there, and repair and start the unit."
+
+      - alert: QuorumfenceHostStorageLost
+        expr: max by (job, host) (quorumfence_host_needs_person{problem="storage_lost"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Host {{ $labels.host }} cannot write to its shared storage; its guests may be stalled."
+          action: "Run 'quorumfence doctor' for the directory and the cause, and repair the storage."
+
+      - alert: QuorumfenceMonitorError
+        expr: max by (job, host) (quorumfence_host_needs_person{problem="monitor_error"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A monitor of host {{ $labels.host }} does not work as configured."
+          action: "Run 'quorumfence doctor', and correct what it names."
+
       - alert: QuorumfenceHostStaysFenced
         expr: max by (job, host) (quorumfence_host_needs_person{problem="fenced"})
         for: 30m

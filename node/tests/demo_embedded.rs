@@ -36,3 +36,13 @@ fn a_leader_that_dies_after_the_decision_leaves_one_fence_and_one_start() {
 fn a_host_that_returns_does_not_resume_guests_that_run_elsewhere() {
     run::host_returns("embedded", GUESTS);
 }
+
+#[test]
+fn a_guest_that_crashes_is_restarted_on_its_host() {
+    run::guest_restart("embedded", "guest-crash");
+}
+
+#[test]
+fn a_guest_that_hangs_is_restarted_on_its_host() {
+    run::guest_restart("embedded", "guest-hang");
+}

@@ -17,6 +17,7 @@ mod host;
 mod instance;
 mod lifecycle;
 mod location;
+mod monitor;
 mod notification;
 mod outcome;
 mod reason;

@@ -6,6 +6,7 @@
 
 mod authorities;
 mod changes;
+mod crashes;
 mod devices;
 mod evacuations;
 mod events;

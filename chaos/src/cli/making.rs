@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use quorumfence_chaos::nemesis::CHAOS_MIN;
-use quorumfence_chaos::swarm::{Kind, Plan};
+use quorumfence_chaos::swarm::{Kind, Plan, Shape};
 use quorumfence_chaos::world::sim::Run;
 use quorumfence_machine::Millis;
 
@@ -19,6 +19,9 @@ pub(crate) struct Making {
     /// Uses persistent guests, with autostart, saved images and the start guard. Simulator only.
     #[arg(long, conflicts_with_all = ["nova", "around"])]
     pub(crate) defined: bool,
+    /// Adds agents' monitors and the faults that they find, to persistent guests or with --nova. Simulator only.
+    #[arg(long, conflicts_with = "around")]
+    pub(crate) monitors: bool,
     /// Runs variations of the cases in this directory; may be repeated. Simulator only.
     #[arg(long, value_name = "DIR", conflicts_with = "nova")]
     pub(crate) around: Vec<PathBuf>,
@@ -32,18 +35,24 @@ impl Making {
     pub(crate) fn run_of(&self, seed: u64) -> anyhow::Result<Run> {
         let run = match self.around.as_slice() {
             [] if self.nova => Run::on_nova(seed),
-            [] if self.defined => Run::with_defined_guests(seed),
+            [] if self.has_defined_guests() => Run::with_defined_guests(seed),
             [] => Run::of(seed),
             places => Run::around(seed, &known(places)?).context("--around found no case that can be varied")?,
         };
         let chaos = self.seconds.map(|seconds| Millis(seconds * 1000).max(CHAOS_MIN));
-        Ok(Run { chaos: chaos.unwrap_or(run.chaos), ..run })
+        let shape = Shape { monitors: self.monitors || run.shape.monitors, ..run.shape };
+        Ok(Run { chaos: chaos.unwrap_or(run.chaos), shape, ..run })
+    }
+
+    pub(crate) fn has_defined_guests(&self) -> bool {
+        self.defined || (self.monitors && !self.nova)
     }
 
     /// Returns the arguments that say the same to another process, and to people.
     pub(crate) fn arguments(&self) -> anyhow::Result<Vec<String>> {
         let mut arguments: Vec<String> = self.nova.then(|| "--nova".into()).into_iter().collect();
         arguments.extend(self.defined.then(|| "--defined".into()));
+        arguments.extend(self.monitors.then(|| "--monitors".into()));
         for place in &self.around {
             arguments.extend(["--around".into(), readable(place)?.into()]);
         }
@@ -61,13 +70,14 @@ impl Making {
     /// Returns the kinds of trouble that its seeds draw from.
     pub(crate) fn kinds(&self) -> Vec<Kind> {
         let all = Plan { kinds: [&Kind::ALL[..], &[Kind::Lifecycle, Kind::Orders]].concat(), ..Plan::of(0) };
-        let all = if self.defined { all.with_defined_guests() } else { all };
+        let all = if self.has_defined_guests() { all.with_defined_guests() } else { all };
+        let all = if self.monitors { all.with_monitors() } else { all };
         if self.nova { all.on_nova().kinds } else { all.kinds }
     }
 
     /// Whether something is asked for that only the simulation has.
     pub(crate) fn needs_the_simulation(&self) -> bool {
-        self.nova || self.defined || !self.around.is_empty()
+        self.nova || self.defined || self.monitors || !self.around.is_empty()
     }
 }
 
@@ -107,7 +117,7 @@ mod tests {
             #[command(flatten)]
             making: Making,
         }
-        let nova = Making { nova: true, seconds: Some(60), ..Making::default() };
+        let nova = Making { nova: true, monitors: true, seconds: Some(60), ..Making::default() };
         let around = Making { around: vec!["a".into(), "b c".into()], ..Making::default() };
         for making in [Making::default(), nova, around] {
             let words = making.arguments().unwrap();

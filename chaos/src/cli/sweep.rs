@@ -110,8 +110,11 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
     let (next, stop) = (AtomicU64::new(args.from), AtomicBool::new(false));
     let end = args.from.saturating_add(args.seeds);
     let making = args.making.words()?;
-    let tally =
-        Mutex::new(Tally { making: making.clone(), has_defined_guests: args.making.defined, ..Tally::default() });
+    let tally = Mutex::new(Tally {
+        making: making.clone(),
+        has_defined_guests: args.making.has_defined_guests(),
+        ..Tally::default()
+    });
     let began = case::clock();
     let progress = Progress::new(args.until.is_none().then_some(args.seeds));
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);

@@ -6,7 +6,7 @@ use quorumfence_machine::Millis;
 
 use super::{Time, duration};
 
-/// What happens to a host's agent, boot or second network.
+/// What happens to a host's agent, boot, service, storage or second network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HostAction {
     /// Its next boots take this long. Meanwhile its BMC reads On, and nothing else of it answers.
@@ -29,6 +29,18 @@ pub enum HostAction {
     StorageUp,
     /// All controllers are too busy to read its agent's connection for this long.
     Unread(Millis),
+    /// Its watched service fails, and a restart helps.
+    ServiceFails,
+    /// That service fails, and does so again at each restart.
+    ServiceBreaks,
+    /// Somebody repairs and starts it.
+    ServiceWorks,
+    /// Its mount of the storage heartbeat directory hangs.
+    MountHangs,
+    /// That mount answers again.
+    MountWorks,
+    /// A kdump message from its address reaches every controller.
+    Kdump,
 }
 
 impl HostAction {
@@ -44,6 +56,12 @@ impl HostAction {
             ["storage-down"] => Some(Self::StorageDown),
             ["storage-up"] => Some(Self::StorageUp),
             ["unread", time] => duration(time).map(Self::Unread),
+            ["service-fails"] => Some(Self::ServiceFails),
+            ["service-breaks"] => Some(Self::ServiceBreaks),
+            ["service-works"] => Some(Self::ServiceWorks),
+            ["mount-hangs"] => Some(Self::MountHangs),
+            ["mount-works"] => Some(Self::MountWorks),
+            ["kdump"] => Some(Self::Kdump),
             _ => None,
         }
     }
@@ -62,6 +80,12 @@ impl fmt::Display for HostAction {
             Self::StorageDown => f.write_str("storage-down"),
             Self::StorageUp => f.write_str("storage-up"),
             Self::Unread(time) => write!(f, "unread {}", Time(*time)),
+            Self::ServiceFails => f.write_str("service-fails"),
+            Self::ServiceBreaks => f.write_str("service-breaks"),
+            Self::ServiceWorks => f.write_str("service-works"),
+            Self::MountHangs => f.write_str("mount-hangs"),
+            Self::MountWorks => f.write_str("mount-works"),
+            Self::Kdump => f.write_str("kdump"),
         }
     }
 }

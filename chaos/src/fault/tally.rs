@@ -3,8 +3,8 @@
 use quorumfence_machine::Millis;
 
 use super::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostAction, HostBlow, HypervisorTrouble, Member, NovaTrouble,
-    PolicyDeed, Weather,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, Hands, HostAction, HostBlow, HypervisorTrouble, Member,
+    NovaTrouble, PolicyDeed, Weather,
 };
 
 impl Fault {
@@ -33,7 +33,11 @@ impl Fault {
                 | Self::Nova(NovaTrouble::Works)
                 | Self::Operator(Deed::Arm | Deed::EndMaintenance(_))
                 | Self::Member(Member::Promote(_))
-                | Self::Lifecycle(_, HostAction::StartAgent | HostAction::StorageUp)
+                | Self::Lifecycle(
+                    _,
+                    HostAction::StartAgent | HostAction::StorageUp | HostAction::ServiceWorks | HostAction::MountWorks
+                )
+                | Self::Instance(_, Hands::Defined(GuestStep::Recover))
                 | Self::Probes { sendable: true, .. }
                 | Self::Operator(Deed::Policy(PolicyDeed::SegmentOn | PolicyDeed::LocationOn))
                 | Self::Heal

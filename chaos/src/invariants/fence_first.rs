@@ -1,4 +1,4 @@
-//! S2: nothing of a host is restarted elsewhere before the host is proven unable to run.
+//! S2: nothing of a host is restarted elsewhere before the host is proven unable to run, or has stopped that guest.
 //!
 //! ```text
 //! FenceDecided ── the host was off since then, or runs a newer boot ──▶ HostFenced      check 1: the proof is true
@@ -14,7 +14,9 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{BootId, Destination, Event, HostEvent, HostId, InstanceId, LogIndex, Proof, Token};
+use quorumfence_machine::{
+    BootId, Destination, Event, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Proof, Token,
+};
 
 use super::Promise;
 use super::committed::{Committed, Entry};
@@ -189,6 +191,12 @@ impl FenceFirst {
             let row = self.hosts.entry(host.clone()).or_default();
             row.is_fenced = true;
             self.open.retain(|_, open| open.target != *host);
+        } else if let Event::InstanceChanged { instance, host, what: GuestEvent::ProvenStopped } = event {
+            self.judged += 1;
+            if self.runs.get(instance) == Some(host) {
+                return Err(format!("{instance} is taken for stopped at {}, and runs on {host}", entry.index));
+            }
+            self.homes.get_mut(instance).into_iter().for_each(|home| home.is_dead |= home.host == *host);
         } else if let Event::InstanceRegistered { instance, host, .. } = event {
             self.give(entry, *instance, host);
         } else if let Event::InstanceMoved { instance, to, .. } = event {

@@ -3,7 +3,7 @@
 //! | by | no power-off |
 //! | --- | --- |
 //! | the log | under a permit that was granted while disarmed, cancelled, in maintenance, read Off, or heard by a majority |
-//! | the world | to a host that can be heard or pinged, was so within the threshold, announced a stop, or is booting after Off |
+//! | the world | to a host that can be heard, pinged or seen writing, was so within the threshold, announced a stop, or is booting after Off |
 //!
 //! The world's facts count only while nothing troubles the controllers, and not against an operator's order.
 
@@ -17,7 +17,7 @@ use quorumfence_machine::{ControllerId, Event, HostId, Millis, PolicyEvent, Proo
 use super::ballot::Ballot;
 use super::committed::{Committed, Entry};
 use super::fleet::{Fleet, Standing};
-use super::hearing::Hearing;
+use super::hearing::{Hearing, STORAGE_THRESHOLD};
 use crate::fault::{Deed, Fault, HostAction, HostBlow, Place};
 use crate::observation::{HostFact, Observation, Seen};
 
@@ -52,6 +52,11 @@ struct Host {
     is_isolated: bool,
     storage_is_down: bool,
     probed_networks: u8,
+    is_monitored: bool,
+    mount_hangs: bool,
+    /// Since when it writes storage heartbeats, and since when it can also report its peers'.
+    writes_since: Option<Millis>,
+    witnesses_since: Option<Millis>,
     /// Whether a heartbeat or a probe gets through, and since when that is so.
     is_reachable: bool,
     since: Millis,
@@ -91,7 +96,7 @@ impl HealthyHosts {
         } else if let Seen::Host { host, fact } = seen {
             self.fact(host, fact, at);
         } else if let Seen::PowerOff { host, .. } = seen {
-            self.change(host, at, |host| (host.is_down, host.agent_runs) = (true, false));
+            self.change(host, at, |host| (host.is_down, host.agent_runs, host.mount_hangs) = (true, false, false));
         } else if let Seen::PowerOn { host, .. } = seen
             && self.ballot.agrees(host, Verdict::PoweredOff)
         {
@@ -140,10 +145,14 @@ impl HealthyHosts {
         let is_within = |since, time: Millis| {
             at + LAST_SIGN < since + Millis(time.0 / 20 * 19) && self.hearing.is_calm_since(since - LAST_SIGN)
         };
+        let is_writing = host.writes_since.is_some_and(|since| since + NOTICED <= host.since) && host.was_heard;
+        let threshold = if host.is_monitored { self.threshold.min(STORAGE_THRESHOLD) } else { self.threshold };
         if host.is_reachable && is_noticed(host.since) {
             Some(format!("it has been reachable for {}", at - host.since))
-        } else if !host.is_reachable && host.was_heard && is_within(host.since, self.threshold) {
-            Some(format!("it has been silent for only {} of {}", at - host.since, self.threshold))
+        } else if !host.is_reachable && is_writing && self.has_witness(name, host.since - NOTICED) {
+            Some("it writes storage heartbeats that its peers can read".into())
+        } else if !host.is_reachable && host.was_heard && is_within(host.since, threshold) {
+            Some(format!("it has been silent for only {} of {threshold}", at - host.since))
         } else if let Some((since, why)) = host.grace.filter(|(since, _)| is_within(*since, self.grace)) {
             Some(format!("{why} {} ago", at - since))
         } else {
@@ -152,10 +161,20 @@ impl HealthyHosts {
         }
     }
 
+    /// Returns whether, of any three peers, one has been able to report a host's storage heartbeats from a moment on.
+    fn has_witness(&self, name: &HostId, from: Millis) -> bool {
+        let is_able = |(peer, host): &(&HostId, &Host)| {
+            host.witnesses_since.is_some_and(|since| since <= from) && self.fleet.standing(peer) == Standing::Up
+        };
+        let (able, unable): (Vec<_>, Vec<_>) = self.hosts.iter().filter(|(peer, _)| *peer != name).partition(is_able);
+        !able.is_empty() && unable.len() < 3 && self.hearing.is_calm_since(from)
+    }
+
     fn fact(&mut self, name: &HostId, fact: &HostFact, at: Millis) {
         let (voters, is_up) = (self.ballot.voters(), self.fleet.standing(name) == Standing::Up);
         self.change(name, at, |host| match fact {
             HostFact::Probed { networks } => host.probed_networks = *networks,
+            HostFact::Monitored => host.is_monitored = true,
             HostFact::AgentStarted => {
                 (host.is_down, host.agent_runs, host.grace) = (false, true, host.grace.filter(|_| host.is_isolated))
             }
@@ -182,14 +201,20 @@ impl HealthyHosts {
             self.change(host, at, |host| host.agent_may_stall = true);
         } else if let Fault::Lifecycle(host, action @ (HostAction::StorageDown | HostAction::StorageUp)) = fault {
             self.change(host, at, |host| host.storage_is_down = *action == HostAction::StorageDown);
+        } else if let Fault::Lifecycle(host, action @ (HostAction::MountHangs | HostAction::MountWorks)) = fault {
+            self.change(host, at, |host| host.mount_hangs = *action == HostAction::MountHangs);
         } else if let Fault::Operator(Deed::Enrol(host, _) | Deed::Regroup(host)) = fault {
-            self.change(host, at, |host| host.probed_networks = 0);
+            self.change(host, at, |host| {
+                (host.probed_networks, host.writes_since, host.witnesses_since) = (0, None, None)
+            });
         } else if let Fault::Probes { of, sendable } = fault {
             self.probes_unsendable_since = (of.is_none() && !sendable).then_some(at);
         } else if *fault == Fault::Heal {
             self.probes_unsendable_since = None;
             for name in self.hosts.keys().cloned().collect::<Vec<_>>() {
-                self.change(&name, at, |host| (host.is_isolated, host.storage_is_down) = (false, false));
+                self.change(&name, at, |host| {
+                    (host.is_isolated, host.storage_is_down, host.mount_hangs) = (false, false, false)
+                });
             }
         }
     }
@@ -200,6 +225,9 @@ impl HealthyHosts {
         if host.agent_runs && !host.is_isolated {
             host.grace = None;
         }
+        let writes = host.is_monitored && host.agent_runs && !host.agent_may_stall && !host.mount_hangs;
+        host.writes_since = host.writes_since.or(Some(at)).filter(|_| writes);
+        host.witnesses_since = host.witnesses_since.or(Some(at)).filter(|_| writes && !host.is_isolated);
         let by_management =
             !host.is_isolated && ((host.agent_runs && !host.agent_may_stall) || host.probed_networks > 0);
         let is_reachable = !host.is_down && (by_management || (host.probed_networks > 1 && !host.storage_is_down));

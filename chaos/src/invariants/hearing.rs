@@ -17,6 +17,9 @@ use crate::observation::{HostFact, Observation, Seen};
 /// How long after the last disturbance nothing of it is left in any vote: several times the longest patience.
 const CALM: Millis = Millis(20_000);
 
+/// The wait for a host whose storage heartbeat has stopped too.
+pub(super) const STORAGE_THRESHOLD: Millis = Millis(15_000);
+
 /// Hosts that are cut off this close to each other lost one network.
 const TOGETHER: Millis = Millis(100);
 
@@ -105,6 +108,10 @@ impl Hearing {
             }
             Seen::Host { host, fact: HostFact::Booting | HostFact::StopAnnounced { .. } } => {
                 self.seat(host).turn("agent", false, at)
+            }
+            Seen::Host { fact: HostFact::Monitored, .. } => {
+                self.threshold = self.threshold.min(STORAGE_THRESHOLD);
+                self.patience = self.patience.min(Some(self.patience_of(&Settings::default())));
             }
             Seen::Host { .. }
             | Seen::Memory { .. }

@@ -1,4 +1,4 @@
-//! S10: the cluster powers no healthy host off ([`HealthyHosts`]), and
+//! S10: the cluster powers no healthy host off ([`HealthyHosts`]), resets no healthy guest ([`Restarts`]), and
 //! stops neither the only running copy of a guest, nor one that did not opt in.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,6 +8,7 @@ use quorumfence_machine::{Destination, Event, HostId, InstanceId};
 use super::Promise;
 use super::committed::Committed;
 use super::healthy_hosts::HealthyHosts;
+use super::restarts::Restarts;
 use crate::observation::{GuestChange, Observation, Seen};
 
 /// Checks S10 whenever the cluster stops a copy of a defined guest. A returning host that keeps a copy counts as a check too.
@@ -15,6 +16,7 @@ use crate::observation::{GuestChange, Observation, Seen};
 pub struct NoNeedlessOutage {
     committed: Committed,
     hosts: HealthyHosts,
+    restarts: Restarts,
     copies: BTreeSet<(InstanceId, HostId)>,
     /// Whether each defined guest has opted in.
     opted_in: BTreeMap<InstanceId, bool>,
@@ -32,8 +34,10 @@ impl Promise for NoNeedlessOutage {
 
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
         self.hosts.see(observation)?;
+        self.restarts.see(&observation.seen)?;
         if let Some(entry) = self.committed.entry(observation) {
             entry.events.iter().for_each(|event| self.take(event));
+            entry.events.iter().try_for_each(|event| self.restarts.take(event))?;
         } else if let Seen::Started { instance, host, .. } = &observation.seen {
             self.copies.insert((*instance, host.clone()));
         } else if let Seen::Ended { instance, host } = &observation.seen {
@@ -60,7 +64,7 @@ impl Promise for NoNeedlessOutage {
     }
 
     fn judged(&self) -> u64 {
-        self.judged + self.hosts.judged()
+        self.judged + self.hosts.judged() + self.restarts.judged
     }
 }
 

@@ -52,6 +52,11 @@ impl NothingDestroyed {
         let ran_here_last = self.last_host.get(&instance) == Some(host);
         let why = match change {
             GuestChange::OptedIn | GuestChange::OptedOut | GuestChange::Saved => return None,
+            GuestChange::Crashed
+            | GuestChange::Hung
+            | GuestChange::Paused
+            | GuestChange::Working
+            | GuestChange::Destroyed => return None,
             GuestChange::Resumed => {
                 (!ran_here_last || !self.saved.contains(&instance)).then_some("and has run since it was saved")
             }

@@ -42,6 +42,8 @@ pub struct Scene {
     pub upgraded: bool,
     /// What kind of guests its hosts have. Defined and guarded if it is upgraded and does not say.
     pub guests: Guests,
+    /// Whether its agents have monitors.
+    pub monitors: bool,
     /// Whether clients write and read meanwhile.
     pub clients: bool,
     /// Whether the log tells how the cluster was founded, too.
@@ -138,6 +140,8 @@ struct File {
     #[serde(default)]
     upgraded: bool,
     guests: Option<Guests>,
+    #[serde(default)]
+    monitors: bool,
     #[serde(default)]
     ping: bool,
     #[serde(default)]
@@ -238,6 +242,7 @@ impl Scene {
             armed: file.armed,
             upgraded: file.upgraded,
             guests,
+            monitors: file.monitors,
             clients: file.clients,
             founding: file.founding,
             drift: file.drift,
@@ -246,7 +251,8 @@ impl Scene {
             reserved: file.host.iter().filter(|(_, row)| row.reserved).map(|(host, _)| host.clone()).collect(),
             only_simulated: file
                 .only_simulated
-                .or((guests != Guests::Transient).then(|| "its guests are defined".into())),
+                .or((guests != Guests::Transient).then(|| "its guests are defined".into()))
+                .or(file.monitors.then(|| "its agents have monitors".into())),
         })
     }
 }
@@ -290,6 +296,7 @@ impl Scene {
             instances: (0..shape.instances_per_host).map(vm(number)).collect(),
         };
         Self {
+            monitors: shape.monitors,
             seed,
             controllers: shape.controllers,
             settings,

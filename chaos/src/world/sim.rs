@@ -12,6 +12,7 @@ mod hosts;
 mod inflict;
 mod lifecycle;
 mod members;
+mod monitors;
 pub mod network;
 mod nova;
 mod order;
@@ -82,6 +83,8 @@ pub struct Sim {
     pending: lifecycle::Pending,
     /// What kind of guests it has.
     guests: Guests,
+    /// Whether its agent has monitors.
+    monitors: bool,
     members: members::Members,
     /// How fast the clocks of controllers go; true where nothing is said.
     rates: BTreeMap<ControllerId, Rate>,
@@ -162,6 +165,7 @@ impl Sim {
             upgraded: false,
             pending: lifecycle::Pending::default(),
             guests: Guests::Transient,
+            monitors: false,
             members: members::Members::default(),
             rates: BTreeMap::new(),
             host_rates: BTreeMap::new(),

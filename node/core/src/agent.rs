@@ -7,7 +7,7 @@
 //!   └──────Answer── journal ◀── refused
 //! ```
 //!
-//! It runs four tasks, so that a hung hypervisor or disk never delays a heartbeat. The pure
+//! It runs separate tasks, so that a hung hypervisor or disk never delays a heartbeat. The pure
 //! [`machine::Agent`](quorumfence_machine::Agent) decides what an order may do, after a linearizable read of the
 //! instance's holder.
 
@@ -16,6 +16,7 @@ mod custody;
 mod inventory;
 mod journal;
 mod limits;
+mod monitors;
 mod orders;
 mod requests;
 mod stop;
@@ -36,6 +37,7 @@ use tokio::sync::{mpsc, watch};
 pub use self::connection::{BACK_OFF_MAX, MISSED_ACKS_MAX};
 use self::custody::Guests;
 use self::journal::{JournalInputs, PendingAnswer};
+pub use self::monitors::{GuestChecks, Monitors};
 use self::orders::{Job, StartRecord};
 use crate::environment::{AgentEnvironment, Stop};
 use crate::message::{AgentMessage, Controllers};
@@ -84,6 +86,8 @@ pub struct Setup<E: AgentEnvironment> {
     pub save_refusals: SaveRefusals,
     /// Whether failpoints and a simulated hypervisor are allowed.
     pub laboratory: bool,
+    /// What it monitors.
+    pub monitors: Monitors,
 }
 
 /// A running agent.
@@ -143,6 +147,8 @@ impl<E: AgentEnvironment> Agent<E> {
             unsaved,
             cannot_refuse: AtomicBool::new(false),
             laboratory: setup.laboratory,
+            monitors: setup.monitors,
+            findings: Mutex::default(),
             machine: Mutex::new(machine),
             outbound: Mutex::default(),
             activity: Mutex::new(Activity {
@@ -161,12 +167,15 @@ impl<E: AgentEnvironment> Agent<E> {
             stop: Stop::new(),
         });
         let inputs = JournalInputs { unsaved: refused, controllers: shared.controllers.subscribe() };
-        let tasks = vec![
+        let mut tasks = vec![
             E::Runtime::spawn(shared.stop.clone().guard("journal", journal::run(Arc::clone(&shared), inputs))),
             E::Runtime::spawn(shared.stop.clone().guard("connection", connection::run(Arc::clone(&shared)))),
             E::Runtime::spawn(shared.stop.clone().guard("orders", orders::run(Arc::clone(&shared), taken))),
             E::Runtime::spawn(shared.stop.clone().guard("inventory", inventory::run(Arc::clone(&shared)))),
         ];
+        if shared.monitors.has_work() {
+            tasks.push(E::Runtime::spawn(shared.stop.clone().guard("monitors", monitors::run(Arc::clone(&shared)))));
+        }
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
 
@@ -274,6 +283,8 @@ struct Shared<E: AgentEnvironment> {
     outbound: Mutex<BTreeMap<ControllerId, ConnectionHandle>>,
     activity: Mutex<Activity>,
     guests: Guests,
+    monitors: Monitors,
+    findings: Mutex<monitors::Findings>,
     starts: Mutex<BTreeMap<InstanceId, StartRecord>>,
     /// The results of requests that the log still has as open.
     results: Mutex<BTreeMap<(InstanceId, Token), RequestResult>>,

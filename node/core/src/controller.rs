@@ -17,6 +17,7 @@ mod dry_run;
 mod executor;
 mod failure_detector;
 mod follower_tasks;
+mod kdump;
 mod leader;
 mod local_state;
 mod phases;
@@ -390,6 +391,7 @@ impl<E: Environment> Shared<E> {
             let message = record.message();
             let EventRecord { at, event, .. } = record;
             self.local().forget(&event);
+            self.local().hasten(&event);
             // Only the leader measures detection time: a follower may apply the entry much later.
             if let Event::HostLost { host, .. } = &event
                 && self.local().view.leading.is_some()

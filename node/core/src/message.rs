@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use quorumfence_machine::{AgentReport, Answer, BootId, Custody, LogIndex, Millis, Order, StopKind};
+use quorumfence_machine::{
+    AgentReport, Answer, BootId, Custody, HostId, LogIndex, Millis, Order, PeerReading, StopKind,
+};
 use quorumfence_raft::Peer;
 
 /// From an agent.
@@ -14,6 +16,8 @@ pub enum AgentMessage {
     Report(Arc<AgentReport>),
     /// The outcome of an order.
     Answer(Answer),
+    /// The storage heartbeats that an acknowledgement asked about.
+    Peers(Vec<PeerReading>),
 }
 
 /// One heartbeat.
@@ -81,4 +85,6 @@ pub struct Ack {
     pub custody: Option<Arc<Custody>>,
     /// If the heartbeat announced a stop: whether the log has it, or cannot take it.
     pub stop_logged: Option<bool>,
+    /// The silent hosts whose storage heartbeats the agent is to read.
+    pub watch: Vec<HostId>,
 }

@@ -44,6 +44,10 @@ pub enum Lesson {
     LeaderDies,
     /// The fenced host boots with libvirt-guests set to resume its guests: none runs twice.
     HostReturns,
+    /// A guest's QEMU is killed: it is restarted on its host, and nothing is fenced.
+    GuestCrash,
+    /// A guest's kernel hangs: it stops answering and doing I/O, and is restarted.
+    GuestHang,
 }
 
 impl Lesson {
@@ -54,6 +58,8 @@ impl Lesson {
             Self::Partition => "partition: a host lives but is cut off; it is off before anything starts elsewhere",
             Self::BmcDead => "bmc-dead: a host and its BMC lose their power; nothing moves until a person confirms",
             Self::Pdu => "pdu: a host and its BMC lose their power; two simulated PDU outlets prove it off",
+            Self::GuestCrash => "guest-crash: a guest's QEMU is killed; it is restarted on its host",
+            Self::GuestHang => "guest-hang: a guest's kernel hangs; it is restarted once it is silent and does no I/O",
             Self::HostReturns => {
                 "host-returns: libvirt-guests resumes guests that run elsewhere; the start guard refuses"
             }

@@ -4,20 +4,24 @@
 pub(super) mod bmc;
 mod cable;
 mod guest;
+mod runtime;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::lab::{BmcMode, FactKind, GuestChange, HypervisorMode, Laboratory, LaboratoryBmc, Latencies};
+use quorumfence_drivers::lab::{
+    BmcMode, FactKind, GuestChange, GuestMode, HypervisorMode, Laboratory, LaboratoryBmc, Latencies,
+};
 use quorumfence_drivers::order::GuestControl;
 use quorumfence_machine::{
     Actor, BootId, Change, ControllerId, Device, Driver, Enrolment, HostId, InstanceId, Level, LogIndex, Millis,
     Outcome, Refusal, SegmentId, SystemUuid, Version, WallMillis,
 };
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_node_core::agent::{Agent, LEASE, Setup};
+use quorumfence_node_core::agent::{Agent, GuestChecks, LEASE, Monitors, Setup};
 use quorumfence_node_core::environment::{Devices, Environment};
 use quorumfence_node_core::message::Controllers;
 use quorumfence_node_pki::current::CurrentIdentity;
@@ -29,16 +33,17 @@ use quorumfence_node_server::production::{NetworkProbes, Production, SealedDevic
 use quorumfence_raft::{Folder, Grpc, Peer, Replica, Rocks, SystemClock, TokioRuntime};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
-use tokio::task::{JoinSet, block_in_place};
+use tokio::task::JoinSet;
 
 use self::bmc::Bmc;
 use self::cable::{Cable, SimulatedHost};
 use self::guest::domain;
+use self::runtime::KillableRuntime;
 use super::console::Console;
 use super::hosts::GuestRun;
 use super::processes::free_addresses;
 use super::shell::Shell;
-use super::testbed::{BmcAccess, ControllerLauncher, Guest, Testbed, wall_at};
+use super::testbed::{BmcAccess, ControllerLauncher, GUEST_CHECK_SECONDS, Guest, Testbed, wall_at};
 
 const HOSTS: u8 = 8;
 
@@ -47,9 +52,6 @@ const GUESTS_PER_HOST: u8 = 5;
 /// What a hardware BMC and an emulated guest would roughly take.
 const PACE: Latencies =
     Latencies { bmc: Duration::from_millis(3), power_off: Duration::from_millis(50), start: Duration::from_millis(40) };
-
-/// Longest wait for the end of a blocking call in a runtime that was killed.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Controllers on the laboratory's BMCs.
 #[derive(Debug)]
@@ -113,31 +115,6 @@ struct Simulation {
     plugged: watch::Sender<bool>,
     agent: Option<KillableRuntime>,
     bmc: Option<Bmc>,
-}
-
-/// A dedicated runtime. Dropping it kills all its tasks at once.
-#[derive(Debug)]
-struct KillableRuntime(Option<Runtime>);
-
-impl KillableRuntime {
-    fn new(name: &str) -> Result<Self, Failure> {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build();
-        runtime.map(|runtime| Self(Some(runtime))).map_err(|error| Failure::of(Exit::Failed, &error))
-    }
-
-    fn runtime(&self) -> &Runtime {
-        self.0.as_ref().expect("it is taken only by drop")
-    }
-}
-
-impl Drop for KillableRuntime {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
-            // Its files are about to be removed, so nothing of it may write any more.
-            block_in_place(|| runtime.shutdown_timeout(SHUTDOWN_TIMEOUT));
-        }
-    }
 }
 
 /// Describes what is simulated.
@@ -222,6 +199,9 @@ impl Embedded {
         let directory = AgentDirectory::open(&self.agent_directory(id)).map_err(|error| failed(&error))?;
         let identity = directory.identity().map_err(|error| failed(&error))?;
         let hypervisor = self.laboratory.hypervisor(id);
+        let (probe, interval) =
+            (Arc::new(self.laboratory.monitors(id)), Millis(1000).times(GUEST_CHECK_SECONDS.into()));
+        let guests = Some(GuestChecks { probe, interval, threshold: 3, checks_all: false });
         let host = self.host(id);
         let setup = Setup::<SimulatedHost> {
             host: id.clone(),
@@ -236,6 +216,7 @@ impl Embedded {
             save_controllers: Box::new(|_| {}),
             refusals: Vec::new(),
             save_refusals: Box::new(|_| true),
+            monitors: Monitors { guests, ..Monitors::default() },
             laboratory: true,
         };
         let killable = KillableRuntime::new(id.as_str())?;
@@ -410,6 +391,20 @@ impl Testbed for Embedded {
         self.replicas.remove(&id);
         let killed = self.controllers.remove(&id);
         assert!(killed.is_some(), "lessons kill controllers that run");
+        Ok(())
+    }
+
+    async fn crash_guest(&mut self, guest: &Guest) -> Result<(), Failure> {
+        self.laboratory.crash_instance(guest.instance);
+        Ok(())
+    }
+
+    fn guest_answers(&self, guest: &Guest) -> bool {
+        !self.laboratory.runs_on(guest.instance).is_empty()
+    }
+
+    async fn hang_guest(&mut self, guest: &Guest) -> Result<(), Failure> {
+        self.laboratory.set_guest(guest.instance, GuestMode::Hangs);
         Ok(())
     }
 

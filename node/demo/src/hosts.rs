@@ -249,6 +249,20 @@ impl Rig {
     pub fn guest_definition_with_log(&self, guest: &GuestSpec) -> String {
         guest.definition(&self.directory.join("shared"), Some(&self.log(guest)))
     }
+
+    /// Like [`Rig::guest_definition_with_log`], for a guest that also runs QEMU's guest agent.
+    pub fn guest_definition_with_agent(&self, guest: &GuestSpec) -> Result<String, Error> {
+        let shared = self.directory.join("shared");
+        if !shared.join("initrd-agent").exists() {
+            image::build_with_guest_agent(&shared)?;
+        }
+        let channel = "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel></devices>";
+        let plain = self.guest_definition_with_log(guest);
+        Ok(plain
+            .replace("/initrd<", "/initrd-agent<")
+            .replace(">96</memory>", ">160</memory>")
+            .replace("</devices>", channel))
+    }
 }
 
 impl Drop for Rig {

@@ -11,7 +11,7 @@ use super::console::Console;
 use super::pdu;
 use super::remote::{Remote, until};
 use super::shell::Shell;
-use super::testbed::{Testbed, wall};
+use super::testbed::{GUEST_CHECK_SECONDS, Guest, Testbed, wall};
 use super::timeline::{Entry, Step};
 
 /// Longest wait for one step of a lesson.
@@ -48,6 +48,8 @@ pub(super) struct LessonRecord {
     pub(super) released: Option<WallMillis>,
     /// From the leader's death to the next commit, where the leader died.
     pub(super) next_commit_ms: Option<u64>,
+    /// The guest that failed, where no host did.
+    pub(super) guest: Option<Guest>,
 }
 
 /// Plays one lesson to its end.
@@ -59,8 +61,13 @@ pub(super) async fn play<S: Testbed>(demo: &mut Demo<S>, lesson: Lesson) -> Resu
         Lesson::Pdu => outlets(demo).await,
         Lesson::HostReturns => shutdown(demo).await,
         Lesson::LeaderDies => leader_dies(demo).await,
+        Lesson::GuestCrash => guest_crash(demo).await,
+        Lesson::GuestHang => guest_hang(demo).await,
     }?;
-    recovered(demo, &record).await?;
+    match &record.guest {
+        Some(guest) => restarted(demo, guest).await?,
+        None => recovered(demo, &record).await?,
+    }
     if lesson == Lesson::HostReturns {
         host_returns(demo, &mut record).await?;
     }
@@ -74,6 +81,39 @@ async fn power_cut<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failu
     demo.testbed.cut_power(&demo.victim).await?;
     record.note(format!("everything on {} is dead", demo.victim));
     Ok(record)
+}
+
+fn first_guest<S: Testbed>(demo: &Demo<S>) -> Guest {
+    demo.testbed.guests().iter().find(|guest| guest.home == demo.victim).expect("every host has a guest").clone()
+}
+
+async fn guest_crash<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    let guest = first_guest(demo);
+    let record = begin(demo, &format!("the process of {} on {} is killed", guest.name, guest.home))?;
+    demo.testbed.crash_guest(&guest).await?;
+    Ok(LessonRecord { guest: Some(guest), ..record })
+}
+
+async fn guest_hang<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    let guest = first_guest(demo);
+    demo.console.print(&format!(
+        "\n{} opts in to checks through its guest agent, here every {GUEST_CHECK_SECONDS} s:",
+        guest.name
+    ))?;
+    demo.shell.show(&["instance", "set", &guest.name, "--heartbeat", "on"]).await?;
+    until("the guest agent's first answer", STEP_TIMEOUT, async || Ok(demo.testbed.guest_answers(&guest))).await?;
+    // Watching begins with the first answer to the host's agent.
+    sleep(Duration::from_secs(u64::from(3 * GUEST_CHECK_SECONDS))).await;
+    let record = begin(demo, &format!("the kernel of {} hangs; its process lives on", guest.name))?;
+    demo.testbed.hang_guest(&guest).await?;
+    Ok(LessonRecord { guest: Some(guest), ..record })
+}
+
+async fn restarted<S: Testbed>(demo: &Demo<S>, guest: &Guest) -> Result<(), Failure> {
+    demo.console.print(&format!("  ... waiting until {} writes again", guest.name))?;
+    let is_back = || demo.testbed.runs().get(&guest.instance).is_some_and(|runs| runs.len() > 1);
+    until("the guest's restart", STEP_TIMEOUT, async || Ok(is_back())).await?;
+    demo.shell.show(&["explain", "instance", &guest.name]).await
 }
 
 async fn shutdown<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
@@ -224,7 +264,7 @@ async fn recovered<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<
     let what = format!("the recovery of every guest of {victim}");
     until(&what, STEP_TIMEOUT, async || {
         let runs = demo.testbed.runs();
-        let is_back = |guest: &super::testbed::Guest| {
+        let is_back = |guest: &Guest| {
             let runs = runs.get(&guest.instance).map(Vec::as_slice).unwrap_or_default();
             runs.iter().any(|run| run.host != *victim)
         };

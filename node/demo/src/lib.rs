@@ -137,7 +137,7 @@ async fn build_and_run(mode: Mode, args: &Args, console: Console, directory: &Pa
                 directory,
                 [description, "the BMCs (ipmi_sim), the power and the cables of the hosts"],
             )?;
-            let testbed = Real::create(directory, console)?;
+            let testbed = Real::create(directory, console, args.lesson == Lesson::GuestHang)?;
             run_on(args, console, directory, testbed, mode).await
         }
         Mode::Embedded => {
@@ -185,7 +185,8 @@ async fn run_on<S: Testbed>(
     let verdict = judge(&demo, &record)?;
     let held = verdict.held();
     console.print(&format!("\nTimeline, in seconds since the fault:\n{}", timeline::lines(&timeline)))?;
-    console.print(&format!("\nFigures:\n{}", figures.lines().join("\n")))?;
+    let lines = if record.guest.is_some() { figures.restart_lines() } else { figures.lines() };
+    console.print(&format!("\nFigures:\n{}", lines.join("\n")))?;
     console.print(&format!("\nVerdict, from {}:\n{}", demo.testbed.evidence_source(), verdict.text().trim_end()))?;
     console.print(if held { "\nAll promises held." } else { "\nA PROMISE WAS BROKEN." })?;
     if console == Console::Stderr {

@@ -18,7 +18,7 @@ use super::hosts::{self, GuestRun, GuestSpec, Host, Options, Rig};
 use super::processes::Processes;
 use super::remote::until;
 use super::shell::Shell;
-use super::testbed::{BmcAccess, ControllerLauncher, Guest, Testbed};
+use super::testbed::{BmcAccess, ControllerLauncher, GUEST_CHECK_SECONDS, Guest, Testbed};
 use crate::run_directory;
 use crate::run_directory::Leftovers;
 
@@ -51,6 +51,7 @@ pub(super) struct Real {
     guests: Vec<(Guest, GuestSpec)>,
     plain: Vec<Guest>,
     console: Console,
+    has_guest_agents: bool,
     /// The socket for the controllers' apply observers, if a checker listens.
     pub(super) observer_socket: Option<PathBuf>,
 }
@@ -69,8 +70,8 @@ pub(super) fn missing() -> Vec<String> {
 
 impl Real {
     /// Builds the rig of the lessons, with every host powered off.
-    pub(super) fn create(directory: &Path, console: Console) -> Result<Self, Failure> {
-        Self::build(directory, console, &GUESTS, RECORDS)
+    pub(super) fn create(directory: &Path, console: Console, has_guest_agents: bool) -> Result<Self, Failure> {
+        Ok(Self { has_guest_agents, ..Self::build(directory, console, &GUESTS, RECORDS)? })
     }
 
     /// Builds a rig for guests with their homes and priorities, with every host powered off.
@@ -98,7 +99,15 @@ impl Real {
         let made = guests.iter().try_for_each(|(_, spec)| rig.add_log(spec, records).map(drop));
         made.map_err(|error| failed(&error))?;
         let plain = guests.iter().map(|(guest, _)| guest.clone()).collect();
-        Ok(Self { controllers: Processes::of(directory), rig, guests, plain, console, observer_socket: None })
+        Ok(Self {
+            controllers: Processes::of(directory),
+            rig,
+            guests,
+            plain,
+            console,
+            has_guest_agents: false,
+            observer_socket: None,
+        })
     }
 
     /// Returns the hosts, their BMCs and what the guests write.
@@ -129,7 +138,11 @@ impl Real {
     fn start_guest(&self, guest: &Guest, spec: &GuestSpec) -> Result<(), Failure> {
         let host = self.host(&guest.home);
         let file = host.directory().join(format!("{}.xml", guest.name));
-        let definition = self.rig.guest_definition_with_log(spec);
+        let definition = if self.has_guest_agents {
+            self.rig.guest_definition_with_agent(spec).map_err(|error| failed(&error))?
+        } else {
+            self.rig.guest_definition_with_log(spec)
+        };
         fs::write(&file, definition).map_err(|error| failed(&error))?;
         self.console.print(&format!("  {}$ virsh define {1}.xml && virsh start {1}", guest.home, guest.name))?;
         let mut virsh = host.inside("virsh").map_err(|error| failed(&error))?;
@@ -153,6 +166,7 @@ impl Real {
         // The machine's firmware tables are those of this machine; the rig says what the host's would be.
         let mut agent = config::Agent::load(&config).map_err(|error| failed(&error))?;
         agent.system_uuid_file = host.system_uuid_file();
+        agent.instance_check_interval = self.has_guest_agents.then_some(GUEST_CHECK_SECONDS);
         let text = toml::to_string(&agent).expect("configurations have texts and lists, which TOML has too");
         fs::write(&config, text).map_err(|error| failed(&error))?;
         let program = shell.program().display();
@@ -163,6 +177,14 @@ impl Real {
             host.id(),
             shell.shorten(&config.to_string_lossy())
         ))
+    }
+
+    /// Runs a line of shell on a guest's home, and returns whether it succeeded.
+    fn beside(&self, guest: &Guest, line: &str) -> Result<bool, Failure> {
+        let mut shell = self.host(&guest.home).inside("sh").map_err(|error| failed(&error))?;
+        block_in_place(|| shell.args(["-c", line]).output())
+            .map(|output| output.status.success())
+            .map_err(|error| failed(&error))
     }
 
     /// Runs Debian's libvirt-guests script on a host, and returns its errors.
@@ -275,6 +297,21 @@ impl Testbed for Real {
         let was_killed = self.controllers.kill(id);
         assert!(was_killed, "lessons kill controllers that run");
         Ok(())
+    }
+
+    async fn crash_guest(&mut self, guest: &Guest) -> Result<(), Failure> {
+        let is_killed = self.beside(guest, &format!("kill -KILL $(cat /run/libvirt/qemu/{}.pid)", guest.name))?;
+        is_killed.then_some(()).ok_or_else(|| Failure::new(Exit::Failed, format!("{} has no process", guest.name)))
+    }
+
+    fn guest_answers(&self, guest: &Guest) -> bool {
+        self.beside(guest, &format!("virsh domtime {}", guest.name)).unwrap_or(false)
+    }
+
+    async fn hang_guest(&mut self, guest: &Guest) -> Result<(), Failure> {
+        let panic = r#"{"execute":"guest-exec","arguments":{"path":"/bin/busybox","arg":["sh","-c","echo c >/proc/sysrq-trigger"]}}"#;
+        // The kernel may panic before its agent has answered.
+        self.beside(guest, &format!("virsh qemu-agent-command --timeout 2 {} '{panic}'", guest.name)).map(drop)
     }
 
     fn evidence_source(&self) -> &'static str {

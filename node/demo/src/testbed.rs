@@ -12,6 +12,9 @@ use quorumfence_raft::{Clock, SystemClock};
 use super::hosts::GuestRun;
 use super::shell::Shell;
 
+/// Seconds between two checks of a guest through its guest agent.
+pub(super) const GUEST_CHECK_SECONDS: u32 = 2;
+
 /// A guest, and the host that runs it at first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guest {
@@ -75,6 +78,13 @@ pub(super) trait Testbed: ControllerLauncher {
     async fn wake_bmc(&mut self, host: &HostId) -> Result<(), Failure>;
     /// Kills a controller without a clean shutdown.
     async fn kill_controller(&mut self, id: ControllerId) -> Result<(), Failure>;
+
+    /// Kills a guest's process.
+    async fn crash_guest(&mut self, guest: &Guest) -> Result<(), Failure>;
+    /// Returns whether a guest's agent answers.
+    fn guest_answers(&self, guest: &Guest) -> bool;
+    /// Makes a guest hang.
+    async fn hang_guest(&mut self, guest: &Guest) -> Result<(), Failure>;
 
     /// Describes the source of the verdict's evidence.
     fn evidence_source(&self) -> &'static str;

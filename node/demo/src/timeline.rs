@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{ControllerId, Destination, Event, HostId, InstanceId, Millis, Outcome, Power, WallMillis};
+use quorumfence_machine::{
+    ControllerId, Destination, Event, GuestEvent, HostId, InstanceId, Millis, Outcome, Power, WallMillis,
+};
 use quorumfence_node_client::Failure;
 use quorumfence_node_core::controller::{TimelineEvent, TimelineKind};
 use serde::Serialize;
@@ -41,6 +43,7 @@ pub(super) enum Step {
     AttemptFailed,
     NeedsHuman,
     Fenced,
+    GuestFault,
     StartPlanned,
     StartOrdered,
     QemuStarted,
@@ -118,7 +121,7 @@ pub(super) fn of<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<Ve
         entries.push(Entry { who: "chassis".into(), ..Entry::note(off, Step::ChassisOff, &what) });
     }
     for (instance, runs) in demo.testbed.runs() {
-        let elsewhere = runs.iter().filter(|run| run.host != demo.victim);
+        let elsewhere = runs.iter().filter(|run| run.host != demo.victim || record.guest.is_some());
         entries.extend(elsewhere.flat_map(|run| names.run_entries(instance, run, demo.testbed.first_line())));
     }
     causes_come_first(&mut entries);
@@ -227,6 +230,13 @@ impl Names<'_> {
             Event::HostFenced { host, .. } => (host, Step::Fenced),
             Event::RecoveryPlanned { from, .. } => (from, Step::StartPlanned),
             Event::InstanceStarted { instance, .. } => (&self.guests.get(instance)?.home, Step::StartConfirmed),
+            Event::InstanceChanged { host, what: GuestEvent::Fault(_), .. } => (host, Step::GuestFault),
+            Event::InstanceChanged { host, what: GuestEvent::Requested(action), .. } if action.is_remedy() => {
+                (host, Step::StartPlanned)
+            }
+            Event::InstanceChanged { host, what: GuestEvent::Done(action), .. } if action.is_remedy() => {
+                (host, Step::StartConfirmed)
+            }
             Event::RecoveryFinished { host, .. } => (host, Step::Finished),
             _ => return None,
         };
@@ -255,6 +265,10 @@ impl Names<'_> {
         if let Event::InstanceStarted { instance, host, .. } = event {
             let guest = self.guest(instance);
             return (log, format!("{guest} runs on {host}, says its agent"), Some(guest));
+        }
+        if let Event::InstanceChanged { instance, what, .. } = event {
+            let guest = self.guest(instance);
+            return (log, format!("{guest}: {what}"), Some(guest));
         }
         (log, event.to_string(), None)
     }
@@ -338,6 +352,15 @@ impl Figures {
             added_ms: before.zip(proof_to_start).map(|(before, after)| before + after),
             leader_death_to_commit_ms: record.next_commit_ms,
         }
+    }
+
+    /// Returns the figures of a guest's restart as lines for people.
+    pub(super) fn restart_lines(&self) -> Vec<String> {
+        let figures = [
+            ("fault -> the guest's machine starts again", self.fault_to_start_ms),
+            ("fault -> the guest runs again, by its console", self.fault_to_first_line_ms),
+        ];
+        figures.into_iter().filter_map(|(name, time)| Some(format!("  {name:<52} {:>7} ms", time?))).collect()
     }
 
     /// Returns the figures as lines for people.

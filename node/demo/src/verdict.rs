@@ -90,13 +90,42 @@ pub(super) fn judge<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result
     let runs_of = |guest: &Guest| all.get(&guest.instance).map(Vec::as_slice).unwrap_or_default();
     let guests: Vec<GuestHistory<'_>> =
         demo.testbed.guests().iter().map(|guest| GuestHistory { guest, runs: runs_of(guest) }).collect();
-    let off = demo.testbed.off_at(&demo.victim)?;
     let fences = demo.remote.committed(record.fault);
     let fences = fences.iter().filter(|entry| matches!(entry.event, Event::FenceDecided { .. })).count();
-    let victim = &demo.victim;
+    let mut checks =
+        vec![check("S1", "no guest ever ran twice at the same time", guests.iter().filter_map(GuestHistory::twice))];
+    checks.extend(match &record.guest {
+        Some(failed) => of_restart(&guests, failed, fences),
+        None => of_recovery(&guests, &demo.victim, demo.testbed.off_at(&demo.victim)?, record, fences),
+    });
+    let rows = guests.iter().flat_map(|history| history.runs.iter().map(|run| history.row(run, record.fault)));
+    Ok(Judgement { checks, runs: rows.collect() })
+}
+
+fn of_restart(guests: &[GuestHistory<'_>], failed: &Guest, fences: usize) -> Vec<Check> {
+    let (lost, others): (Vec<_>, Vec<_>) = guests.iter().partition(|history| history.guest == failed);
+    let hosts = Vec::from_iter(lost.iter().flat_map(|history| history.runs).map(|run| run.host.as_str()));
+    let wrong = (hosts != [failed.home.as_str(); 2]).then(|| format!("it ran on {}", hosts.join(", then on ")));
+    let fenced = (fences > 0).then(|| format!("{fences} fences were decided"));
+    vec![
+        check("once", &format!("{} was restarted once, on its own host", failed.name), wrong.into_iter()),
+        check(
+            "rest",
+            "no host was fenced, and no other guest was touched",
+            others.iter().filter_map(|history| history.disturbed()).chain(fenced),
+        ),
+    ]
+}
+
+fn of_recovery(
+    guests: &[GuestHistory<'_>],
+    victim: &HostId,
+    off: Option<WallMillis>,
+    record: &LessonRecord,
+    fences: usize,
+) -> Vec<Check> {
     let (lost, others): (Vec<_>, Vec<_>) = guests.iter().partition(|history| history.guest.home == *victim);
     let mut checks = vec![
-        check("S1", "no guest ever ran twice at the same time", guests.iter().filter_map(GuestHistory::twice)),
         check(
             "S2",
             &format!("nothing of {victim} started elsewhere before {victim} was off"),
@@ -124,8 +153,7 @@ pub(super) fn judge<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result
         let early = lost.iter().flat_map(|history| history.early(victim, Some(released), "was confirmed dead"));
         checks.push(check("still", "nothing moved before a person confirmed", early));
     }
-    let rows = guests.iter().flat_map(|history| history.runs.iter().map(|run| history.row(run, record.fault)));
-    Ok(Judgement { checks, runs: rows.collect() })
+    checks
 }
 
 fn check(id: &'static str, promise: &str, broken: impl Iterator<Item = String>) -> Check {

@@ -6,6 +6,7 @@
 mod bmc;
 mod fact;
 mod mode;
+mod monitors;
 pub mod remote;
 mod storage;
 #[cfg(test)]
@@ -19,7 +20,8 @@ use std::time::Duration;
 
 pub use bmc::LaboratoryBmc;
 pub use fact::{Cause, Fact, FactKind, GuestChange};
-pub use mode::{BmcMode, Feed, HypervisorMode};
+pub use mode::{BmcMode, Feed, GuestMode, HypervisorMode, ServiceMode};
+pub use monitors::{LaboratoryMonitors, SERVICE};
 use quorumfence_machine::{BootId, HostId, InstanceId, Millis, Power, SystemUuid, TagChange};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};

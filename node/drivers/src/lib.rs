@@ -6,5 +6,6 @@ mod http;
 pub mod hypervisor;
 pub mod input;
 pub mod lab;
+pub mod monitor;
 pub mod order;
 pub mod secret;

@@ -69,6 +69,7 @@ mod tests {
             masakari_key: Some("/k".into()),
             masakari_client_ca: Some("/a".into()),
             masakari_keystone: true,
+            kdump_listen: Some("k:1".into()),
             certificate_life_seconds: Some(60),
             fence_agents: vec!["fence_dummy".into()],
             laboratory_socket: Some("/s".into()),
@@ -80,6 +81,12 @@ mod tests {
             metrics_listen,
             memory_mib: Some(1024),
             reserved_memory_mib: Some(1),
+            instance_check_interval: Some(1),
+            instance_check_threshold: Some(1),
+            check_all_instances: true,
+            services: vec!["a".into()],
+            process_list: Some("/p".into()),
+            storage_heartbeat_dirs: vec!["/s".into()],
             ..Agent::new("/d".into(), "h1".parse().expect("a name"))
         };
         assert_eq!(keys_of(&agent), sorted(Agent::KEYS));
@@ -91,12 +98,13 @@ mod tests {
             refusal::<Controller>("data_dir = \"/d\"\nlisen = \"127.0.0.1:1\"\n"),
             "c.toml:2: unknown key 'lisen' (did you mean 'listen'?); the known keys are data_dir, listen, advertise, \
              metrics_listen, otlp_endpoint, masakari_listen, masakari_tokens, masakari_certificate, masakari_key, \
-             masakari_client_ca, masakari_keystone, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack"
+             masakari_client_ca, masakari_keystone, kdump_listen, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack"
         );
         assert_eq!(
             refusal::<Agent>("fence_timeout = 3\n"),
             "c.toml:1: unknown key 'fence_timeout'; the known keys are data_dir, host, hypervisor, laboratory, \
-             boot_id_file, system_uuid_file, memory_mib, reserved_memory_mib, metrics_listen, controllers"
+             boot_id_file, system_uuid_file, memory_mib, reserved_memory_mib, metrics_listen, instance_check_interval, \
+             instance_check_threshold, check_all_instances, services, process_list, storage_heartbeat_dirs, controllers"
         );
     }
 

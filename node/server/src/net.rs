@@ -5,6 +5,7 @@ pub mod connection_limiter;
 pub(crate) mod http;
 pub(crate) mod https;
 mod isolated_runtime;
+pub(crate) mod kdump;
 pub(crate) mod rate_limit;
 mod slots;
 mod socket;

@@ -151,3 +151,10 @@ pub(crate) fn host_returns(mode: &str, guests: usize) {
     assert!(run.places("finished")[0] < run.place_of_words(&format!("refused {guests} start(s)")), "{run}");
     run.assert_one_start_each(guests);
 }
+
+/// Checks the lesson guest-crash or guest-hang.
+pub(crate) fn guest_restart(mode: &str, lesson: &str) {
+    let run = Run::of(mode, "default", lesson);
+    run.assert_order(&["fault", "guest-fault", "start-planned", "start-confirmed"]);
+    assert_eq!(["start-planned", "first-line", "decision"].map(|step| run.places(step).len()), [1, 1, 0], "{run}");
+}

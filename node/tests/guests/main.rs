@@ -3,10 +3,12 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
 
 mod commands;
+mod crash;
 mod drain;
 mod guard;
 mod lifecycle;
 mod site;
 mod state;
+mod storage;
 mod targets;
 mod upgrade;

@@ -181,6 +181,22 @@ impl Site {
         );
     }
 
+    /// Restarts a host's agent with further lines of configuration.
+    pub(crate) fn configure_agent(&self, host: u8, lines: &str) {
+        let drop_ins = self.host(host).directory().join("agent/agent.d");
+        std::fs::create_dir_all(&drop_ins).unwrap();
+        std::fs::write(drop_ins.join("test.toml"), lines).unwrap();
+        let starts = || std::fs::read_to_string(self.host(host).command_log()).unwrap().matches("agent starts").count();
+        let before = starts();
+        self.sh(host, &format!("kill $(cat {}/command.pid)", self.host(host).directory().display()));
+        until(starts, |starts| *starts > before);
+    }
+
+    /// Returns how many events have these words.
+    pub(crate) fn events(&self, words: &str) -> usize {
+        self.run("event list").matches(words).count()
+    }
+
     pub(crate) fn stop_libvirtd(&self, host: u8) {
         self.sh(host, "kill $(cat /run/libvirtd.pid)");
         until(|| self.host(host).directory().join("run/libvirtd.pid").exists(), |runs| !runs);

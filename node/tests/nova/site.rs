@@ -107,6 +107,15 @@ impl Site {
         self.lab.kill(self.agents[nth]);
     }
 
+    /// Restarts a host's agent with further lines of configuration.
+    pub(crate) fn configure_agent(&mut self, nth: usize, lines: &str) {
+        let host = HOSTS[nth];
+        std::fs::create_dir_all(self.lab.path(&format!("{host}/agent.d"))).expect("a directory");
+        write(&self.lab.path(&format!("{host}/agent.d/test.toml")), lines);
+        self.lab.kill(self.agents[nth]);
+        self.agents[nth] = self.lab.start(&["agent", "run", "--config", &format!("{host}/agent.toml")], host);
+    }
+
     /// Switches the first host on again, in another boot. Its `nova-compute` does not start with it.
     pub(crate) fn boot_first_host(&mut self) {
         std::fs::remove_file(self.lab.path("bmc-cmp-1/off")).expect("it was fenced");

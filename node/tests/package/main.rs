@@ -4,6 +4,7 @@
 
 mod agents;
 mod libvirt;
+mod monitors;
 mod probes;
 mod site;
 mod stops;

@@ -71,6 +71,11 @@ impl From<Custody> for pb::Custody {
             guests: custody.guests.into_iter().map(Into::into).collect(),
             requests: custody.requests.into_iter().map(Into::into).collect(),
             definitions_wanted: custody.definitions_wanted.into_iter().map(|id| id.0.into()).collect(),
+            unit_restarts: custody
+                .unit_restarts
+                .into_iter()
+                .map(|(unit, failure)| pb::custody::UnitRestart { unit, failure })
+                .collect(),
         }
     }
 }
@@ -84,6 +89,7 @@ impl TryFrom<pb::Custody> for Custody {
             guests: list(message.guests, "guests")?.into_iter().collect(),
             requests: list(message.requests, "requests")?,
             definitions_wanted: ids(message.definitions_wanted, "definitions_wanted")?,
+            unit_restarts: message.unit_restarts.into_iter().map(|restart| (restart.unit, restart.failure)).collect(),
         })
     }
 }

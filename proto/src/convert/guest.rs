@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    ClusterTime, GuestAction, GuestDetails, GuestEvent, GuestFile, GuestProblem, GuestRequest, HostDetails, InstanceId,
-    LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind, TagChange, Token, Tracking,
+    ClusterTime, Crashes, GuestAction, GuestDetails, GuestEvent, GuestFile, GuestProblem, GuestRequest, HostDetails,
+    InstanceId, LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind, TagChange, Token,
+    Tracking,
 };
 
 use super::instance::priority;
+use super::monitor::unless_empty;
 use super::{Error, each, list, missing, name, number, optional, plain_enum, required, sorted, uuid};
 use crate::pb;
 
@@ -107,6 +109,8 @@ impl From<GuestDetails> for pb::GuestDetails {
             needs: details.needs.into_iter().map(Into::into).collect(),
             problem: details.problem,
             digest: details.digest,
+            max_restarts: details.max_restarts,
+            heartbeat: details.heartbeat,
         }
     }
 }
@@ -124,6 +128,8 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
             needs: list(message.needs, "needs")?,
             problem: message.problem,
             digest: message.digest,
+            max_restarts: message.max_restarts,
+            heartbeat: message.heartbeat,
         })
     }
 }
@@ -165,6 +171,7 @@ impl From<HostDetails> for pb::HostDetails {
             guard_missing: details.guard_missing,
             unguarded: details.unguarded.into_iter().map(|id| id.0.into()).collect(),
             results: details.results.into_iter().map(Into::into).collect(),
+            monitors: unless_empty(details.monitors),
         }
     }
 }
@@ -177,6 +184,7 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             guard_missing: message.guard_missing,
             unguarded: ids(message.unguarded, "unguarded")?,
             results: list(message.results, "results")?,
+            monitors: optional(message.monitors, "monitors")?.unwrap_or_default(),
         })
     }
 }
@@ -204,6 +212,8 @@ impl From<TagChange> for pb::guest_action::Tag {
             priority: change.priority.map(Into::into),
             may_lose: change.may_lose.map(Into::into),
             autostart: change.autostart,
+            max_restarts: change.max_restarts,
+            heartbeat: change.heartbeat,
         }
     }
 }
@@ -216,6 +226,8 @@ impl TryFrom<pb::guest_action::Tag> for TagChange {
             priority: message.priority.map(priority).transpose()?,
             may_lose: optional(message.may_lose, "may_lose")?,
             autostart: message.autostart,
+            max_restarts: message.max_restarts,
+            heartbeat: message.heartbeat,
         })
     }
 }
@@ -259,6 +271,9 @@ impl From<GuestAction> for pb::GuestAction {
             GuestAction::Start => Kind::Start(pb::Unit {}),
             GuestAction::Autostart => Kind::Autostart(pb::Unit {}),
             GuestAction::Restart => Kind::Restart(pb::Unit {}),
+            GuestAction::AfterCrash(delay) => Kind::AfterCrashMs(delay.0),
+            GuestAction::Reset => Kind::Reset(pb::Unit {}),
+            GuestAction::Evict => Kind::Evict(pb::Unit {}),
             GuestAction::Shutdown => Kind::Shutdown(pb::Unit {}),
             GuestAction::Destroy => Kind::Destroy(pb::Unit {}),
             GuestAction::Tag(change) => Kind::Tag(change.into()),
@@ -276,6 +291,9 @@ impl TryFrom<pb::GuestAction> for GuestAction {
             Kind::Start(pb::Unit {}) => Self::Start,
             Kind::Autostart(pb::Unit {}) => Self::Autostart,
             Kind::Restart(pb::Unit {}) => Self::Restart,
+            Kind::AfterCrashMs(delay) => Self::AfterCrash(Millis(delay)),
+            Kind::Reset(pb::Unit {}) => Self::Reset,
+            Kind::Evict(pb::Unit {}) => Self::Evict,
             Kind::Shutdown(pb::Unit {}) => Self::Shutdown,
             Kind::Destroy(pb::Unit {}) => Self::Destroy,
             Kind::Tag(change) => Self::Tag(required(Some(change), "tag")?),
@@ -307,6 +325,11 @@ impl From<Tracking> for pb::Tracking {
             undefined: tracking.undefined,
             definition_outdated: tracking.definition_outdated,
             left_down: tracking.left_down,
+            crash_restarts: tracking.crashes.restarts,
+            crashes_since_ms: tracking.crashes.since.0,
+            keeps_crashing: tracking.crashes.is_parked,
+            was_evicted: tracking.crashes.was_evicted,
+            proven_stopped: tracking.crashes.stopped.map(|token| token.0.0),
         }
     }
 }
@@ -322,6 +345,13 @@ impl TryFrom<pb::Tracking> for Tracking {
             undefined: message.undefined,
             definition_outdated: message.definition_outdated,
             left_down: message.left_down,
+            crashes: Crashes {
+                restarts: message.crash_restarts,
+                since: ClusterTime(message.crashes_since_ms),
+                is_parked: message.keeps_crashing,
+                was_evicted: message.was_evicted,
+                stopped: message.proven_stopped.map(|at| Token(LogIndex(at))),
+            },
         })
     }
 }
@@ -333,6 +363,9 @@ impl From<GuestEvent> for pb::GuestEvent {
             GuestEvent::Requested(action) => Kind::Requested(action.into()),
             GuestEvent::Done(action) => Kind::Done(action.into()),
             GuestEvent::Failed(reason) => Kind::Failed(reason),
+            GuestEvent::KeepsCrashing(restarts) => Kind::KeepsCrashing(restarts),
+            GuestEvent::Fault(kind) => Kind::Fault(pb::FaultKind::from(kind).into()),
+            GuestEvent::ProvenStopped => Kind::ProvenStopped(pb::Unit {}),
             GuestEvent::Forgotten(name) => Kind::Forgotten(name),
             GuestEvent::CopyStopped { was_only } => Kind::CopyStopped(was_only),
             GuestEvent::StateLeftBehind(kinds) => Kind::StateLeftBehind(kinds.into()),
@@ -349,6 +382,9 @@ impl TryFrom<pb::GuestEvent> for GuestEvent {
             Kind::Requested(action) => Self::Requested(required(Some(action), "requested")?),
             Kind::Done(action) => Self::Done(required(Some(action), "done")?),
             Kind::Failed(reason) => Self::Failed(reason),
+            Kind::KeepsCrashing(restarts) => Self::KeepsCrashing(restarts),
+            Kind::Fault(kind) => Self::Fault(number::<pb::FaultKind, _>(kind, "fault")?),
+            Kind::ProvenStopped(pb::Unit {}) => Self::ProvenStopped,
             Kind::Forgotten(name) => Self::Forgotten(name),
             Kind::CopyStopped(was_only) => Self::CopyStopped { was_only },
             Kind::StateLeftBehind(kinds) => Self::StateLeftBehind(required(Some(kinds), "state_left_behind")?),

@@ -5,6 +5,7 @@ use quorumfence_machine::{
     Millis, PowerJob, Token,
 };
 
+use super::monitor::unless_empty;
 use super::{Error, byte, missing, number, optional, optional_uuid, plain_enum, required, uuid};
 use crate::pb;
 
@@ -40,6 +41,7 @@ impl From<HostLife> for pb::HostLife {
             returned_ms: life.returned.0,
             returned_at: life.returned_at.0,
             drill: life.drill.map(Into::into),
+            monitors: unless_empty(life.monitors),
         }
     }
 }
@@ -65,6 +67,7 @@ impl TryFrom<pb::HostLife> for HostLife {
             returned: ClusterTime(life.returned_ms),
             returned_at: LogIndex(life.returned_at),
             drill: optional(life.drill, "drill")?,
+            monitors: optional(life.monitors, "monitors")?.unwrap_or_default(),
         })
     }
 }
@@ -130,6 +133,7 @@ impl From<HostStep> for pb::HostStep {
                 Kind::Drill(Drill { level: level.map(Into::into), assume_empty })
             }
             HostStep::DrillAdvance { after } => Kind::DrillAdvance(after.0),
+            HostStep::Monitor => Kind::Monitor(pb::Unit {}),
             HostStep::DeviceRead { device, power, as_of } => {
                 Kind::DeviceRead(DeviceRead { device, power: pb::Power::from(power).into(), as_of: as_of.0 })
             }
@@ -162,6 +166,7 @@ impl TryFrom<pb::HostStep> for HostStep {
                 Self::Drill { level: level.map(|level| byte(level, "drill.level")).transpose()?, assume_empty }
             }
             Kind::DrillAdvance(after) => Self::DrillAdvance { after: LogIndex(after) },
+            Kind::Monitor(pb::Unit {}) => Self::Monitor,
             Kind::DeviceRead(DeviceRead { device, power, as_of }) => Self::DeviceRead {
                 device,
                 power: number::<pb::Power, _>(power, "device_read.power")?,
@@ -200,6 +205,7 @@ impl From<HostEvent> for pb::HostEvent {
             HostEvent::Quarantined => Kind::Quarantined(pb::Unit {}),
             HostEvent::QuarantineEnded => Kind::QuarantineEnded(pb::Unit {}),
             HostEvent::Removed => Kind::Removed(pb::Unit {}),
+            HostEvent::Monitor(what) => Kind::Monitor(what.into()),
             HostEvent::DeviceTrusted { device } => Kind::DeviceTrusted(device),
             HostEvent::DeviceDistrusted { device } => Kind::DeviceDistrusted(device),
             HostEvent::DrillStarted { level } => Kind::DrillStarted(level.into()),
@@ -241,6 +247,7 @@ impl TryFrom<pb::HostEvent> for HostEvent {
             Kind::Quarantined(pb::Unit {}) => Self::Quarantined,
             Kind::QuarantineEnded(pb::Unit {}) => Self::QuarantineEnded,
             Kind::Removed(pb::Unit {}) => Self::Removed,
+            Kind::Monitor(what) => Self::Monitor(required(Some(what), "monitor")?),
             Kind::DeviceTrusted(device) => Self::DeviceTrusted { device },
             Kind::DeviceDistrusted(device) => Self::DeviceDistrusted { device },
             Kind::DrillStarted(level) => Self::DrillStarted { level: byte(level, "drill_started")? },

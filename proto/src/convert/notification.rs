@@ -94,6 +94,8 @@ impl From<Finding> for pb::Finding {
             Finding::HostStarted => Kind::HostStarted(pb::Unit {}),
             Finding::NotActedOn => Kind::NotActedOn(pb::Unit {}),
             Finding::NovaKnows => Kind::NovaKnows(pb::Unit {}),
+            Finding::Resolved => Kind::Resolved(pb::Unit {}),
+            Finding::Degraded => Kind::Degraded(pb::Unit {}),
             Finding::Instance { instance, ending } => Kind::Instance(pb::finding::Crashed {
                 instance: instance.0.into(),
                 ending: pb::RestartEnding::from(ending).into(),
@@ -118,6 +120,8 @@ impl TryFrom<pb::Finding> for Finding {
             Kind::HostStarted(pb::Unit {}) => Self::HostStarted,
             Kind::NotActedOn(pb::Unit {}) => Self::NotActedOn,
             Kind::NovaKnows(pb::Unit {}) => Self::NovaKnows,
+            Kind::Resolved(pb::Unit {}) => Self::Resolved,
+            Kind::Degraded(pb::Unit {}) => Self::Degraded,
             Kind::Instance(pb::finding::Crashed { instance, ending }) => Self::Instance {
                 instance: InstanceId(uuid(instance, "instance.instance")?),
                 ending: number::<pb::RestartEnding, _>(ending, "instance.ending")?,

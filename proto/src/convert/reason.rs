@@ -18,14 +18,15 @@ plain_enum!(Hold {
     Booting,
     ProbeFailed,
     PeersReturning,
-    NotOff
+    NotOff,
+    Dumping
 });
 
 /// Returns the reason that a client of release 0.1.0 shows for a hold: it refuses a reply with one that it does not know.
 fn nearest(hold: Hold) -> Kind {
     match hold {
         Hold::SegmentOff | Hold::Cancelled => Kind::Disarmed(pb::Unit {}),
-        Hold::PlannedStop | Hold::Booting => Kind::Maintenance(pb::Unit {}),
+        Hold::PlannedStop | Hold::Booting | Hold::Dumping => Kind::Maintenance(pb::Unit {}),
         Hold::Heard | Hold::Answers | Hold::Waiting | Hold::ProbeFailed | Hold::PeersReturning | Hold::NotOff => {
             Kind::WaitsForPermits(pb::Unit {})
         }

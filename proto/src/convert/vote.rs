@@ -7,7 +7,18 @@ use quorumfence_machine::{
 use super::{Error, missing, name, number, optional, plain_enum, required, uuid};
 use crate::pb;
 
-plain_enum!(Uncertainty { CutOff, AgentSilent, NeverSeen, RunsThere, Waiting, Stopping, Booting, ProbeFailed });
+plain_enum!(Uncertainty {
+    CutOff,
+    AgentSilent,
+    NeverSeen,
+    RunsThere,
+    Waiting,
+    Stopping,
+    Booting,
+    ProbeFailed,
+    Writing,
+    Dumping
+});
 
 impl From<Verdict> for pb::Verdict {
     fn from(verdict: Verdict) -> Self {
@@ -17,7 +28,12 @@ impl From<Verdict> for pb::Verdict {
             Verdict::Unreachable => Kind::Unreachable(pb::Unit {}),
             Verdict::PoweredOff => Kind::PoweredOff(pb::Unit {}),
             Verdict::CannotTell(
-                why @ (Uncertainty::Waiting | Uncertainty::Stopping | Uncertainty::Booting | Uncertainty::ProbeFailed),
+                why @ (Uncertainty::Waiting
+                | Uncertainty::Stopping
+                | Uncertainty::Booting
+                | Uncertainty::ProbeFailed
+                | Uncertainty::Writing
+                | Uncertainty::Dumping),
             ) => {
                 let kind = Some(Kind::CannotTell(pb::Uncertainty::AgentSilent.into()));
                 return Self { kind, exactly: Some(pb::Uncertainty::from(why).into()) };

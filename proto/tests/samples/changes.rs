@@ -271,8 +271,13 @@ pub(crate) fn verdicts() -> [Verdict; 7] {
             Verdict::CannotTell(Uncertainty::NeverSeen) => 5,
             Verdict::CannotTell(Uncertainty::RunsThere) => 6,
             Verdict::CannotTell(
-                Uncertainty::Waiting | Uncertainty::Stopping | Uncertainty::Booting | Uncertainty::ProbeFailed,
-            ) => unreachable!("their samples are in lifecycle.rs"),
+                Uncertainty::Waiting
+                | Uncertainty::Stopping
+                | Uncertainty::Booting
+                | Uncertainty::ProbeFailed
+                | Uncertainty::Writing
+                | Uncertainty::Dumping,
+            ) => unreachable!("their samples are in lifecycle.rs and crashes.rs"),
         };
         assert_eq!(place, at);
     }

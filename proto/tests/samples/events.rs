@@ -100,6 +100,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::guests::events());
     events.extend(super::lifecycle::events());
     events.extend(super::devices::events());
+    events.extend(super::crashes::events());
     named(events, event_name)
 }
 

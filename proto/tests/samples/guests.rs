@@ -23,8 +23,13 @@ const RESOURCES: [Resource; 8] = [
 ];
 
 fn actions() -> [GuestAction; 8] {
-    let tag =
-        TagChange { enabled: Some(false), priority: Some(7), may_lose: Some(BTreeSet::new()), autostart: Some(true) };
+    let tag = TagChange {
+        enabled: Some(false),
+        priority: Some(7),
+        may_lose: Some(BTreeSet::new()),
+        autostart: Some(true),
+        ..TagChange::default()
+    };
     [
         GuestAction::Start,
         GuestAction::Autostart,
@@ -58,6 +63,7 @@ fn guest_details() -> Added<Option<Arc<GuestDetails>>> {
         needs: RESOURCES.map(|resource| Need { resource, name: "n".into() }).into(),
         problem: "its tags differ".into(),
         digest: u64::MAX - 1,
+        ..GuestDetails::default()
     })))
 }
 
@@ -67,6 +73,7 @@ fn host_details() -> Added<Option<Arc<HostDetails>>> {
         guard_missing: true,
         unguarded: [OTHER_INSTANCE].into(),
         results: vec![RequestResult { instance: INSTANCE, token: TOKEN, failure: "no disk".into() }],
+        ..HostDetails::default()
     })))
 }
 
@@ -152,6 +159,7 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
                 undefined: true,
                 definition_outdated: true,
                 left_down: true,
+                ..Tracking::default()
             };
         } else {
             return None;

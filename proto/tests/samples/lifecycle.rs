@@ -145,6 +145,7 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
                 returned: ClusterTime(11),
                 returned_at: LogIndex(12),
                 drill: None,
+                monitors: Default::default(),
             };
         } else if let Record::Fence(row) = &mut record {
             *row.control = FenceControl {

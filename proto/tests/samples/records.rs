@@ -94,6 +94,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::lifecycle::records(&records));
     records.extend(super::devices::records(&records));
     records.extend(super::masakari::records(&records));
+    records.extend(super::crashes::records(&records));
     named(records, record_name)
 }
 
@@ -140,8 +141,8 @@ pub(crate) fn findings() -> [Finding; 9] {
             Finding::HostStarted => 6,
             Finding::NotActedOn => 7,
             Finding::Expired => 8,
-            // Among the samples of services and of restarts.
-            Finding::NovaKnows | Finding::Instance { .. } => 9,
+            // Among the samples of services, of restarts and of monitors.
+            Finding::NovaKnows | Finding::Instance { .. } | Finding::Resolved | Finding::Degraded => 9,
         };
         assert_eq!(place, at);
     }

@@ -13,10 +13,13 @@ use serde::{Deserialize, Serialize};
 pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
 pub use self::migration::Migration;
 pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange};
-use crate::{HostId, InstanceId};
+use crate::{ClusterTime, HostId, InstanceId, MonitorReport, Token};
 
 /// The highest recovery priority.
 pub const PRIORITY_MAX: u16 = 1000;
+
+/// The most restarts in place that a guest's tag may ask for.
+pub const RESTARTS_MAX: u32 = 100;
 
 /// What an agent reports about a guest, besides its state and its definition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -39,6 +42,10 @@ pub struct GuestDetails {
     pub problem: String,
     /// Fingerprint of its definition, which stands for the definition in a report that has no room for it.
     pub digest: u64,
+    /// Its own limit in place of the setting `max_restart_attempts`.
+    pub max_restarts: Option<u32>,
+    /// Whether it is checked through its QEMU guest agent.
+    pub heartbeat: bool,
 }
 
 /// A kind of state that may exist on one host only.
@@ -110,6 +117,8 @@ pub struct HostDetails {
     pub unguarded: BTreeSet<InstanceId>,
     /// The results of requests that the agent has carried out.
     pub results: Vec<RequestResult>,
+    /// What its monitors have found.
+    pub monitors: MonitorReport,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.
@@ -129,6 +138,23 @@ pub struct Tracking {
     pub definition_outdated: bool,
     /// It died with its host while evacuation was off, and has been neither started nor stopped since.
     pub left_down: bool,
+    /// Its recent restarts after crashes.
+    pub crashes: Crashes,
+}
+
+/// How often a guest was restarted after a crash.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Crashes {
+    /// The number of restarts.
+    pub restarts: u32,
+    /// When the first of them was requested.
+    pub since: ClusterTime,
+    /// Whether a move to another host was tried since.
+    pub was_evicted: bool,
+    /// The entry that proved it stopped for that move.
+    pub stopped: Option<Token>,
+    /// Whether it crashed once more, and waits for an operator.
+    pub is_parked: bool,
 }
 
 /// How the libvirt guests of a segment are placed.

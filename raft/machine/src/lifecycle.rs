@@ -6,7 +6,10 @@ mod text;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, ClusterTime, ControllerId, Drill, DrillFailure, LogIndex, Millis, Outcome, Power, Reason, Token};
+use crate::{
+    BootId, ClusterTime, ControllerId, Drill, DrillFailure, LogIndex, Millis, MonitorEvent, MonitorState, Outcome,
+    Power, Reason, Token,
+};
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
 pub const ORDER_LIFE: Millis = Millis(120_000);
@@ -57,6 +60,8 @@ pub struct HostLife {
     pub returned_at: LogIndex,
     /// The fence drill that is under way.
     pub drill: Option<Drill>,
+    /// The failures of its services and storage.
+    pub monitors: MonitorState,
 }
 
 /// An operator's order to fence a host.
@@ -134,6 +139,8 @@ pub enum HostStep {
     DrillAdvance { after: LogIndex },
     /// A controller read a device while the host was running. `as_of` is that of the device's status at the time.
     DeviceRead { device: String, power: Power, as_of: LogIndex },
+    /// The leader acts on what the host's monitors report.
+    Monitor,
 }
 
 impl HostStep {
@@ -143,7 +150,7 @@ impl HostStep {
             Self::Fence { .. } | Self::Cancel { .. } | Self::PowerOn | Self::EndQuarantine | Self::Remove => true,
             Self::Drill { .. } => true,
             Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
-            Self::DrillAdvance { .. } | Self::DeviceRead { .. } => false,
+            Self::DrillAdvance { .. } | Self::DeviceRead { .. } | Self::Monitor => false,
         }
     }
 }
@@ -189,6 +196,8 @@ pub enum HostEvent {
     DrillPassed { level: u8, off_took: Millis, boot_took: Millis },
     /// A drill ended at this level.
     DrillFailed { level: u8, why: DrillFailure },
+    /// Something happened to its services or storage.
+    Monitor(MonitorEvent),
 }
 
 /// Why a host is not powered off, beside the limits.
@@ -200,7 +209,7 @@ pub enum Hold {
     Cancelled,
     /// Controllers receive its heartbeats.
     Heard,
-    /// Its agent is silent, but the host answers a probe or runs a controller.
+    /// Its agent is silent, but the host answers a probe, writes storage heartbeats or runs a controller.
     Answers,
     /// It has not been silent for the segment's threshold.
     Waiting,
@@ -214,6 +223,8 @@ pub enum Hold {
     PeersReturning,
     /// Its fence was decided on a reading of Off that does not hold any more.
     NotOff,
+    /// It is saving a crash dump.
+    Dumping,
 }
 
 /// What the log knows about a host that is not simply up.

@@ -16,6 +16,7 @@ mod placement;
 mod quorum;
 mod recovery;
 mod report;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -32,12 +33,14 @@ pub use liveness::{
 pub use quorum::{lost_host_of, successors};
 pub(crate) use recovery::Pool;
 pub use report::{Decision, Reason, Report};
+pub use storage::{STORAGE_SILENCE, StorageEvidence, WATCHED_MAX, storage_witnesses};
 pub use verdict::ANSWER_FRESH;
 pub use view::{Heartbeat, HostObservation, Outage, PowerReading, View};
 
 use self::guard::LimitCache;
 use self::quorum::SurvivingVoters;
-use crate::{Change, Millis, State};
+use crate::state::monitor::{self, StorageCensus};
+use crate::{Change, HostStep, Millis, State};
 
 /// Decides what the leader proposes, and reports why the rest is held back.
 ///
@@ -54,6 +57,10 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
         fencing::decide(state, host, &mut cache, &mut survivors, &mut decision);
         lifecycle::decide(state, host, clock, &mut survivors, &mut decision);
         admission::decide(state, host, view, now, clock, &mut decision);
+    }
+    let mut census = StorageCensus::default();
+    for host in state.hosts_with_monitor_work().filter(|host| monitor::is_due(state, host, clock, &mut census)) {
+        decision.propose(Change::Host { host: host.id.clone(), step: HostStep::Monitor });
     }
     recovery::decide(state, view, now, clock, &mut decision);
     openstack::decide(state, &mut decision);

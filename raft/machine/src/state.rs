@@ -18,6 +18,7 @@ mod indexed;
 mod instance;
 pub(crate) mod lifecycle;
 mod location;
+pub(crate) mod monitor;
 mod openstack;
 mod recovery;
 mod reserve;

@@ -21,6 +21,7 @@
 //! | 3 | definitions are compressed before they are sealed |
 //! | 3 | an instance of Nova whose tags could not be read waits until they are |
 //! | 4 | libvirt guests: the start guard, checks of targets, requests, adoption, readmission while disarmed |
+//! | 4 | monitors: restarts and moves of failed guests, restarts of services, degraded hosts, storage heartbeats, kdump |
 //! | 4 | hosts: planned stops, read-only and withdrawn fences, power control, quarantine, several probes, locations |
 //! | 4 | fencing devices: named drivers, options, time budgets, trust, drills; only a wrong password is final |
 //! | 4 | Nova: failures are shown as notifications and maintenance; aliases; restored states; longer intents |
@@ -31,8 +32,8 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Event, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role, Segment,
-    Uncertainty, Verdict, Vote,
+    Change, Destination, Device, Driver, Event, Finding, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role,
+    Segment, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -61,6 +62,8 @@ impl Version {
     pub const GENERAL_DEVICES: Self = Self(4);
     /// From this one on failures of Nova hosts show in the Masakari API, and objects may have OpenStack's names.
     pub const REPLACES_MASAKARI: Self = Self(4);
+    /// From this one on the log has what agents' monitors find.
+    pub const HAS_MONITORS: Self = Self(4);
 }
 
 impl Default for Version {
@@ -93,6 +96,7 @@ impl Event {
                 | Self::PlacementChanged { .. }
                 | Self::HostChanged { .. }
                 | Self::PolicyChanged(_)
+                | Self::NotificationSettled { finding: Finding::Resolved | Finding::Degraded, .. }
         ) || matches!(self, Self::FenceAttemptFailed { why, .. } if why.is_of_general_devices())
             || matches!(self, Self::HostEnrolled { levels, .. } if levels.concat().contains(&Driver::Named));
         version >= Version::GUARDS_GUESTS || !is_new
@@ -109,6 +113,7 @@ impl Verdict {
             Uncertainty::Waiting | Uncertainty::Stopping | Uncertainty::Booting | Uncertainty::ProbeFailed => {
                 Version::PROTECTS_HOSTS
             }
+            Uncertainty::Writing | Uncertainty::Dumping => Version::HAS_MONITORS,
         }
     }
 }

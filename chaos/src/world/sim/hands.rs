@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_drivers::lab::Laboratory;
+use quorumfence_drivers::lab::{GuestMode, Laboratory};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
     Actor, Change, ControllerId, GuestAction, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, WallMillis,
@@ -95,6 +95,11 @@ impl Sim {
             GuestStep::OptIn | GuestStep::OptOut => {
                 return self.laboratory().tag_instance(instance, step == GuestStep::OptIn);
             }
+            GuestStep::Crash => return self.kill_guest(instance),
+            GuestStep::Hang => return self.laboratory().set_guest(instance, GuestMode::Hangs),
+            GuestStep::FreezeAgent => return self.laboratory().set_guest(instance, GuestMode::AgentFrozen),
+            GuestStep::IoError => return self.laboratory().set_guest(instance, GuestMode::IoError),
+            GuestStep::Recover => return self.laboratory().set_guest(instance, GuestMode::Works),
             GuestStep::RequestStart => Change::InstanceRequest { instance, action: GuestAction::Start },
             GuestStep::RequestStop => Change::InstanceRequest { instance, action: GuestAction::Shutdown },
             GuestStep::Forget => Change::InstanceForget { instance },

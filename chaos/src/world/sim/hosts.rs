@@ -39,7 +39,7 @@ pub(super) const STRANGER: SystemUuid = SystemUuid([0xee; 16]);
 /// One host of the simulation.
 #[derive(Debug)]
 pub(super) struct Seated {
-    number: u8,
+    pub(super) number: u8,
     /// The agent's process.
     pub(super) node: Arc<Node>,
     /// The boot that the agent runs in; none while it does not.
@@ -135,6 +135,9 @@ impl Sim {
                 host: host.clone(),
                 fact: HostFact::Probed { networks: 1 + u8::from(storage_ping) },
             });
+        }
+        if self.monitors {
+            self.record.see(Seen::Host { host: host.clone(), fact: HostFact::Monitored });
         }
         if let Some(levels) = &machine.levels {
             self.propose(Change::HostEnrol { host: host.clone(), enrolment: enrolment(number, levels, &pings) })
@@ -252,7 +255,7 @@ impl Sim {
 
     fn start_agent(&mut self, host: &HostId, boot: BootId, after: Duration) {
         let seats = self.seats.keys().map(|id| Peer { id: *id, address: address(*id) }).collect();
-        let hypervisor = self.laboratory().hypervisor(host);
+        let (hypervisor, monitors) = (self.laboratory().hypervisor(host), self.monitors_of(host));
         let link = SimLink { ether: Arc::clone(&self.ether), host: host.clone() };
         let Some(seated) = self.hosts.get_mut(host) else { return };
         seated.node.kill();
@@ -287,6 +290,7 @@ impl Sim {
                 *known.lock().unwrap_or_else(PoisonError::into_inner) = Some(controllers.clone());
             }),
             laboratory: false,
+            monitors,
         };
         let (stop, stopped) = oneshot::channel();
         seated.stop = Some(stop);

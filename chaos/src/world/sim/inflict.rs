@@ -261,6 +261,7 @@ impl Sim {
     fn heal(&mut self) {
         self.ether.heal_all();
         self.heal_lifecycle();
+        self.heal_monitored();
         self.ether.set_weather(Sky::FAIR);
         let hosts: Vec<HostId> = self.hosts.keys().cloned().collect();
         for host in &hosts {

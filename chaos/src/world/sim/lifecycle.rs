@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorumfence_drivers::lab::ServiceMode;
 use quorumfence_machine::{
     BootId, Change, HostId, HostStep, Inheritable, LocationId, LocationPolicy, Millis, PolicyChange, PolicyField,
     Segment, SegmentPatch, State, StopKind,
@@ -55,6 +56,12 @@ impl Sim {
             HostAction::StorageDown => self.ether.set_storage_link(host, false),
             HostAction::StorageUp => self.ether.set_storage_link(host, true),
             HostAction::Unread(time) => self.ether.delay_reads(host, time.into()),
+            HostAction::ServiceFails => self.laboratory().set_service(host, ServiceMode::Failed),
+            HostAction::ServiceBreaks => self.laboratory().set_service(host, ServiceMode::Broken),
+            HostAction::ServiceWorks => self.laboratory().set_service(host, ServiceMode::Works),
+            HostAction::MountHangs => self.laboratory().set_mount(host, true),
+            HostAction::MountWorks => self.laboratory().set_mount(host, false),
+            HostAction::Kdump => self.send_kdump(host),
         }
     }
 

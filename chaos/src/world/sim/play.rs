@@ -100,6 +100,7 @@ impl Run {
         let plan = Plan::of(self.seed);
         let plan = if self.shape.nova { plan.on_nova() } else { plan };
         let plan = if self.shape.defined { plan.with_defined_guests() } else { plan };
+        let plan = if self.shape.monitors { plan.with_monitors() } else { plan };
         Plan { shape: self.shape.clone(), chaos: self.chaos, ..plan }.with_lifecycle(self.shape.lifecycle)
     }
 
@@ -180,6 +181,7 @@ impl Sim {
         self.storage_ping = shape.storage_ping();
         self.upgraded = shape.lifecycle.is_some();
         self.guests = shape.guests();
+        self.monitors = shape.monitors;
         for (drift, id) in shape.drift.iter().zip(1..) {
             self.rates.insert(ControllerId(id), Rate::new(*drift));
         }
@@ -245,7 +247,9 @@ impl Sim {
             }
             self.attend().await;
             self.guide_agents();
-            if clients.are_gone() && self.is_well(stays_off.as_ref()) {
+            // A crash from just before may not be reported yet.
+            let is_reported = !self.monitors || now - healed >= SEEN_AFTER;
+            if clients.are_gone() && is_reported && self.is_well(stays_off.as_ref()) {
                 if let Some(outage) = outage.take() {
                     self.suffer(outage).await;
                     continue;
@@ -392,7 +396,12 @@ fn is_settled(state: &State, stays_off: Option<&Dark>) -> bool {
             && host.agent.iter().flat_map(|agent| agent.details.iter()).any(|all| !all.results.is_empty())
     };
     let returns = |host: &Host| host.up_boot().is_some() && host.service.returns;
-    let is_idle = state.hosts().all(|host| host.life.power.is_none() && !has_results(host) && !returns(host));
+    let is_degraded = |host: &Host| {
+        !host.life.monitors.unnotified.is_empty() || (host.up_boot().is_some() && host.life.monitors.degraded)
+    };
+    let is_idle = state
+        .hosts()
+        .all(|host| host.life.power.is_none() && !has_results(host) && !returns(host) && !is_degraded(host));
     agreed
         && is_idle
         && !is_asked

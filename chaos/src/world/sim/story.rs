@@ -88,6 +88,7 @@ impl Sim {
         self.record.see(Seen::Opened { run: "story".into(), settings: settings.clone(), segment: segment.clone() });
         self.host_nova(&segment);
         self.guests = scene.guests;
+        self.monitors = scene.monitors;
         self.first_controller(settings).await?;
         for number in 2..=scene.controllers {
             self.join_controller(u64::from(number)).await?;

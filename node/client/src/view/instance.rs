@@ -31,6 +31,9 @@ pub struct InstanceView {
     defined: bool,
     cluster_autostart: bool,
     may_lose: Vec<&'static str>,
+    /// `None` where the cluster's setting counts.
+    max_restart_attempts: Option<u32>,
+    heartbeat: bool,
     disk_lock: Option<&'static str>,
     pending: Vec<String>,
     problem: Option<String>,
@@ -74,6 +77,8 @@ impl InstanceView {
             defined: !instance.tracking.undefined,
             cluster_autostart: details.is_some_and(|details| details.autostart),
             may_lose: details.iter().flat_map(|details| &details.may_lose).copied().map(StateKind::name).collect(),
+            max_restart_attempts: details.and_then(|details| details.max_restarts),
+            heartbeat: details.is_some_and(|details| details.heartbeat),
             disk_lock: disk_lock(&instance.definition),
             pending: instance.tracking.requests.iter().map(|request| request.action.to_string()).collect(),
             problem: details.and_then(|details| text(&details.problem)),
@@ -152,6 +157,8 @@ pub fn instance_facts(instance: &InstanceView) -> String {
     lines.extend(definition.map(|kind| ("definition", kind.into())));
     lines.extend(instance.cluster_autostart.then(|| ("autostart", "by the cluster".into())));
     lines.extend((!instance.may_lose.is_empty()).then(|| ("may lose", instance.may_lose.join(", "))));
+    lines.extend(instance.max_restart_attempts.map(|most| ("restart attempts", most.to_string())));
+    lines.extend(instance.heartbeat.then(|| ("heartbeat", "through its guest agent".into())));
     lines.extend(instance.pending.iter().map(|request| ("pending", request.clone())));
     lines.extend(instance.problem.clone().map(|problem| ("problem", problem)));
     lines.extend(instance.last_failure.clone().map(|failure| ("last failure", failure)));

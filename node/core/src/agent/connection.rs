@@ -13,7 +13,7 @@ use quorumfence_machine::{Custody, CustodyMode, Input, LogIndex, Millis};
 use quorumfence_raft::{Clock, Failpoint, Peer, Runtime};
 use tokio::sync::mpsc;
 
-use super::{ConnectionHandle, Shared};
+use super::{ConnectionHandle, Shared, monitors};
 use crate::environment::{AgentEnvironment, Link};
 use crate::message::{Ack, AgentMessage, Beat, ControllerMessage};
 
@@ -232,6 +232,11 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
                     .fetch_max(ack.applied.max(ack.list_as_of.unwrap_or_default()).0, Ordering::SeqCst);
                 self.shared.list_as_of.send_if_modified(|known| advance(ack.list_as_of, known));
                 self.shared.renew.send_if_modified(|known| advance(ack.renew, known));
+                let readings = monitors::storage::readings(self.shared, &ack.watch);
+                if !readings.is_empty() {
+                    // If the queue is full, the next acknowledgement asks again.
+                    drop(self.messages.try_send(AgentMessage::Peers(readings)));
+                }
                 self.take_custody(ack);
             }
             ControllerMessage::Order(order) => {

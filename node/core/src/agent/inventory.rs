@@ -12,7 +12,7 @@ use quorumfence_machine::{
 };
 use quorumfence_raft::{Clock, Failpoint, Runtime};
 
-use super::{Shared, custody, limits, requests};
+use super::{Shared, custody, limits, monitors, requests};
 use crate::environment::AgentEnvironment;
 
 /// Timeout for listing the instances.
@@ -97,7 +97,8 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
         last.iter().flat_map(|last| &last.instances).filter_map(|row| Some((row.id, row.details.as_ref()?.digest)));
     limits::fit(&mut domains, &shared.guests.custody(), &digests.collect());
     shared.guests.listed(&domains, shared.hypervisor.guard_table().enforced);
-    let details = host_details(shared, &domains, results);
+    monitors::guests::listed(shared, &domains);
+    let mut details = host_details(shared, &domains, results);
     let must_report = shared.guests.must_report.swap(false, Ordering::SeqCst);
     let mut instances: Vec<InstanceReport> = domains.into_iter().map(row).collect();
     instances.sort_by_key(|row| row.id);
@@ -105,6 +106,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     let (running, moving) = (are(InstanceState::Running), are(InstanceState::Moving));
     shared.handle(Input::Inventory(Inventory { as_of, running, moving }));
     shared.report.send_if_modified(|last| {
+        details.monitors = shared.monitor_report();
         let report = AgentReport {
             boot: shared.boot,
             system_uuid: shared.system_uuid,

@@ -9,7 +9,7 @@ use quorumfence_drivers::order::{GuestControl, MigrationPlan, Operation, StartPl
 use quorumfence_machine::{GuestAction, InstanceId, Location, Millis, Outcome, RequestResult, Token};
 use quorumfence_raft::{Clock, Runtime};
 
-use super::{Shared, orders};
+use super::{Shared, monitors, orders};
 use crate::environment::AgentEnvironment;
 
 /// Timeout for one hypervisor call.
@@ -21,8 +21,19 @@ const RETRY_UNANSWERED: Millis = Millis(1000);
 /// Retry delay for a refused automatic start: its storage may not be mounted yet.
 const RETRY_REFUSED: Millis = Millis(30_000);
 
+/// How often an eviction looks whether the start guard has its table.
+const RETRY_GUARD: Millis = Millis(100);
+
 /// The one outgoing migration, by its request. It yields the pause before its next try, and dropping it aborts it.
 type Outgoing<'a> = Option<((InstanceId, Token), BoxFuture<'a, Option<Millis>>)>;
+
+/// What earlier tries of a request have done.
+#[derive(Debug)]
+struct Progress {
+    first_tried: Millis,
+    /// The hung guest of a reset is destroyed.
+    is_destroyed: bool,
+}
 
 /// Carries out requests one after another, as libvirt's own autostart does, and a migration beside them. Never ends by
 /// itself.
@@ -30,10 +41,12 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
     let mut custody_updates = shared.guests.custody.subscribe();
     // When a request is tried next; `None` once it is finished.
     let mut next_try: BTreeMap<(InstanceId, Token), Option<Millis>> = BTreeMap::new();
+    let mut progress: BTreeMap<(InstanceId, Token), Progress> = BTreeMap::new();
     let mut outgoing: Outgoing<'_> = None;
     loop {
         let open = custody_updates.borrow_and_update().1.requests.clone();
         next_try.retain(|request, _| open.contains(request));
+        progress.retain(|request, _| open.contains(request));
         shared.results().retain(|request, _| open.contains(request));
         outgoing = outgoing.filter(|(request, _)| open.contains(request));
         let now = shared.clock.now();
@@ -42,7 +55,9 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
             .filter_map(|request| Some((*next_try.get(request).unwrap_or(&Some(Millis::ZERO)).as_ref()?, *request)));
         let due = due.min_by_key(|(at, _)| *at);
         if let Some((_, (instance, token))) = due.filter(|(at, _)| *at <= now) {
-            let pause = attempt(shared, instance, token, &mut outgoing).await;
+            let progress =
+                progress.entry((instance, token)).or_insert(Progress { first_tried: now, is_destroyed: false });
+            let pause = attempt(shared, instance, token, progress, &mut outgoing).await;
             next_try.insert((instance, token), pause.map(|pause| shared.clock.now() + pause));
             continue;
         }
@@ -75,13 +90,35 @@ async fn attempt<'a, E: AgentEnvironment>(
     shared: &'a Shared<E>,
     instance: InstanceId,
     token: Token,
+    progress: &mut Progress,
     outgoing: &mut Outgoing<'a>,
 ) -> Option<Millis> {
-    let Some((operation, is_automatic)) = confirmed(shared, instance, token).await else {
+    let Some((operation, action)) = confirmed(shared, instance, token).await else {
         return Some(RETRY_UNANSWERED);
     };
+    let age = shared.clock.now() - progress.first_tried;
+    if let Some(delay) = action.crash_delay().filter(|delay| age < *delay) {
+        return Some(delay - age);
+    }
+    if action == GuestAction::Evict && !is_start_refused(shared, instance) {
+        return Some(RETRY_GUARD);
+    }
+    if matches!(action, GuestAction::Reset | GuestAction::Evict) && !progress.is_destroyed {
+        let Some(is_alive) = monitors::guests::is_alive(shared, instance).await else { return Some(RETRY_UNANSWERED) };
+        if is_alive {
+            report(shared, instance, token, "it works again, and was left running".into());
+            return None;
+        }
+        if shared.hypervisor.operate(instance, Operation::Destroy, DEADLINE).await != Outcome::Observed(()) {
+            return Some(RETRY_UNANSWERED);
+        }
+        monitors::guests::destroyed(shared, instance);
+        progress.is_destroyed = true;
+        // A stop can take long, so what follows is confirmed again.
+        return Some(Millis::ZERO);
+    }
     let Operation::Migrate(plan) = &operation else {
-        return execute(shared, instance, token, operation, DEADLINE, is_automatic).await;
+        return execute(shared, instance, token, operation, DEADLINE, action.is_automatic()).await;
     };
     if outgoing.is_some() {
         return Some(RETRY_UNANSWERED);
@@ -108,25 +145,35 @@ async fn execute<E: AgentEnvironment>(
             (Outcome::Unknown(quorumfence_machine::Doubt::Internal), Some(reason)) => reason,
             (Outcome::Unknown(_), _) => return Some(RETRY_UNANSWERED),
         };
-    tracing::info!(host = %shared.host, %instance, %token, failure, "carried out a request");
     let pause = (is_automatic && !failure.is_empty()).then_some(RETRY_REFUSED);
-    shared.results().insert((instance, token), RequestResult { instance, token, failure });
-    shared.guests.report_again();
+    report(shared, instance, token, failure);
     pause
 }
 
-/// Returns what to do for a request that a quorum confirms, and whether the request is automatic.
+fn report<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId, token: Token, failure: String) {
+    tracing::info!(host = %shared.host, %instance, %token, failure, "carried out a request");
+    shared.results().insert((instance, token), RequestResult { instance, token, failure });
+    shared.guests.report_again();
+}
+
+/// Returns whether the start guard refuses a guest even while this agent is away. Only then does a stop prove anything.
+fn is_start_refused<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> bool {
+    let table = shared.hypervisor.guard_table();
+    table.enforced && table.ownership(&instance, shared.boot).is_none_or(|known| known.location == Location::Undecided)
+}
+
+/// Returns what to do for a request that a quorum confirms, and the request's action.
 async fn confirmed<E: AgentEnvironment>(
     shared: &Shared<E>,
     instance: InstanceId,
     token: Token,
-) -> Option<(Operation, bool)> {
+) -> Option<(Operation, GuestAction)> {
     let record = orders::guest_record(shared, instance).await.filter(|record| record.boot == shared.boot)?;
     let action = &record.requests.iter().find(|request| request.token == token)?.action;
     let operation = match (action, &record.ownership.location) {
         (GuestAction::Tag(change), _) => Operation::Tag(change.clone()),
         (GuestAction::Shutdown, _) => Operation::Shutdown,
-        (GuestAction::Destroy, _) => Operation::Destroy,
+        (GuestAction::Destroy | GuestAction::Evict, _) => Operation::Destroy,
         (GuestAction::Migrate(migration), _) => {
             let plan = Box::new(MigrationPlan::of(migration, &record));
             if record.is_owner { Operation::Migrate(plan) } else { Operation::PrepareMigration(plan) }
@@ -135,7 +182,16 @@ async fn confirmed<E: AgentEnvironment>(
         (_, Location::Here) | (GuestAction::Start, Location::Migrated) => {
             Operation::Start { definition: record.definition.clone(), plan: StartPlan::of(&record) }
         }
-        (GuestAction::Start | GuestAction::Autostart | GuestAction::Restart, _) => return None,
+        (
+            GuestAction::Start
+            | GuestAction::Autostart
+            | GuestAction::Restart
+            | GuestAction::AfterCrash(_)
+            | GuestAction::Reset,
+            _,
+        ) => {
+            return None;
+        }
     };
-    Some((operation, action.is_automatic()))
+    Some((operation, action.clone()))
 }

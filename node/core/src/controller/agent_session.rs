@@ -7,8 +7,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, Custody, HostId, InstanceId, LogIndex, Millis, RECONNECT_TIME, State, inventory,
-    late_after, outage,
+    AgentReport, Answer, BootId, Custody, HostId, InstanceId, LogIndex, Millis, PeerReading, RECONNECT_TIME, State,
+    inventory, late_after, outage,
 };
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
@@ -95,7 +95,7 @@ impl<E: Environment> AgentSession<E> {
         loop {
             match self.outbound.recv().await? {
                 OutboundMessage::Order(order) => return Some(ControllerMessage::Order(*order)),
-                OutboundMessage::RequestInventory => {
+                OutboundMessage::RepeatAck => {
                     if let Some(ack) = self.repeat_ack() {
                         return Some(ControllerMessage::Ack(ack));
                     }
@@ -110,6 +110,7 @@ impl<E: Environment> AgentSession<E> {
             AgentMessage::Beat(beat) => return Some(ControllerMessage::Ack(self.beat(beat))),
             AgentMessage::Report(report) => self.report(report),
             AgentMessage::Answer(answer) => self.answer(answer),
+            AgentMessage::Peers(readings) => self.peers(&readings),
         }
         None
     }
@@ -167,7 +168,7 @@ impl<E: Environment> AgentSession<E> {
         self.acknowledge(&beat, &facts, applied)
     }
 
-    /// Repeats the last acknowledgement with current values, to request an inventory.
+    /// Repeats the last acknowledgement with current values, to request an inventory or a restart.
     fn repeat_ack(&mut self) -> Option<Ack> {
         let beat = self.last?;
         let applied = *self.shared.replica.applied().borrow();
@@ -176,10 +177,10 @@ impl<E: Environment> AgentSession<E> {
     }
 
     fn acknowledge(&mut self, beat: &Beat, facts: &AckInputs, applied: LogIndex) -> Ack {
-        let (peers, list_as_of) = {
+        let (peers, list_as_of, watch) = {
             let local = self.shared.local();
             let unlisted = local.unlisted.get(&self.host).copied();
-            (Arc::clone(&local.peers), unlisted.max(facts.new_boot_since))
+            (Arc::clone(&local.peers), unlisted.max(facts.new_boot_since), local.witnesses.get(&self.host).cloned())
         };
         let known =
             self.sent_controllers.as_ref().is_some_and(|sent_controllers| Arc::ptr_eq(sent_controllers, &peers));
@@ -196,6 +197,7 @@ impl<E: Environment> AgentSession<E> {
             renew: facts.renew,
             stop_logged: beat.stop.map(|_| facts.stop_logged),
             custody: self.changed_custody(beat.boot, applied),
+            watch: watch.unwrap_or_default(),
         }
     }
 
@@ -245,6 +247,16 @@ impl<E: Environment> AgentSession<E> {
         } else {
             self.shared.local().settle(&self.host, report, listed);
         }
+    }
+
+    /// Takes the readings of those hosts that this agent is a witness of.
+    fn peers(&self, readings: &[PeerReading]) {
+        let (now, local) = (self.shared.clock.now(), &mut *self.shared.local());
+        let Some(watched) = local.witnesses.get(&self.host) else { return };
+        readings
+            .iter()
+            .filter(|reading| watched.contains(&reading.host))
+            .for_each(|reading| local.view.read_storage(reading, now));
     }
 
     fn answer(&self, answer: Answer) {

@@ -52,6 +52,7 @@ fn reason_name(reason: &Reason) -> &'static str {
         Reason::Host(Hold::ProbeFailed) => "probe_failed",
         Reason::Host(Hold::PeersReturning) => "peers_returning",
         Reason::Host(Hold::NotOff) => "not_off",
+        Reason::Host(Hold::Dumping) => "dumping",
     }
 }
 

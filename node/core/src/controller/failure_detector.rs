@@ -19,7 +19,7 @@ use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{
     Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, Power, Settings, State, Verdict, Vote,
-    judge_changes, outage, suspects,
+    judge_changes, outage, storage_witnesses, suspects,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, Members, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
@@ -249,6 +249,7 @@ impl<E: Environment> FailureDetector<E> {
             let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
             self.overload_guard.withhold(uncast, &mut local, is_unprobed, now);
             local.judged = now;
+            local.witnesses = storage_witnesses(state, &local.view, now);
             if let Some(outage) = outage(state, &local.view, now) {
                 local.view.outage = Some(outage);
             }

@@ -1,10 +1,12 @@
 //! Local state: a controller's unreplicated data, behind one briefly held lock.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, Answer, Event, HostEvent, HostId, InstanceId, LogIndex, Millis, Order, Outcome, State, Token, View,
+    AgentReport, Answer, Event, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Millis, Order, Outcome, State,
+    Token, View,
 };
 use tokio::sync::mpsc;
 
@@ -47,6 +49,10 @@ pub struct LocalState {
     pub(crate) handover: Option<(Millis, Millis)>,
     /// Tasks that wait for an agent's answer, by order.
     pub(crate) waiting: BTreeMap<OrderKey, mpsc::Sender<Answer>>,
+    /// The silent hosts whose storage heartbeats each agent is asked to read.
+    pub(crate) witnesses: BTreeMap<HostId, Vec<HostId>>,
+    /// The address from which each host's agent connected last.
+    pub(crate) addresses: BTreeMap<HostId, IpAddr>,
     /// The members of the group.
     pub(crate) peers: Arc<Controllers>,
     /// Counters for metrics.
@@ -80,8 +86,8 @@ pub(crate) struct Disconnect {
 pub(crate) enum OutboundMessage {
     /// Execute an order. Boxed, because every session reserves room for many messages.
     Order(Box<Order>),
-    /// Take the inventory that `LocalState::unlisted` asks for, without waiting for the next heartbeat.
-    RequestInventory,
+    /// Repeat the last acknowledgement with current values, without waiting for the next heartbeat.
+    RepeatAck,
 }
 
 /// A report that matched the replicated state.
@@ -141,7 +147,7 @@ impl LocalState {
                 && let Some(session) = self.sessions.get(host)
             {
                 // If the queue is full, the next acknowledgement carries the request.
-                drop(session.outbound.try_send(OutboundMessage::RequestInventory));
+                drop(session.outbound.try_send(OutboundMessage::RepeatAck));
             }
         }
     }
@@ -238,6 +244,15 @@ impl LocalState {
         self.settled.remove(host);
     }
 
+    /// Tells an agent at once that a failed guest is to be restarted.
+    pub(crate) fn hasten(&self, event: &Event) {
+        if let Event::InstanceChanged { host, what: GuestEvent::Requested(action), .. } = event
+            && let Some(session) = self.sessions.get(host).filter(|_| action.is_remedy())
+        {
+            drop(session.outbound.try_send(OutboundMessage::RepeatAck));
+        }
+    }
+
     /// Drops what an event has made obsolete.
     pub(crate) fn forget(&mut self, event: &Event) {
         if let Event::HostEnrolled { host, .. } | Event::HostReleased { host } = event {
@@ -247,6 +262,7 @@ impl LocalState {
             self.view.hypervisors_down.remove(host);
             self.hypervisor_down_since.remove(host);
             self.readiness.remove(host);
+            self.addresses.remove(host);
             self.probes.remove(host);
             self.sessions.remove(host);
             self.drop_report(host);

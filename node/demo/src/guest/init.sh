@@ -23,6 +23,15 @@ if [ -d /modules ]; then
     record=0
 fi
 
+if [ -x /bin/qemu-ga ]; then
+    insmod /modules/virtio_console.ko
+    mkdir /sys /run
+    mount -t sysfs sys /sys
+    until port=$(grep -l guest_agent /sys/class/virtio-ports/*/name 2>/dev/null); do sleep 0.1; done
+    port=${port%/name}
+    /bin/qemu-ga --method virtio-serial --path "/dev/${port##*/}" --statedir /run &
+fi
+
 # Writes one record. Direct reads and writes see what other hosts wrote. A call that fails changes nothing here.
 log() {
     while :; do

@@ -49,6 +49,8 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
     let mut details = GuestDetails {
         autostart: metadata::element(domain, AUTOSTART_NAMESPACE).is_some(),
         may_lose: protection.may_lose,
+        max_restarts: protection.max_restarts,
+        heartbeat: protection.heartbeat,
         problem: one_line(&Vec::from_iter(problems).join("; ")),
         digest,
         ..GuestDetails::default()

@@ -27,6 +27,7 @@ use super::guard::GuardFiles;
 use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
 
 mod events;
+mod guest_agents;
 mod host;
 mod incoming;
 mod inventory;
@@ -39,6 +40,7 @@ mod start;
 mod state;
 
 use events::EventState;
+pub use guest_agents::GuestAgents;
 use memory::InventoryCache;
 use session::{Call, ConnectionManager, Session};
 use stamp::DirectoryTimes;
@@ -219,6 +221,7 @@ impl Hypervisor for Libvirt {
         let list = move |session: &Session| {
             let mut host = host::view(session.connect(), session.cpus());
             let mut domains = inventory::list(session.connect(), &host)?;
+            host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
             if let Some(files) = files {
                 host.details.guard_missing = !files.is_loaded();
                 domains
@@ -234,6 +237,7 @@ impl Hypervisor for Libvirt {
                 domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
             });
             // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
+            let domains = self.memory.with_crashed(domains, &self.event_state.crashed());
             self.memory.with_migrated(domains, &self.event_state.migrated())
         })
     }
@@ -272,6 +276,9 @@ impl GuestControl for Libvirt {
     async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {
         type Order = Box<dyn FnOnce(&Session, InstanceId) -> Result<(), Failure> + Send>;
         let takes_autostart = operation == Operation::TakeAutostart;
+        if matches!(operation, Operation::Shutdown | Operation::Destroy) {
+            self.event_state.forget_crash(instance);
+        }
         let order: Order = match operation {
             Operation::Start { definition, plan } => {
                 let started = self.start_guest(instance, definition, plan, deadline, REQUEST_LIFE).await;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{StateKind, TagChange};
+use quorumfence_machine::{RESTARTS_MAX, StateKind, TagChange};
 use roxmltree::Node;
 
 use super::definition::{self, Error, PRIORITY_DEFAULT, TAG_NAMESPACE, child};
@@ -24,11 +24,21 @@ pub struct Protection {
     pub priority: u16,
     /// The host-local state that a recovery may leave behind.
     pub may_lose: BTreeSet<StateKind>,
+    /// Its own limit of restarts in place.
+    pub max_restarts: Option<u32>,
+    /// Whether it is checked through its QEMU guest agent.
+    pub heartbeat: bool,
 }
 
 impl Default for Protection {
     fn default() -> Self {
-        Self { enabled: false, priority: PRIORITY_DEFAULT, may_lose: BTreeSet::new() }
+        Self {
+            enabled: false,
+            priority: PRIORITY_DEFAULT,
+            may_lose: BTreeSet::new(),
+            max_restarts: None,
+            heartbeat: false,
+        }
     }
 }
 
@@ -48,10 +58,19 @@ impl Protection {
         let priority = priority.map_err(|error| problems.insert(error.to_string()));
         let may_lose = StateKind::parse_list(tag.attribute("may-lose").unwrap_or("none"));
         let may_lose = may_lose.map_err(|error| problems.insert(format!("in the tag's may-lose, {error}")));
+        let max_restarts =
+            tag.attribute("max-restarts").map(|text| text.trim().parse().ok().filter(|most| *most <= RESTARTS_MAX));
+        if max_restarts == Some(None) {
+            problems.insert(format!("the tag's max-restarts is not a number from 0 to {RESTARTS_MAX}"));
+        }
+        let heartbeat = definition::enabled(tag.attribute("heartbeat"));
+        let heartbeat = heartbeat.map_err(|_| problems.insert("the tag's heartbeat is neither true nor false".into()));
         Some(Self {
             enabled: enabled.unwrap_or(false),
             priority: priority.unwrap_or(PRIORITY_DEFAULT),
             may_lose: may_lose.unwrap_or_default(),
+            max_restarts: max_restarts.flatten(),
+            heartbeat: heartbeat.unwrap_or(false),
         })
     }
 
@@ -63,6 +82,8 @@ impl Protection {
                 enabled: persistent.enabled && live.enabled,
                 priority: persistent.priority,
                 may_lose: &persistent.may_lose & &live.may_lose,
+                max_restarts: persistent.max_restarts,
+                heartbeat: persistent.heartbeat && live.heartbeat,
             },
             (one, other) => one.or(other).unwrap_or_default(),
         }
@@ -70,19 +91,23 @@ impl Protection {
 
     /// Returns the tag that a listed guest gets by a change; `None` if the change is only about autostart.
     pub fn changed(guest: &crate::order::Domain, change: &TagChange) -> Option<Self> {
-        (change.enabled.is_some() || change.priority.is_some() || change.may_lose.is_some()).then(|| Self {
+        (*change != TagChange { autostart: change.autostart, ..TagChange::default() }).then(|| Self {
             enabled: change.enabled.unwrap_or(guest.ha_enabled),
             priority: change.priority.unwrap_or(guest.priority),
             may_lose: change.may_lose.as_ref().unwrap_or(&guest.details.may_lose).clone(),
+            max_restarts: change.max_restarts.or(guest.details.max_restarts),
+            heartbeat: change.heartbeat.unwrap_or(guest.details.heartbeat),
         })
     }
 
     /// Returns the tag, without its namespace.
     pub fn element(&self) -> String {
-        let Self { enabled, priority, may_lose } = self;
+        let Self { enabled, priority, may_lose, max_restarts, heartbeat } = self;
         let may_lose =
             if may_lose.is_empty() { String::new() } else { format!(" may-lose='{}'", StateKind::list(may_lose)) };
-        format!("<vm enabled='{enabled}' priority='{priority}'{may_lose}/>")
+        let max_restarts = max_restarts.map(|most| format!(" max-restarts='{most}'")).unwrap_or_default();
+        let heartbeat = if *heartbeat { " heartbeat='true'" } else { "" };
+        format!("<vm enabled='{enabled}' priority='{priority}'{may_lose}{max_restarts}{heartbeat}/>")
     }
 }
 

@@ -93,6 +93,16 @@ pub enum GuestChange {
     StartedOnLocalDisk,
     /// The cluster is about to stop this copy.
     CopyStopped,
+    /// Its process is about to die.
+    Crashed,
+    /// It has begun to hang.
+    Hung,
+    /// An I/O error has paused it.
+    Paused,
+    /// It does I/O again, or still.
+    Working,
+    /// Its agent is about to destroy it.
+    Destroyed,
 }
 
 impl fmt::Display for GuestChange {
@@ -108,6 +118,11 @@ impl fmt::Display for GuestChange {
             Self::Redefined => "is redefined",
             Self::StartedOnLocalDisk => "is started with a local disk",
             Self::CopyStopped => "is stopped by the cluster",
+            Self::Crashed => "crashes",
+            Self::Hung => "hangs",
+            Self::Paused => "is paused by an I/O error",
+            Self::Working => "is working",
+            Self::Destroyed => "is destroyed",
         })
     }
 }

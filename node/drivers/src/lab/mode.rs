@@ -1,4 +1,4 @@
-//! Fault modes of simulated BMCs and hypervisors, and the feeds of a simulated host.
+//! Fault modes of simulated BMCs, hypervisors, guests and services, and the feeds of a simulated host.
 
 use std::time::Duration;
 
@@ -61,4 +61,29 @@ pub enum HypervisorMode {
     RefusesLate(Duration),
     /// It obeys, and lists what was true when the mode was set; after a loss of power, nothing.
     Stale,
+}
+
+/// How a running guest behaves. A guest that is started anew works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GuestMode {
+    /// Its guest agent answers.
+    Works,
+    /// It neither answers nor does I/O.
+    Hangs,
+    /// Its guest agent is frozen, and it goes on doing I/O.
+    AgentFrozen,
+    /// An I/O error has paused it.
+    IoError,
+}
+
+/// How a host's one watched service behaves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum ServiceMode {
+    /// It runs.
+    #[default]
+    Works,
+    /// It has failed, and a restart helps.
+    Failed,
+    /// It fails again at each restart.
+    Broken,
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, GuardTable, HostDetails, HostId, InstanceId, InstanceState, Outcome, Refusal};
+use quorumfence_machine::{
+    Doubt, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport, Outcome, Refusal,
+};
 use tokio::time::{sleep, timeout};
 
 use super::{HypervisorMode, Laboratory, millis};
@@ -161,7 +163,9 @@ fn domain(instance: InstanceId, definition: &str) -> Option<Domain> {
 
 impl GuestControl for LaboratoryHypervisor {
     fn host_details(&self) -> HostDetails {
-        HostDetails { guard_missing: self.laboratory.world().lacks_guard(&self.host), ..HostDetails::default() }
+        let world = self.laboratory.world();
+        let monitors = MonitorReport { guests: world.paused(&self.host), ..MonitorReport::default() };
+        HostDetails { guard_missing: world.lacks_guard(&self.host), monitors, ..HostDetails::default() }
     }
 
     async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {
@@ -178,7 +182,8 @@ impl GuestControl for LaboratoryHypervisor {
                 };
                 world.start_planned(host, domain, &plan, None);
             }
-            Operation::Shutdown | Operation::Destroy => world.stop(host, instance),
+            Operation::Shutdown => world.stop(host, instance),
+            Operation::Destroy => world.destroy(host, instance),
             Operation::Tag(change) => world.tag(host, instance, &change),
             Operation::TakeAutostart => world.move_autostart(host, instance, true),
             Operation::ReturnAutostart => world.move_autostart(host, instance, false),

@@ -3,10 +3,11 @@
 mod boot;
 mod defined;
 mod devices;
+mod health;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{BootId, HostId, InstanceId, InstanceState, Millis, Power, SystemUuid, Token};
+use quorumfence_machine::{BootId, HostId, InstanceId, InstanceState, Millis, Power, Stamp, SystemUuid, Token};
 use tokio::sync::watch;
 
 use super::fact::{Cause, Fact, FactKind};
@@ -22,6 +23,8 @@ pub(super) struct World {
     now: Millis,
     hosts: BTreeMap<HostId, Machine>,
     storage: Storage,
+    /// The storage heartbeat files.
+    stamps: BTreeMap<HostId, Stamp>,
     /// Scheduled events, by time and then by insertion. They run even if the caller has stopped waiting.
     due: BTreeMap<(Millis, u64), Due>,
     orders: u64,
@@ -81,6 +84,7 @@ struct Machine {
     /// The guests whose start the guard has deferred in this boot.
     deferred: BTreeSet<InstanceId>,
     disk: defined::Disk,
+    health: health::Health,
 }
 
 impl Machine {
@@ -120,6 +124,7 @@ impl World {
             changes: watch::Sender::new(0),
             deferred: BTreeSet::new(),
             disk: defined::Disk::default(),
+            health: health::Health::default(),
         };
         self.hosts.insert(host, machine);
     }
@@ -295,6 +300,7 @@ impl World {
         machine.departed.clear();
         machine.deferred.clear();
         machine.listed_then.clear();
+        machine.health = health::Health::default();
         let ended = std::mem::take(&mut machine.running);
         self.note(FactKind::PowerOff { host: host.clone(), cause });
         for instance in ended.into_keys() {
@@ -314,6 +320,7 @@ impl World {
         }
         machine.departed.remove(&instance);
         machine.deferred.remove(&instance);
+        machine.health.crashed.remove(&instance);
         if machine.running.insert(instance, domain).is_none() {
             machine.changes.send_modify(|changes| *changes += 1);
             self.note(FactKind::Started { instance, host: host.clone(), token });
@@ -334,7 +341,8 @@ impl World {
         let Some(machine) = self.hosts.get_mut(host) else { return };
         let was_coming = machine.incoming.remove(&instance).is_some();
         let ran = machine.running.remove(&instance).is_some();
-        if was_coming || ran {
+        machine.health.guests.remove(&instance);
+        if machine.health.crashed.remove(&instance).is_some() || was_coming || ran {
             machine.changes.send_modify(|changes| *changes += 1);
         }
         if ran {
@@ -413,6 +421,7 @@ impl World {
         let starting = starting.values().copied().map(in_state(InstanceState::Moving));
         let mut listed: Vec<Domain> =
             machine.running.values().cloned().chain(incoming).chain(starting).chain(departed).collect();
+        machine.add_crashed(&mut listed);
         machine.add_stopped(&mut listed);
         listed
     }

@@ -28,6 +28,9 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
         }),
         AgentMessage::Report(report) => FromAgent::Report(Arc::unwrap_or_clone(report).into()),
         AgentMessage::Answer(answer) => FromAgent::Answer(answer.into()),
+        AgentMessage::Peers(readings) => {
+            FromAgent::Peers(pb::PeerReadings { readings: readings.into_iter().map(Into::into).collect() })
+        }
     };
     pb::AgentMessage { kind: Some(kind) }
 }
@@ -48,6 +51,7 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
         })),
         Some(FromAgent::Report(report)) => Some(AgentMessage::Report(Arc::new(report.try_into()?))),
         Some(FromAgent::Answer(answer)) => Some(AgentMessage::Answer(answer.try_into()?)),
+        Some(FromAgent::Peers(peers)) => Some(AgentMessage::Peers(convert::list(peers.readings, "peers.readings")?)),
         None => None,
     })
 }
@@ -67,6 +71,7 @@ pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
             stop_logged: ack.stop_logged,
             renew: ack.renew.map(|at| at.0),
             custody: ack.custody.map(|custody| Arc::unwrap_or_clone(custody).into()),
+            watch: ack.watch.into_iter().map(Into::into).collect(),
         }),
         ControllerMessage::Order(order) => FromController::Order(order.into()),
     };
@@ -93,6 +98,7 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
                 stop_logged: ack.stop_logged,
                 renew: ack.renew.map(LogIndex),
                 custody: convert::optional(ack.custody, "ack.custody")?.map(Arc::new),
+                watch: ack.watch.into_iter().map(|host| convert::name(host, "ack.watch")).collect::<Result<_, _>>()?,
             }))
         }
         Some(FromController::Order(order)) => Some(ControllerMessage::Order(order.try_into()?)),
@@ -103,7 +109,7 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
 #[cfg(test)]
 mod tests {
     use quorumfence_machine::{
-        Answer, Custody, CustodyMode, Doubt, InstanceId, Location, Order, Outcome, Ownership, Token,
+        Answer, Custody, CustodyMode, Doubt, InstanceId, Location, Order, Outcome, Ownership, PeerReading, Token,
     };
 
     use super::*;
@@ -128,7 +134,13 @@ mod tests {
             outcome: Outcome::Unknown(Doubt::Timeout),
             reason: Default::default(),
         };
-        for message in [AgentMessage::Beat(beat), AgentMessage::Answer(answer)] {
+        let reading = PeerReading {
+            host: "a".parse().unwrap(),
+            boot: beat.boot,
+            wrote_within: Some(sent),
+            stopped_for: lease_left,
+        };
+        for message in [AgentMessage::Beat(beat), AgentMessage::Answer(answer), AgentMessage::Peers(vec![reading])] {
             assert_eq!(agent_from_wire(agent_to_wire(message.clone())), Ok(Some(message)));
         }
         let ack = Ack {
@@ -153,8 +165,10 @@ mod tests {
                 .into(),
                 requests: vec![(InstanceId([2; 16]), Token(LogIndex(4)))],
                 definitions_wanted: [InstanceId([3; 16])].into(),
+                unit_restarts: [("a.service".into(), 5)].into(),
             })),
             stop_logged: None,
+            watch: vec!["a".parse().unwrap()],
         };
         let order = Order {
             token: Token(LogIndex(5)),

@@ -82,8 +82,10 @@ pub(crate) async fn serve<E: Environment, S>(
 {
     let mut frames = Frames::new(stream);
     // One-off steps are boxed: a task's future is as large as its largest step for its whole life.
+    let from = presented.tls().get_ref().remote_addr();
     let ended = match admit(&node, presented).boxed().await {
         Ok(host) => {
+            from.into_iter().for_each(|from| node.controller.note_address(&host, from.ip()));
             let mut connection = AgentConnection::new(node, host, unread);
             let Err(ended) = connection.run(&mut frames).await;
             connection.log_close(&ended);

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use quorumfence_drivers::monitor::services::{self, SERVICES_MAX};
 use quorumfence_machine::HostId;
 use quorumfence_node_pki::directory::ControllerAddress;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,9 @@ const LABORATORY_SCHEME: &str = "laboratory:";
 
 /// The kernel's boot id file.
 pub const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
+
+/// Most storage heartbeat directories.
+const DIRECTORIES_MAX: usize = 8;
 
 /// An agent's configuration file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +47,24 @@ pub struct Agent {
     /// The `address:port` that serves health checks and metrics over plain HTTP. Off by default.
     #[serde(default)]
     pub metrics_listen: Option<String>,
+    /// Seconds between checks of a guest through its QEMU guest agent. Default: 30.
+    #[serde(default)]
+    pub instance_check_interval: Option<u32>,
+    /// Intervals without an answer and without I/O after which a guest counts as hung. Default: 3.
+    #[serde(default)]
+    pub instance_check_threshold: Option<u32>,
+    /// Checks every guest that has a guest agent, and not only those whose tag asks for it. For Nova hosts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub check_all_instances: bool,
+    /// systemd units to watch, or the presets `libvirt`, `nova-compute` and `kolla`. None by default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<String>,
+    /// Masakari's `process_list.yaml`, whose units are watched as well.
+    #[serde(default)]
+    pub process_list: Option<PathBuf>,
+    /// Directories on shared storage for storage heartbeats, with the same paths on all hosts. None by default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub storage_heartbeat_dirs: Vec<String>,
     /// Controllers to contact at startup. Default: the list saved in `data_dir`.
     #[serde(default)]
     pub controllers: Vec<ControllerAddress>,
@@ -73,6 +95,12 @@ impl Agent {
             memory_mib: None,
             reserved_memory_mib: None,
             metrics_listen: None,
+            instance_check_interval: None,
+            instance_check_threshold: None,
+            check_all_instances: false,
+            services: Vec::new(),
+            process_list: None,
+            storage_heartbeat_dirs: Vec::new(),
             controllers: Vec::new(),
         }
     }
@@ -93,7 +121,35 @@ impl Agent {
                 config.hypervisor
             )));
         }
+        config.check_monitors().map_err(invalid)?;
         Ok(config)
+    }
+
+    fn check_monitors(&self) -> Result<(), String> {
+        for (key, value) in [
+            ("instance_check_interval", self.instance_check_interval),
+            ("instance_check_threshold", self.instance_check_threshold),
+        ] {
+            if value == Some(0) {
+                return Err(format!("{key} is 0; write 1 or more, or take it out"));
+            }
+        }
+        for (key, length, most) in [
+            ("services", self.services.len(), SERVICES_MAX),
+            ("storage_heartbeat_dirs", self.storage_heartbeat_dirs.len(), DIRECTORIES_MAX),
+        ] {
+            if length > most {
+                return Err(format!("{key} has {length} entries; write {most} at most"));
+            }
+        }
+        if let Some(path) =
+            self.storage_heartbeat_dirs.iter().find(|path| !path.starts_with('/') || path.contains(char::is_control))
+        {
+            return Err(format!("storage_heartbeat_dirs has {path:?}; write an absolute path"));
+        }
+        self.services
+            .iter()
+            .try_for_each(|name| services::group(name).map(drop).map_err(|error| format!("services: {error}")))
     }
 
     /// Returns the hypervisor's socket if it is simulated.
@@ -113,6 +169,12 @@ impl File for Agent {
         "memory_mib",
         "reserved_memory_mib",
         "metrics_listen",
+        "instance_check_interval",
+        "instance_check_threshold",
+        "check_all_instances",
+        "services",
+        "process_list",
+        "storage_heartbeat_dirs",
         "controllers",
     ];
 }

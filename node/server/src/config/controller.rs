@@ -76,6 +76,9 @@ pub struct Controller {
     /// Accepts Keystone tokens of administrators of the `[openstack]` cloud on the Masakari API.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub masakari_keystone: bool,
+    /// The UDP `address:port` that receives messages of `fence_kdump_send`, usually port 7410. Off by default.
+    #[serde(default)]
+    pub kdump_listen: Option<String>,
     /// Preset of Raft timeouts: `default` or `fast`. On the first controller it also picks the initial settings.
     #[serde(default)]
     pub raft_profile: Profile,
@@ -132,6 +135,7 @@ impl Controller {
             masakari_key: None,
             masakari_client_ca: None,
             masakari_keystone: false,
+            kdump_listen: None,
             raft_profile: Profile::default(),
             snapshot_after: default_snapshot_after(),
             log_kept: default_log_kept(),
@@ -172,6 +176,9 @@ impl Controller {
         check_address("advertise", &config.advertise).map_err(invalid)?;
         if let Some(address) = &config.metrics_listen {
             check_address("metrics_listen", address).map_err(invalid)?;
+        }
+        if let Some(address) = &config.kdump_listen {
+            check_address("kdump_listen", address).map_err(invalid)?;
         }
         if let Some(endpoint) = &config.otlp_endpoint {
             check_collector(endpoint).map_err(invalid)?;
@@ -226,6 +233,7 @@ impl File for Controller {
         "masakari_key",
         "masakari_client_ca",
         "masakari_keystone",
+        "kdump_listen",
         "raft_profile",
         "snapshot_after",
         "log_kept",

@@ -1,6 +1,7 @@
 //! Agent daemon: connects the data directory and the hypervisor to the agent's loops.
 
 mod guard;
+mod monitors;
 mod shutdown;
 
 use std::path::{Path, PathBuf};
@@ -162,6 +163,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
         refusals,
         save_refusals: Box::new(move |refusals| keep(&journal, refusals)),
         laboratory: config.laboratory,
+        monitors: monitors::configured(config),
     });
     let node = Arc::new(AgentNode { agent, identity });
     let monitoring = monitor(&node, monitored, None);

@@ -6,6 +6,7 @@ use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::UdpSocket;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
@@ -102,6 +103,9 @@ pub enum Error {
     /// A port cannot be bound.
     #[error(transparent)]
     Listen(#[from] BindError),
+    /// The kdump port cannot be bound.
+    #[error("cannot receive kdump messages at {0}; correct kdump_listen")]
+    Kdump(String, #[source] std::io::Error),
     /// The HTTPS files are unusable.
     #[error("{0}")]
     Https(String),
@@ -160,8 +164,8 @@ pub struct Running<E: DaemonEnvironment = Production> {
     config: config::Controller,
     /// Serves monitoring and the Masakari API until shutdown completes.
     http: HttpServices<E>,
-    /// Reports power-off orders to the test harness.
-    _observer: JoinSet<()>,
+    /// Receives kdump messages, and reports power-off orders to the test harness.
+    _tasks: JoinSet<()>,
 }
 
 /// Starts the controller that a configuration describes. Must be called inside tokio.
@@ -190,6 +194,7 @@ pub async fn start_with<E: DaemonEnvironment>(
     let identity = CurrentIdentity::new(renewal::valid_identity(&directory, &authority)?);
     let listener = listen(&config.listen).await?;
     let http_ports = HttpPorts::take(config).await?;
+    let kdump = bind_kdump(config).await?;
     let observer = config.laboratory_socket.as_ref().map(|socket| {
         let opened = SocketObserver::open(description.controller, socket);
         opened.map_err(|source| Error::NoLaboratory { socket: socket.clone(), source })
@@ -238,18 +243,30 @@ pub async fn start_with<E: DaemonEnvironment>(
     let certificates = spawn_certificate_tasks(&node, &directory, transport);
     let server = acceptor::serve(&node, listener, closed).await?;
     let http = http_ports.serve(&node, nova);
-    let tasks = start_observer(&node, observer);
-    let running =
-        Running { node, replica, server, closing, certificates, config: config.clone(), http, _observer: tasks };
+    let tasks = start_listeners(&node, observer, kdump);
+    let running = Running { node, replica, server, closing, certificates, config: config.clone(), http, _tasks: tasks };
     tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
         listen = config.listen, "controller runs");
     running.replica.end_if_left().boxed().await;
     Ok(running)
 }
 
-/// Starts reporting to the test harness, if one is configured.
-fn start_observer<E: DaemonEnvironment>(node: &Node<E>, observer: Option<Arc<SocketObserver>>) -> JoinSet<()> {
+async fn bind_kdump(config: &config::Controller) -> Result<Option<UdpSocket>, Error> {
+    let Some(address) = &config.kdump_listen else { return Ok(None) };
+    UdpSocket::bind(address).await.map(Some).map_err(|error| Error::Kdump(address.clone(), error))
+}
+
+/// Starts receiving kdump messages and reporting to the test harness, where those are configured.
+fn start_listeners<E: DaemonEnvironment>(
+    node: &Node<E>,
+    observer: Option<Arc<SocketObserver>>,
+    kdump: Option<UdpSocket>,
+) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
+    if let Some(socket) = kdump {
+        let controller = node.controller.clone();
+        tasks.spawn(crate::net::kdump::serve(socket, move |from| controller.note_dump(from)));
+    }
     if let Some(observer) = observer {
         observer.runs(*node.controller.replica().applied().borrow());
         tasks.spawn(observer.follow_orders(node.controller.clone()));

@@ -372,6 +372,7 @@ impl World {
             save_controllers: Box::new(|_| {}),
             refusals: Vec::new(),
             save_refusals: Box::new(move |refusals| disk.keep(refusals)),
+            monitors: Default::default(),
             laboratory: false,
         };
         self.agents.insert(id.clone(), Agent::start(setup));

@@ -36,6 +36,9 @@ pub(crate) enum ProblemKind {
     DeviceDistrusted,
     ProbesNotSent,
     NoFencingDevice,
+    ServiceFailed,
+    StorageLost,
+    MonitorError,
 }
 
 impl ProblemKind {
@@ -49,6 +52,9 @@ impl ProblemKind {
             Self::DeviceDistrusted => "device_distrusted",
             Self::ProbesNotSent => "probes_not_sent",
             Self::NoFencingDevice => "no_fencing_device",
+            Self::ServiceFailed => "service_failed",
+            Self::StorageLost => "storage_lost",
+            Self::MonitorError => "monitor_error",
         }
     }
 
@@ -68,32 +74,33 @@ impl ProblemKind {
             Self::DeviceDistrusted => "enrolled with a distrusted fencing device (it read off while the host ran)",
             Self::ProbesNotSent => "unfenceable when silent (a probe cannot be sent)",
             Self::NoFencingDevice => "unfenceable (no fencing device)",
+            Self::ServiceFailed => "degraded (a service has failed)",
+            Self::StorageLost => "degraded (shared storage is lost)",
+            Self::MonitorError => "not monitored as configured",
         }
     }
 }
 
 /// One problem of one host.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) kind: ProblemKind,
     pub(crate) lasted: Option<Millis>,
     pub(crate) needs_person: bool,
     /// What to do; `{host}` stands for the host's name.
     advice: &'static str,
-    /// What remains of the grace of a planned stop.
-    grace_left: Option<Millis>,
+    /// Sentences about this host alone, each after a space. They follow the advice.
+    details: String,
 }
 
 impl Problem {
     pub(crate) fn message(&self, host: &HostId) -> pb::HostProblem {
-        let grace =
-            self.grace_left.map(|left| format!(" The grace of {host} ends in {} min.", left.0.div_ceil(60_000)));
         pb::HostProblem {
             kind: self.kind.name().into(),
             for_ms: self.lasted.map(|lasted| lasted.0),
             needs_person: self.needs_person,
             text: self.kind.text().into(),
-            advice: self.advice.replace("{host}", host.as_str()) + grace.as_deref().unwrap_or_default(),
+            advice: self.advice.replace("{host}", host.as_str()) + self.details.as_str(),
         }
     }
 }
@@ -159,7 +166,9 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
         lasted: Some(now.cluster.since(condition.since)),
         needs_person: condition.needs_person,
         advice: advice(state, host, condition),
-        grace_left: grace_left(state, host, condition, now),
+        details: grace_left(state, host, condition, now)
+            .map(|left| format!(" The grace of {} ends in {} min.", host.id, left.0.div_ceil(60_000)))
+            .unwrap_or_default(),
     });
     let mut problems = Vec::from_iter(logged.or_else(|| fenced(state, host, now)));
     if matches!(host.state, HostState::Fenced { .. }) {
@@ -169,7 +178,7 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
     // A BMC that shares its port with the host loses its link during a reboot.
     let is_planned = host.maintenance.is_some() || kind == Some(ConditionKind::Rebooting);
     let mut add = |kind, lasted, is_due: bool, advice| {
-        problems.push(Problem { kind, lasted, needs_person: is_due && !is_planned, advice, grace_left: None });
+        problems.push(Problem { kind, lasted, needs_person: is_due && !is_planned, advice, details: String::new() });
     };
     // Without heartbeats, the last reported hypervisor status is stale.
     let has_heartbeats = host.up_boot().is_some() && kind.is_none_or(|kind| kind == ConditionKind::Quarantined);
@@ -192,8 +201,43 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
     if probes(host, health).any(|(_, outcome)| matches!(outcome, Outcome::Refused(_))) {
         add(ProblemKind::ProbesNotSent, None, true, "'quorumfence doctor' names the controllers and the cause.");
     }
+    problems.extend(of_monitors(host, is_planned).into_iter().filter(|_| has_heartbeats));
     problems.sort_by_key(|problem| (!problem.needs_person, problem.kind));
     problems
+}
+
+/// A failed service or lost storage needs a person once the restarts have had their time.
+fn of_monitors(host: &Host, is_planned: bool) -> Vec<Problem> {
+    let Some(report) = host.monitors() else { return Vec::new() };
+    let id = &host.id;
+    let units = report.units.iter().map(|(name, unit)| format!(" On {id}, {name} has failed with {}.", unit.reason));
+    let lost = report.lost_directories().map(|(path, why)| format!(" On {id}, {path} cannot be written: {why}."));
+    let errors = report.errors.iter().map(|error| format!(" On {id}, {error}."));
+    let found: [(_, _, _, String); 3] = [
+        (
+            ProblemKind::ServiceFailed,
+            host.life.monitors.degraded,
+            "Run 'systemctl --failed' on {host}, and repair and start the unit.",
+            units.collect(),
+        ),
+        (ProblemKind::StorageLost, true, "Repair the storage; the host recovers by itself.", lost.collect()),
+        (
+            ProblemKind::MonitorError,
+            true,
+            "Correct the cause; restart the agent if you change its configuration.",
+            errors.collect(),
+        ),
+    ];
+    let found = found.into_iter().filter(|(.., details)| !details.is_empty());
+    found
+        .map(|(kind, is_due, advice, details)| Problem {
+            kind,
+            lasted: None,
+            needs_person: is_due && !is_planned,
+            advice,
+            details,
+        })
+        .collect()
 }
 
 /// Returns the last results of the probes that the host still has.
@@ -223,7 +267,7 @@ fn fenced(state: &State, host: &Host, now: Now) -> Option<Problem> {
         };
         (!is_expected, advice)
     };
-    Some(Problem { kind: ProblemKind::Fenced, lasted: Some(lasted), needs_person, advice, grace_left: None })
+    Some(Problem { kind: ProblemKind::Fenced, lasted: Some(lasted), needs_person, advice, details: String::new() })
 }
 
 /// Maintenance holds a fence for as long as it lasts, so the grace does not matter then.

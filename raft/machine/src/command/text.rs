@@ -144,6 +144,8 @@ impl fmt::Display for Verdict {
             Self::CannotTell(Uncertainty::Waiting) => "silent (threshold not reached)",
             Self::CannotTell(Uncertainty::Stopping) => "stopped as announced",
             Self::CannotTell(Uncertainty::Booting) => "booting (was off, is on again)",
+            Self::CannotTell(Uncertainty::Writing) => "cannot tell (agent silent, host writes to shared storage)",
+            Self::CannotTell(Uncertainty::Dumping) => "cannot tell (host saves a crash dump)",
             Self::CannotTell(Uncertainty::ProbeFailed) => "cannot tell (agent silent, a probe cannot be sent)",
             Self::CannotTell(Uncertainty::NeverSeen) => "cannot tell (never seen alive)",
             Self::CannotTell(Uncertainty::RunsThere) => "cannot tell (agent silent, this controller runs there)",

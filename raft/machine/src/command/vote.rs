@@ -50,6 +50,10 @@ pub enum Uncertainty {
     Booting,
     /// The agent is silent, and a probe could not be sent.
     ProbeFailed,
+    /// The agent is silent, and the host wrote storage heartbeats since and is not known to have stopped.
+    Writing,
+    /// The host sends kdump messages.
+    Dumping,
 }
 
 /// The evidence under a vote, in short. Ages are the voter's own, at the moment of the vote.

@@ -36,6 +36,8 @@ pub struct Custody {
     pub requests: Vec<(InstanceId, Token)>,
     /// The guests whose present definition the log lacks.
     pub definitions_wanted: BTreeSet<InstanceId>,
+    /// The units to restart, each with the failure that it must still be in.
+    pub unit_restarts: BTreeMap<String, u64>,
 }
 
 /// Where a guest belongs, seen from one host.

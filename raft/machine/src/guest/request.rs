@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{InstanceId, Migration, StateKind, Token};
+use crate::{FaultKind, InstanceId, Migration, Millis, StateKind, Token};
 
 /// A request that the agent of a guest's owner has yet to carry out.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -25,6 +25,12 @@ pub enum GuestAction {
     Autostart,
     /// Start it once the cluster is armed: its host rebooted while the cluster was disarmed. Retried until it runs.
     Restart,
+    /// Start it after this delay, because it crashed. Tried once.
+    AfterCrash(Millis),
+    /// Stop and start it, because it hangs. Tried once.
+    Reset,
+    /// Stop what is left of it after too many failures, so that another host may run it. Tried once.
+    Evict,
     /// Ask its operating system to shut down.
     Shutdown,
     /// Stop it at once.
@@ -46,6 +52,10 @@ pub struct TagChange {
     pub may_lose: Option<BTreeSet<StateKind>>,
     /// Whether it starts when its host boots.
     pub autostart: Option<bool>,
+    /// How often it is restarted in place.
+    pub max_restarts: Option<u32>,
+    /// Whether it is checked through its QEMU guest agent.
+    pub heartbeat: Option<bool>,
 }
 
 /// The result of a request.
@@ -77,13 +87,21 @@ pub enum GuestEvent {
     },
     /// It was recovered without state that only its former host has.
     StateLeftBehind(BTreeSet<StateKind>),
+    /// It failed again after this many restarts, and is parked.
+    KeepsCrashing(u32),
+    /// Its host reports a fault.
+    Fault(FaultKind),
+    /// Its host has stopped it and will not start it, so it is recovered on another.
+    ProvenStopped,
 }
 
 impl GuestAction {
     /// Returns whether the guest is to run afterwards; `None` if the action is not about its power.
     pub fn power(&self) -> Option<bool> {
         match self {
-            Self::Start | Self::Autostart | Self::Restart => Some(true),
+            Self::Start | Self::Autostart | Self::Restart | Self::AfterCrash(_) | Self::Reset | Self::Evict => {
+                Some(true)
+            }
             Self::Shutdown | Self::Destroy => Some(false),
             Self::Tag(_) | Self::Migrate(_) => None,
         }
@@ -92,6 +110,16 @@ impl GuestAction {
     /// Returns whether it changes only metadata, and so still holds on another host or in another boot.
     pub(crate) fn is_tag(&self) -> bool {
         matches!(self, Self::Tag(_))
+    }
+
+    /// Returns the delay of a restart after a crash.
+    pub fn crash_delay(&self) -> Option<Millis> {
+        if let Self::AfterCrash(delay) = self { Some(*delay) } else { None }
+    }
+
+    /// Returns whether the cluster asks for it because the guest crashed or hangs.
+    pub fn is_remedy(&self) -> bool {
+        matches!(self, Self::AfterCrash(_) | Self::Reset | Self::Evict)
     }
 
     /// Returns the migration that it asks for.
@@ -114,6 +142,8 @@ impl TagChange {
             priority: self.priority.or(earlier.priority),
             may_lose: self.may_lose.or(earlier.may_lose),
             autostart: self.autostart.or(earlier.autostart),
+            max_restarts: self.max_restarts.or(earlier.max_restarts),
+            heartbeat: self.heartbeat.or(earlier.heartbeat),
         }
     }
 }
@@ -124,6 +154,10 @@ impl fmt::Display for GuestAction {
             Self::Start => f.write_str("start"),
             Self::Autostart => f.write_str("autostart"),
             Self::Restart => f.write_str("restart when armed"),
+            Self::AfterCrash(Millis::ZERO) => f.write_str("restart after a crash"),
+            Self::AfterCrash(delay) => write!(f, "restart after a crash and a backoff of {} s", delay.0 / 1000),
+            Self::Reset => f.write_str("restart after a hang"),
+            Self::Evict => f.write_str("stop for a move to another host"),
             Self::Shutdown => f.write_str("shutdown"),
             Self::Destroy => f.write_str("forced stop"),
             Self::Migrate(migration) => write!(f, "live migration to {}", migration.to),
@@ -134,6 +168,8 @@ impl fmt::Display for GuestAction {
                     change.priority.map(|priority| format!("priority {priority}")),
                     change.may_lose.as_ref().map(|kinds| format!("may-lose {}", StateKind::list(kinds))),
                     change.autostart.map(|on| format!("autostart {}", switch(on))),
+                    change.max_restarts.map(|most| format!("at most {most} restart(s)")),
+                    change.heartbeat.map(|on| format!("heartbeat {}", switch(on))),
                 ];
                 f.write_str(&Vec::from_iter(parts.into_iter().flatten()).join(", "))
             }
@@ -150,6 +186,9 @@ impl fmt::Display for GuestEvent {
             Self::Forgotten(name) => write!(f, "{name} was removed from the registry"),
             Self::CopyStopped { was_only: false } => f.write_str("a second copy was stopped"),
             Self::CopyStopped { was_only: true } => f.write_str("a copy was stopped, and no other copy is running"),
+            Self::KeepsCrashing(restarts) => write!(f, "it failed again after {restarts} restart(s), and is parked"),
+            Self::Fault(kind) => write!(f, "it {kind}"),
+            Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
             Self::StateLeftBehind(kinds) => {
                 write!(f, "recovered without the state of its former host ({})", StateKind::list(kinds))
             }

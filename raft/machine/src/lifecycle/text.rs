@@ -19,6 +19,7 @@ impl fmt::Display for HostStep {
             Self::PowerResult { .. } => f.write_str("result of switching its power"),
             Self::Drill { level: None, .. } => f.write_str("drill its fencing levels"),
             Self::Drill { level: Some(level), .. } => write!(f, "drill its fencing level {}", u16::from(*level) + 1),
+            Self::Monitor => f.write_str("act on its monitors"),
             Self::DrillAdvance { .. } => f.write_str("go on with its drill"),
             Self::DeviceRead { device, power, .. } => write!(f, "device {device} read {power} while it was running"),
         }
@@ -45,6 +46,7 @@ impl fmt::Display for HostEvent {
             Self::PowerFailed { power, why } => write!(f, "could not be powered {power}: {}", shortfall(why)),
             Self::Quarantined => f.write_str("was lost three times in an hour, and is quarantined for two hours"),
             Self::QuarantineEnded => f.write_str("is out of quarantine"),
+            Self::Monitor(what) => what.fmt(f),
             Self::Removed => f.write_str("was removed from the cluster"),
             Self::DeviceTrusted { device } => write!(f, "reads on at device {device}, which is now trusted"),
             Self::DeviceDistrusted { device } => {
@@ -76,6 +78,7 @@ impl fmt::Display for Hold {
             Self::PlannedStop => "it announced a stop, and is given time to come back; 'host fence' does not wait",
             Self::Booting => "it was off and is on again, and is given time to boot; 'host fence' does not wait",
             Self::ProbeFailed => "its probes cannot be sent, so it may be running; 'quorumfence doctor' says why",
+            Self::Dumping => "it is saving a crash dump, and is given up to ten minutes; 'host fence' does not wait",
             Self::NotOff => "it does not read off any more, so its fence is decided again under the limits",
             Self::PeersReturning => "other hosts of its segment have just come back, and it is given time to follow",
         })

@@ -76,6 +76,10 @@ pub enum Finding {
     NovaKnows,
     /// The result of an instance's reported crash.
     Instance { instance: InstanceId, ending: RestartEnding },
+    /// The agent no longer reports the failure.
+    Resolved,
+    /// The failure lasts, and its host takes no guests.
+    Degraded,
 }
 
 impl fmt::Display for NoticeKind {
@@ -107,6 +111,8 @@ impl fmt::Display for Finding {
             Self::NotActedOn => f.write_str("notifications of this type are only recorded"),
             Self::NovaKnows => f.write_str("its compute service is up to date in Nova; the host is still monitored"),
             Self::Instance { instance, ending } => write!(f, "instance {instance} {ending}"),
+            Self::Resolved => f.write_str("the failure is over"),
+            Self::Degraded => f.write_str("the failure lasts, so the host is degraded and takes no guests"),
             Self::Expired => f.write_str("the host was neither seen alive nor recovered within a day"),
         }
     }

@@ -54,7 +54,10 @@ impl VoteCount {
             let objection = match vote.verdict {
                 Verdict::Alive { boot } if needs_off && Some(boot) != votes.boot => None,
                 Verdict::Alive { .. } => Some(Hold::Heard),
-                Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere) => Some(Hold::Answers),
+                Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing) => {
+                    Some(Hold::Answers)
+                }
+                Verdict::CannotTell(Uncertainty::Dumping) => Some(Hold::Dumping),
                 Verdict::CannotTell(Uncertainty::Waiting) => Some(Hold::Waiting),
                 Verdict::CannotTell(Uncertainty::Stopping) => Some(Hold::PlannedStop),
                 Verdict::CannotTell(Uncertainty::ProbeFailed) => Some(Hold::ProbeFailed),

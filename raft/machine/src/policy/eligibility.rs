@@ -78,6 +78,7 @@ pub(super) fn obstacle_with<'a>(
     let is_in_pool = segment.method.pools().iter().any(|pool| pool.rank(reserve, &guest.owner).is_some());
     let reasons = [
         (host.maintenance.is_some(), "is in maintenance"),
+        (host.life.monitors.degraded, "is degraded by a failed service or lost storage"),
         (agent.cannot_refuse, "has an agent that cannot write to its disk"),
         (!is_in_pool, if *reserve == Reserve::No { "is not a reserved host" } else { "is reserved" }),
     ];

@@ -35,7 +35,7 @@ impl Targets {
         instances: impl Iterator<Item = &'a Instance>,
     ) -> Self {
         let (mut hosts, mut reserve) = (BTreeMap::new(), BTreeMap::new());
-        for host in members.filter(|host| host.maintenance.is_none()) {
+        for host in members.filter(|host| host.maintenance.is_none() && !host.life.monitors.degraded) {
             let (Some(boot), Some(agent)) = (host.up_boot(), &host.agent) else { continue };
             if agent.boot == boot && !agent.cannot_refuse {
                 let memory_mib = segment.placement.usable_mib(agent.memory_mib);

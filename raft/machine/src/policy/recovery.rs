@@ -153,9 +153,12 @@ fn destination(
     }
     let pauses = clock < recovery.not_before;
     let is_pinned = pinned(instance, &segment.placement).is_some();
+    // A reserved host is kept for the guests of a dead host.
+    let is_spared = |host: &Host| instance.is_relocated() && host.service.reserve == Reserve::Reserved;
     let is_eligible = |id: &HostId| {
         *id == instance.owner
-            || (!is_pinned && state.host(id).is_some_and(|host| mismatch(state, instance, host).is_none()))
+            || (!is_pinned
+                && state.host(id).is_some_and(|host| !is_spared(host) && mismatch(state, instance, host).is_none()))
     };
     let targets = by_segment.entry(segment.id.clone()).or_insert_with(|| Targets::of(state, segment, healthy));
     let refusers = &instance.tracking.refused_by;

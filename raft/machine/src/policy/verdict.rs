@@ -3,12 +3,18 @@
 use super::liveness::{silence_max, silence_min};
 use super::quorum::boot_of;
 use crate::{
-    Added, Evidence, Heartbeat, Host, HostObservation, Millis, Power, Settings, State, StopKind, Uncertainty, Verdict,
-    Version, View, Vote,
+    Added, Evidence, Heartbeat, Host, HostObservation, Millis, Power, STORAGE_SILENCE, Segment, Settings, State,
+    StopKind, Uncertainty, Verdict, Version, View, Vote,
 };
 
 /// A probe's answer shows for this long that the host is running. Several probes are sent in that time.
 pub const ANSWER_FRESH: Millis = Millis(10_000);
+
+/// A kdump message counts for this long. `fence_kdump_send` repeats it every 10 s.
+const DUMP_FRESH: Millis = Millis(30_000);
+
+/// Longest time from a host's last heartbeat for which kdump messages delay its power-off. Anybody can forge them.
+const DUMP_MAX: Millis = Millis(600_000);
 
 /// Returns the heartbeat by which a host counts as alive.
 pub(super) fn fresh(observed: &HostObservation, settings: &Settings, now: Millis) -> Option<Heartbeat> {
@@ -76,7 +82,9 @@ impl VerdictInput<'_> {
         // Off is no evidence against a host that answers (rule 12 in deploy/docs/safety.md).
         let answers =
             observed.answered_without_heartbeats(settings).is_some_and(|at| now - at <= threshold.min(ANSWER_FRESH));
-        if reads_off && !answers && !runs_here && stop != Some(StopKind::Host) {
+        let writes =
+            observed.storage.wrote.is_some_and(|at| at - last > settings.suspect_after && now - at <= ANSWER_FRESH);
+        if reads_off && !answers && !writes && !runs_here && stop != Some(StopKind::Host) {
             return Some(Verdict::PoweredOff);
         }
         let first_vote = if state.protects_hosts() {
@@ -107,18 +115,42 @@ impl VerdictInput<'_> {
                 || !state.is_fenced_boot(&host.id, beat.boot)
         });
         let is_detailed = state.version() >= Version::PROTECTS_HOSTS;
+        let has_stopped = observed.storage.stopped > heard;
+        // If the storage stalls for the witnesses too, a host that was seen writing may still be running.
+        let may_write =
+            observed.storage.wrote > heard && (!has_stopped || is_recent(observed.storage.wrote, STORAGE_SILENCE));
         if is_detailed && is_recent(observed.powered_on, state.stop_grace(host)) {
             Some(Uncertainty::Booting)
         } else if is_detailed && is_recent(answered, threshold.min(ANSWER_FRESH)) {
             Some(Uncertainty::AgentSilent)
+        } else if may_write {
+            Some(Uncertainty::Writing)
         } else if self.planned_stop().is_some() {
             Some(Uncertainty::Stopping)
         } else if !is_seen {
             Some(Uncertainty::NeverSeen)
-        } else if now - view.last_heard(observed).max(answered.unwrap_or_default()) <= threshold {
+        } else if is_detailed && is_recent(observed.dumping, DUMP_FRESH) && heard.is_some_and(|at| now - at <= DUMP_MAX)
+        {
+            Some(Uncertainty::Dumping)
+        } else if now - view.last_heard(observed).max(answered.unwrap_or_default()) <= self.wait(threshold, has_stopped)
+        {
             Some(Uncertainty::Waiting)
         } else {
             is_recent(observed.probe_failed, threshold.max(ANSWER_FRESH)).then_some(Uncertainty::ProbeFailed)
+        }
+    }
+
+    /// Returns how long a host may be silent. A stopped storage heartbeat shortens the default threshold, and a shorter
+    /// threshold waits for the witnesses.
+    fn wait(&self, threshold: Millis, has_stopped: bool) -> Millis {
+        let is_default = || {
+            self.state.segment_of(&self.host.id).map(|segment| segment.silence_limit(self.settings))
+                == Some(Segment::default().silence_limit(self.settings))
+        };
+        match (has_stopped, self.host.working_directories().next()) {
+            (true, _) if is_default() => threshold.min(STORAGE_SILENCE),
+            (false, Some(_)) => threshold.max(STORAGE_SILENCE),
+            (true, _) | (false, None) => threshold,
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     Announcement, BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, Host, HostId, Millis, Power, Settings,
-    State, StopKind,
+    State, StopKind, StorageEvidence,
 };
 
 /// Everything that one controller has seen, on its own monotonic clock.
@@ -50,6 +50,10 @@ pub struct HostObservation {
     pub powered_on: Option<Millis>,
     /// When a probe last could not be sent.
     pub probe_failed: Option<Millis>,
+    /// What witnesses have said about its storage heartbeat.
+    pub storage: StorageEvidence,
+    /// When it last sent a kdump message.
+    pub dumping: Option<Millis>,
 }
 
 impl HostObservation {
@@ -158,6 +162,8 @@ impl View {
             power: None,
             powered_on: None,
             probe_failed: None,
+            storage: StorageEvidence { wrote: None, stopped: None },
+            dumping: None,
         };
         let mut observations = self.hosts.iter().peekable();
         state.named_hosts().map(move |(name, host)| {

@@ -139,7 +139,7 @@ fn check_instances(state: &State, violations: &mut Vec<InvariantViolation>) {
             continue;
         };
         let proven = state.fences.get(&recovery.fence).is_some_and(|fence| matches!(fence.stage, Stage::Proven { .. }));
-        if !proven {
+        if !proven && !row.is_relocated() {
             violations.push(InvariantViolation::RecoveryWithoutProof { instance: row.id, fence: recovery.fence });
         }
         let RecoveryStage::Assigned(assignment) = &recovery.stage else { continue };

@@ -2,6 +2,7 @@
 
 mod boot;
 mod copies;
+mod crash;
 mod custody;
 mod migration;
 pub(super) mod request;
@@ -14,12 +15,13 @@ use std::sync::Arc;
 pub(crate) use self::boot::is_readmitted_in_place;
 pub(super) use self::boot::{admitted, ended_on_arrival, owner_died};
 pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy, second_copies, stopped_copies};
+pub(super) use self::crash::{RESTART_WINDOW, failed, restarts_on};
 pub(super) use self::request::{forget, request};
 pub use self::status::{GuestProblem, Presence, ProblemKind};
 use super::{Host, HostState, Instance, State};
 use crate::{
-    Added, AgentReport, Event, GuestAction, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState, LogIndex,
-    Version,
+    Added, AgentReport, Event, FaultKind, GuestAction, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState,
+    LogIndex, Version,
 };
 
 impl State {
@@ -111,6 +113,7 @@ impl Instance {
         self.tracking.ordered_elsewhere = false;
         self.tracking.undefined = false;
         self.tracking.left_down = false;
+        self.tracking.crashes.is_parked = false;
     }
 
     fn event(&self, what: GuestEvent) -> Event {
@@ -133,13 +136,23 @@ pub(crate) fn definedness_changes(state: &State, host: &HostId, report: &AgentRe
 /// deferred start.
 pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newly_running: bool) -> Option<Event> {
     let details = row.details.as_ref()?;
+    let is_due = state.host(&state.instance(&row.id)?.owner).is_some_and(|owner| restarts_on(state, owner));
     let known = state.instances.get_mut(&row.id)?;
     if newly_running || (row.state == InstanceState::Running && known.state != InstanceState::Running) {
         // The list that shows it running may come before the result of the request.
         let start = known.tracking.requests.iter().find(|open| open.action.power() == Some(true));
+        let start = start.filter(|open| open.action != GuestAction::Evict);
         let done = start.map(|open| known.event(GuestEvent::Done(open.action.clone())));
         known.runs_again();
         return done;
+    }
+    if row.state == InstanceState::Stopped && known.state != InstanceState::Stopped {
+        // Its owner has stopped it, unless the agent was told to.
+        known
+            .tracking
+            .requests
+            .retain(|open| !open.action.is_remedy() || (is_due && open.action.crash_delay().is_none()));
+        known.tracking.crashes.is_parked = false;
     }
     let was_deferred = known.details.as_ref().is_some_and(|known| known.start_deferred);
     let is_down = matches!(row.state, InstanceState::Stopped | InstanceState::Crashed);
@@ -149,17 +162,34 @@ pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newl
 }
 
 /// Takes what an owner's report says besides its rows.
-pub(super) fn reported(state: &mut State, host: &HostId, report: &AgentReport) -> Vec<Event> {
+pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &AgentReport) -> Vec<Event> {
     for id in definedness_changes(state, host, report) {
         let Some(row) = state.instances.get_mut(&id) else { continue };
         row.tracking.undefined = !row.tracking.undefined;
         // The cluster does not bring back a guest that its owner deleted.
         if row.tracking.undefined && row.details.as_ref().is_some_and(|details| !details.transient) {
-            row.tracking.requests.retain(|request| !request.action.is_automatic());
+            row.tracking.requests.retain(|open| !open.action.is_automatic() && !open.action.is_remedy());
         }
     }
     let results = report.details.iter().flat_map(|details| &details.results);
-    results.filter_map(|result| request::finish(state, host, result)).collect()
+    let mut events = Vec::new();
+    for result in results {
+        let owned = state.instance(&result.instance).filter(|row| row.owner == *host);
+        let open = owned.and_then(|row| row.tracking.requests.iter().find(|open| open.token == result.token));
+        let remedy = open.map(|open| open.action.clone()).filter(GuestAction::is_remedy);
+        events.extend(request::finish(state, host, result));
+        let Some(remedy) = remedy else { continue };
+        let is_stopped = remedy == GuestAction::Evict && result.failure.is_empty();
+        let proof = is_stopped.then(|| crash::evicted(state, at, result.instance)).flatten();
+        // A remedy that has not made the guest run has failed, or the guest has crashed again at once.
+        let is_down = state.instance(&result.instance).is_some_and(|row| {
+            row.state == InstanceState::Crashed || (row.state == InstanceState::Stopped && !result.failure.is_empty())
+        });
+        events.extend(
+            proof.or_else(|| crash::remedy(state, at, result.instance, is_down.then_some(FaultKind::Crashed)?)),
+        );
+    }
+    events
 }
 
 /// Returns the event that says what a recovery on `target` leaves on the guest's former host.

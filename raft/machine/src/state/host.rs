@@ -13,7 +13,8 @@ pub(super) use self::group::Group;
 use super::apply::Effect;
 use super::openstack::{evacuation, service};
 use super::{
-    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, guest, instance, lifecycle, recovery,
+    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, guest, instance, lifecycle, monitor,
+    recovery,
 };
 use crate::{
     Added, AgentReport, Availability, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, HostId, HostLife,
@@ -230,6 +231,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
         events.push(Event::HostBooted { host: name.clone(), boot: report.boot });
     }
     events.extend(instance::inventory(state, at, name, report, before.as_ref()));
+    events.extend(monitor::reported(state, at, name, report, before.as_ref()));
     if before.is_some_and(|before| before.boot == report.boot && !before.is_current()) {
         events.extend(instance::settle(state, at, name));
     }

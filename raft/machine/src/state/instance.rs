@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::indexed::Grouped;
 use super::{AgentFacts, Host, HostState, State, guest, recovery};
 use crate::{
-    Added, AgentReport, BootId, ClusterTime, Event, GuestDetails, HostId, InstanceId, InstanceReport, InstanceState,
-    LogIndex, Parking, Refusal, Token, Tracking,
+    Added, AgentReport, BootId, ClusterTime, Event, FaultKind, GuestDetails, HostId, InstanceId, InstanceReport,
+    InstanceState, LogIndex, Parking, Refusal, Token, Tracking,
 };
 
 /// An instance and who may run it.
@@ -247,12 +247,17 @@ pub(super) fn inventory(
     for row in &report.instances {
         let before = before.filter(|facts| facts.boot == report.boot || !state.guards_guests());
         let newly_running = row.state == InstanceState::Running && !before.is_some_and(|facts| facts.runs(&row.id));
-        events.extend(apply_row(state, at, host, report, row, RowContext { may_own, newly_running }));
+        // A guest that was starting or migrating may have failed there, and may run on another host.
+        let ran = before.zip(state.instance(&row.id)).is_some_and(|(facts, known)| {
+            let has_arrived = !facts.moving.contains(&row.id) || known.started_at > Some(facts.list_at);
+            known.state == InstanceState::Running && has_arrived
+        });
+        events.extend(apply_row(state, at, host, report, row, RowContext { may_own, newly_running, ran }));
     }
     if may_own {
         events.extend(follow_migrations(state, at, host, report, &running_before));
         end_missing(state, host, report, &running_before);
-        events.extend(guest::reported(state, host, report));
+        events.extend(guest::reported(state, at, host, report));
     }
     events
 }
@@ -313,6 +318,8 @@ pub(super) fn transfer(state: &mut State, at: LogIndex, moved: Vec<(InstanceId, 
 struct RowContext {
     may_own: bool,
     newly_running: bool,
+    /// Whether it was running, and not in transit.
+    ran: bool,
 }
 
 fn apply_row(
@@ -358,7 +365,9 @@ fn apply_row(
             let event = guest::listed(state, at, row, context.newly_running);
             update(state, row, report.as_of);
             track_presence(state, at, row, report.as_of);
-            return event.into_iter().collect();
+            let is_crashed = state.instance(&row.id).is_some_and(|known| known.state == InstanceState::Crashed);
+            let crash = (context.ran && is_crashed).then(|| guest::failed(state, at, row.id, FaultKind::Crashed));
+            return event.into_iter().chain(crash.into_iter().flatten()).collect();
         }
         return Vec::new();
     }

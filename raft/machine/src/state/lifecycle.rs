@@ -6,7 +6,7 @@ pub(crate) mod order;
 pub(crate) mod power;
 
 use super::apply::Effect;
-use super::{Certificates, Host, HostState, Instance, State, recovery, segment};
+use super::{Certificates, Host, HostState, Instance, State, monitor, recovery, segment};
 use crate::{
     Actor, Announcement, CertificatesEnd, ClusterTime, Command, DrillPhase, Event, GuestEvent, HostEvent, HostId,
     HostStep, InstanceState, LogIndex, Millis, Power, Rejected, Reply, SegmentPolicy, StopKind, Trust, Version,
@@ -102,6 +102,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         HostStep::DrillAdvance { after } => drill::advance(state, at, command.wall, host, *after),
         HostStep::DeviceRead { device, power, as_of } => device_read(state, at, host, device, *power, *as_of),
         HostStep::EndQuarantine => end_quarantine(state, host, by_operator),
+        HostStep::Monitor => monitor::advance(state, at, command.wall, name),
         HostStep::Remove => remove(state, at, &host)?,
     };
     Ok((Reply::Done, events))

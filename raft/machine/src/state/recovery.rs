@@ -139,7 +139,9 @@ pub(super) fn end_where_evacuation_is_off(state: &mut State, at: LogIndex, host:
 
 pub(super) fn plan(state: &mut State, at: LogIndex, token: Token, moves: &[Move]) -> Effect {
     let proven = state.fences.get(&token).is_some_and(|fence| matches!(fence.stage, Stage::Proven { .. }));
-    if !proven {
+    if !proven
+        && !state.instances_in_recovery().any(|row| row.is_relocated() && row.tracking.crashes.stopped == Some(token))
+    {
         return Err(Rejected::NoParent(token.0));
     }
     // One move that is out of date does not keep the others waiting.

@@ -204,7 +204,7 @@ pub(super) fn place(state: &mut State, name: &HostId, segment: &SegmentId, label
             .any(|row| row.host == *name && row.evacuees.values().any(|one| one.intent().is_some()))
     {
         return Err(Rejected::Conflict(format!(
-            "Nova is moving servers of host {name}, so it keeps its compute service for now"
+            "Nova is moving servers of host {name}, so its compute name cannot change until that has ended"
         )));
     }
     change_platform(state, name, segment)?;

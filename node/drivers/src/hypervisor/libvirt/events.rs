@@ -1,5 +1,5 @@
-//! libvirt event subscription. Signals that the inventory must be read again, and records outgoing live migrations, of
-//! which a transient domain leaves no other trace.
+//! libvirt event subscription. Signals that the inventory must be read again, and records outgoing live migrations and
+//! crashes, of which a transient domain leaves no other trace.
 //!
 //! It needs unsafe code: `virt` does not wrap event registration. A callback runs on the event loop's thread and
 //! touches only [`EventState`], whose lock is held briefly, so it can neither block nor panic.
@@ -16,7 +16,7 @@ use virt::connect::Connect;
 use virt::error::Error;
 use virt::sys;
 
-/// Most migrated domains to remember. Older ones have long been reported.
+/// Most migrated domains to remember, and most crashed ones. Older ones have long been reported.
 const MIGRATED_MAX: usize = 1024;
 
 /// State that the event callbacks update.
@@ -25,6 +25,7 @@ pub(super) struct EventState {
     /// Something changed.
     pub(super) change: Notify,
     migrated: Mutex<VecDeque<Migrated>>,
+    crashed: Mutex<VecDeque<InstanceId>>,
 }
 
 /// A domain that a live migration took away.
@@ -41,8 +42,36 @@ impl EventState {
         self.lock().iter().map(|row| row.instance).collect()
     }
 
+    /// Returns the domains that crashed, and were neither started nor stopped since.
+    pub(super) fn crashed(&self) -> BTreeSet<InstanceId> {
+        super::lock(&self.crashed).iter().copied().collect()
+    }
+
+    pub(super) fn forget_crash(&self, instance: InstanceId) {
+        super::lock(&self.crashed).retain(|id| *id != instance);
+    }
+
+    fn note_crash(&self, instance: InstanceId, event: u32, detail: u32) {
+        let has_crashed = match event {
+            // The list may lack a panicked domain before the event of its stop arrives.
+            sys::VIR_DOMAIN_EVENT_CRASHED => detail == sys::VIR_DOMAIN_EVENT_CRASHED_PANICKED,
+            sys::VIR_DOMAIN_EVENT_STOPPED => {
+                matches!(detail, sys::VIR_DOMAIN_EVENT_STOPPED_CRASHED | sys::VIR_DOMAIN_EVENT_STOPPED_FAILED)
+            }
+            sys::VIR_DOMAIN_EVENT_STARTED | sys::VIR_DOMAIN_EVENT_RESUMED => false,
+            _ => return,
+        };
+        let mut crashed = super::lock(&self.crashed);
+        crashed.retain(|id| *id != instance);
+        crashed.extend(has_crashed.then_some(instance));
+        if crashed.len() > MIGRATED_MAX {
+            crashed.pop_front();
+        }
+    }
+
     /// Takes a lifecycle event (`virDomainEventType`) and its detail.
     fn lifecycle(&self, instance: InstanceId, event: c_int, detail: c_int) {
+        self.note_crash(instance, event.cast_unsigned(), detail.cast_unsigned());
         let is = |number: u32, of: c_int| c_int::try_from(number) == Ok(of);
         let mut migrated = self.lock();
         let known = migrated.iter().position(|row| row.instance == instance);

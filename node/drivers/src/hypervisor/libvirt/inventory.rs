@@ -1,10 +1,10 @@
 //! Lists the domains of a libvirt host. It changes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{GuestDetails, InstanceState};
+use quorumfence_machine::{FaultKind, GuestDetails, GuestFault, InstanceId, InstanceState};
 use virt::connect::Connect;
-use virt::domain::Domain as Guest;
+use virt::domain::{Domain as Guest, DomainPausedReason, DomainStateReason};
 use virt::error::ErrorNumber;
 use virt::sys;
 
@@ -41,6 +41,18 @@ pub(super) fn list(connect: &Connect, host: &HostView) -> Result<Vec<Domain>, Fa
     Ok(domains)
 }
 
+/// Returns the domains that an I/O error or their watchdog has paused.
+pub(super) fn paused_by_faults(connect: &Connect) -> Result<BTreeMap<InstanceId, GuestFault>, Failure> {
+    let kinds = [(DomainPausedReason::IOError, FaultKind::IoError), (DomainPausedReason::Watchdog, FaultKind::Hung)];
+    let fault = |guest: &Guest| {
+        let reason = guest.state().ok()?.1;
+        let (_, kind) =
+            kinds.into_iter().find(|(paused, _)| reason == DomainStateReason::Paused((*paused).into()).into())?;
+        Some((InstanceId(guest.uuid().ok()?.into_bytes()), GuestFault { kind, since: None }))
+    };
+    Ok(connect.list_all_domains(sys::VIR_CONNECT_LIST_DOMAINS_PAUSED)?.iter().filter_map(fault).collect())
+}
+
 /// Returns the definition with which a domain would be started, with its passwords.
 pub(super) fn inactive_definition(guest: &Guest) -> Result<String, Failure> {
     Ok(guest.xml_desc(sys::VIR_DOMAIN_XML_INACTIVE | sys::VIR_DOMAIN_XML_SECURE)?)
@@ -61,7 +73,7 @@ pub(super) fn read(guest: &Guest, host: &HostView) -> Result<Domain, Failure> {
 /// Returns the row of a domain whose definition cannot be read. It is named, and the others stay protected.
 fn unreadable(guest: &Guest, why: &str) -> Result<Domain, Failure> {
     Ok(Domain {
-        instance: quorumfence_machine::InstanceId(guest.uuid()?.into_bytes()),
+        instance: InstanceId(guest.uuid()?.into_bytes()),
         name: guest.name()?,
         state: state(guest)?,
         definition: String::new(),

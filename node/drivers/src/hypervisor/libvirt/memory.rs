@@ -1,4 +1,4 @@
-//! Inventory cache: keeps vanished domains so that they can be reported as migrated.
+//! Inventory cache: keeps vanished domains so that they can be reported as migrated or crashed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -23,6 +23,22 @@ struct CachedDomain {
 }
 
 impl InventoryCache {
+    /// Returns the inventory with the protected transient domains that vanished when they crashed.
+    pub(super) fn with_crashed(&self, mut listed: Vec<Domain>, crashed: &BTreeSet<InstanceId>) -> Vec<Domain> {
+        let last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for domain in crashed.iter().filter_map(|id| Some(&last.get(id)?.domain)) {
+            let ran = matches!(domain.state, InstanceState::Running | InstanceState::Crashed);
+            if ran
+                && domain.ha_enabled
+                && domain.details.transient
+                && listed.iter().all(|row| row.instance != domain.instance)
+            {
+                listed.push(Domain { state: InstanceState::Crashed, ..domain.clone() });
+            }
+        }
+        listed
+    }
+
     /// Returns the inventory with what migrated: a transient domain vanishes when it does, and libvirt forgets why a persistent
     /// one is shut off when it is started again.
     pub(super) fn with_migrated(&self, listed: Vec<Domain>, migrated: &BTreeSet<InstanceId>) -> Vec<Domain> {

@@ -140,7 +140,7 @@ impl ConnectionManager {
             }
             self.discard();
         }
-        let opened = Arc::new(open(&self.uri, &self.event_state)?);
+        let opened = Arc::new(Connection::register(connect(&self.uri)?, &self.event_state)?);
         let replaced = self.lock().replace(Arc::clone(&opened));
         drop(replaced);
         Ok(opened)
@@ -151,7 +151,8 @@ impl ConnectionManager {
     }
 }
 
-fn open(uri: &str, event_state: &Arc<EventState>) -> Result<Connection, virt::error::Error> {
+/// Opens a connection that ends when libvirt stops answering.
+pub(super) fn connect(uri: &str) -> Result<Connect, virt::error::Error> {
     events::run_loop()?;
     let connect = Connect::open(Some(uri))?;
     match connect.set_keep_alive(KEEPALIVE_SECONDS, KEEPALIVE_COUNT) {
@@ -159,7 +160,7 @@ fn open(uri: &str, event_state: &Arc<EventState>) -> Result<Connection, virt::er
         Err(error) if error.code() != ErrorNumber::NoSupport.into() => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    Connection::register(connect, event_state)
+    Ok(connect)
 }
 
 impl Fault {

@@ -10,8 +10,8 @@ use virt::sys;
 
 use super::inventory::inactive_definition;
 use super::session::{Fault, Session};
-use super::state::{ProcessState, find, process_state};
-use super::{Failure, host};
+use super::state::{ProcessState, find, process_state, runs, state};
+use super::{Failure, host, operations};
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::{definition, needs};
@@ -40,6 +40,7 @@ impl Start {
     /// Starts the guest, and reads back that it runs.
     pub(super) fn run(&self, session: &Session) -> Result<InstanceState, Failure> {
         let connect = session.connect();
+        self.end_panicked(session)?;
         if self.runs(connect)? {
             return Ok(InstanceState::Running);
         }
@@ -62,6 +63,20 @@ impl Start {
             tracing::warn!(instance = %self.instance, ?error, "the definition of a refused start stays on this host");
         }
         Err(Failure::Refused(reason))
+    }
+
+    /// Destroys a panicked guest whose QEMU libvirt preserves. With other settings libvirt ends or resets it by itself,
+    /// perhaps after a core dump that must not be cut short, so the start is tried again later.
+    fn end_panicked(&self, session: &Session) -> Result<(), Failure> {
+        match find(session.connect(), self.instance)? {
+            Some(guest) if runs(&guest)? && state(&guest)? == InstanceState::Crashed => {
+                if !guest.xml_desc(0)?.contains("<on_crash>preserve<") {
+                    return Err(Failure::Ambiguous);
+                }
+                operations::destroy(session, self.instance).map(drop)
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn runs(&self, connect: &Connect) -> Result<bool, Failure> {

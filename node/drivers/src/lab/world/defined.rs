@@ -203,12 +203,13 @@ impl World {
 
     fn edit(&mut self, host: &HostId, instance: InstanceId, edit: impl Fn(&mut Domain)) {
         let Some(machine) = self.hosts.get_mut(host) else { return };
-        let places = [&mut machine.running, &mut machine.departed, &mut machine.disk.definitions];
+        let places =
+            [&mut machine.running, &mut machine.departed, &mut machine.health.crashed, &mut machine.disk.definitions];
         places.into_iter().filter_map(|place| place.get_mut(&instance)).for_each(edit);
         machine.changes.send_modify(|changes| *changes += 1);
     }
 
-    fn changed(&mut self, host: &HostId, instance: InstanceId, change: GuestChange) {
+    pub(super) fn changed(&mut self, host: &HostId, instance: InstanceId, change: GuestChange) {
         self.hosts.get(host).into_iter().for_each(|machine| machine.changes.send_modify(|changes| *changes += 1));
         self.note(FactKind::Changed { instance, host: host.clone(), change });
     }

@@ -34,7 +34,13 @@ fn status(report: &NotificationState) -> &'static str {
     match report.row.settled.as_ref().map(|settled| settled.finding) {
         None if report.is_up && report.row.restart.is_none() => "new",
         None => "running",
-        Some(Finding::Recovered { .. } | Finding::HostStarted | Finding::NovaKnows) => "finished",
+        Some(
+            Finding::Recovered { .. }
+            | Finding::HostStarted
+            | Finding::NovaKnows
+            | Finding::Resolved
+            | Finding::Degraded,
+        ) => "finished",
         Some(Finding::Instance { ending, .. }) => status_of(ending),
         Some(Finding::Parked { .. } | Finding::Expired) => "failed",
         Some(

@@ -63,7 +63,7 @@ fn unmatched(host: &Host, services: &[&str]) -> Option<Finding> {
         (1, _) => return None,
         (0, [only]) => format!("If {only} is this host, run 'quorumfence host enrol {id} --compute-name {only}'."),
         (0, _) => format!(
-            "Find it in 'openstack compute service list', and run 'quorumfence host enrol {id} --compute-name NAME'."
+            "Find it in Nova's list of compute services, and run 'quorumfence host enrol {id} --compute-name NAME'."
         ),
         _ => "Delete the stale one of the services whose names differ only in case.".into(),
     };

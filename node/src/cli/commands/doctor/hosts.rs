@@ -68,6 +68,10 @@ fn of_problem(host: &Host, problem: &HostProblemView) -> Option<Finding> {
         "hypervisor_down" => {
             (Severity::Warning, "No guest is recovered there, and changes of its guests are not seen.")
         }
+        "service_failed" | "storage_lost" => {
+            (Severity::Warning, "If this lasts, it takes no guests. Its own stay where they are.")
+        }
+        "monitor_error" => (Severity::Warning, "Failures that this monitor would find are not noticed."),
         "fenced" => (Severity::Warning, "Its segment has one host fewer."),
         // The checks of fencing devices and of probes report the rest, from the view of every controller.
         _ => return None,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::ArgGroup;
-use quorumfence_machine::{GuestAction, PRIORITY_MAX, StateKind, TagChange};
+use quorumfence_machine::{GuestAction, PRIORITY_MAX, RESTARTS_MAX, StateKind, TagChange};
 use quorumfence_node_client::Failure;
 
 use super::request::Request;
@@ -25,13 +25,21 @@ pub struct Args {
     /// Whether it starts when its host boots: on or off.
     #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
     autostart: Option<bool>,
+    /// How often it is restarted in place within an hour before it is moved; overrides the setting of that name.
+    #[arg(long, group = "change", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(0..=i64::from(RESTARTS_MAX)))]
+    max_restart_attempts: Option<u32>,
+    /// Whether it is checked through its QEMU guest agent, and restarted when it hangs: on or off.
+    #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
+    heartbeat: Option<bool>,
     #[command(flatten)]
     request: Request,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { protection, priority, may_lose, autostart, request } = args;
-    request.send(globals, GuestAction::Tag(TagChange { enabled: protection, priority, may_lose, autostart })).await
+    let Args { protection, priority, may_lose, autostart, max_restart_attempts: max_restarts, heartbeat, request } =
+        args;
+    let change = TagChange { enabled: protection, priority, may_lose, autostart, max_restarts, heartbeat };
+    request.send(globals, GuestAction::Tag(change)).await
 }
 
 fn switch(word: &str) -> Result<bool, &'static str> {

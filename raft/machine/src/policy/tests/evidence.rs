@@ -47,6 +47,8 @@ fn only_a_channel_that_is_part_of_the_evidence_keeps_a_silent_host_from_being_co
 fn a_vote_tells_how_old_everything_is_that_it_rests_on() {
     let mut view = View::default();
     let sight = HostObservation {
+        storage: Default::default(),
+        dumping: None,
         heartbeat: Some(Heartbeat {
             at: NOW - Millis(100),
             boot: boot(2),

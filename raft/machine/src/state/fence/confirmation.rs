@@ -180,11 +180,13 @@ fn silent_since(state: &State, host: &Host) -> Option<ClusterTime> {
             | Uncertainty::Waiting
             | Uncertainty::Stopping
             | Uncertainty::Booting
-            | Uncertainty::ProbeFailed,
+            | Uncertainty::ProbeFailed
+            | Uncertainty::Dumping,
         )
         | Verdict::Unreachable
         | Verdict::PoweredOff => true,
-        Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere) | Verdict::Alive { .. } => false,
+        Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing)
+        | Verdict::Alive { .. } => false,
     };
     let unclear = host.votes.values().filter(|vote| is_unclear(vote.verdict));
     let mut since: Vec<ClusterTime> = unclear.map(|vote| vote.clock).collect();

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use super::{is_in_service, migration};
-use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, recovery};
+use super::{crash, is_in_service, migration};
+use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery};
 use crate::{
     BootId, Custody, CustodyMode, GuestAction, GuestRecord, GuestRequest, HostId, InstanceId, InstanceState, Location,
     Ownership,
@@ -13,8 +13,9 @@ impl State {
     /// Returns what a controller sends to an agent that lists these guests. It looks at no other host.
     pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
         let Some(host) = self.host(name) else { return Custody::default() };
+        let unit_restarts = monitor::ordered_restarts(self, host);
         if self.platform(name).is_nova() {
-            return Custody { takes_details: self.guards_guests(), ..Custody::default() };
+            return Custody { takes_details: self.guards_guests(), unit_restarts, ..Custody::default() };
         }
         let is_managed = host.state != HostState::New && self.cluster().is_some_and(Cluster::was_armed);
         let mode = match (is_managed, self.guards_guests()) {
@@ -38,6 +39,7 @@ impl State {
             guests: listed.iter().map(|id| (*id, ownership(host, boot, self.instance(id)))).collect(),
             requests: due.into_iter().map(|(row, request)| (row.id, request.token)).collect(),
             definitions_wanted: outdated.map(|row| row.id).collect(),
+            unit_restarts,
         }
     }
 
@@ -75,7 +77,7 @@ impl State {
 
     /// Returns whether a guest may have died on a host that it was migrated to, so that this host's fence would recover
     /// it.
-    fn may_be_recovered(&self, id: InstanceId) -> bool {
+    pub(super) fn may_be_recovered(&self, id: InstanceId) -> bool {
         let lost = self.hosts_in_question().filter(|host| self.lost_at(host).is_some());
         let mut facts = lost.filter_map(|host| host.agent.as_ref());
         facts.any(|facts| facts.ran_before.contains(&id) || facts.came_before.contains(&id))
@@ -90,11 +92,13 @@ impl State {
     ) -> impl Iterator<Item = &'a GuestRequest> + use<'a> {
         let holds = row.recovery.is_none() && is_in_service(host) && is_admitted(host, boot);
         let is_armed = self.is_armed_for(&host.id);
+        let restarts = crash::restarts_on(self, host);
         row.tracking
             .requests
             .iter()
             .filter(move |request| *row.addressee(request) == host.id)
             .filter(move |request| holds && (is_armed || request.action != GuestAction::Restart))
+            .filter(move |request| restarts || !request.action.is_remedy())
     }
 }
 
@@ -111,7 +115,7 @@ fn ownership(host: &Host, boot: BootId, row: Option<&Instance>) -> Ownership {
     let holder = row.assignment().map_or(&row.owner, |order| &order.host);
     let location = if *holder != host.id {
         Location::Elsewhere(holder.clone())
-    } else if row.recovery.is_some() || !is_admitted(host, boot) {
+    } else if row.recovery.is_some() || row.is_being_evicted() || !is_admitted(host, boot) {
         Location::Undecided
     } else if row.state == InstanceState::Migrated {
         Location::Migrated

@@ -6,8 +6,8 @@ use super::{is_in_service, migration};
 use crate::state::apply::Effect;
 use crate::state::{HostState, Instance, State, may_run_on, recovery};
 use crate::{
-    Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, PRIORITY_MAX, Rejected,
-    Reply, RequestResult, TagChange, Token,
+    Crashes, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, PRIORITY_MAX,
+    RESTARTS_MAX, Rejected, Reply, RequestResult, TagChange, Token,
 };
 
 impl Instance {
@@ -15,6 +15,9 @@ impl Instance {
     pub(super) fn open_request(&mut self, at: LogIndex, mut action: GuestAction) -> Event {
         let event = self.event(GuestEvent::Requested(action.clone()));
         self.tracking.left_down &= action.power() != Some(false);
+        if action == GuestAction::Start {
+            self.tracking.crashes = Crashes::default();
+        }
         let requests = &mut self.tracking.requests;
         let earlier = requests.iter().position(|open| open.action.is_tag() == action.is_tag());
         if let (Some(GuestAction::Tag(earlier)), GuestAction::Tag(change)) =
@@ -60,7 +63,7 @@ pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId,
 }
 
 fn check(action: &GuestAction) -> Result<(), Rejected> {
-    if action.is_automatic() {
+    if action.is_automatic() || action.is_remedy() {
         return Err(Rejected::Invalid(format!("only the cluster itself requests {action}; ask for a start")));
     }
     let GuestAction::Tag(change) = action else { return Ok(()) };
@@ -69,6 +72,9 @@ fn check(action: &GuestAction) -> Result<(), Rejected> {
     }
     if change.priority > Some(PRIORITY_MAX) {
         return Err(Rejected::Invalid(format!("a priority is a number from 0 to {PRIORITY_MAX}")));
+    }
+    if change.max_restarts > Some(RESTARTS_MAX) {
+        return Err(Rejected::Invalid(format!("the limit of restarts is a number from 0 to {RESTARTS_MAX}")));
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::state::{Host, HostState, Instance, RecoveryStage, State, recovery};
-use crate::{HostId, InstanceId, InstanceState, StopKind, Verdict, pinned};
+use crate::{FaultKind, HostId, InstanceId, InstanceState, StopKind, Verdict, pinned};
 
 /// How far the stored state of a guest, which is its owner's last report, still holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +92,12 @@ impl State {
             let hosts = copies.get(&row.id).map_or(&[][..], Vec::as_slice);
             let found = [
                 (ProblemKind::RunsTwice, runs_twice(row, hosts)),
-                (ProblemKind::Down, (row.ha_enabled && hosts.is_empty()).then(|| self.why_down(row)).flatten()),
+                (
+                    ProblemKind::Down,
+                    row.ha_enabled
+                        .then(|| if hosts.is_empty() { self.why_down(row) } else { self.why_stalled(row) })
+                        .flatten(),
+                ),
                 (ProblemKind::Misconfigured, misconfigured(row)),
                 (ProblemKind::Pinned, self.why_pinned(row)),
             ];
@@ -118,6 +123,17 @@ impl State {
             (Some(RecoveryStage::Assigned(order)), _) => format!("it is being started on {}", order.host),
             (Some(RecoveryStage::Waiting | RecoveryStage::Refused { .. }), _) => "it is waiting for a target".into(),
             (None, _) if self.presence(row) == Presence::Down => format!("{host} is off or has rebooted"),
+            (None, InstanceState::Crashed | InstanceState::Stopped)
+                if row.tracking.crashes.is_parked && start.is_none() =>
+            {
+                format!(
+                    "it crashed on {host} again after {} restart(s), and is parked; find out why, and run 'quorumfence instance start {}'",
+                    row.tracking.crashes.restarts, row.id
+                )
+            }
+            (None, InstanceState::Crashed) if start.is_some() => {
+                format!("it crashed, and '{}' is pending on {host}", start?.action)
+            }
             (None, InstanceState::Crashed) => format!("it crashed or failed to start on {host}"),
             (None, InstanceState::Migrated) => format!("it left {host} by live migration, and no host reports it"),
             (None, InstanceState::Stopped) if row.tracking.left_down && start.is_none() => format!(
@@ -130,6 +146,16 @@ impl State {
             "" => format!("is down: {why}"),
             failure => format!("is down: {why} ({failure})"),
         })
+    }
+
+    fn why_stalled(&self, row: &Instance) -> Option<String> {
+        let (kind, host) = (self.guest_fault(row)?, &row.owner);
+        let advice = match kind {
+            FaultKind::IoError => "repair its storage, and run 'virsh resume' there",
+            _ if row.requested_power().is_some() => "a request about it is pending",
+            FaultKind::Crashed | FaultKind::Hung => "it is not restarted; look at its console, then stop and start it",
+        };
+        Some(format!("is down: it {kind} on {host}; {advice}"))
     }
 
     fn why_pinned(&self, row: &Instance) -> Option<String> {

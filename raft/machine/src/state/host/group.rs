@@ -17,6 +17,8 @@ pub(in crate::state) enum Group {
     Fenced,
     /// Its compute service has a pending update.
     WithServiceUpdate,
+    /// Its monitors report a failure, or did.
+    WithMonitorWork,
     /// Taken from the reserve in place of this host.
     StandsInFor(HostId),
 }
@@ -41,6 +43,7 @@ impl Grouped<Group> for Host {
         [in_question, in_drill, down, stands_in, self.service.errand.as_ref().map(|_| Group::WithServiceUpdate)]
             .into_iter()
             .flatten()
+            .chain(self.has_monitor_work().then_some(Group::WithMonitorWork))
     }
 }
 
@@ -59,6 +62,11 @@ impl State {
     pub(crate) fn hosts_going_off(&self) -> impl Iterator<Item = &Host> {
         let drilled = self.hosts.group(&Group::InDrill).filter(|host| host.ordered_off_at().is_some());
         self.lost_or_fencing_hosts().chain(drilled)
+    }
+
+    /// Returns the hosts whose monitors may need a step, by name.
+    pub(crate) fn hosts_with_monitor_work(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::WithMonitorWork)
     }
 
     /// Returns the hosts whose compute service has a pending update, by name.

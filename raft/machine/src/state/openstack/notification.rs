@@ -11,7 +11,7 @@ use super::{restart, service};
 use crate::policy::{failure_timeout, silence_min};
 use crate::state::apply::Effect;
 use crate::state::indexed::Grouped;
-use crate::state::{Digest, Fence, Host, HostState, Stage, State, digest, recovery};
+use crate::state::{Digest, Fence, Host, HostState, Stage, State, digest, monitor, recovery};
 use crate::{
     ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart,
     Token, Verdict, Version, WallMillis,
@@ -140,8 +140,12 @@ pub(in crate::state) fn record_failure(state: &mut State, at: LogIndex, wall: Wa
     }
     let details = [("event", "STOPPED"), ("host_status", "NORMAL"), ("cluster_status", "OFFLINE")];
     let details = details.map(|(key, value)| (key.into(), value.into())).into();
-    let (notice, clock) =
-        (Notice { host: host.clone(), kind: NoticeKind::HostStopped, generated: wall, details }, state.clock());
+    record(state, at, wall, Notice { host: host.clone(), kind: NoticeKind::HostStopped, generated: wall, details });
+}
+
+/// Stores a notification of the cluster's own, which causes no action.
+pub(in crate::state) fn record(state: &mut State, at: LogIndex, wall: WallMillis, notice: Notice) {
+    let clock = state.clock();
     state.notifications.insert(at, Notification { at, notice, wall, clock, settled: None, restart: None });
     forget_oldest(state, clock);
 }
@@ -238,6 +242,9 @@ impl State {
     pub(crate) fn finding(&self, row: &Notification, clock: ClusterTime) -> Option<Finding> {
         let age = clock.since(row.clock);
         let expired = (age >= LIFE_MAX).then_some(Finding::Expired);
+        if let Some(failure) = monitor::notice::failure_of(self, &row.notice).filter(|_| row.restart.is_none()) {
+            return monitor::notice::finding(self, &row.notice.host, &failure).or(expired);
+        }
         match row.notice.kind {
             NoticeKind::HostStarted => return Some(Finding::HostStarted),
             NoticeKind::Process if service::acts_on(self, &row.notice) => {

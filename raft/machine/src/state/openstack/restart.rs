@@ -90,6 +90,14 @@ fn restarts_before(state: &State, instance: InstanceId, clock: ClusterTime) -> u
     restarts.map(|row| u32::from(counts_against(row, clock).is_some())).sum()
 }
 
+/// Returns whether a restart of an instance has ended since an entry, so that an inventory as of that entry is stale.
+pub(in crate::state) fn has_ended_since(state: &State, instance: InstanceId, as_of: Option<LogIndex>) -> bool {
+    let settled =
+        state.notifications.group(&notification::Group::Restarting(instance)).filter(|row| row.settled.is_some());
+    let mut restarts = settled.filter_map(|row| row.restart.as_ref());
+    restarts.any(|restart| restart.rebooted.is_some() && Some(restart.last_step) > as_of)
+}
+
 /// Returns the instance that a report had rebooted within the last hour.
 pub(in crate::state) fn counts_against(row: &Notification, clock: ClusterTime) -> Option<InstanceId> {
     let restart = row.restart.as_ref().filter(|_| clock.since(row.clock) < COUNTS_FOR)?;

@@ -246,7 +246,7 @@ fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
     }
     let rules = &state.segment_of(&host.id).filter(|segment| segment.platform.is_nova())?.rules;
     let duty = match &service.reserve {
-        _ if service.is_stopped => DesiredService::Stopped,
+        _ if service.is_stopped || host.life.monitors.disabled => DesiredService::Stopped,
         Reserve::No => DesiredService::Works,
         Reserve::Reserved => DesiredService::Reserved,
         Reserve::StandsIn(dead) => {

@@ -492,10 +492,3 @@ fn nothing_is_moved_where_evacuation_is_off() {
     rig.ok(off(false));
     rig.ok(Change::HostRelease { host: host(1) });
 }
-
-#[test]
-fn segments_of_nova_need_the_second_cluster_version() {
-    let mut rig = Rig::green();
-    let segment = Segment { id: "cloud".parse().unwrap(), platform: Platform::Nova, ..Segment::default() };
-    assert_eq!(rig.refused(Change::SegmentCreate { segment }), Rejected::NeedsVersion(crate::Version(2)));
-}

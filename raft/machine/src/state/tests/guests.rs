@@ -1,5 +1,6 @@
 //! Guests with details: their definitions, targets, requests and copies.
 
+mod crash;
 mod drain;
 
 use std::sync::Arc;

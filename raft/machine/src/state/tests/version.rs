@@ -2,8 +2,8 @@ use std::collections::BTreeSet;
 
 use super::rig::{Rig, host};
 use crate::{
-    Change, ControllerId, Event, Evidence, JoinTokenId, Joiner, LogIndex, Millis, Record, Rejected, Reply, Role, State,
-    Uncertainty, Verdict, Version, Vote,
+    Change, ControllerId, Event, Evidence, JoinTokenId, Joiner, LogIndex, Millis, Platform, Record, Rejected, Reply,
+    Role, Segment, State, Uncertainty, Verdict, Version, Vote,
 };
 
 const SECOND: Version = Version(2);
@@ -110,4 +110,11 @@ fn who_votes_is_not_retired() {
     rig.state.apply_voters(LogIndex(rig.index), &BTreeSet::from([2, 3].map(ControllerId)));
     rig.ok(retire(1));
     assert_eq!(rig.state.check(), []);
+}
+
+#[test]
+fn segments_of_nova_need_the_second_cluster_version() {
+    let mut rig = Rig::green();
+    let segment = Segment { id: "cloud".parse().unwrap(), platform: Platform::Nova, ..Segment::default() };
+    assert_eq!(rig.refused(Change::SegmentCreate { segment }), Rejected::NeedsVersion(SECOND));
 }

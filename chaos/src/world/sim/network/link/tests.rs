@@ -75,6 +75,7 @@ fn ack(sequence: u64) -> ControllerMessage {
         applied: LogIndex(0),
         renew: None,
         stop_logged: None,
+        watch: Vec::new(),
         custody: Default::default(),
     })
 }

@@ -1,0 +1,88 @@
+//! S10 for restarts: the cluster destroys only a guest that hangs, and restarts nothing while a brake holds.
+
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{Event, GuestAction, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent};
+
+use crate::observation::{GuestChange, Seen};
+
+#[derive(Debug, Default)]
+pub(super) struct Restarts {
+    is_armed: bool,
+    maintained: BTreeSet<HostId>,
+    /// The guests that hang, or that an operator has asked to destroy.
+    may_be_destroyed: BTreeSet<InstanceId>,
+    pub(super) judged: u64,
+}
+
+impl Restarts {
+    pub(super) fn see(&mut self, seen: &Seen) -> Result<(), String> {
+        if let Seen::Changed { instance, change: GuestChange::Hung, .. } = seen {
+            self.may_be_destroyed.insert(*instance);
+        } else if let Seen::Started { instance, .. }
+        | Seen::Changed { instance, change: GuestChange::Working | GuestChange::Paused, .. } = seen
+        {
+            self.may_be_destroyed.remove(instance);
+        } else if let Seen::Changed { instance, host, change: GuestChange::Destroyed } = seen {
+            self.judged += 1;
+            if !self.may_be_destroyed.contains(instance) {
+                return Err(format!("{instance} is destroyed on {host}, and does not hang"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn take(&mut self, event: &Event) -> Result<(), String> {
+        if let Event::Armed { .. } | Event::Rearmed | Event::Disarmed { .. } = event {
+            self.is_armed = !matches!(event, Event::Disarmed { .. });
+        } else if let Event::MaintenanceStarted { host, .. } = event {
+            self.maintained.insert(host.clone());
+        } else if let Event::MaintenanceEnded { host } = event {
+            self.maintained.remove(host);
+        } else if let Event::InstanceChanged { instance, what: GuestEvent::Requested(GuestAction::Destroy), .. } = event
+        {
+            self.may_be_destroyed.insert(*instance);
+        } else if let Event::InstanceChanged { host, what: GuestEvent::Requested(action), .. } = event
+            && action.is_remedy()
+        {
+            return self.restart_on(host);
+        } else if let Event::HostChanged { host, what: HostEvent::Monitor(MonitorEvent::UnitRestarted(_)) } = event {
+            return self.restart_on(host);
+        }
+        Ok(())
+    }
+
+    fn restart_on(&mut self, host: &HostId) -> Result<(), String> {
+        self.judged += 1;
+        if self.is_armed && !self.maintained.contains(host) {
+            return Ok(());
+        }
+        Err(format!("a restart is ordered on {host} while disarmed or in maintenance"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::NoNeedlessOutage;
+    use crate::invariants::sample::{Story, acquits, armed, convicts, host, instance};
+
+    #[test]
+    fn only_a_guest_that_hangs_may_be_destroyed() {
+        let hung = Story::new().started(1, "a", None).changed(1, "a", GuestChange::Hung);
+        let destroyed = |story: Story| story.changed(1, "a", GuestChange::Destroyed);
+        acquits::<NoNeedlessOutage>(&destroyed(hung.clone()));
+        convicts::<NoNeedlessOutage>(&destroyed(hung.changed(1, "a", GuestChange::Working)), "does not hang");
+    }
+
+    #[test]
+    fn a_restart_needs_an_armed_cluster() {
+        let reset = || Event::InstanceChanged {
+            instance: instance(1),
+            host: host("a"),
+            what: GuestEvent::Requested(GuestAction::Reset),
+        };
+        acquits::<NoNeedlessOutage>(&Story::new().entry(5, vec![armed(), reset()]));
+        convicts::<NoNeedlessOutage>(&Story::new().entry(5, vec![reset()]), "while disarmed");
+    }
+}

@@ -1,0 +1,57 @@
+//! Monitors in the simulation: what agents watch, and the faults that go past the laboratory.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use quorumfence_drivers::lab::{GuestMode, SERVICE, ServiceMode};
+use quorumfence_drivers::order::UnitGroup;
+use quorumfence_machine::{HostId, InstanceId, Millis};
+use quorumfence_node_core::agent::{GuestChecks, Monitors};
+
+use super::Sim;
+
+impl Sim {
+    /// Guests are checked often, so that a hang is found within one run.
+    pub(super) fn monitors_of(&self, host: &HostId) -> Monitors {
+        if !self.monitors {
+            return Monitors::default();
+        }
+        let drivers = Arc::new(self.laboratory().monitors(host));
+        Monitors {
+            guests: Some(GuestChecks {
+                probe: drivers.clone(),
+                interval: Millis(2000),
+                threshold: 2,
+                checks_all: true,
+            }),
+            services: Some((drivers.clone(), vec![UnitGroup { name: SERVICE.into(), units: vec![SERVICE.into()] }])),
+            directories: vec![drivers],
+            errors: Vec::new(),
+        }
+    }
+
+    /// Nobody but the host's agent reports this crash.
+    pub(super) fn kill_guest(&self, instance: InstanceId) {
+        if !self.laboratory().runs_on(instance).is_empty() {
+            self.laboratory().crash_instance(instance);
+            self.nova.iter().for_each(|nova| nova.crash(instance));
+        }
+    }
+
+    pub(super) fn send_kdump(&self, host: &HostId) {
+        let Some(number) = self.hosts.get(host).map(|seated| seated.number) else { return };
+        let address = IpAddr::from([192, 0, 2, number]);
+        for controller in self.ids().into_iter().filter_map(|id| self.ether.station(id)?.controller) {
+            controller.note_address(host, address);
+            controller.note_dump(address);
+        }
+    }
+
+    pub(super) fn heal_monitored(&self) {
+        for host in self.hosts.keys() {
+            self.laboratory().set_service(host, ServiceMode::Works);
+            self.laboratory().set_mount(host, false);
+        }
+        self.domains.values().for_each(|domain| self.laboratory().set_guest(domain.instance, GuestMode::Works));
+    }
+}

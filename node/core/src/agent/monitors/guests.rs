@@ -1,0 +1,106 @@
+//! Guest monitor: derives the guests' faults from each inventory, and checks guests through their guest agents.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor};
+use quorumfence_machine::{FaultKind, GuestFault, GuestWatch, InstanceId, InstanceState, Outcome, Pulse};
+use quorumfence_raft::{Clock, Runtime};
+
+use super::{GuestChecks, Shared};
+use crate::environment::AgentEnvironment;
+
+const LIST_DEADLINE: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// As of the last inventory, like the next two.
+    pub(super) faults: BTreeMap<InstanceId, GuestFault>,
+    running: BTreeSet<InstanceId>,
+    /// The guests that are checked.
+    watches: BTreeMap<InstanceId, GuestWatch>,
+}
+
+/// Takes an inventory.
+pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains: &[Domain]) {
+    let (paused, now, checks) =
+        (shared.hypervisor.host_details().monitors.guests, shared.clock.now(), shared.monitors.guests.as_ref());
+    let found = &mut shared.findings().guests;
+    let before = std::mem::take(found);
+    for domain in domains {
+        let (id, runs) = (domain.instance, domain.state == InstanceState::Running);
+        let checks =
+            checks.filter(|checks| runs && (checks.checks_all || (domain.ha_enabled && domain.details.heartbeat)));
+        let watch = checks.map(|_| before.watches.get(&id).copied().unwrap_or_default());
+        let hangs = checks.zip(watch).is_some_and(|(checks, watch)| watch.is_hung(checks.threshold));
+        let kind = if domain.state == InstanceState::Crashed {
+            Some(FaultKind::Crashed)
+        } else {
+            paused.get(&id).map(|fault| fault.kind).or(hangs.then_some(FaultKind::Hung)).filter(|_| runs)
+        };
+        let fault = kind.map(|kind| {
+            let known = before.faults.get(&id).filter(|known| known.kind == kind);
+            known.copied().unwrap_or(GuestFault { kind, since: before.running.contains(&id).then_some(now) })
+        });
+        found.faults.extend(fault.map(|fault| (id, fault)));
+        found.running.extend(runs.then_some(id));
+        found.watches.extend(watch.map(|watch| (id, watch)));
+    }
+}
+
+/// Checks each watched guest once in every interval. Never returns.
+pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks) {
+    let (mut under_way, mut results) = (BTreeSet::new(), FuturesUnordered::new());
+    let mut next = shared.clock.now() + checks.interval;
+    loop {
+        tokio::select! {
+            biased;
+            Some(id) = results.next(), if !results.is_empty() => drop(under_way.remove(&id)),
+            () = E::Runtime::sleep((next - shared.clock.now()).into()) => {
+                next = shared.clock.now() + checks.interval;
+                let due = Vec::from_iter(shared.findings().guests.watches.keys().copied().filter(|id| under_way.insert(*id)));
+                results.extend(due.into_iter().map(|id| check(shared, checks, id)));
+            }
+        }
+    }
+}
+
+async fn check<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks, id: InstanceId) -> InstanceId {
+    let pulse = checks.probe.pulse(id).await;
+    let mut found = shared.findings();
+    // A guest that waits for lost storage would not start again.
+    let is_storage_lost = found.storage.directories.values().any(|lost| !lost.is_empty());
+    if let Some(watch) = found.guests.watches.get_mut(&id) {
+        let was_hung = watch.is_hung(checks.threshold);
+        watch.observe(if is_storage_lost && matches!(pulse, Pulse::Silent { .. }) { Pulse::Skipped } else { pulse });
+        if watch.is_hung(checks.threshold) != was_hung {
+            shared.guests.relist.notify_one();
+        }
+    }
+    id
+}
+
+/// Returns whether a guest has a process that must not be destroyed as hung; `None` if the hypervisor does not answer.
+///
+/// It asks anew: since the report, the guest may have recovered, or its owner may have started it.
+pub(in crate::agent) async fn is_alive<E: AgentEnvironment>(shared: &Shared<E>, id: InstanceId) -> Option<bool> {
+    let Outcome::Observed(domains) = shared.hypervisor.inventory(LIST_DEADLINE).await else { return None };
+    let paused = shared.hypervisor.host_details().monitors.guests.get(&id).map(|fault| fault.kind);
+    let state = domains.iter().find(|domain| domain.instance == id).map(|domain| domain.state);
+    if state != Some(InstanceState::Running) || paused.is_some() {
+        return Some(state.is_some_and(InstanceState::is_here) && paused != Some(FaultKind::Hung));
+    }
+    let hangs = |checks: &GuestChecks| {
+        shared.findings().guests.watches.get(&id).is_some_and(|watch| watch.is_hung(checks.threshold))
+    };
+    let Some(checks) = shared.monitors.guests.as_ref().filter(|checks| hangs(checks)) else { return Some(true) };
+    check(shared, checks, id).await;
+    Some(!hangs(checks))
+}
+
+/// Forgets the checks of a guest that was destroyed.
+pub(in crate::agent) fn destroyed<E: AgentEnvironment>(shared: &Shared<E>, id: InstanceId) {
+    shared.findings().guests.watches.remove(&id);
+}

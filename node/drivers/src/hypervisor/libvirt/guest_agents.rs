@@ -1,0 +1,130 @@
+//! Guest checks through the QEMU guest agent.
+//!
+//! libvirt blocks for five seconds on a frozen guest agent, and serves five calls of a connection at a time. So checks
+//! have their own connections and threads, and guests that were silent last time queue apart from the others.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorumfence_machine::{InstanceId, Pulse};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
+use virt::connect::Connect;
+use virt::domain::{Domain as Guest, DomainState};
+use virt::sys;
+
+use super::{Failure, lock, session, state};
+use crate::hypervisor::definition::{child, devices, document_of_any_length};
+use crate::order::GuestProbe;
+
+/// Concurrent checks in each of the two queues. libvirtd has 20 workers.
+const CHECKS_MAX: usize = 4;
+
+/// How long a guest agent may take to answer.
+const ANSWER_SECONDS: i32 = 5;
+
+/// A check that takes longer says nothing: libvirt or QEMU hangs, perhaps on storage.
+const DEADLINE: Duration = Duration::from_secs(20);
+
+const CHANNEL: &str = "org.qemu.guest_agent.0";
+
+/// The guest agents behind a libvirt connection URI.
+#[derive(Debug)]
+pub struct GuestAgents {
+    uri: String,
+    /// The slots of the other guests, and of the silent ones.
+    slots: [Arc<Semaphore>; 2],
+    checks: Arc<Mutex<Checks>>,
+}
+
+#[derive(Debug, Default)]
+struct Checks {
+    idle: Vec<Connect>,
+    silent: BTreeSet<InstanceId>,
+    /// A guest whose check hangs takes no second slot.
+    under_way: BTreeSet<InstanceId>,
+}
+
+impl GuestAgents {
+    /// Connects with the first check.
+    pub fn new(uri: &str) -> Self {
+        Self { uri: uri.into(), slots: [(); 2].map(|()| Arc::new(Semaphore::new(CHECKS_MAX))), checks: Arc::default() }
+    }
+}
+
+#[async_trait]
+impl GuestProbe for GuestAgents {
+    async fn pulse(&self, instance: InstanceId) -> Pulse {
+        let slots = Arc::clone(&self.slots[usize::from(lock(&self.checks).silent.contains(&instance))]);
+        let Ok(Ok(slot)) = timeout(DEADLINE * 3, slots.acquire_owned()).await else { return Pulse::Skipped };
+        if !lock(&self.checks).under_way.insert(instance) {
+            return Pulse::Skipped;
+        }
+        let (uri, checks, (sender, receiver)) = (self.uri.clone(), Arc::clone(&self.checks), oneshot::channel());
+        let started = thread::Builder::new().name("guest-check".into()).spawn(move || {
+            let pulse = check_pooled(&uri, &checks, instance).unwrap_or_else(|error| {
+                tracing::debug!(%instance, %error, "a guest check says nothing");
+                Pulse::Skipped
+            });
+            let mut checks = lock(&checks);
+            checks.under_way.remove(&instance);
+            checks.silent.remove(&instance);
+            checks.silent.extend(matches!(pulse, Pulse::Silent { .. }).then_some(instance));
+            drop((checks, slot, sender.send(pulse)));
+        });
+        if let Err(error) = started {
+            tracing::error!(%error, "cannot start a thread for a guest check");
+            lock(&self.checks).under_way.remove(&instance);
+        }
+        timeout(DEADLINE, receiver).await.ok().and_then(Result::ok).unwrap_or(Pulse::Skipped)
+    }
+}
+
+fn check_pooled(uri: &str, checks: &Mutex<Checks>, instance: InstanceId) -> Result<Pulse, Failure> {
+    let idle = lock(checks).idle.pop();
+    let connect =
+        idle.filter(|connect| connect.is_alive().unwrap_or(false)).map_or_else(|| session::connect(uri), Ok)?;
+    let pulse = state::find(&connect, instance).and_then(|guest| guest.as_ref().map_or(Ok(Pulse::Disconnected), check));
+    lock(checks).idle.push(connect);
+    pulse
+}
+
+fn check(guest: &Guest) -> Result<Pulse, Failure> {
+    // libvirt bounds and parses the answer, and fails unless it has a `return` value. Its content does not matter.
+    if guest.qemu_agent_command(r#"{"execute":"guest-ping"}"#, ANSWER_SECONDS, 0).is_ok() {
+        return Ok(Pulse::Answers);
+    }
+    let text = guest.xml_desc(0)?;
+    let document = document_of_any_length(&text)?;
+    let targets = |kind: &'static str| {
+        devices(document.root_element())
+            .filter(move |device| device.has_tag_name(kind))
+            .filter_map(|device| child(device, "target"))
+    };
+    if !targets("channel")
+        .any(|port| port.attribute("name") == Some(CHANNEL) && port.attribute("state") == Some("connected"))
+    {
+        return Ok(Pulse::Disconnected);
+    }
+    if guest.state()?.0 != DomainState::Running.into()
+        || guest.job_info()?.r#type != sys::VIR_DOMAIN_JOB_NONE.cast_signed()
+    {
+        return Ok(Pulse::Skipped);
+    }
+    let mut activity = DefaultHasher::new();
+    guest.id().hash(&mut activity);
+    if targets("disk").next().is_some() {
+        // An empty name stands for all disks.
+        let disks = guest.block_stats("")?;
+        (disks.rd_req, disks.wr_req).hash(&mut activity);
+    }
+    for name in targets("interface").filter_map(|target| target.attribute("dev")) {
+        // A hung guest still receives packets.
+        guest.interface_stats(name)?.tx_packets.hash(&mut activity);
+    }
+    Ok(Pulse::Silent { activity: activity.finish() })
+}

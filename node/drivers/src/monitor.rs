@@ -1,0 +1,5 @@
+//! Drivers of the service and storage monitors. The guest monitor's is [`crate::hypervisor::libvirt::GuestAgents`].
+
+pub mod heartbeat_files;
+pub mod services;
+pub mod systemd;

@@ -1,0 +1,96 @@
+//! systemd over the system bus. Reading needs no privilege; a restart needs polkit's `manage-units` for that unit.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorumfence_machine::UnitFault;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+use zbus::{Connection, Message, OwnedObjectPath, OwnedVariant};
+
+use crate::hypervisor::describe::one_line;
+use crate::order::{UnitControl, UnitStatus};
+
+const DEADLINE: Duration = Duration::from_secs(5);
+
+const SERVICE: Option<&str> = Some("org.freedesktop.systemd1");
+const PATH: &str = "/org/freedesktop/systemd1";
+const MANAGER: Option<&str> = Some("org.freedesktop.systemd1.Manager");
+const PROPERTIES: Option<&str> = Some("org.freedesktop.DBus.Properties");
+
+/// A row of `ListUnitsByNames`: id, description, load state, active state, substate, followed unit, path, and its job.
+type Listed = (String, String, String, String, String, String, OwnedObjectPath, u32, String, OwnedObjectPath);
+
+/// This host's systemd. It connects with the first call, and again after a failure.
+#[derive(Debug, Default)]
+pub struct Systemd(Mutex<Option<Connection>>);
+
+impl Systemd {
+    async fn call<T>(&self, call: impl AsyncFnOnce(Connection) -> zbus::Result<T>) -> Result<T, String> {
+        let mut kept = self.0.lock().await;
+        let answered = timeout(DEADLINE, async {
+            let bus = match kept.take() {
+                Some(bus) => bus,
+                None => Connection::system().await?,
+            };
+            let answer = call(bus.clone()).await?;
+            *kept = Some(bus);
+            zbus::Result::Ok(answer)
+        });
+        answered.await.map_err(|_| "no answer in time".to_string())?.map_err(|error| one_line(&error.to_string()))
+    }
+}
+
+#[async_trait]
+impl UnitControl for Systemd {
+    async fn status(&self, unit: &str) -> Result<UnitStatus, String> {
+        let unit = unit.to_string();
+        self.call(move |bus| status(bus, unit)).await
+    }
+
+    async fn restart(&self, unit: &str) -> Result<(), String> {
+        let unit = unit.to_string();
+        self.call(move |bus| restart(bus, unit)).await
+    }
+}
+
+async fn restart(bus: Connection, unit: String) -> zbus::Result<()> {
+    // systemd refuses to start a unit that has hit its start limit.
+    bus.call_method(SERVICE, PATH, MANAGER, "ResetFailedUnit", &(&unit,)).await?;
+    bus.call_method(SERVICE, PATH, MANAGER, "StartUnit", &(&unit, "fail")).await.map(drop)
+}
+
+async fn status(bus: Connection, unit: String) -> zbus::Result<UnitStatus> {
+    let listed: Message = bus.call_method(SERVICE, PATH, MANAGER, "ListUnitsByNames", &(vec![unit],)).await?;
+    let Some((_, _, load, active, _, _, path, ..)) = listed.body().deserialize::<Vec<Listed>>()?.pop() else {
+        return Ok(UnitStatus::Missing);
+    };
+    Ok(match (load.as_str(), active.as_str()) {
+        ("not-found", _) => UnitStatus::Missing,
+        ("masked", _) | (_, "inactive") => UnitStatus::Inactive,
+        (_, "failed") => {
+            failure(&bus.call_method(SERVICE, &path, PROPERTIES, "GetAll", &("",)).await?.body().deserialize()?)
+        }
+        _ => UnitStatus::Active,
+    })
+}
+
+/// A service that exits with an error when it is told to stop is `failed` too, but it has left the active state before
+/// its main process ended.
+fn failure(properties: &BTreeMap<String, OwnedVariant>) -> UnitStatus {
+    let time = |name: &str| {
+        properties.get(&format!("{name}TimestampMonotonic")).and_then(|value| u64::try_from(value).ok()).unwrap_or(0)
+    };
+    let text = |name: &str| properties.get(name).and_then(|value| <&str>::try_from(value).ok()).unwrap_or("unknown");
+    if text("ActiveState") != "failed" {
+        return UnitStatus::Active;
+    }
+    let was_stopped = time("ExecMainStart") < time("ActiveExit") && time("ActiveExit") < time("ExecMainExit");
+    match text("Result") {
+        "exit-code" | "signal" | "core-dump" | "timeout" if was_stopped => UnitStatus::Inactive,
+        result => {
+            UnitStatus::Failed(UnitFault { failure: time("InactiveEnter"), reason: format!("result '{result}'") })
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Monitor interfaces: what an agent asks its guests, its service manager and its shared storage.
+//!
+//! Errors are texts for operators; no decision depends on their wording.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use async_trait::async_trait;
+use quorumfence_machine::{HostId, InstanceId, Pulse, Stamp, UnitFault};
+
+/// Checks guests through their guest agents.
+#[async_trait]
+pub trait GuestProbe: Debug + Send + Sync {
+    /// Checks one guest. MUST return in bounded time, and a guest that does not answer MUST NOT delay those that do.
+    async fn pulse(&self, instance: InstanceId) -> Pulse;
+}
+
+/// The host's service manager. Both methods MUST return in bounded time.
+#[async_trait]
+pub trait UnitControl: Debug + Send + Sync {
+    /// Reads the status of a unit.
+    async fn status(&self, unit: &str) -> Result<UnitStatus, String>;
+
+    /// Queues the start of a failed unit.
+    async fn restart(&self, unit: &str) -> Result<(), String>;
+}
+
+/// The status of a unit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum UnitStatus {
+    /// The host has no such unit.
+    Missing,
+    /// It runs, or is starting or stopping.
+    Active,
+    /// It was stopped, or waits for its socket.
+    Inactive,
+    /// It has failed, and the service manager has given up.
+    Failed(UnitFault),
+}
+
+/// One configured service. Each of its units that exists is watched, and one at least must exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnitGroup {
+    /// Its name in the configuration.
+    pub name: String,
+    /// Its units.
+    pub units: Vec<String>,
+}
+
+/// A directory on shared storage, with one heartbeat file for each host.
+#[async_trait]
+pub trait HeartbeatDirectory: Debug + Send + Sync {
+    /// Returns its path, which is the same on all hosts.
+    fn path(&self) -> &str;
+
+    /// Writes this host's file, and reads those of some peers. A peer without a valid file is left out.
+    ///
+    /// It may never return, but MUST NOT block the runtime. The caller makes one call at a time.
+    async fn exchange(&self, own: Stamp, peers: Vec<HostId>) -> Result<BTreeMap<HostId, Stamp>, String>;
+}

@@ -1,0 +1,155 @@
+//! Monitors of a host's agent: the faults that they report, and what the cluster tracks about them.
+//!
+//! Reports carry the present faults, not events, so a lost or repeated report changes nothing (`deploy/docs/monitors.md`).
+
+mod guest_watch;
+mod peer_watch;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::guest_watch::{GuestWatch, Pulse};
+pub use self::peer_watch::{PeerReading, PeerWatch, STORAGE_INTERVAL, Stamp};
+use crate::{ClusterTime, InstanceId, Millis};
+
+/// What an agent's monitors have found.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct MonitorReport {
+    /// The guests that have a fault.
+    pub guests: BTreeMap<InstanceId, GuestFault>,
+    /// The watched systemd units that have failed.
+    pub units: BTreeMap<String, UnitFault>,
+    /// The storage heartbeat directories, each with why it is lost; empty while it works.
+    pub directories: BTreeMap<String, String>,
+    /// Why a monitor does not work as configured.
+    pub errors: Vec<String>,
+}
+
+/// A guest's fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GuestFault {
+    /// Its kind.
+    pub kind: FaultKind,
+    /// When it began, on the host's clock; `None` if that was before the agent started.
+    pub since: Option<Millis>,
+}
+
+/// A kind of guest fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum FaultKind {
+    /// Its QEMU died, or its kernel panicked.
+    Crashed,
+    /// It neither answers nor does I/O, or its watchdog has paused it.
+    Hung,
+    /// An I/O error has paused it.
+    IoError,
+}
+
+/// A failed systemd unit.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct UnitFault {
+    /// Distinguishes this failure from the unit's others in the same boot.
+    pub failure: u64,
+    /// systemd's result, and why a restart was refused.
+    pub reason: String,
+}
+
+/// What the cluster tracks about a host's monitors.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct MonitorState {
+    /// The units that were restarted in this boot.
+    pub units: BTreeMap<String, UnitRestarts>,
+    /// The failures that have no notification yet, oldest first. Each notification needs a log entry of its own.
+    pub unnotified: Vec<(ClusterTime, Failure)>,
+    /// When its failed units or lost directories last changed.
+    pub changed: ClusterTime,
+    /// Whether it takes no guests because of those.
+    pub degraded: bool,
+    /// Whether its compute service is to be disabled for that.
+    pub disabled: bool,
+}
+
+/// The restarts of one unit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct UnitRestarts {
+    /// Their number.
+    pub count: u32,
+    /// When the first was ordered.
+    pub first: ClusterTime,
+    /// When the last was ordered.
+    pub last: ClusterTime,
+    /// The failure that the last is for.
+    pub failure: u64,
+}
+
+/// A failure that a monitor has found.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Failure {
+    /// Of a guest.
+    Guest(InstanceId, FaultKind),
+    /// Of a systemd unit.
+    Unit(String),
+    /// Of a storage heartbeat directory.
+    Directory(String),
+}
+
+/// What happened to a host's services or storage.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum MonitorEvent {
+    /// A monitor found a failure, for this reason.
+    Failed { what: Failure, reason: String },
+    /// The restart of a unit was ordered.
+    UnitRestarted(String),
+    /// The host takes no guests.
+    Degraded,
+    /// It takes guests again.
+    Recovered,
+}
+
+impl MonitorReport {
+    /// Returns the lost directories, each with the reason.
+    pub fn lost_directories(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.directories.iter().filter(|(_, reason)| !reason.is_empty())
+    }
+
+    /// Returns the directories to which the agent writes.
+    pub fn working_directories(&self) -> impl Iterator<Item = &String> {
+        self.directories.iter().filter(|(_, reason)| reason.is_empty()).map(|(path, _)| path)
+    }
+
+    /// Returns whether a failure lasts.
+    pub(crate) fn has(&self, failure: &Failure) -> bool {
+        match failure {
+            Failure::Guest(id, kind) => self.guests.get(id).is_some_and(|fault| fault.kind == *kind),
+            Failure::Unit(name) => self.units.contains_key(name),
+            Failure::Directory(path) => self.lost_directories().any(|(lost, _)| lost == path),
+        }
+    }
+}
+
+/// The rest of a sentence that begins with the guest's name.
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Crashed => "crashed",
+            Self::Hung => "hangs",
+            Self::IoError => "is paused by an I/O error",
+        })
+    }
+}
+
+/// The rest of a sentence that begins with the host's name.
+impl fmt::Display for MonitorEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed { what: Failure::Guest(id, kind), .. } => write!(f, "reports that instance {id} {kind}"),
+            Self::Failed { what: Failure::Unit(name), reason } => write!(f, "reports that {name} failed: {reason}"),
+            Self::Failed { what: Failure::Directory(path), reason } => write!(f, "cannot write to {path}: {reason}"),
+            Self::UnitRestarted(name) => write!(f, "is ordered to restart {name}"),
+            Self::Degraded => f.write_str("is degraded by a failed service or lost storage, and takes no guests"),
+            Self::Recovered => f.write_str("is no longer degraded"),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Hang detection for one guest, from checks through its QEMU guest agent.
+
+/// The result of one check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pulse {
+    /// Its guest agent answered.
+    Answers,
+    /// Its guest agent is connected and gave no valid answer.
+    Silent {
+        /// Changes with each disk request, each packet sent, and each start.
+        activity: u64,
+    },
+    /// Its guest agent is not connected: the guest boots or reboots, or its owner stopped that agent.
+    Disconnected,
+    /// The check says nothing: the guest is paused, migrating or in a snapshot, or the hypervisor did not answer.
+    Skipped,
+}
+
+/// What the checks of one guest have shown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GuestWatch {
+    /// It has answered since it booted.
+    is_watched: bool,
+    /// Its activity at the last check, if that got no answer.
+    activity: Option<u64>,
+    /// Consecutive intervals without an answer and without activity.
+    quiet: u32,
+}
+
+impl GuestWatch {
+    /// Takes the result of a check.
+    pub fn observe(&mut self, pulse: Pulse) {
+        *self = match pulse {
+            Pulse::Answers => Self { is_watched: true, ..Self::default() },
+            Pulse::Disconnected => Self::default(),
+            Pulse::Silent { activity } if self.is_watched => {
+                let quiet = if self.activity == Some(activity) { self.quiet.saturating_add(1) } else { 0 };
+                Self { is_watched: true, activity: Some(activity), quiet }
+            }
+            Pulse::Silent { .. } | Pulse::Skipped => Self { is_watched: self.is_watched, ..Self::default() },
+        };
+    }
+
+    /// Returns whether the guest has been quiet for `threshold` intervals, and for one at least.
+    pub fn is_hung(&self, threshold: u32) -> bool {
+        self.quiet >= threshold.max(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `a` answers, `d` is disconnected, `-` is skipped, and a digit is silence with that activity.
+    fn is_hung(checks: &str) -> bool {
+        let mut watch = GuestWatch::default();
+        for check in checks.chars() {
+            watch.observe(match check {
+                'a' => Pulse::Answers,
+                'd' => Pulse::Disconnected,
+                '-' => Pulse::Skipped,
+                digit => Pulse::Silent { activity: digit.into() },
+            });
+        }
+        watch.is_hung(2)
+    }
+
+    #[test]
+    fn a_guest_hangs_only_after_its_first_answer_and_without_activity() {
+        for hung in ["a111", "a1222", "a1-111", "ada111"] {
+            assert!(is_hung(hung), "{hung}");
+        }
+        for healthy in ["1111", "a11", "a12345", "a111a", "a11-11", "ad1111", "a111-"] {
+            assert!(!is_hung(healthy), "{healthy}");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Storage heartbeats of a peer, as a witness reads them. Only changes count, so no clocks are compared.
+
+use crate::{BootId, HostId, Millis};
+
+/// How often an agent writes its counter, and reads those that it is asked about.
+pub const STORAGE_INTERVAL: Millis = Millis(2000);
+
+/// A longer gap between two readings means that the witness's own storage stalled, which says nothing about the peer.
+const GAP_MAX: Millis = STORAGE_INTERVAL.times(2);
+
+/// The content of a heartbeat file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Stamp {
+    /// The boot that wrote it.
+    pub boot: BootId,
+    /// Differs with each write.
+    pub counter: u64,
+}
+
+/// What a witness says about one peer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerReading {
+    /// The peer.
+    pub host: HostId,
+    /// The boot that wrote its file.
+    pub boot: BootId,
+    /// Its last write that was seen is at most this old.
+    pub wrote_within: Option<Millis>,
+    /// For how long its counter has stood still while the witness's own storage worked.
+    pub stopped_for: Millis,
+}
+
+/// The readings of one peer's file in one directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PeerWatch {
+    stamp: Stamp,
+    /// When the last round of reading began.
+    began: Millis,
+    /// The last write came after this.
+    wrote_after: Option<Millis>,
+    unchanged_since: Millis,
+}
+
+impl PeerWatch {
+    /// Returns the watch after a round in which the witness wrote its own file and read this stamp.
+    pub fn after(before: Option<Self>, stamp: Stamp, began: Millis, ended: Millis) -> Self {
+        let fresh = Self { stamp, began, wrote_after: None, unchanged_since: ended };
+        match before {
+            None => fresh,
+            Some(before) if before.stamp != stamp => Self { wrote_after: Some(before.began), ..fresh },
+            Some(before) if ended - before.began > GAP_MAX => Self { wrote_after: before.wrote_after, ..fresh },
+            Some(before) => Self { began, ..before },
+        }
+    }
+
+    /// Combines the watches of a peer in all directories: a write to any of them counts.
+    pub fn reading<'a>(host: &HostId, watches: impl Iterator<Item = &'a Self>, now: Millis) -> Option<PeerReading> {
+        let watches: Vec<&Self> = watches.collect();
+        let newest = watches.iter().max_by_key(|watch| watch.wrote_after)?;
+        let stopped_for = |watch: &&Self| {
+            if now - watch.began > GAP_MAX { Millis::ZERO } else { watch.began - watch.unchanged_since }
+        };
+        Some(PeerReading {
+            host: host.clone(),
+            boot: newest.stamp.boot,
+            wrote_within: newest.wrote_after.map(|after| now - after),
+            stopped_for: watches.iter().map(stopped_for).min()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes the second and the counter of each round. Returns the reading in seconds.
+    fn read(rounds: &[(u64, u64)], now: u64) -> (Option<u64>, u64) {
+        let watch = rounds.iter().fold(None, |watch, (second, counter)| {
+            let (stamp, at) = (Stamp { boot: BootId([1; 16]), counter: *counter }, Millis(second * 1000));
+            Some(PeerWatch::after(watch, stamp, at, at))
+        });
+        let reading = PeerWatch::reading(&"a".parse().unwrap(), watch.iter(), Millis(now * 1000)).unwrap();
+        (reading.wrote_within.map(|age| age.0 / 1000), reading.stopped_for.0 / 1000)
+    }
+
+    #[test]
+    fn a_counter_stands_still_only_while_the_witness_reads_it() {
+        assert_eq!(read(&[(0, 1), (2, 2)], 3), (Some(3), 0));
+        assert_eq!(read(&[(0, 1), (2, 1), (4, 1)], 5), (None, 4));
+        assert_eq!(read(&[(0, 1), (2, 1), (4, 1)], 30), (None, 0), "the witness's storage hangs");
+        assert_eq!(read(&[(0, 1), (2, 1), (30, 1), (32, 1)], 32), (None, 2), "it hung meanwhile");
+    }
+}

@@ -1,0 +1,116 @@
+//! Guests that crash on a healthy host.
+
+use std::sync::Arc;
+
+use super::{first, list, request, running, send, site};
+use crate::state::tests::rig::{Rig, boot, host, instance};
+use crate::{Change, GuestAction, GuestDetails, InstanceState, Location, RequestResult};
+
+fn report(rig: &mut Rig, state: InstanceState) {
+    send(rig, 1, list(1, &[1], state, &GuestDetails::default()));
+}
+
+/// Returns the delays of the restarts that the agent is asked for.
+fn due(rig: &Rig) -> Vec<u64> {
+    let requests = rig.state.guest_record(&host(1), instance(1)).unwrap().requests;
+    assert_eq!(rig.state.custody(&host(1), boot(1), &[]).requests.len(), requests.len());
+    requests.iter().filter_map(|open| Some(open.action.crash_delay()?.0)).collect()
+}
+
+fn run_and_crash(rig: &mut Rig) -> Vec<u64> {
+    send(rig, 1, running(1, &[1]));
+    report(rig, InstanceState::Crashed);
+    due(rig)
+}
+
+fn crashed_once() -> Rig {
+    let mut rig = site();
+    report(&mut rig, InstanceState::Crashed);
+    assert_eq!(due(&rig), [0]);
+    rig
+}
+
+/// Reports the result of the open request.
+fn answer(rig: &mut Rig, state: InstanceState, failure: &str) {
+    let mut report = list(1, &[1], state, &GuestDetails::default());
+    let result =
+        RequestResult { instance: instance(1), token: first(rig).tracking.requests[0].token, failure: failure.into() };
+    Arc::make_mut(report.details.as_mut().unwrap()).results.push(result);
+    send(rig, 1, report);
+}
+
+#[test]
+fn a_guest_is_restarted_with_backoff_and_moved_only_once_its_host_has_stopped_it() {
+    let mut rig = crashed_once();
+    assert_eq!([(); 3].map(|()| run_and_crash(&mut rig)), [vec![10_000], vec![20_000], vec![]]);
+    assert_eq!(first(&rig).tracking.requests[0].action, GuestAction::Evict);
+    assert_eq!(rig.state.custody(&host(1), boot(1), &[instance(1)]).guests[&instance(1)].location, Location::Undecided);
+    assert_eq!(first(&rig).recovery, None);
+    answer(&mut rig, InstanceState::Stopped, "");
+    assert!(first(&rig).is_relocated());
+}
+
+#[test]
+fn a_guest_that_cannot_move_is_parked_and_an_operators_start_counts_anew() {
+    let mut rig = crashed_once();
+    for number in [2, 3] {
+        rig.ok(Change::HostMaintenance { host: host(number), reason: Some("fans".into()) });
+    }
+    assert_eq!([(); 3].map(|()| run_and_crash(&mut rig)), [vec![10_000], vec![20_000], vec![]]);
+    let text = &rig.state.guest_problems()[0].text;
+    assert!(text.contains("it crashed on host1 again after 3 restart(s)"), "{text}");
+    rig.ok(request(GuestAction::Start));
+    assert_eq!(run_and_crash(&mut rig), [0]);
+}
+
+#[test]
+fn a_guests_own_limit_overrides_the_setting() {
+    let mut rig = site();
+    send(
+        &mut rig,
+        1,
+        list(1, &[1], InstanceState::Crashed, &GuestDetails { max_restarts: Some(0), ..GuestDetails::default() }),
+    );
+    assert_eq!(first(&rig).tracking.requests[0].action, GuestAction::Evict);
+}
+
+#[test]
+fn restarts_of_an_hour_ago_do_not_count() {
+    let mut rig = crashed_once();
+    rig.clock += 3_600_000;
+    assert_eq!(run_and_crash(&mut rig), [0]);
+}
+
+#[test]
+fn a_restart_that_fails_or_does_not_last_counts_as_a_crash() {
+    let mut rig = crashed_once();
+    for (failure, delays) in [("no disk", vec![10_000]), ("", vec![20_000]), ("no disk", vec![])] {
+        answer(&mut rig, InstanceState::Crashed, failure);
+        assert_eq!(due(&rig), delays);
+    }
+    assert_eq!(first(&rig).tracking.requests[0].action, GuestAction::Evict);
+}
+
+#[test]
+fn a_guest_that_was_stopped_starting_or_migrating_stays_down() {
+    for before in [InstanceState::Stopped, InstanceState::Moving] {
+        let mut rig = site();
+        report(&mut rig, before);
+        report(&mut rig, InstanceState::Crashed);
+        assert_eq!(due(&rig), [0; 0], "{before:?}");
+    }
+    let mut rig = crashed_once();
+    report(&mut rig, InstanceState::Stopped);
+    assert_eq!(first(&rig).tracking.requests, [], "its owner destroyed it meanwhile");
+}
+
+#[test]
+fn nothing_is_restarted_while_disarmed_or_in_maintenance() {
+    let maintenance = Change::HostMaintenance { host: host(1), reason: Some("fans".into()) };
+    for brake in [Change::Disarm { reason: "test".into() }, maintenance] {
+        let mut rig = crashed_once();
+        rig.ok(brake);
+        assert_eq!((due(&rig), run_and_crash(&mut rig)), (vec![], vec![]));
+        assert_eq!(first(&rig).tracking.requests, []);
+    }
+}
