@@ -1,4 +1,6 @@
-use quorumfence_machine::{ControllerId, Driver, Finding, LogIndex, NoticeKind, Outcome, Segment, Settings, Verdict};
+use quorumfence_machine::{
+    ControllerId, Destination, Driver, Finding, LogIndex, NoticeKind, Outcome, Parking, Segment, Settings, Verdict,
+};
 
 use super::*;
 use crate::invariants::sample::{

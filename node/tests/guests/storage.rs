@@ -14,11 +14,12 @@ fn a_host_that_writes_is_not_fenced_and_a_hung_mount_blocks_no_agent() {
     let site = Site::armed();
     let path = site.shared("beats");
     std::fs::create_dir(&path).unwrap();
-    for (host, source) in [(1, &mounted), (2, &folder), (3, &folder)] {
-        site.sh(host, &format!("mount --bind {} {path}", source.path().display()));
+    let platter = folder.path().join("platter");
+    for (host, source) in [(1, mounted.path()), (2, &platter), (3, &platter)] {
+        site.sh(host, &format!("mount --bind {} {path}", source.display()));
         site.configure_agent(host, &format!("storage_heartbeat_dirs = ['{path}/']"));
     }
-    until(|| std::fs::read_dir(folder.path()).unwrap().count(), |files| *files == 3);
+    until(|| std::fs::read_dir(&platter).unwrap().count(), |files| *files == 3);
 
     disk.set_trouble(Trouble::Stalled);
     site.says("doctor", "its storage does not answer");

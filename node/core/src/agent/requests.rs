@@ -106,7 +106,7 @@ async fn attempt<'a, E: AgentEnvironment>(
     if matches!(action, GuestAction::Reset | GuestAction::Evict) && !progress.is_destroyed {
         let Some(is_alive) = monitors::guests::is_alive(shared, instance).await else { return Some(RETRY_UNANSWERED) };
         if is_alive {
-            report(shared, instance, token, "it works again, and was left running".into());
+            report(shared, instance, token, "a new check did not confirm its failure, so it was left running".into());
             return None;
         }
         if shared.hypervisor.operate(instance, Operation::Destroy, DEADLINE).await != Outcome::Observed(()) {

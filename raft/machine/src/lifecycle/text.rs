@@ -72,7 +72,7 @@ impl fmt::Display for Hold {
             }
             Self::Heard => "controllers receive its heartbeats, so it is not powered off",
             Self::Answers => {
-                "its agent is silent but the host answers; restart the agent, or use 'host fence' if the host hangs"
+                "its agent is silent but the host answers or writes to its storage; check its agent and network, or use 'host fence' if the host hangs"
             }
             Self::Waiting => "it has not been silent for its segment's threshold yet; 'host fence' does not wait",
             Self::PlannedStop => "it announced a stop, and is given time to come back; 'host fence' does not wait",

@@ -20,8 +20,8 @@ pub(super) use self::request::{forget, request};
 pub use self::status::{GuestProblem, Presence, ProblemKind};
 use super::{Host, HostState, Instance, State};
 use crate::{
-    Added, AgentReport, Event, FaultKind, GuestAction, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState,
-    LogIndex, Version,
+    Added, AgentReport, Event, GuestAction, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState, LogIndex,
+    Version,
 };
 
 impl State {
@@ -136,7 +136,6 @@ pub(crate) fn definedness_changes(state: &State, host: &HostId, report: &AgentRe
 /// deferred start.
 pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newly_running: bool) -> Option<Event> {
     let details = row.details.as_ref()?;
-    let is_due = state.host(&state.instance(&row.id)?.owner).is_some_and(|owner| restarts_on(state, owner));
     let known = state.instances.get_mut(&row.id)?;
     if newly_running || (row.state == InstanceState::Running && known.state != InstanceState::Running) {
         // The list that shows it running may come before the result of the request.
@@ -147,11 +146,8 @@ pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newl
         return done;
     }
     if row.state == InstanceState::Stopped && known.state != InstanceState::Stopped {
-        // Its owner has stopped it, unless the agent was told to.
-        known
-            .tracking
-            .requests
-            .retain(|open| !open.action.is_remedy() || (is_due && open.action.crash_delay().is_none()));
+        // Its owner has stopped it. After a hang or for a move, the agent may have.
+        known.tracking.requests.retain(|open| open.action.crash_delay().is_none());
         known.tracking.crashes.is_parked = false;
     }
     let was_deferred = known.details.as_ref().is_some_and(|known| known.start_deferred);
@@ -176,18 +172,9 @@ pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &
     for result in results {
         let owned = state.instance(&result.instance).filter(|row| row.owner == *host);
         let open = owned.and_then(|row| row.tracking.requests.iter().find(|open| open.token == result.token));
-        let remedy = open.map(|open| open.action.clone()).filter(GuestAction::is_remedy);
+        let action = open.map(|open| open.action.clone());
         events.extend(request::finish(state, host, result));
-        let Some(remedy) = remedy else { continue };
-        let is_stopped = remedy == GuestAction::Evict && result.failure.is_empty();
-        let proof = is_stopped.then(|| crash::evicted(state, at, result.instance)).flatten();
-        // A remedy that has not made the guest run has failed, or the guest has crashed again at once.
-        let is_down = state.instance(&result.instance).is_some_and(|row| {
-            row.state == InstanceState::Crashed || (row.state == InstanceState::Stopped && !result.failure.is_empty())
-        });
-        events.extend(
-            proof.or_else(|| crash::remedy(state, at, result.instance, is_down.then_some(FaultKind::Crashed)?)),
-        );
+        events.extend(action.map(|action| crash::answered(state, at, &action, result)).unwrap_or_default());
     }
     events
 }

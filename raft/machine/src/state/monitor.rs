@@ -24,24 +24,37 @@ const BACKOFF: Millis = Millis(5000);
 /// Most failures of one host that wait for their notifications.
 const UNNOTIFIED_MAX: usize = 2048;
 
-/// How many hosts that are up have lost each directory, less those on which it works; by segment.
+/// The state of each directory on the hosts that are up, by segment. It is counted when it is first needed.
 #[derive(Debug, Default)]
-pub(crate) struct StorageCensus<'a>(Option<BTreeMap<(Option<&'a SegmentId>, &'a String), i64>>);
+pub(crate) struct StorageCensus<'a>(Option<BTreeMap<(Option<&'a SegmentId>, &'a String), Count>>);
+
+#[derive(Debug, Default)]
+struct Count {
+    lost: u32,
+    working: u32,
+    /// Those on which it has worked for a while. Storage that failed for all comes back to one host after another.
+    settled: u32,
+}
 
 impl<'a> StorageCensus<'a> {
     /// Returns whether a host has lost a directory that works on at least half of its segment.
-    fn has_lost_alone(&mut self, state: &'a State, host: &'a Host) -> bool {
+    fn has_lost_alone(&mut self, state: &'a State, host: &'a Host, clock: ClusterTime) -> bool {
         host.monitors().into_iter().flat_map(MonitorReport::lost_directories).any(|(path, _)| {
-            let census = self.0.get_or_insert_with(|| Self::count(state));
-            census.get(&(host.segment(), path)).is_some_and(|excess| *excess <= 0)
+            let count = self.0.get_or_insert_with(|| Self::count(state, clock)).get(&(host.segment(), path));
+            count.is_some_and(|count| {
+                count.lost <= if host.life.monitors.degraded { count.working } else { count.settled }
+            })
         })
     }
 
-    fn count(state: &'a State) -> BTreeMap<(Option<&'a SegmentId>, &'a String), i64> {
-        let mut census = BTreeMap::new();
+    fn count(state: &'a State, clock: ClusterTime) -> BTreeMap<(Option<&'a SegmentId>, &'a String), Count> {
+        let mut census: BTreeMap<_, Count> = BTreeMap::new();
         for host in state.hosts().filter(|host| host.up_boot().is_some()) {
             for (path, lost) in host.monitors().into_iter().flat_map(|report| &report.directories) {
-                *census.entry((host.segment(), path)).or_default() += if lost.is_empty() { -1 } else { 1 };
+                let count = census.entry((host.segment(), path)).or_default();
+                count.lost += u32::from(!lost.is_empty());
+                count.working += u32::from(lost.is_empty());
+                count.settled += u32::from(lost.is_empty() && clock.since(host.life.monitors.changed) >= SETTLE);
             }
         }
         census
@@ -155,7 +168,7 @@ fn plan<'a>(state: &'a State, host: &'a Host, clock: ClusterTime, census: &mut S
     let degraded = if clock.since(tracked.changed) < SETTLE {
         tracked.degraded
     } else {
-        units().next().is_some() || census.has_lost_alone(state, host)
+        units().next().is_some() || census.has_lost_alone(state, host, clock)
     };
     let disabled =
         degraded && (tracked.disabled || (state.is_armed_for(&host.id) && state.platform(&host.id).is_nova()));

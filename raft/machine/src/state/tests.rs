@@ -32,6 +32,7 @@ mod segment;
 mod service;
 mod settings;
 mod settled;
+mod storage;
 mod tags;
 mod told;
 mod version;

@@ -3,7 +3,7 @@
 //! libvirt blocks for five seconds on a frozen guest agent, and serves five calls of a connection at a time. So checks
 //! have their own connections and threads, and guests that were silent last time queue apart from the others.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -45,8 +45,8 @@ pub struct GuestAgents {
 struct Checks {
     idle: Vec<Connect>,
     silent: BTreeSet<InstanceId>,
-    /// A guest whose check hangs takes no second slot.
-    under_way: BTreeSet<InstanceId>,
+    /// Held during each guest's check, so that one whose check hangs takes no second slot.
+    turns: BTreeMap<InstanceId, Arc<Semaphore>>,
 }
 
 impl GuestAgents {
@@ -59,11 +59,10 @@ impl GuestAgents {
 #[async_trait]
 impl GuestProbe for GuestAgents {
     async fn pulse(&self, instance: InstanceId) -> Pulse {
+        let turn = Arc::clone(lock(&self.checks).turns.entry(instance).or_insert_with(|| Arc::new(Semaphore::new(1))));
+        let Ok(Ok(turn)) = timeout(DEADLINE, turn.acquire_owned()).await else { return Pulse::Skipped };
         let slots = Arc::clone(&self.slots[usize::from(lock(&self.checks).silent.contains(&instance))]);
         let Ok(Ok(slot)) = timeout(DEADLINE * 3, slots.acquire_owned()).await else { return Pulse::Skipped };
-        if !lock(&self.checks).under_way.insert(instance) {
-            return Pulse::Skipped;
-        }
         let (uri, checks, (sender, receiver)) = (self.uri.clone(), Arc::clone(&self.checks), oneshot::channel());
         let started = thread::Builder::new().name("guest-check".into()).spawn(move || {
             let pulse = check_pooled(&uri, &checks, instance).unwrap_or_else(|error| {
@@ -71,14 +70,14 @@ impl GuestProbe for GuestAgents {
                 Pulse::Skipped
             });
             let mut checks = lock(&checks);
-            checks.under_way.remove(&instance);
             checks.silent.remove(&instance);
             checks.silent.extend(matches!(pulse, Pulse::Silent { .. }).then_some(instance));
-            drop((checks, slot, sender.send(pulse)));
+            drop((slot, turn));
+            checks.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+            drop((checks, sender.send(pulse)));
         });
         if let Err(error) = started {
             tracing::error!(%error, "cannot start a thread for a guest check");
-            lock(&self.checks).under_way.remove(&instance);
         }
         timeout(DEADLINE, receiver).await.ok().and_then(Result::ok).unwrap_or(Pulse::Skipped)
     }

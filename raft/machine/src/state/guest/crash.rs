@@ -6,8 +6,8 @@
 
 use crate::state::{Host, Instance, State, may_run_on, monitor, recovery};
 use crate::{
-    Crashes, Event, Failure, FaultKind, GuestAction, GuestEvent, InstanceId, InstanceState, LogIndex, Millis, Reserve,
-    Token, obstacle, pinned,
+    Crashes, Event, Failure, FaultKind, GuestAction, GuestEvent, InstanceId, InstanceState, LogIndex, Millis,
+    RequestResult, Reserve, Token, obstacle, pinned,
 };
 
 /// Restarts are counted for this long from the first.
@@ -50,10 +50,34 @@ pub(in crate::state) fn failed(state: &mut State, at: LogIndex, id: InstanceId, 
     std::iter::once(event).chain(remedy(state, at, id, kind)).collect()
 }
 
+/// Goes on after the result of a request, if that has left the guest down.
+pub(super) fn answered(state: &mut State, at: LogIndex, action: &GuestAction, result: &RequestResult) -> Vec<Event> {
+    let (id, has_failed) = (result.instance, !result.failure.is_empty());
+    let Some(now) = state.instance(&id).map(|row| row.state) else { return Vec::new() };
+    if !action.is_remedy() {
+        // No inventory has shown it running between its start and its crash.
+        let has_crashed = action.power() == Some(true) && !has_failed && now == InstanceState::Crashed;
+        return if has_crashed { failed(state, at, id, FaultKind::Crashed) } else { Vec::new() };
+    }
+    let next = if *action == GuestAction::Evict && !has_failed {
+        evicted(state, at, id)
+    } else if now == InstanceState::Crashed || (now == InstanceState::Stopped && has_failed) {
+        remedy(state, at, id, FaultKind::Crashed)
+    } else {
+        return Vec::new();
+    };
+    // The cluster may have destroyed it, and it must not pass for a guest that its owner stopped.
+    Vec::from_iter(next.or_else(|| {
+        let row = state.instances.get_mut(&id)?;
+        row.tracking.crashes.is_parked = true;
+        Some(row.event(GuestEvent::KeepsCrashing(row.tracking.crashes.restarts)))
+    }))
+}
+
 /// Requests the next restart, or the move, or parks the guest.
 ///
 /// An open request wins: its owner wants it stopped, or it was being migrated and may run on the target.
-pub(super) fn remedy(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKind) -> Option<Event> {
+fn remedy(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKind) -> Option<Event> {
     let is_free = |row: &&Instance| row.ha_enabled && row.tracking.requests.iter().all(|open| open.action.is_tag());
     let row = state.instance(&id).filter(|_| kind != FaultKind::IoError).filter(is_free)?;
     let owner = state.host(&row.owner).filter(|host| host.admitted_boot().is_some() && restarts_on(state, host))?;
@@ -94,7 +118,7 @@ fn can_move(state: &State, row: &Instance, owner: &Host) -> bool {
 }
 
 /// Opens the recovery of a guest that its owner has stopped and will not start; `None` if it may run anywhere.
-pub(super) fn evicted(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
+fn evicted(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
     if may_run_on(state, id).next().is_some() || state.may_be_recovered(id) {
         return None;
     }

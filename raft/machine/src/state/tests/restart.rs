@@ -4,8 +4,8 @@ use super::evacuation::cloud;
 use super::rig::{Rig, boot, host, instance};
 use super::service::{NOTHING, messages, rule};
 use crate::{
-    Change, ClusterTime, Finding, LogIndex, Millis, Notice, NoticeKind, Platform, Reason, Rejected, Remedy,
-    RestartEnding, RestartStep, RestartWork, Rules, Verdict, WallMillis, Work,
+    Change, ClusterTime, FaultKind, Finding, GuestFault, HostDetails, HostStep, LogIndex, Millis, Notice, NoticeKind,
+    Platform, Reason, Rejected, Remedy, RestartEnding, RestartStep, RestartWork, Rules, Verdict, WallMillis, Work,
 };
 
 const INTENT: RestartStep = RestartStep::Intent(Millis(20_000));
@@ -222,4 +222,24 @@ fn a_storm_of_crashes_is_bounded_and_erases_no_restart() {
     assert_eq!((work(&rig).len(), rig.state.notifications().count()), (4, 1501));
     crash(&mut rig, instance(1));
     assert_eq!(ending(&rig), Some(RestartEnding::KeepsCrashing));
+}
+
+#[test]
+fn a_crash_that_both_the_agent_and_a_monitor_report_causes_one_restart() {
+    for is_agent_first in [true, false] {
+        let mut rig = restarting(3).upgraded();
+        let mut found = Rig::list(1, &[]);
+        let mut details = HostDetails::default();
+        details.monitors.guests.insert(instance(1), GuestFault { kind: FaultKind::Crashed, since: Some(Millis(5)) });
+        *found.details = Some(details.into());
+        if !is_agent_first {
+            crash(&mut rig, instance(1));
+        }
+        rig.ok(Change::AgentReport { host: host(1), report: found });
+        rig.ok(Change::Host { host: host(1), step: HostStep::Monitor });
+        if is_agent_first {
+            assert!(matches!(rig.refused(report(instance(1), "STOPPED_FAILED", rig.clock)), Rejected::Conflict(_)));
+        }
+        assert_eq!((work(&rig).len(), rig.state.notifications().count()), (1, 1));
+    }
 }

@@ -114,3 +114,21 @@ fn nothing_is_restarted_while_disarmed_or_in_maintenance() {
         assert_eq!(first(&rig).tracking.requests, []);
     }
 }
+
+#[test]
+fn a_crash_before_the_first_inventory_after_a_start_counts() {
+    let mut rig = site();
+    report(&mut rig, InstanceState::Stopped);
+    rig.ok(request(GuestAction::Start));
+    answer(&mut rig, InstanceState::Crashed, "");
+    assert_eq!(due(&rig), [0]);
+}
+
+#[test]
+fn a_guest_whose_restart_fails_while_disarmed_is_parked() {
+    let mut rig = crashed_once();
+    rig.ok(Change::Disarm { reason: "test".into() });
+    answer(&mut rig, InstanceState::Crashed, "no disk");
+    let text = &rig.state.guest_problems()[0].text;
+    assert!(text.contains("is parked") && text.ends_with("(no disk)"), "{text}");
+}

@@ -1,0 +1,322 @@
+//! L2: the instances of a failed host, and those that crash, run again or are parked with a reason.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorumfence_machine::{
+    BootId, Destination, Event, FaultKind, GuestAction, GuestEvent, HostId, InstanceId, Millis, Parking,
+};
+
+use super::elsewhere::Elsewhere;
+use super::reports::Reports;
+use super::room::Room;
+use super::{PATIENCE, QUIET};
+use crate::fault::{Fault, GuestStep, Hands};
+use crate::invariants::Promise;
+use crate::invariants::committed::Committed;
+use crate::invariants::fleet::{Fleet, Standing};
+use crate::observation::{GuestChange, Observation, Seen};
+
+/// Judges L2: every registered instance that ever ran runs on exactly one host in the end, or is parked.
+///
+/// Events do not say which instances are opted in to high availability, so all are taken for it. Nothing is promised
+/// about an instance whose home, or whose target, is neither fenced nor alive: whether it must be fenced is for L1. Want
+/// of a host or of room, and refused starts, excuse it only while there is no host that could take it; that evacuation is off
+/// only where it is. And no instance is ordered to a host without room for it. Nobody owes the return of what other hands ended, moved to a host before it was admitted, or moved and asked nobody, to a host that died before it had listed it
+/// (nothing says where it went). Whoever moves it as people do waits until the log says where it is going, and knows where it
+/// is: it may come from a host that nobody knows of.
+#[derive(Debug, Default)]
+pub struct Recovered {
+    committed: Committed,
+    fleet: Fleet,
+    instances: BTreeMap<InstanceId, Instance>,
+    off: BTreeSet<HostId>,
+    /// Hosts that lost their power and were not admitted since, each with the boot that it came back in.
+    quarantined: BTreeMap<HostId, Option<BootId>>,
+    /// Since when each host has power, as far as it was heard of.
+    on: BTreeMap<HostId, Millis>,
+    maintained: BTreeSet<HostId>,
+    names: BTreeMap<String, InstanceId>,
+    /// When hands ended an instance.
+    ends: BTreeMap<InstanceId, Millis>,
+    /// Where hands that wait for the log are moving an instance.
+    moves: BTreeMap<InstanceId, HostId>,
+    evacuation_is_off: bool,
+    /// Hosts on their way through the segment of `operator regroup`, which has evacuation off. Events do not name it.
+    regrouped: BTreeSet<HostId>,
+    room: Room,
+    elsewhere: Elsewhere,
+    reports: Reports,
+    healed: Option<Millis>,
+    judged: u64,
+}
+
+#[derive(Debug, Default)]
+struct Instance {
+    registered: bool,
+    has_run: bool,
+    runs_on: BTreeSet<HostId>,
+    /// The host that the log gives it to, or orders it to.
+    holder: Option<HostId>,
+    parked: Option<Parking>,
+    /// Whether other hands ended it.
+    ended_by_hand: bool,
+    /// The hosts that the log says it is on.
+    said_on: BTreeSet<HostId>,
+    /// The host that it ended on last.
+    left: Option<HostId>,
+    /// The host that other hands moved it to, of which the log cannot say that it is there.
+    moved_to: Option<HostId>,
+    /// Whether it was lost with that host.
+    lost_on_its_way: bool,
+    opted_out: bool,
+    /// An operator asked to stop it, or to leave it down by switching evacuation off, and it has not started since.
+    stopped_by_request: bool,
+    /// It crashed, the log has said that no restart follows, and it has not started since.
+    is_left_down: bool,
+    /// It crashed or was destroyed as hung, and has not started since.
+    has_failed: bool,
+    /// An operator's start is open. Its failure is the command's error, and nothing follows.
+    is_tried_once: bool,
+}
+
+impl Promise for Recovered {
+    fn id(&self) -> &'static str {
+        "L2"
+    }
+
+    fn see(&mut self, observation: &Observation) -> Result<(), String> {
+        self.fleet.open(observation);
+        self.room.see(observation)?;
+        self.elsewhere.see(observation);
+        if let Seen::Opened { segment, .. } = &observation.seen {
+            self.evacuation_is_off = !segment.evacuation_enabled;
+        }
+        if let Some(entry) = self.committed.entry(observation) {
+            for event in entry.events {
+                self.fleet.take(&entry, event);
+                self.elsewhere.take(event, entry.at);
+                self.reports.take(&entry, event);
+                self.follow_regrouping(event);
+                self.take(event);
+                if let Event::HostAdmitted { host, boot } = event {
+                    if self.quarantined.get(host) == Some(&Some(*boot)) {
+                        self.quarantined.remove(host);
+                    }
+                    self.on.entry(host.clone()).or_insert(entry.at);
+                }
+            }
+        } else if let Seen::Started { instance, host, token } = &observation.seen {
+            let row = self.instances.entry(*instance).or_default();
+            let is_by_hand = token.is_none() && row.has_run && row.holder.as_ref() != Some(host);
+            let comes_from_where_it_was_known = row.left.as_ref().is_some_and(|left| row.said_on.contains(left));
+            let is_asked_for = self.moves.remove(instance).as_ref() == Some(host);
+            let is_known = is_asked_for && comes_from_where_it_was_known && !self.quarantined.contains_key(host);
+            row.moved_to = (is_by_hand && !is_known).then(|| host.clone());
+            row.lost_on_its_way = false;
+            (row.has_run, row.has_failed) = (true, false);
+            row.runs_on.insert(host.clone());
+            (row.ended_by_hand, row.stopped_by_request, row.is_left_down) = (false, false, false);
+        } else if let Seen::Ended { instance, host } = &observation.seen {
+            let row = self.instances.entry(*instance).or_default();
+            row.runs_on.remove(host);
+            row.left = Some(host.clone());
+            row.ended_by_hand |= self.ends.get(instance) == Some(&observation.at);
+        } else if let Seen::Changed { instance, change, .. } = &observation.seen {
+            let row = self.instances.entry(*instance).or_default();
+            row.has_failed |= matches!(change, GuestChange::Crashed | GuestChange::Destroyed);
+            row.opted_out = (row.opted_out && *change != GuestChange::OptedIn) || *change == GuestChange::OptedOut;
+        } else if let Seen::Fault { what } = &observation.seen {
+            if let Ok(Fault::Instance(name, hands)) = what.parse()
+                && let Some(id) = self.names.get(&name)
+            {
+                self.lay_hands(*id, observation.at, hands);
+            }
+        } else if let Seen::PowerOff { host, .. } = &observation.seen {
+            self.off.insert(host.clone());
+            self.quarantined.insert(host.clone(), None);
+            self.on.remove(host);
+            for row in self.instances.values_mut() {
+                row.runs_on.remove(host);
+                row.lost_on_its_way |= row.moved_to.as_ref() == Some(host);
+            }
+        } else if let Seen::PowerOn { host, boot } = &observation.seen {
+            self.off.remove(host);
+            self.quarantined.insert(host.clone(), Some(*boot));
+            self.on.insert(host.clone(), observation.at);
+        } else if observation.seen == Seen::Healed {
+            self.healed = Some(observation.at);
+        } else if let (Seen::Closed, Some(healed)) = (&observation.seen, self.healed) {
+            self.elsewhere.closed(observation.at, healed)?;
+            self.closed(observation.at, healed)?;
+            let is_well = |host: &HostId| self.fleet.standing(host) == Standing::Up && !self.off.contains(host);
+            self.reports.closed(observation.at, healed, |host| self.on.get(host).copied().filter(|_| is_well(host)))?;
+        }
+        Ok(())
+    }
+
+    fn judged(&self) -> u64 {
+        self.judged + self.room.judged() + self.elsewhere.judged()
+    }
+}
+
+impl Recovered {
+    fn lay_hands(&mut self, id: InstanceId, at: Millis, hands: Hands) {
+        match hands {
+            Hands::End | Hands::Defined(GuestStep::Save) => drop(self.ends.insert(id, at)),
+            Hands::Defined(_) => {}
+            Hands::Move(to) => drop(self.moves.insert(id, to)),
+            Hands::Start(_) | Hands::Migrate(_) => drop(self.moves.remove(&id)),
+        }
+    }
+
+    fn take(&mut self, event: &Event) {
+        if let Event::InstanceRegistered { instance, name, .. } = event {
+            self.names.insert(name.clone(), *instance);
+        }
+        if let Event::InstanceRegistered { instance, host, .. }
+        | Event::InstanceMoved { instance, to: host, .. }
+        | Event::InstanceStarted { instance, host, .. } = event
+        {
+            let row = self.instances.entry(*instance).or_default();
+            row.registered = true;
+            row.said_on = BTreeSet::from([host.clone()]);
+            row.holder = Some(host.clone());
+            row.parked = None;
+            row.moved_to = row.moved_to.take().filter(|moved_to| moved_to != host);
+        }
+        if let Event::InstanceStray { instance, host, .. } = event {
+            // It is said where it went. What a host runs that is not admitted is nobody's.
+            let row = self.instances.entry(*instance).or_default();
+            let is_said = !self.quarantined.contains_key(host);
+            row.said_on.insert(host.clone());
+            row.moved_to = row.moved_to.take().filter(|moved_to| moved_to != host || !is_said);
+        }
+        if let Event::InstanceChanged { instance, what, .. } = event {
+            let row = self.instances.entry(*instance).or_default();
+            if let GuestEvent::Requested(action) | GuestEvent::Done(action) = what
+                && action.power() == Some(false)
+            {
+                (row.stopped_by_request, row.parked) = (true, None);
+            } else if let GuestEvent::Fault(FaultKind::Crashed) | GuestEvent::KeepsCrashing(_) = what {
+                // No restart follows while a brake holds, or after too many.
+                row.is_left_down = true;
+            } else if let GuestEvent::Requested(action) = what
+                && action.power() == Some(true)
+            {
+                row.is_left_down = false;
+                row.is_tried_once = *action == GuestAction::Start;
+            } else if let GuestEvent::Failed(_) = what {
+                row.is_left_down |= row.is_tried_once && row.has_failed;
+            } else if let GuestEvent::Forgotten(_) = what {
+                row.registered = false;
+            }
+        }
+        if let Event::MaintenanceStarted { host, .. } = event {
+            self.maintained.insert(host.clone());
+        } else if let Event::MaintenanceEnded { host } = event {
+            self.maintained.remove(host);
+        }
+        if let Event::RecoveryPlanned { instance, to, .. } = event {
+            let row = self.instances.entry(*instance).or_default();
+            match to {
+                Destination::Host { host, .. } => {
+                    row.holder = Some(host.clone());
+                    row.parked = None;
+                }
+                Destination::Parked(why) => row.parked = Some(*why),
+            }
+        }
+    }
+
+    /// A host that is admitted where evacuation is off gets its parked instances back, stopped.
+    fn follow_regrouping(&mut self, event: &Event) {
+        if let Event::HostReleased { host } = event {
+            self.regrouped.insert(host.clone());
+        } else if let Event::HostEnrolled { host, levels } = event
+            && !levels.is_empty()
+        {
+            self.regrouped.remove(host);
+        } else if let Event::HostAdmitted { host, .. } = event
+            && self.regrouped.contains(host)
+        {
+            for row in self.instances.values_mut().filter(|row| row.holder.as_ref() == Some(host)) {
+                row.stopped_by_request |= row.parked.take_if(|why| *why == Parking::EvacuationDisabled).is_some();
+            }
+        }
+    }
+
+    /// Returns a host that could have taken what was parked for want of one: it has had power for long, and nothing is
+    /// open about it.
+    fn wanted(&self, at: Millis, healed: Millis) -> Option<&HostId> {
+        let could = |(host, since): &(&HostId, &Millis)| {
+            let is_settled = match self.fleet.standing(host) {
+                Standing::Up | Standing::Fenced => true,
+                Standing::New | Standing::Lost | Standing::Fencing(_) | Standing::NeedsHuman(_) => false,
+            };
+            healed.max(**since) + PATIENCE <= at && is_settled && !self.maintained.contains(*host)
+        };
+        self.on.iter().find(could).map(|(host, _)| host)
+    }
+
+    /// Returns a host with memory for what was parked for want of it, once nothing has changed for long and nobody is missing.
+    fn with_room_for(&self, id: InstanceId, at: Millis, healed: Millis) -> Option<&HostId> {
+        let is_settled = |standing| matches!(standing, Standing::Up | Standing::Fenced);
+        let is_calm = healed.max(self.room.changed_at()) + QUIET <= at;
+        let is_due = is_calm && self.fleet.standings().all(|(_, standing)| is_settled(standing));
+        let could = |host: &&HostId| self.fleet.standing(host) == Standing::Up && !self.maintained.contains(*host);
+        self.room.hosts_for(id).filter(|_| is_due).find(could)
+    }
+
+    fn closed(&mut self, at: Millis, healed: Millis) -> Result<(), String> {
+        let wanted = self.wanted(at, healed).cloned();
+        for (id, row) in self.instances.iter().filter(|(_, row)| row.registered && row.has_run) {
+            self.judged += 1;
+            let homes: Vec<&str> = row.runs_on.iter().map(HostId::as_str).collect();
+            if homes.len() > 1 {
+                return Err(format!("{id} runs on {} in the end", homes.join(" and ")));
+            }
+            let unfounded = row.parked.filter(|_| homes.is_empty()).and_then(|why| match why {
+                Parking::NoHost => Some(format!("for want of a host, and {} has been on for long", wanted.as_ref()?)),
+                Parking::Refused(_) => Some(format!("after refusals, and {} has been on for long", wanted.as_ref()?)),
+                Parking::EvacuationDisabled => {
+                    (!self.evacuation_is_off).then(|| "because evacuation is off, and it is not".into())
+                }
+                Parking::NoEligibleHost => {
+                    let home = row
+                        .holder
+                        .as_ref()
+                        .filter(|home| self.on.get(*home).is_some_and(|since| healed.max(*since) + PATIENCE <= at))?;
+                    Some(format!("for want of an eligible host, and its own, {home}, has been on for long"))
+                }
+                Parking::NoRoom => {
+                    Some(format!("for want of room, and {} has it", self.with_room_for(*id, at, healed)?))
+                }
+            });
+            if let Some(why) = unfounded {
+                return Err(format!("{id} is parked {why}"));
+            }
+            let is_excused = row.ended_by_hand
+                || row.opted_out
+                || row.stopped_by_request
+                || row.is_left_down
+                || row.lost_on_its_way
+                || row.parked.is_some()
+                || row.holder.as_ref().is_some_and(|holder| self.is_unsettled(holder));
+            if homes.is_empty() && !is_excused {
+                let holder = row.holder.as_ref().map_or("nobody", HostId::as_str);
+                return Err(format!("{id} runs nowhere in the end and is not parked; the log gives it to {holder}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a host may be dead without being proven so.
+    fn is_unsettled(&self, host: &HostId) -> bool {
+        match self.fleet.standing(host) {
+            Standing::Lost | Standing::Fencing(_) | Standing::NeedsHuman(_) => true,
+            // That it is noticed is for L1.
+            Standing::New | Standing::Up => self.off.contains(host),
+            Standing::Fenced => false,
+        }
+    }
+}
