@@ -121,9 +121,11 @@ impl Promise for Recovered {
             row.runs_on.remove(host);
             row.left = Some(host.clone());
             row.ended_by_hand |= self.ends.get(instance) == Some(&observation.at);
-        } else if let Seen::Changed { instance, change, .. } = &observation.seen {
+        } else if let Seen::Changed { instance, host, change } = &observation.seen {
             let row = self.instances.entry(*instance).or_default();
             row.has_failed |= matches!(change, GuestChange::Crashed | GuestChange::Destroyed);
+            // It crashed where other hands had put it, before the log knew.
+            row.lost_on_its_way |= *change == GuestChange::Crashed && row.holder.as_ref() != Some(host);
             row.opted_out = (row.opted_out && *change != GuestChange::OptedIn) || *change == GuestChange::OptedOut;
         } else if let Seen::Fault { what } = &observation.seen {
             if let Ok(Fault::Instance(name, hands)) = what.parse()

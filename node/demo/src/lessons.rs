@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::args::Lesson;
 use super::console::Console;
 use super::pdu;
-use super::remote::{Remote, until};
+use super::remote::{Committed, Remote, until};
 use super::shell::Shell;
 use super::testbed::{GUEST_CHECK_SECONDS, Guest, Testbed, wall};
 use super::timeline::{Entry, Step};
@@ -50,6 +50,8 @@ pub(super) struct LessonRecord {
     pub(super) next_commit_ms: Option<u64>,
     /// The guest that failed, where no host did.
     pub(super) guest: Option<Guest>,
+    /// The events about that guest, which controllers' timelines lack.
+    pub(super) guest_events: Vec<Committed>,
 }
 
 /// Plays one lesson to its end.
@@ -72,6 +74,11 @@ pub(super) async fn play<S: Testbed>(demo: &mut Demo<S>, lesson: Lesson) -> Resu
         host_returns(demo, &mut record).await?;
     }
     sleep(SETTLE_TIME).await;
+    if record.guest.is_some() {
+        let events = demo.remote.events(ControllerId(1), 0).await?.into_iter();
+        let events = events.filter(|row| matches!(row.event, Event::InstanceChanged { .. }));
+        record.guest_events = events.map(|row| Committed { at: row.at, wall: row.wall, event: row.event }).collect();
+    }
     record.notes.sort_by_key(|note| note.wall_ms);
     Ok(record)
 }

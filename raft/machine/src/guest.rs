@@ -45,6 +45,7 @@ pub struct GuestDetails {
     /// Its own limit in place of the setting `max_restart_attempts`.
     pub max_restarts: Option<u32>,
     /// Whether it is checked through its QEMU guest agent.
+    #[serde(default)]
     pub heartbeat: bool,
 }
 
@@ -118,6 +119,7 @@ pub struct HostDetails {
     /// The results of requests that the agent has carried out.
     pub results: Vec<RequestResult>,
     /// What its monitors have found.
+    #[serde(default)]
     pub monitors: MonitorReport,
 }
 

@@ -12,13 +12,18 @@ use crate::environment::AgentEnvironment;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The failure for which each unit was restarted last, until it is seen active.
+/// The poll after a restart comes early, so that a unit which starts and is then stopped does not pass for one that never
+/// started.
+const INTERVAL_AFTER_RESTART: Duration = Duration::from_millis(100);
+
+/// The failure for which each unit was restarted last, until it is seen active or has failed again.
 type Restarted = BTreeMap<String, UnitFault>;
 
 /// Never returns.
 pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, control: &dyn UnitControl, groups: &[UnitGroup]) {
     let mut restarted = Restarted::new();
     loop {
+        let before = restarted.clone();
         match poll(shared, control, groups, &mut restarted).await {
             Ok((units, errors)) => {
                 let mut found = shared.findings();
@@ -30,7 +35,8 @@ pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, control: &dyn U
             }
         }
         shared.amend_report();
-        E::Runtime::sleep(INTERVAL).await;
+        let has_restarted = restarted.iter().any(|(unit, fault)| before.get(unit) != Some(fault));
+        E::Runtime::sleep(if has_restarted { INTERVAL_AFTER_RESTART } else { INTERVAL }).await;
     }
 }
 
@@ -52,7 +58,10 @@ async fn poll<E: AgentEnvironment>(
                 restarted.insert(unit.clone(), fault.clone());
                 Some(fault)
             }
-            (UnitStatus::Failed(fault), _) => Some(fault),
+            (UnitStatus::Failed(fault), _) => {
+                restarted.remove(unit);
+                Some(fault)
+            }
             // A start that fails for a dependency leaves the unit inactive.
             (UnitStatus::Inactive, known) => known.cloned(),
             (status @ (UnitStatus::Active | UnitStatus::Missing), _) => {

@@ -58,15 +58,15 @@ fn table(keys: &[&'static str]) -> Schema {
 
 fn value(key: &str) -> Schema {
     match key {
-        "laboratory" | "masakari_keystone" | "shared_disks" => Schema::Boolean,
+        "laboratory" | "masakari_keystone" | "shared_disks" | "check_all_instances" => Schema::Boolean,
         "log_kept" | "id" | "memory_mib" | "reserved_memory_mib" => Schema::Integer { minimum: 0 },
-        "snapshot_after" => Schema::Integer { minimum: 1 },
+        "snapshot_after" | "instance_check_interval" | "instance_check_threshold" => Schema::Integer { minimum: 1 },
         "snapshots_kept" => Schema::Integer { minimum: SNAPSHOTS_KEPT_MIN as u64 },
         "certificate_life_seconds" => Schema::Integer { minimum: CERTIFICATE_LIFE_SECONDS_MIN },
         "raft_profile" => Schema::Word { r#enum: &["default", "fast"] },
         "openstack" => table(&["clouds", "cloud", "shared_disks"]),
         "controllers" => Schema::Array { items: Box::new(table(&["id", "address"])) },
-        "fence_agents" => Schema::Array { items: Box::new(Schema::String) },
+        "fence_agents" | "services" | "heartbeat_directories" => Schema::Array { items: Box::new(Schema::String) },
         _ => Schema::String,
     }
 }

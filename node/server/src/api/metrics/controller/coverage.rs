@@ -131,7 +131,7 @@ fn losses(targets: &[Target]) -> usize {
 impl Target {
     fn of(host: &Host, segment: &Segment) -> Option<Self> {
         let agent = host.agent.as_ref()?;
-        let takes = host.maintenance.is_none() && host.up_boot() == Some(agent.boot) && !agent.cannot_refuse;
+        let takes = host.maintenance.is_none() && !host.life.monitors.degraded && host.up_boot() == Some(agent.boot) && !agent.cannot_refuse;
         takes.then(|| Self { free_mib: segment.placement.usable_mib(agent.memory_mib), guests: Vec::new() })
     }
 }
