@@ -5,9 +5,10 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "fencing/v1/monitor.proto",
     "fencing/v1/types.proto",
+    "fencing/v1/integration.proto",
     "fencing/v1/lifecycle.proto",
     "fencing/v1/log.proto",
     "fencing/v1/raft.proto",
@@ -16,12 +17,14 @@ const FILES: [&str; 7] = [
 ];
 
 /// Messages that hold a secret in clear; `src/secrets.rs` writes their `Debug`.
-const SECRET: [&str; 6] = [
+const SECRET: [&str; 8] = [
     ".fencing.v1.ClearAuthority",
     ".fencing.v1.JoinRequest",
     ".fencing.v1.ControllerSecrets",
     ".fencing.v1.TokenCreateReply",
     ".fencing.v1.ClearDevice",
+    ".fencing.v1.ClearTarget",
+    ".fencing.v1.ConsoleLoginReply",
     ".fencing.v1.HostCredentialsRequest",
 ];
 

@@ -15,6 +15,7 @@ mod fence;
 mod guest;
 mod host;
 mod instance;
+mod integration;
 mod lifecycle;
 mod location;
 mod monitor;

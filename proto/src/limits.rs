@@ -24,3 +24,6 @@ pub const SNAPSHOT_FORMAT: u32 = 1;
 
 /// The format of backups.
 pub const BACKUP_FORMAT: u32 = 1;
+
+/// Default length of the lease that an acknowledged heartbeat grants an agent.
+pub const AGENT_LEASE: quorumfence_machine::Millis = quorumfence_machine::Millis(10_000);

@@ -3,7 +3,8 @@
 use std::fmt::{Debug, Formatter, Result};
 
 use crate::pb::{
-    ClearAuthority, ClearDevice, ControllerSecrets, HostCredentialsRequest, JoinRequest, TokenCreateReply,
+    ClearAuthority, ClearDevice, ClearTarget, ConsoleLoginReply, ControllerSecrets, HostCredentialsRequest,
+    JoinRequest, TokenCreateReply,
 };
 
 impl Debug for JoinRequest {
@@ -48,5 +49,17 @@ impl Debug for ClearDevice {
             .field("address", &self.address)
             .field("user", &self.user)
             .finish_non_exhaustive()
+    }
+}
+
+impl Debug for ClearTarget {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("ClearTarget").field("kind", &self.kind).field("to", &self.to).finish_non_exhaustive()
+    }
+}
+
+impl Debug for ConsoleLoginReply {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("ConsoleLoginReply").field("valid_ms", &self.valid_ms).finish_non_exhaustive()
     }
 }

@@ -97,6 +97,8 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::Event(_)
         | Record::Certificates(_)
         | Record::Location(_)
+        | Record::ApiToken(_)
+        | Record::NotifyTarget(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

@@ -11,6 +11,7 @@ mod devices;
 mod evacuations;
 mod events;
 mod guests;
+mod integrations;
 mod lifecycle;
 mod masakari;
 mod records;

@@ -377,6 +377,7 @@ impl Desk {
             | Event::InstanceChanged { .. }
             | Event::Rearmed
             | Event::PolicyChanged(_)
+            | Event::IntegrationChanged(_)
             | Event::SettingsChanged { .. }
             | Event::ClusterUpgraded { .. }
             | Event::ControllerRetired { .. }

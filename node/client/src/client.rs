@@ -3,25 +3,28 @@
 //! A call may go to any controller; one that needs the leader returns a leader hint. Each change carries a request id,
 //! so a retry after a timeout applies it at most once.
 
+mod delegation;
 mod unknown_outcome;
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
 use quorumfence_machine::{ControllerId, RequestId};
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::operator::Context;
-use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::join_client::JoinClient;
 use quorumfence_proto::status::{self, Detail};
-use quorumfence_proto::{CLUSTER_REPLY_BYTES_MAX, CONTROL_MESSAGE_BYTES_MAX, convert, pb};
+use quorumfence_proto::{convert, pb};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
+use self::delegation::OnBehalf;
+pub use self::delegation::{DELEGATION_HEADER, Stub};
 use self::unknown_outcome::{is_outcome_unknown, status_to_report, was_not_sent};
 use super::{Exit, Failure};
 use crate::dial::{connect, is_foreign};
@@ -49,7 +52,9 @@ pub struct Client {
     /// How long one controller may take to answer.
     attempt_limit: Duration,
     leader: Option<Target>,
-    channels: BTreeMap<Target, Channel>,
+    /// Shared with clones.
+    channels: Arc<Mutex<BTreeMap<Target, Channel>>>,
+    on_behalf: OnBehalf,
     renewal: Renewal,
     /// The last CA change for which a renewal was attempted.
     renewal_tried_for: Option<u64>,
@@ -96,7 +101,8 @@ impl Client {
             limit,
             attempt_limit: ATTEMPT_TIMEOUT,
             leader: None,
-            channels: BTreeMap::new(),
+            channels: Arc::default(),
+            on_behalf: OnBehalf::default(),
             renewal: Renewal::WhenDue,
             renewal_tried_for: None,
         }
@@ -129,11 +135,7 @@ impl Client {
     }
 
     /// Retries a read until a controller gives a final answer.
-    pub async fn read<Q, A, F>(
-        &mut self,
-        request: Q,
-        send: impl Fn(ClusterClient<Channel>, Q) -> F,
-    ) -> Result<A, Failure>
+    pub async fn read<Q, A, F>(&mut self, request: Q, send: impl Fn(Stub, Q) -> F) -> Result<A, Failure>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
@@ -142,11 +144,7 @@ impl Client {
     }
 
     /// Retries a change until a controller gives a final answer. The request id makes it idempotent.
-    pub async fn change<Q, A, F>(
-        &mut self,
-        request: Q,
-        send: impl Fn(ClusterClient<Channel>, Q) -> F,
-    ) -> Result<A, Failure>
+    pub async fn change<Q, A, F>(&mut self, request: Q, send: impl Fn(Stub, Q) -> F) -> Result<A, Failure>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
@@ -154,12 +152,7 @@ impl Client {
         self.call(Purpose::Change, request, send).await
     }
 
-    async fn call<Q, A, F>(
-        &mut self,
-        purpose: Purpose,
-        request: Q,
-        send: impl Fn(ClusterClient<Channel>, Q) -> F,
-    ) -> Result<A, Failure>
+    async fn call<Q, A, F>(&mut self, purpose: Purpose, request: Q, send: impl Fn(Stub, Q) -> F) -> Result<A, Failure>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
@@ -222,11 +215,7 @@ impl Client {
     }
 
     /// Calls one controller, without failover.
-    pub async fn ask<A, F>(
-        &mut self,
-        id: ControllerId,
-        send: impl FnOnce(ClusterClient<Channel>) -> F,
-    ) -> Result<A, Failure>
+    pub async fn ask<A, F>(&mut self, id: ControllerId, send: impl FnOnce(Stub) -> F) -> Result<A, Failure>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
@@ -237,10 +226,7 @@ impl Client {
     }
 
     /// Calls all controllers concurrently and returns each one's answer.
-    pub async fn each<A, F>(
-        &self,
-        send: impl Fn(ClusterClient<Channel>) -> F,
-    ) -> BTreeMap<ControllerId, Result<A, Failure>>
+    pub async fn each<A, F>(&self, send: impl Fn(Stub) -> F) -> BTreeMap<ControllerId, Result<A, Failure>>
     where
         F: Future<Output = Result<A, Status>>,
     {
@@ -251,7 +237,7 @@ impl Client {
             async move {
                 let answer = async {
                     let channel = connect(&target.address, tls, limit.min(CONNECT_TIMEOUT)).await?;
-                    let answer = timeout(limit.min(ATTEMPT_TIMEOUT), send(sized(channel))).await;
+                    let answer = timeout(limit.min(ATTEMPT_TIMEOUT), send(self.on_behalf.stub(channel))).await;
                     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it did not answer in time")))
                 };
                 let failed = |status: Status| {
@@ -275,7 +261,9 @@ impl Client {
             return;
         }
         self.context.controllers = controllers;
-        self.save_context();
+        if self.on_behalf.is_own() {
+            self.save_context();
+        }
     }
 
     /// Returns a client for [`Self::each`] that asks these controllers and no others.
@@ -292,10 +280,10 @@ impl Client {
             Renewal::Now => true,
             Renewal::Tried => false,
         };
-        let Some(channel) = self.channels.get(target).filter(|_| is_time) else { return };
+        let Some(channel) = self.channel(target).filter(|_| is_time && self.on_behalf.is_own()) else { return };
         self.renewal = Renewal::Tried;
         let until = present.validity().until();
-        match renewal::request_certificate(&present, channel.clone()).await {
+        match renewal::request_certificate(&present, channel).await {
             Ok(next) => {
                 let is_of_another = next.authority_pem() != present.authority_pem();
                 self.context.identity = next;
@@ -312,7 +300,7 @@ impl Client {
 
     /// Switches to the renewed certificate and presents it: the old CA cannot be retired before that.
     async fn present_certificate(&mut self, target: &Target) -> Result<(), renewal::RenewalError> {
-        self.channels.clear();
+        self.channels = Arc::default();
         let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
         let channel = connect(&target.address, tls, CONNECT_TIMEOUT).await?;
         timeout(CONNECT_TIMEOUT, JoinClient::new(channel).authority(pb::AuthorityRequest {})).await??;
@@ -332,21 +320,21 @@ impl Client {
         &mut self,
         target: &Target,
         left: Duration,
-        send: impl FnOnce(ClusterClient<Channel>) -> F,
+        send: impl FnOnce(Stub) -> F,
     ) -> Result<A, Status>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let channel = match self.channels.get(target) {
-            Some(channel) => channel.clone(),
+        let channel = match self.channel(target) {
+            Some(channel) => channel,
             None => {
                 let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
                 let channel = connect(&target.address, tls, left.min(CONNECT_TIMEOUT)).await?;
-                self.channels.insert(target.clone(), channel.clone());
+                self.channels().insert(target.clone(), channel.clone());
                 channel
             }
         };
-        match timeout(left.min(self.attempt_limit), send(sized(channel))).await {
+        match timeout(left.min(self.attempt_limit), send(self.on_behalf.stub(channel))).await {
             Ok(answer) => {
                 let answer = answer?;
                 let wanted: Option<u64> =
@@ -358,6 +346,14 @@ impl Client {
             }
             Err(_) => Err(Status::deadline_exceeded("it did not answer in time")),
         }
+    }
+
+    fn channels(&self) -> MutexGuard<'_, BTreeMap<Target, Channel>> {
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn channel(&self, target: &Target) -> Option<Channel> {
+        self.channels().get(target).cloned()
     }
 
     /// The leader first, where it is known.
@@ -411,12 +407,6 @@ impl Client {
     }
 }
 
-fn sized(channel: Channel) -> ClusterClient<Channel> {
-    ClusterClient::new(channel)
-        .max_decoding_message_size(CLUSTER_REPLY_BYTES_MAX)
-        .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
-}
-
 /// Returns the metadata of a change: a fresh request id and the reason.
 pub fn mutation(reason: &str) -> pb::Mutation {
     pb::Mutation { request: request_id().0.to_vec(), reason: reason.into() }
@@ -426,6 +416,12 @@ pub fn mutation(reason: &str) -> pb::Mutation {
 #[expect(clippy::disallowed_methods, reason = "a command line is not simulated")]
 pub fn request_id() -> RequestId {
     RequestId(rand::random())
+}
+
+/// Generates a secret of 256 random bits, in hexadecimal.
+#[expect(clippy::disallowed_methods, reason = "secrets are not simulated")]
+pub fn secret() -> String {
+    hex::encode(rand::random::<[u8; 32]>())
 }
 
 /// Converts a field of a response to the state machine's type.

@@ -1,10 +1,12 @@
-//! Cluster client: retrying gRPC calls, exit codes, and the views that are printed as tables or JSON.
+//! Cluster client: retrying gRPC calls, operations of several calls, exit codes, and the views that are printed as tables or JSON.
 
 pub mod client;
 pub mod dial;
+pub mod doctor;
 pub mod duration;
 mod failure;
 pub mod join;
+pub mod operation;
 pub mod output;
 pub mod renewal;
 pub mod view;

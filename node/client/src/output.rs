@@ -36,7 +36,7 @@ pub trait Printed: Serialize {
 }
 
 /// Schema version of all documents; it changes only when a field changes its meaning or is removed.
-const API_VERSION: &str = "quorumfence.dev/v1";
+pub const API_VERSION: &str = "quorumfence.dev/v1";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

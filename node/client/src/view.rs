@@ -3,12 +3,14 @@
 //! Names and meanings here are a promise to scripts. They are written by hand rather than derived from the machine's
 //! types, so that a change inside does not show.
 
+pub mod arming;
 pub mod authority;
 pub mod certificate;
 pub mod controller;
 pub mod device;
 pub mod dry_run;
 pub mod event;
+pub mod event_filter;
 pub mod explanation;
 pub mod fence;
 pub mod fence_test;
@@ -16,24 +18,28 @@ pub mod forecast;
 pub mod host;
 pub mod host_details;
 pub mod instance;
+pub mod integration;
 pub mod join_token;
 pub mod location;
 pub mod member;
+pub mod power;
 pub mod problem;
 pub mod segment;
 pub mod settings;
 pub mod status;
 pub mod targets;
+pub mod what_if;
 
 pub use quorumfence_drivers::calendar::instant;
 use quorumfence_machine::LogIndex;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::output::{self, Format, Printed};
 use super::{Exit, Failure};
 
 /// A change that was made.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Change {
     /// The log entry that made it.

@@ -43,7 +43,7 @@ use crate::environment::{AgentEnvironment, Stop};
 use crate::message::{AgentMessage, Controllers};
 
 /// Default length of the lease that an acknowledged heartbeat grants.
-pub const LEASE: Millis = Millis(10_000);
+pub const LEASE: Millis = quorumfence_proto::AGENT_LEASE;
 
 /// Capacity of the job queue. The pure agent has at most 1024 open orders, each with one job at a time.
 const JOBS_MAX: usize = 2048;

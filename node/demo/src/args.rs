@@ -19,8 +19,8 @@ pub struct Args {
     /// Timing of consensus, heartbeats and checks.
     #[arg(long, value_enum, default_value_t = Profile::Fast)]
     pub(super) profile: Profile,
-    /// Keep the cluster running after the verdict, until Ctrl-C. With --embedded, also serve the Masakari API of a
-    /// second simulated cloud on 127.0.0.1:15868.
+    /// Keep the cluster running after the verdict, until Ctrl-C. With --embedded, also serve its web console on
+    /// 127.0.0.1:7422, and the Masakari API of a second simulated cloud on 127.0.0.1:15868.
     #[arg(long)]
     pub(super) hold: bool,
     /// Print the timeline and the verdict as JSON; all other output goes to standard error.

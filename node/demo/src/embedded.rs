@@ -3,7 +3,9 @@
 
 pub(super) mod bmc;
 mod cable;
+mod controller;
 mod guest;
+mod playground;
 mod runtime;
 
 use std::collections::BTreeMap;
@@ -11,32 +13,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::lab::{
-    BmcMode, FactKind, GuestChange, GuestMode, HypervisorMode, Laboratory, LaboratoryBmc, Latencies,
-};
+use quorumfence_drivers::lab::{BmcMode, FactKind, GuestChange, GuestMode, HypervisorMode, Laboratory, Latencies};
 use quorumfence_drivers::order::GuestControl;
 use quorumfence_machine::{
     Actor, BootId, Change, ControllerId, Device, Driver, Enrolment, HostId, InstanceId, Level, LogIndex, Millis,
-    Outcome, Refusal, SegmentId, SystemUuid, Version, WallMillis,
+    SegmentId, SystemUuid, WallMillis,
 };
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_core::agent::{Agent, GuestChecks, LEASE, Monitors, Setup};
-use quorumfence_node_core::environment::{Devices, Environment};
 use quorumfence_node_core::message::Controllers;
 use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::directory::AgentDirectory;
 use quorumfence_node_server::agent_protocol::client::TlsLink;
+use quorumfence_node_server::api::web::Backend;
 use quorumfence_node_server::config;
-use quorumfence_node_server::daemon::controller::{DaemonEnvironment, start_with};
-use quorumfence_node_server::production::{NetworkProbes, Production, SealedDevices};
-use quorumfence_raft::{Folder, Grpc, Peer, Replica, Rocks, SystemClock, TokioRuntime};
-use tokio::runtime::Runtime;
+use quorumfence_node_server::production::{Production, SealedDevices};
+use quorumfence_raft::{Peer, Replica, SystemClock};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::bmc::Bmc;
 use self::cable::{Cable, SimulatedHost};
+use self::controller::{LaboratoryDevices, Simulated, launch};
 use self::guest::domain;
 use self::runtime::KillableRuntime;
 use super::console::Console;
@@ -53,47 +51,13 @@ const GUESTS_PER_HOST: u8 = 5;
 const PACE: Latencies =
     Latencies { bmc: Duration::from_millis(3), power_off: Duration::from_millis(50), start: Duration::from_millis(40) };
 
-/// Controllers on the laboratory's BMCs.
-#[derive(Debug)]
-struct Simulated;
-
-impl quorumfence_raft::Environment for Simulated {
-    type Runtime = TokioRuntime;
-    type Kv = Rocks;
-    type Files = Folder;
-    type Transport = Grpc;
-    type Clock = SystemClock;
-}
-
-impl Environment for Simulated {
-    type Devices = LaboratoryDevices;
-    type Probes = NetworkProbes;
-    type Evacuator = Nova;
-
-    fn random() -> u64 {
-        rand::random()
-    }
-}
-
-#[derive(Debug, Clone)]
-struct LaboratoryDevices(Laboratory);
-
-impl Devices for LaboratoryDevices {
-    type Device = LaboratoryBmc;
-
-    fn device(&self, host: &HostId, device: &Device) -> Outcome<LaboratoryBmc> {
-        match device.driver {
-            Driver::Laboratory => Outcome::Observed(self.0.bmc(host)),
-            Driver::Ipmi | Driver::Named => Outcome::Refused(Refusal::Unsupported),
-        }
-    }
-}
-
 /// The laboratory, and the runtimes of everything that can be killed.
 #[derive(Debug)]
 pub(super) struct Embedded {
     laboratory: Laboratory,
     controllers: BTreeMap<ControllerId, KillableRuntime>,
+    /// Those that run, for the console.
+    backends: BTreeMap<ControllerId, Arc<dyn Backend>>,
     /// With laboratory BMCs only: used to enrol them directly, since the command line enrols only IPMI devices.
     replicas: BTreeMap<ControllerId, Replica<Simulated>>,
     addresses: BTreeMap<ControllerId, String>,
@@ -171,6 +135,7 @@ impl Embedded {
         Ok(Self {
             laboratory,
             controllers: BTreeMap::new(),
+            backends: BTreeMap::new(),
             replicas: BTreeMap::new(),
             addresses: free_addresses()?,
             hosts,
@@ -228,32 +193,6 @@ impl Embedded {
     }
 }
 
-/// Runs a controller in a runtime of its own until that is dropped.
-async fn launch<E: DaemonEnvironment>(
-    runtime: &Runtime,
-    config: config::Controller,
-    devices: impl FnOnce(quorumfence_drivers::secret::ClusterKey) -> E::Devices + Send + 'static,
-) -> Result<Replica<E>, Failure> {
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    runtime.spawn(async move {
-        let running = match start_with::<E>(&config, Version::NEWEST, devices).await {
-            Ok(running) => running,
-            Err(error) => {
-                if sender.send(Err(Failure::of(Exit::Failed, &error))).is_err() {
-                    tracing::debug!("the demo ended before its controller started");
-                }
-                return;
-            }
-        };
-        if sender.send(Ok(running.controller().replica().clone())).is_ok() {
-            std::future::pending::<()>().await;
-        }
-        drop(running);
-    });
-    let lost = |error| Failure::new(Exit::Failed, "a controller ended at its start").because(Some(&error));
-    receiver.await.map_err(lost)?
-}
-
 impl ControllerLauncher for Embedded {
     fn controller_address(&self, id: ControllerId) -> String {
         self.addresses[&id].clone()
@@ -267,14 +206,17 @@ impl ControllerLauncher for Embedded {
             config.masakari_listen.clone_from(&self.masakari);
         }
         let killable = KillableRuntime::new(&id.to_string())?;
-        if bmc::is_installed() {
+        let backend = if bmc::is_installed() {
             let drivers = config.driver_settings();
-            launch::<Production>(killable.runtime(), config, |key| SealedDevices::new(key, drivers)).await?;
+            launch::<Production>(killable.runtime(), config, |key| SealedDevices::new(key, drivers)).await?.1
         } else {
             let laboratory = self.laboratory.clone();
-            let replica = launch::<Simulated>(killable.runtime(), config, |_| LaboratoryDevices(laboratory)).await?;
+            let (replica, backend) =
+                launch::<Simulated>(killable.runtime(), config, |_| LaboratoryDevices(laboratory)).await?;
             self.replicas.insert(id, replica);
-        }
+            backend
+        };
+        self.backends.insert(id, backend);
         self.controllers.insert(id, killable);
         Ok(())
     }
@@ -389,6 +331,7 @@ impl Testbed for Embedded {
 
     async fn kill_controller(&mut self, id: ControllerId) -> Result<(), Failure> {
         self.replicas.remove(&id);
+        self.backends.remove(&id);
         let killed = self.controllers.remove(&id);
         assert!(killed.is_some(), "lessons kill controllers that run");
         Ok(())
@@ -406,6 +349,10 @@ impl Testbed for Embedded {
     async fn hang_guest(&mut self, guest: &Guest) -> Result<(), Failure> {
         self.laboratory.set_guest(guest.instance, GuestMode::Hangs);
         Ok(())
+    }
+
+    async fn hold(&mut self, shell: &Shell) -> Result<(), Failure> {
+        playground::run(self, shell).await
     }
 
     fn evidence_source(&self) -> &'static str {

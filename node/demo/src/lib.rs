@@ -203,7 +203,7 @@ async fn run_on<S: Testbed>(
             Mode::Embedded => open_cloud(args, console, directory).await?,
             Mode::Real => None,
         };
-        std::future::pending::<()>().await;
+        demo.testbed.hold(&demo.shell).await?;
     }
     match held {
         true => Ok(()),

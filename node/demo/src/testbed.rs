@@ -86,6 +86,11 @@ pub(super) trait Testbed: ControllerLauncher {
     /// Makes a guest hang.
     async fn hang_guest(&mut self, guest: &Guest) -> Result<(), Failure>;
 
+    /// Keeps everything running after the lesson. Returns only with an error.
+    async fn hold(&mut self, _shell: &Shell) -> Result<(), Failure> {
+        std::future::pending().await
+    }
+
     /// Describes the source of the verdict's evidence.
     fn evidence_source(&self) -> &'static str;
     /// Returns the words before a guest's name when its first line is seen.

@@ -113,7 +113,13 @@ pub(super) fn of<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<Ve
     let mut entries = record.notes.clone();
     entries.extend(last_heartbeat(&timeline, &names, record.fault));
     entries.extend(timeline.iter().filter_map(|(id, event)| names.local_entry(*id, event)));
-    entries.extend(demo.remote.committed(record.fault).iter().chain(&record.guest_events).filter_map(|entry| names.committed_entry(entry)));
+    entries.extend(
+        demo.remote
+            .committed(record.fault)
+            .iter()
+            .chain(&record.guest_events)
+            .filter_map(|entry| names.committed_entry(entry)),
+    );
     if let Some(off) = demo.testbed.off_at(&demo.victim)? {
         // Two clocks are rounded to milliseconds: the chassis may seem to go off right before the fault.
         let off = off.max(record.fault);

@@ -25,6 +25,7 @@ const FORMAT: u8 = 1;
 
 /// Associated data of a sealed CA key. The certificate identifies the CA.
 const AUTHORITY_PURPOSE: &[u8] = b"quorumfence authority key";
+const TARGET_PURPOSE: &str = "quorumfence notification target";
 
 /// A password or key. It is redacted in `Debug`, zeroed on drop, and compared in constant time.
 #[derive(Clone, Zeroize, ZeroizeOnDrop)]
@@ -140,6 +141,16 @@ impl ClusterKey {
     /// Opens the key of a certificate authority.
     pub fn open_authority(&self, sealed: &[u8]) -> Result<Secret, Error> {
         self.open_for(AUTHORITY_PURPOSE, sealed)
+    }
+
+    /// Seals the URL and secrets of a notification target. The nonce MUST be drawn at random for each call.
+    pub fn seal_target(&self, name: &str, secret: &Secret, nonce: [u8; NONCE_BYTES]) -> Result<SealedSecret, Error> {
+        self.seal_for(format!("{TARGET_PURPOSE} {name}").as_bytes(), secret, nonce)
+    }
+
+    /// Opens the URL and secrets of a notification target.
+    pub fn open_target(&self, name: &str, sealed: &[u8]) -> Result<Secret, Error> {
+        self.open_for(format!("{TARGET_PURPOSE} {name}").as_bytes(), sealed)
     }
 
     fn seal_for(&self, aad: &[u8], secret: &Secret, nonce: [u8; NONCE_BYTES]) -> Result<SealedSecret, Error> {

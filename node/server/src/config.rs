@@ -4,6 +4,7 @@
 
 mod address;
 mod agent;
+mod console;
 mod controller;
 mod error;
 pub mod layers;

@@ -7,6 +7,7 @@ pub mod daemon;
 #[cfg(test)]
 mod loop_tests;
 pub mod net;
+mod notify;
 pub mod production;
 pub mod service;
 pub mod telemetry;

@@ -6,6 +6,7 @@
 //!
 //! Most requests and results are protobuf messages, used as plain data. [`view`] turns results into the CLI's JSON.
 
+pub mod api_tokens;
 pub mod arming;
 pub mod audit;
 pub mod authority;
@@ -13,6 +14,7 @@ pub mod backup;
 mod caller;
 pub mod certificates;
 mod compute_names;
+pub(crate) mod coverage;
 pub mod diagnostics;
 pub mod dry_run;
 pub mod enrolment;
@@ -22,25 +24,30 @@ pub mod explain;
 pub mod fences;
 pub mod hosts;
 mod idempotency;
+pub(crate) mod incidents;
 pub mod instances;
 pub mod join;
 pub mod lifecycle;
+pub mod logins;
 pub(crate) mod masakari;
 pub mod members;
 mod mutation;
 mod node;
+pub mod notify_targets;
 pub(crate) mod problems;
 pub(crate) mod read_batcher;
 pub mod renewal;
 pub mod segments;
 pub mod settings;
+pub mod snapshot;
 pub mod status;
 pub mod timing;
 pub mod tokens;
 pub mod upgrade;
+pub mod what_if;
 
 pub use quorumfence_node_client::view;
 
-pub use self::caller::Caller;
+pub use self::caller::{Caller, User};
 pub use self::error::Error;
 pub use self::node::{AgentNode, Node};

@@ -1,6 +1,7 @@
 //! Top-level commands and their dispatch.
 
 mod agent;
+mod api_token;
 mod arm;
 mod audit;
 mod authority;
@@ -9,6 +10,7 @@ mod cert;
 mod cluster;
 mod completions;
 mod config;
+mod console;
 mod controller;
 mod disarm;
 mod doctor;
@@ -21,6 +23,7 @@ mod leader;
 mod location;
 mod manual;
 mod member;
+mod notify;
 mod openstack;
 mod operator;
 mod policy;
@@ -29,6 +32,7 @@ mod settings;
 mod status;
 mod store;
 mod token;
+mod whatif;
 
 use quorumfence_node_client::Failure;
 
@@ -92,6 +96,8 @@ pub enum Command {
     Explain(explain::Verb),
     /// Check whether it is safe to let the cluster fence. Changes nothing.
     Doctor(doctor::Args),
+    /// Show what would follow if hosts died now. Changes nothing.
+    Whatif(whatif::Args),
     /// Enable fencing, or reset the storm limit. Runs the doctor and shows what follows.
     Arm(arm::Args),
     /// Stop fencing: no new fence starts, and fences that are decided are paused.
@@ -99,6 +105,15 @@ pub enum Command {
     /// Show or change cluster-wide timings and limits.
     #[command(subcommand)]
     Settings(settings::Verb),
+    /// Log in to the web console.
+    #[command(subcommand)]
+    Console(console::Verb),
+    /// Manage tokens for the REST API.
+    #[command(subcommand)]
+    ApiToken(api_token::Verb),
+    /// Send failures and recoveries to webhooks, Slack or mail.
+    #[command(subcommand)]
+    Notify(notify::Verb),
     /// Set up the controllers' access to an OpenStack cloud.
     #[command(subcommand, name = "openstack")]
     OpenStack(openstack::Verb),
@@ -153,6 +168,10 @@ impl Command {
             Self::Audit(verb) => verb.run(globals).await,
             Self::Explain(verb) => verb.run(globals).await,
             Self::Doctor(args) => doctor::run(args, globals).await,
+            Self::Whatif(args) => whatif::run(args, globals).await,
+            Self::Console(verb) => verb.run(globals).await,
+            Self::ApiToken(verb) => verb.run(globals).await,
+            Self::Notify(verb) => verb.run(globals).await,
             Self::Arm(args) => arm::run(args, globals).await,
             Self::Disarm(args) => disarm::run(args, globals).await,
             Self::Settings(verb) => verb.run(globals).await,

@@ -1,8 +1,9 @@
 //! `--dry-run`: the effects of a change, as computed by the state machine and the leader.
 
-use quorumfence_machine::{Change, Version};
+use quorumfence_machine::Change;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::read;
 use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
@@ -36,15 +37,5 @@ pub(super) async fn member_dry_run(globals: &Globals, wish: member_wish::Wish) -
 
 /// Returns what a request would do at this moment, or fails as it would.
 pub(super) async fn dry_run_report(client: &mut Client, wish: Wish) -> Result<DryRunReport, Failure> {
-    Ok(dry_run_with_effects(client, wish).await?.0)
-}
-
-/// As [`dry_run_report`], with what arming would set off.
-pub(super) async fn dry_run_with_effects(
-    client: &mut Client,
-    wish: Wish,
-) -> Result<(DryRunReport, Vec<pb::ArmEffect>), Failure> {
-    let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0 };
-    let reply = client.read(request, |mut client, request| async move { client.foresee(request).await }).await?;
-    DryRunReport::of(reply)
+    Ok(read::dry_run(client, wish).await?.0)
 }

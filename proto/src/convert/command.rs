@@ -121,6 +121,7 @@ impl From<Change> for pb::Change {
             }
             Change::Host { host, step } => Kind::Host(pb::HostChange { host: host.into(), step: Some(step.into()) }),
             Change::Policy(change) => Kind::Policy(change.into()),
+            Change::Integration(change) => Kind::Integration(change.into()),
             Change::Rearm => Kind::Rearm(pb::Unit {}),
             Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
             Change::JoinTokenRevoke { id } => Kind::JoinTokenRevoke(change::JoinTokenRevoke { id: id.into() }),
@@ -286,6 +287,7 @@ impl TryFrom<pb::Change> for Change {
                 Self::Host { host: name(host, "host.host")?, step: required(step, "host.step")? }
             }
             Kind::Policy(change) => Self::Policy(required(Some(change), "policy")?),
+            Kind::Integration(change) => Self::Integration(required(Some(change), "integration")?),
             Kind::Rearm(pb::Unit {}) => Self::Rearm,
             Kind::ReasonGive(pb::GivenReason { wish, reason }) => Self::ReasonGive { wish, reason },
             Kind::JoinTokenRevoke(change::JoinTokenRevoke { id }) => {

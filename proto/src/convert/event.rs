@@ -71,6 +71,7 @@ impl From<Event> for pb::Event {
                 Kind::HostChanged(pb::HostChanged { host: host.into(), what: Some(what.into()) })
             }
             Event::PolicyChanged(what) => Kind::PolicyChanged(what.into()),
+            Event::IntegrationChanged(what) => Kind::IntegrationChanged(what.into()),
             Event::Rearmed => Kind::Rearmed(pb::Unit {}),
             Event::JoinTokenCreated { id } => Kind::JoinTokenCreated(id.into()),
             Event::ReasonGiven { wish, reason } => Kind::ReasonGiven(pb::GivenReason { wish, reason }),
@@ -244,6 +245,7 @@ fn parse(kind: Kind) -> Result<Event, Error> {
             Event::HostChanged { host: name(host, "host")?, what: required(what, "what")? }
         }
         Kind::PolicyChanged(what) => Event::PolicyChanged(what.try_into()?),
+        Kind::IntegrationChanged(what) => Event::IntegrationChanged(what.try_into()?),
         Kind::Rearmed(pb::Unit {}) => Event::Rearmed,
         Kind::JoinTokenCreated(id) => Event::JoinTokenCreated { id: name(id, "")? },
         Kind::ReasonGiven(pb::GivenReason { wish, reason }) => Event::ReasonGiven { wish, reason },
@@ -418,6 +420,7 @@ const fn variant(kind: &Kind) -> &'static str {
         Kind::PlacementChanged(_) => "placement_changed",
         Kind::HostChanged(_) => "host_changed",
         Kind::PolicyChanged(_) => "policy_changed",
+        Kind::IntegrationChanged(_) => "integration_changed",
         Kind::Rearmed(_) => "rearmed",
         Kind::JoinTokenCreated(_) => "join_token_created",
         Kind::ReasonGiven(_) => "reason_given",

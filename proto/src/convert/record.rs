@@ -37,6 +37,8 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::Evacuation(fence) => (21, fence.0.0.to_be_bytes().into()),
         RecordKey::Authority => (60, Vec::new()),
         RecordKey::Location(id) => (61, id.as_str().into()),
+        RecordKey::ApiToken(id) => (62, id.as_str().into()),
+        RecordKey::NotifyTarget(id) => (63, id.as_str().into()),
     }
 }
 
@@ -68,6 +70,8 @@ impl From<Record> for pb::Record {
             Record::Notification(row) => Kind::Notification(row.into()),
             Record::Evacuation(row) => Kind::Evacuation(row.into()),
             Record::Location(row) => Kind::Location(row.into()),
+            Record::ApiToken(row) => Kind::ApiToken(row.into()),
+            Record::NotifyTarget(row) => Kind::NotifyTarget(row.into()),
         };
         Self { kind: Some(kind) }
     }
@@ -91,6 +95,8 @@ impl TryFrom<pb::Record> for Record {
             Kind::Notification(row) => Self::Notification(required(Some(row), "notification")?),
             Kind::Evacuation(row) => Self::Evacuation(required(Some(row), "evacuation")?),
             Kind::Location(row) => Self::Location(required(Some(row), "location")?),
+            Kind::ApiToken(row) => Self::ApiToken(required(Some(row), "api_token")?),
+            Kind::NotifyTarget(row) => Self::NotifyTarget(required(Some(row), "notify_target")?),
         })
     }
 }

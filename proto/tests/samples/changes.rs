@@ -19,6 +19,7 @@ names!(Change, CHANGE_NAMES, change_name, {
     SegmentPlacement => "segment_placement",
     Host => "host",
     Policy => "policy",
+    Integration => "integration",
     ClusterCreate => "cluster_create",
     ClusterUpgrade => "cluster_upgrade",
     ControllerRetire => "controller_retire",
@@ -120,6 +121,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::tags::changes());
     changes.extend(super::guests::changes());
     changes.extend(super::lifecycle::changes());
+    changes.extend(super::integrations::changes());
     changes.extend(super::devices::changes());
     changes.extend(super::masakari::changes());
     named(changes, change_name)

@@ -16,6 +16,7 @@ names!(Event, EVENT_NAMES, event_name, {
     PlacementChanged => "placement_changed",
     HostChanged => "host_changed",
     PolicyChanged => "policy_changed",
+    IntegrationChanged => "integration_changed",
     ClusterCreated => "cluster_created",
     ClusterUpgraded => "cluster_upgraded",
     ControllerRetired => "controller_retired",
@@ -99,6 +100,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::tags::events());
     events.extend(super::guests::events());
     events.extend(super::lifecycle::events());
+    events.extend(super::integrations::events());
     events.extend(super::devices::events());
     events.extend(super::crashes::events());
     named(events, event_name)

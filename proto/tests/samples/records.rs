@@ -29,6 +29,8 @@ names!(Record, RECORD_NAMES, record_name, {
     Certificates => "certificates",
     Authority => "authority",
     Location => "location",
+    ApiToken => "api_token",
+    NotifyTarget => "notify_target",
     Notification => "notification",
     Evacuation => "evacuation",
 });
@@ -92,6 +94,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::tags::records());
     records.extend(super::guests::records(&records));
     records.extend(super::lifecycle::records(&records));
+    records.extend(super::integrations::records());
     records.extend(super::devices::records(&records));
     records.extend(super::masakari::records(&records));
     records.extend(super::crashes::records(&records));

@@ -18,9 +18,9 @@ pub use self::report::{AgentReport, InstanceReport};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
     Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, HostStep, InstanceId,
-    InstanceState, JoinTokenId, Label, Level, LogIndex, Millis, Notice, NovaInstance, Outcome, PolicyChange,
-    RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings, Token, Version,
-    WallMillis,
+    InstanceState, IntegrationChange, JoinTokenId, Label, Level, LogIndex, Millis, Notice, NovaInstance, Outcome,
+    PolicyChange, RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings,
+    Token, Version, WallMillis,
 };
 
 /// A request to change the replicated state, with who asked and when.
@@ -355,6 +355,8 @@ pub enum Change {
     Host { host: HostId, step: HostStep },
     /// Changes a segment's policy or a location.
     Policy(PolicyChange),
+    /// Changes an API token or a notification target.
+    Integration(IntegrationChange),
 }
 
 /// Where a host belongs, how to probe it and how to fence it.

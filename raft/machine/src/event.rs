@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Actor, Added, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding,
-    GuestEvent, HostEvent, HostId, InstanceId, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome, Placement,
-    PolicyEvent, Proof, RecoveryMethod, Refusal, Rules, SegmentId, ServiceChange, Settings, Stay, Token, Verdict,
-    Version, WallMillis,
+    GuestEvent, HostEvent, HostId, InstanceId, IntegrationEvent, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome,
+    Placement, PolicyEvent, Proof, RecoveryMethod, Refusal, Rules, SegmentId, ServiceChange, Settings, Stay, Token,
+    Verdict, Version, WallMillis,
 };
 
 /// One event with its place in the history.
@@ -154,6 +154,8 @@ pub enum Event {
     HostChanged { host: HostId, what: HostEvent },
     /// A segment's policy or a location was changed.
     PolicyChanged(PolicyEvent),
+    /// An API token or a notification target changed.
+    IntegrationChanged(IntegrationEvent),
 }
 
 impl EventRecord {
@@ -212,6 +214,7 @@ impl Event {
             | Self::PlacementChanged { .. }
             | Self::InstanceChanged { .. }
             | Self::PolicyChanged(_)
+            | Self::IntegrationChanged(_)
             | Self::Rearmed
             | Self::JoinTokenCreated { .. }
             | Self::ReasonGiven { .. }
@@ -282,6 +285,7 @@ impl fmt::Display for Event {
             Self::ServiceChanged { host, news } => write!(f, "host {host} {news}"),
             Self::HostChanged { host, what } => write!(f, "host {host} {what}"),
             Self::PolicyChanged(what) => what.fmt(f),
+            Self::IntegrationChanged(what) => what.fmt(f),
             Self::SegmentDeleted { segment } => write!(f, "segment {segment} deleted"),
             Self::HostReleased { host } => write!(f, "host {host} left its segment and is no longer monitored"),
             Self::HostReported { host, kind } => write!(f, "a monitor says of host {host}: {kind}"),

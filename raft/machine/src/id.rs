@@ -114,6 +114,10 @@ name! {
     LocationId
 }
 name! {
+    /// An API token or a notification target.
+    IntegrationId
+}
+name! {
     /// A join token's public half.
     JoinTokenId
 }

@@ -21,6 +21,7 @@ mod storage;
 mod tests;
 mod verdict;
 mod view;
+mod what_if;
 
 pub use capacity::{Capacity, LOSSES_MAX, Shortfall, capacity};
 pub use drain::{DrainStep, plan_drain};
@@ -36,6 +37,7 @@ pub use report::{Decision, Reason, Report};
 pub use storage::{STORAGE_SILENCE, StorageEvidence, WATCHED_MAX, storage_witnesses};
 pub use verdict::ANSWER_FRESH;
 pub use view::{Heartbeat, HostObservation, Outage, PowerReading, View};
+pub use what_if::{Loss, what_if};
 
 use self::guard::LimitCache;
 use self::quorum::SurvivingVoters;

@@ -16,6 +16,7 @@ mod guest;
 mod host;
 mod indexed;
 mod instance;
+mod integration;
 pub(crate) mod lifecycle;
 mod location;
 pub(crate) mod monitor;
@@ -56,8 +57,9 @@ use table::Table;
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route};
 pub use self::openstack::notification::{Notification, Settled};
 use crate::{
-    Actor, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState, JoinTokenId,
-    LocationId, LocationPolicy, LogIndex, RequestId, Segment, SegmentId, Token, Version, Work,
+    Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState,
+    IntegrationId, JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, Segment, SegmentId,
+    Token, Version, Work,
 };
 
 /// Events kept in the state; older ones leave with the oldest first. The audit trail keeps them all outside.
@@ -82,6 +84,8 @@ pub struct State {
     notifications: Indexed<LogIndex, Notification, openstack::notification::Group>,
     evacuations: Table<Token, Evacuation>,
     locations: Table<LocationId, LocationPolicy>,
+    api_tokens: Table<IntegrationId, ApiToken>,
+    notify_targets: Table<IntegrationId, NotifyTarget>,
 }
 
 impl State {

@@ -25,6 +25,7 @@
 //! | 4 | hosts: planned stops, read-only and withdrawn fences, power control, quarantine, several probes, locations |
 //! | 4 | fencing devices: named drivers, options, time budgets, trust, drills; only a wrong password is final |
 //! | 4 | Nova: failures are shown as notifications and maintenance; aliases; restored states; longer intents |
+//! | 4 | API tokens; notification targets and their cursors |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -64,6 +65,8 @@ impl Version {
     pub const REPLACES_MASAKARI: Self = Self(4);
     /// From this one on the log has what agents' monitors find.
     pub const HAS_MONITORS: Self = Self(4);
+    /// From this one on the log has API tokens and notification targets.
+    pub const HAS_INTEGRATIONS: Self = Self(4);
 }
 
 impl Default for Version {
@@ -96,6 +99,7 @@ impl Event {
                 | Self::PlacementChanged { .. }
                 | Self::HostChanged { .. }
                 | Self::PolicyChanged(_)
+                | Self::IntegrationChanged(_)
                 | Self::NotificationSettled { finding: Finding::Resolved | Finding::Degraded, .. }
         ) || matches!(self, Self::FenceAttemptFailed { why, .. } if why.is_of_general_devices())
             || matches!(self, Self::HostEnrolled { levels, .. } if levels.concat().contains(&Driver::Named));
@@ -136,6 +140,7 @@ impl Change {
             Self::SegmentCreate { segment } if !segment.placement.is_unset() => Version::GUARDS_GUESTS,
             Self::RecoveryPlan { moves, .. } if moves.iter().any(is_ineligible) => Version::GUARDS_GUESTS,
             Self::Host { .. } | Self::Policy(_) => Version::PROTECTS_HOSTS,
+            Self::Integration(_) => Version::HAS_INTEGRATIONS,
             Self::SegmentCreate { segment } if !segment.policy.is_unset() => Version::PROTECTS_HOSTS,
             Self::HostEnrol { enrolment, .. } if !enrolment.more_probes.is_unset() => Version::PROTECTS_HOSTS,
             Self::HostEnrol { enrolment, .. } if enrolment.devices().any(is_general) => Version::GENERAL_DEVICES,

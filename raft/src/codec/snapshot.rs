@@ -111,6 +111,8 @@ pub(crate) fn version<'a>(mut rows: impl Iterator<Item = &'a [u8]>) -> Version {
         | pb::record::Kind::Event(_)
         | pb::record::Kind::Certificates(_)
         | pb::record::Kind::Location(_)
+        | pb::record::Kind::ApiToken(_)
+        | pb::record::Kind::NotifyTarget(_)
         | pb::record::Kind::Authority(_)
         | pb::record::Kind::Notification(_)
         | pb::record::Kind::Evacuation(_) => None,

@@ -179,12 +179,14 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
             ..row
         })),
         Record::Location(_)
+        | Record::NotifyTarget(_)
         | Record::Segment(_)
         | Record::Event(_)
         | Record::Certificates(_)
         | Record::Authority(_) => Some(record),
         Record::Controller(_)
         | Record::JoinToken(_)
+        | Record::ApiToken(_)
         | Record::Instance(_)
         | Record::Fence(_)
         | Record::Request(_)

@@ -395,13 +395,14 @@ fn is_settled(state: &State, stays_off: Option<&Dark>) -> bool {
         host.up_boot().is_some()
             && host.agent.iter().flat_map(|agent| agent.details.iter()).any(|all| !all.results.is_empty())
     };
-    let returns = |host: &Host| host.up_boot().is_some() && host.service.returns;
+    let updates_nova =
+        |host: &Host| host.up_boot().is_some() && (host.service.returns || host.service.errand.is_some());
     let is_degraded = |host: &Host| {
         !host.life.monitors.unnotified.is_empty() || (host.up_boot().is_some() && host.life.monitors.degraded)
     };
     let is_idle = state
         .hosts()
-        .all(|host| host.life.power.is_none() && !has_results(host) && !returns(host) && !is_degraded(host));
+        .all(|host| host.life.power.is_none() && !has_results(host) && !updates_nova(host) && !is_degraded(host));
     agreed
         && is_idle
         && !is_asked

@@ -28,6 +28,16 @@ impl<T> Column<T> {
         Self { name, visibility: Visibility::Wide, cell }
     }
 
+    /// Returns the heading, in capitals.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// Returns an item's cell.
+    pub fn cell(&self, item: &T) -> String {
+        (self.cell)(item)
+    }
+
     /// Returns the name as it is typed: without capitals and spaces.
     pub fn key(&self) -> String {
         self.name.to_ascii_lowercase().replace(' ', "-")

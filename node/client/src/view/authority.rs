@@ -4,18 +4,19 @@ use quorumfence_machine::Actor;
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::from_proto;
 use crate::output::Printed;
 use crate::{Failure, output};
 
 /// The CA that signs and, during a rotation, the old one.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AuthorityView {
-    signs: String,
-    also_trusted: Option<String>,
-    not_renewed: Vec<String>,
+    pub signs: String,
+    pub also_trusted: Option<String>,
+    pub not_renewed: Vec<String>,
 }
 
 impl Printed for AuthorityView {

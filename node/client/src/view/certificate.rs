@@ -6,6 +6,7 @@ use quorumfence_machine::{Actor, WallMillis};
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::{dash, instant, required_field};
 use crate::Failure;
@@ -14,13 +15,13 @@ use crate::output::Printed;
 use crate::output::columns::{Column, Listed};
 
 /// A member and the certificate that it last presented to the answering controller.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateView {
-    member: String,
-    state: &'static str,
-    ends: Option<String>,
-    connected: Option<String>,
+    pub member: String,
+    pub state: &'static str,
+    pub ends: Option<String>,
+    pub connected: Option<String>,
 }
 
 impl Printed for CertificateView {

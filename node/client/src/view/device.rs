@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Cluster, Device, Host, HostId, Outcome, Power, SystemUuid, Trust, WallMillis};
+use quorumfence_machine::{Cluster, Device, Enrolment, Host, HostId, Outcome, Power, SystemUuid, Trust, WallMillis};
 use quorumfence_proto::pb;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::{age, dash, instant, required_field};
 use crate::Failure;
@@ -16,39 +17,42 @@ use crate::output::columns::{Column, Listed};
 const VALUE_CHARS_MAX: usize = 64;
 
 /// One fencing device, without its secrets.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DeviceView {
-    host: HostId,
-    level: usize,
+    #[schema(value_type = String)]
+    pub host: HostId,
+    pub level: usize,
     /// `LEVEL.NUMBER`, by which commands name it.
-    device: String,
-    driver: String,
-    address: String,
-    target: String,
-    user: String,
-    options: BTreeMap<String, String>,
+    pub device: String,
+    pub driver: String,
+    pub address: String,
+    pub target: String,
+    pub user: String,
+    pub options: BTreeMap<String, String>,
     /// The names of its secret options.
-    secrets: Vec<String>,
-    identity: Option<SystemUuid>,
-    bound_uuid: Option<SystemUuid>,
-    trust: String,
-    login_timeout_ms: u64,
-    answer_timeout_ms: u64,
-    off_timeout_ms: u64,
+    pub secrets: Vec<String>,
+    #[schema(value_type = Option<String>)]
+    pub identity: Option<SystemUuid>,
+    #[schema(value_type = Option<String>)]
+    pub bound_uuid: Option<SystemUuid>,
+    pub trust: String,
+    pub login_timeout_ms: u64,
+    pub answer_timeout_ms: u64,
+    pub off_timeout_ms: u64,
     /// What it answered at the leader's last check.
-    last_check: Option<String>,
-    restore_policy: Option<String>,
-    drill: Option<DrillView>,
+    pub last_check: Option<String>,
+    pub restore_policy: Option<String>,
+    pub drill: Option<DrillView>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct DrillView {
+pub struct DrillView {
     /// Milliseconds since 1970.
-    at_ms: u64,
-    off_took_ms: u64,
-    boot_took_ms: u64,
+    pub at_ms: u64,
+    pub off_took_ms: u64,
+    pub boot_took_ms: u64,
 }
 
 impl Printed for DeviceView {
@@ -163,4 +167,19 @@ pub fn cautions(host: &HostId, device: &Device) -> Vec<String> {
         format!("{name} names no machine; only 'quorumfence fence drill {host}' shows that it is the right one")
     });
     trust.into_iter().chain(drill).collect()
+}
+
+/// Returns the risk, if any, of moving a device to level `to`, or of removing it.
+pub fn risk_of_leaving(host: &HostId, enrolment: &Enrolment, device: &Device, to: Option<u32>) -> Option<String> {
+    let mut left =
+        (1..).zip(&enrolment.levels).filter(|(number, level)| Some(*number) != to && level.devices.contains(device));
+    if let Some((number, _)) = left.find(|(_, level)| level.devices.len() > 1) {
+        let name = device.name();
+        return Some(format!(
+            "Level {number} will count as off without {name}. If that still feeds {host}, its guests can run twice."
+        ));
+    }
+    (to.is_none() && enrolment.devices().all(|other| other.is_same(device))).then(|| {
+        format!("Without a fencing device host {host} cannot be fenced: when it dies, its instances wait for a person.")
+    })
 }

@@ -3,12 +3,13 @@
 use quorumfence_machine::Event;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::output::{Format, Printed};
 use crate::{Exit, Failure, output};
 
 /// What a change would do.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DryRunReport {
     /// What it would change.

@@ -1,26 +1,32 @@
 //! Events as the command line shows them.
 
+use super::event_filter::{EventStatus, EventType, status_of, type_of};
 use quorumfence_machine::{Event, EventRecord, WallMillis};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::super::output::Printed;
 use super::{dash, instant};
 use crate::output::columns::{Column, Listed};
 
 /// One event.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EventView {
-    sequence: u64,
-    log_index: u64,
+    pub sequence: u64,
+    pub log_index: u64,
     /// The proposer's wall clock, for display; changes of the voters have none.
-    wall: Option<String>,
-    cluster_clock_ms: u64,
-    by: String,
-    message: String,
+    pub wall: Option<String>,
+    pub cluster_clock_ms: u64,
+    pub by: String,
+    pub message: String,
+    #[serde(rename = "type")]
+    pub kind: EventType,
+    pub status: EventStatus,
     #[serde(skip_serializing_if = "Option::is_none")]
-    instance_name: Option<String>,
-    event: Event,
+    pub instance_name: Option<String>,
+    #[schema(value_type = Value)]
+    pub event: Event,
 }
 
 impl Printed for EventView {
@@ -47,6 +53,8 @@ impl From<EventRecord> for EventView {
             cluster_clock_ms: record.clock.0,
             by: record.by.to_string(),
             message: record.message(),
+            kind: type_of(&record.event),
+            status: status_of(&record.event),
             instance_name: record.instance_name.into_set(),
             event: record.event,
         }

@@ -3,6 +3,7 @@
 use quorumfence_machine::{EventRecord, Fence};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::event::EventView;
 use super::fence::FenceView;
@@ -13,13 +14,13 @@ use crate::output::{Format, Printed};
 use crate::{Exit, Failure};
 
 /// A host or an instance, with the fences and events behind its state.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Explained {
-    host: Option<HostView>,
-    instance: Option<InstanceView>,
-    fences: Vec<FenceView>,
-    events: Vec<EventView>,
+    pub host: Option<HostView>,
+    pub instance: Option<InstanceView>,
+    pub fences: Vec<FenceView>,
+    pub events: Vec<EventView>,
 }
 
 impl Printed for Explained {

@@ -3,6 +3,7 @@
 use quorumfence_machine::{BootId, Fence, HostId, Proof, Stage};
 use quorumfence_proto::pb;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::super::output::Printed;
 use crate::output::columns::{Column, Listed};
@@ -10,42 +11,44 @@ use crate::output::columns::{Column, Listed};
 const NEEDS_HUMAN: &str = "needs human";
 
 /// One fence.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FenceView {
     pub token: u64,
+    #[schema(value_type = String)]
     pub host: HostId,
-    boot: Option<BootId>,
-    lost_at: u64,
-    stage: &'static str,
+    #[schema(value_type = Option<String>)]
+    pub boot: Option<BootId>,
+    pub lost_at: u64,
+    pub stage: &'static str,
     /// Why no power-off is sent, while the fence is paused.
-    paused: Option<String>,
+    pub paused: Option<String>,
     /// The host read Off, so the fence only confirms that.
-    read_only: bool,
+    pub read_only: bool,
     /// The fenced boot showed signs of life after the proof.
-    heard_again: bool,
-    level: u8,
-    attempt: u32,
-    refused_levels: Vec<u8>,
-    proof: Option<ProofView>,
-    permits: Vec<PermitView>,
+    pub heard_again: bool,
+    pub level: u8,
+    pub attempt: u32,
+    pub refused_levels: Vec<u8>,
+    pub proof: Option<ProofView>,
+    pub permits: Vec<PermitView>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ProofView {
-    class: &'static str,
-    log_index: u64,
-    message: String,
+pub struct ProofView {
+    pub class: &'static str,
+    pub log_index: u64,
+    pub message: String,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct PermitView {
-    log_index: u64,
-    executor: u64,
-    level: u8,
-    ended: bool,
+pub struct PermitView {
+    pub log_index: u64,
+    pub executor: u64,
+    pub level: u8,
+    pub ended: bool,
 }
 
 impl Printed for FenceView {

@@ -3,6 +3,7 @@
 use quorumfence_machine::{Outcome, Power, Refusal, SystemUuid};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::{age, dash, device, required_field};
 use crate::client::from_proto;
@@ -11,22 +12,23 @@ use crate::output::columns::{Column, Listed};
 use crate::{Exit, Failure};
 
 /// The test result of one fencing device.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Tested {
     pub level: usize,
-    driver: String,
-    address: String,
-    target: String,
+    pub driver: String,
+    pub address: String,
+    pub target: String,
     /// Whether the device answered with a power state, and for the right machine.
     pub fenceable: bool,
-    answer: String,
+    pub answer: String,
     /// The driver's words about a failure.
-    error: Option<String>,
-    restore_policy: Option<String>,
-    identity: Option<SystemUuid>,
-    suite: Option<u32>,
-    took_ms: u64,
+    pub error: Option<String>,
+    pub restore_policy: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub identity: Option<SystemUuid>,
+    pub suite: Option<u32>,
+    pub took_ms: u64,
 }
 
 impl Printed for Tested {

@@ -6,6 +6,7 @@ use quorumfence_machine::{
 };
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::super::Failure;
 use super::super::client::from_proto;
@@ -15,110 +16,116 @@ use super::{age, dash, device, instant, required_field};
 use crate::output::columns::{Column, Listed};
 
 /// One host with what the answering controller knows of it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HostView {
+    #[schema(value_type = String)]
     pub name: HostId,
     pub state: &'static str,
     /// The admitted or lost boot.
-    boot: Option<BootId>,
+    #[schema(value_type = Option<String>)]
+    pub boot: Option<BootId>,
     /// The fence that it is in.
-    fence: Option<u64>,
-    segment: Option<String>,
-    maintenance: Option<String>,
+    pub fence: Option<u64>,
+    pub segment: Option<String>,
+    pub maintenance: Option<String>,
     /// Whether it is kept free for the instances of a host that dies.
-    reserved: bool,
+    pub reserved: bool,
     /// The dead host for which it left the reserve.
-    stands_in_for: Option<HostId>,
+    #[schema(value_type = Option<String>)]
+    pub stands_in_for: Option<HostId>,
     /// The name of its compute service in Nova, where that is not its own.
     #[serde(skip_serializing_if = "Option::is_none")]
-    compute_name: Option<String>,
+    pub compute_name: Option<String>,
     /// Whether a monitor last reported its nova-compute as stopped.
-    compute_stopped: bool,
-    agent_joined: bool,
-    attending: bool,
-    hypervisor_down: bool,
+    pub compute_stopped: bool,
+    pub agent_joined: bool,
+    pub attending: bool,
+    pub hypervisor_down: bool,
     /// Whether its agent runs in laboratory mode.
-    laboratory: bool,
+    pub laboratory: bool,
     /// Whether its agent cannot persist refusals.
-    cannot_refuse: bool,
-    heartbeat_age_ms: Option<u64>,
-    lease_left_ms: Option<u64>,
-    readiness: Option<ReadinessView>,
-    ping: Option<String>,
-    health: Option<String>,
+    pub cannot_refuse: bool,
+    pub heartbeat_age_ms: Option<u64>,
+    pub lease_left_ms: Option<u64>,
+    pub readiness: Option<ReadinessView>,
+    pub ping: Option<String>,
+    pub health: Option<String>,
     /// All of them; `ping` and `health` are the first of each kind.
-    probes: Vec<ProbeView>,
-    levels: Vec<LevelView>,
-    system_uuid: Option<SystemUuid>,
-    memory_mib: Option<u64>,
-    running: usize,
+    pub probes: Vec<ProbeView>,
+    pub levels: Vec<LevelView>,
+    #[schema(value_type = Option<String>)]
+    pub system_uuid: Option<SystemUuid>,
+    pub memory_mib: Option<u64>,
+    pub running: usize,
     pub votes: Vec<VoteView>,
     pub reasons: Vec<String>,
-    problems: Vec<HostProblemView>,
-    bounds: Option<BoundsView>,
+    pub problems: Vec<HostProblemView>,
+    pub bounds: Option<BoundsView>,
 }
 
 /// A probe, with the answering controller's last result.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ProbeView {
-    kind: &'static str,
-    address: String,
+pub struct ProbeView {
+    pub kind: &'static str,
+    pub address: String,
     /// Null until it has been tried.
-    answers: Option<bool>,
-    not_sent: Option<String>,
+    pub answers: Option<bool>,
+    pub not_sent: Option<String>,
 }
 
 /// Times from a host's last heartbeat.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct BoundsView {
-    suspect_after_ms: u64,
-    lost_after_ms: u64,
-    dead_fenced_within_ms: Option<u64>,
-    silent_fenced_within_ms: Option<u64>,
-    stop_grace_ms: Option<u64>,
+pub struct BoundsView {
+    pub suspect_after_ms: u64,
+    pub lost_after_ms: u64,
+    pub dead_fenced_within_ms: Option<u64>,
+    pub silent_fenced_within_ms: Option<u64>,
+    pub stop_grace_ms: Option<u64>,
 }
 
 /// The result of the periodic check of the fencing devices.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ReadinessView {
-    fenceable: bool,
+pub struct ReadinessView {
+    pub fenceable: bool,
     /// Milliseconds since 1970.
-    checked_at_ms: u64,
-    proven_fenceable_at_ms: Option<u64>,
+    pub checked_at_ms: u64,
+    pub proven_fenceable_at_ms: Option<u64>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct LevelView {
-    devices: Vec<DeviceView>,
+pub struct LevelView {
+    pub devices: Vec<DeviceView>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct DeviceView {
-    driver: String,
-    address: String,
-    target: String,
-    trust: String,
-    user: String,
-    suite: Option<u8>,
-    identity: Option<SystemUuid>,
+#[schema(as = HostDevice)]
+pub struct DeviceView {
+    pub driver: String,
+    pub address: String,
+    pub target: String,
+    pub trust: String,
+    pub user: String,
+    pub suite: Option<u8>,
+    #[schema(value_type = Option<String>)]
+    pub identity: Option<SystemUuid>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct VoteView {
-    controller: u64,
-    verdict: String,
-    log_index: u64,
-    heartbeat_age_ms: Option<u64>,
-    ping_age_ms: Option<u64>,
-    health_age_ms: Option<u64>,
-    power: Option<&'static str>,
+    pub controller: u64,
+    pub verdict: String,
+    pub log_index: u64,
+    pub heartbeat_age_ms: Option<u64>,
+    pub ping_age_ms: Option<u64>,
+    pub health_age_ms: Option<u64>,
+    pub power: Option<&'static str>,
 }
 
 impl Printed for HostView {

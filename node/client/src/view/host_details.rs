@@ -3,6 +3,7 @@
 use quorumfence_machine::{Fence, InstanceId, InstanceState, Recovery};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::fence::FenceView;
 use super::host::{HostView, host_facts};
@@ -14,23 +15,24 @@ use crate::output::{Format, Printed};
 use crate::{Exit, Failure};
 
 /// One host with its current fence and its instances.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HostDetails {
     #[serde(flatten)]
-    host: HostView,
-    current_fence: Option<FenceView>,
-    instances: Vec<OwnedView>,
+    pub host: HostView,
+    pub current_fence: Option<FenceView>,
+    pub instances: Vec<OwnedView>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct OwnedView {
-    id: InstanceId,
-    name: String,
-    state: &'static str,
-    ha_enabled: bool,
-    recovery: Option<RecoveryView>,
+pub struct OwnedView {
+    #[schema(value_type = String)]
+    pub id: InstanceId,
+    pub name: String,
+    pub state: &'static str,
+    pub ha_enabled: bool,
+    pub recovery: Option<RecoveryView>,
 }
 
 impl Printed for HostDetails {

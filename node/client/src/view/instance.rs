@@ -4,6 +4,7 @@ use quorumfence_drivers::hypervisor::needs::disk_lock;
 use quorumfence_machine::{HostId, Instance, InstanceId, InstanceState, Recovery, RecoveryStage, StateKind};
 use quorumfence_proto::pb;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::super::Failure;
 use super::super::client::from_proto;
@@ -13,44 +14,47 @@ use super::targets::TargetsView;
 use crate::output::columns::{Column, Listed};
 
 /// One instance.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct InstanceView {
+    #[schema(value_type = String)]
     pub id: InstanceId,
-    name: String,
-    ha_enabled: bool,
-    priority: u16,
-    memory_mib: u64,
-    owner: HostId,
-    token: u64,
-    state: &'static str,
-    recovery: Option<RecoveryView>,
+    pub name: String,
+    pub ha_enabled: bool,
+    pub priority: u16,
+    pub memory_mib: u64,
+    #[schema(value_type = String)]
+    pub owner: HostId,
+    pub token: u64,
+    pub state: &'static str,
+    pub recovery: Option<RecoveryView>,
     /// `None` where its agent or the cluster version is too old to say.
-    persistent: Option<bool>,
+    pub persistent: Option<bool>,
     /// Whether its owner lists it.
-    defined: bool,
-    cluster_autostart: bool,
-    may_lose: Vec<&'static str>,
+    pub defined: bool,
+    pub cluster_autostart: bool,
+    pub may_lose: Vec<&'static str>,
     /// `None` where the cluster's setting counts.
-    max_restart_attempts: Option<u32>,
-    heartbeat: bool,
-    disk_lock: Option<&'static str>,
-    pending: Vec<String>,
-    problem: Option<String>,
-    last_failure: Option<String>,
+    pub max_restart_attempts: Option<u32>,
+    pub heartbeat: bool,
+    pub disk_lock: Option<&'static str>,
+    pub pending: Vec<String>,
+    pub problem: Option<String>,
+    pub last_failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub targets: Option<TargetsView>,
 }
 
 /// An instance's recovery on another host.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryView {
-    fence: u64,
-    stage: &'static str,
-    target: Option<HostId>,
-    why: Option<String>,
-    refusals: u32,
+    pub fence: u64,
+    pub stage: &'static str,
+    #[schema(value_type = Option<String>)]
+    pub target: Option<HostId>,
+    pub why: Option<String>,
+    pub refusals: u32,
 }
 
 impl Printed for InstanceView {

@@ -2,20 +2,22 @@
 
 use quorumfence_machine::{LocationId, LocationPolicy, Segment};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::super::output::Printed;
 use super::{dash, switch};
 use crate::output::columns::{Column, Listed};
 
 /// One location.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LocationView {
-    name: LocationId,
-    ha_enabled: bool,
-    failure_threshold: u32,
-    evacuation_enabled: bool,
-    segments: Vec<String>,
+    #[schema(value_type = String)]
+    pub name: LocationId,
+    pub ha_enabled: bool,
+    pub failure_threshold: u32,
+    pub evacuation_enabled: bool,
+    pub segments: Vec<String>,
 }
 
 impl LocationView {

@@ -3,28 +3,29 @@
 use quorumfence_machine::Millis;
 use quorumfence_proto::pb;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::super::output::Printed;
 use super::dash;
 use crate::output::columns::{Column, Listed};
 
 /// One controller.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberView {
     pub id: u64,
     pub name: String,
     pub address: String,
     pub role: &'static str,
-    leader: bool,
+    pub leader: bool,
     /// The last entry that the leader knows to be there.
-    matched: Option<u64>,
+    pub matched: Option<u64>,
     /// Entries of the leader's log that it lacks.
     pub behind: Option<u64>,
     /// Whether it answered the leader within the leader's lease.
     pub answers: Option<bool>,
     /// How long ago it last answered the leader; at the leader itself, how long ago a quorum last did.
-    answered_ms: Option<u64>,
+    pub answered_ms: Option<u64>,
 }
 
 impl Printed for MemberView {

@@ -2,12 +2,13 @@
 
 use quorumfence_proto::pb;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 /// Names in one line of text.
 const NAMES_SHOWN: usize = 5;
 
 /// One problem of a host.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HostProblemView {
     pub problem: String,
@@ -46,13 +47,13 @@ impl HostProblemView {
 }
 
 /// The hosts that have the same problem. The duration and the advice are the first host's.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct HostProblemGroupView {
     #[serde(flatten)]
     pub first: HostProblemView,
-    count: usize,
+    pub count: usize,
     /// The first few, those that have had it longest first.
-    hosts: Vec<String>,
+    pub hosts: Vec<String>,
 }
 
 impl From<pb::HostProblemGroup> for HostProblemGroupView {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::{LocationId, Millis, Platform, PolicyField, Segment, SegmentId};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::super::output::Printed;
 use super::{dash, switch};
@@ -18,24 +19,26 @@ pub const INHERITABLE: [(&str, PolicyField); 3] = [
 ];
 
 /// One segment.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SegmentView {
-    name: SegmentId,
-    failure_threshold: u32,
-    check_interval_ms: u64,
-    evacuation_enabled: bool,
-    method: &'static str,
-    minimum_healthy_percent: u8,
-    instances: &'static str,
-    overcommit_percent: u32,
-    shared_storage: Vec<String>,
-    ha_enabled: bool,
-    power_on: bool,
-    stop_grace_ms: u64,
-    location: Option<LocationId>,
+    #[schema(value_type = String)]
+    pub name: SegmentId,
+    pub failure_threshold: u32,
+    pub check_interval_ms: u64,
+    pub evacuation_enabled: bool,
+    pub method: &'static str,
+    pub minimum_healthy_percent: u8,
+    pub instances: &'static str,
+    pub overcommit_percent: u32,
+    pub shared_storage: Vec<String>,
+    pub ha_enabled: bool,
+    pub power_on: bool,
+    pub stop_grace_ms: u64,
+    #[schema(value_type = Option<String>)]
+    pub location: Option<LocationId>,
     /// The values that come from the location.
-    inherited: Vec<&'static str>,
+    pub inherited: Vec<&'static str>,
 }
 
 impl Printed for SegmentView {
@@ -93,10 +96,11 @@ impl Listed for SegmentView {
 }
 
 /// A segment's current recovery method and rules.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 pub struct RecoveryRulesView {
-    segment: SegmentId,
-    method: &'static str,
+    #[schema(value_type = String)]
+    pub segment: SegmentId,
+    pub method: &'static str,
     /// Empty where the instances are not Nova's.
     pub rules: BTreeMap<&'static str, String>,
 }

@@ -2,28 +2,29 @@
 
 use quorumfence_machine::{ProofClass, Settings};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::super::output::{Printed, facts};
 
 /// The settings in force.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SettingsView {
-    profile: &'static str,
-    heartbeat_interval_ms: u64,
-    suspect_after_ms: u64,
-    permit_life_ms: u64,
-    device_deadline_ms: u64,
-    attempts_per_level: u32,
-    retry_pause_ms: u64,
-    human_retry_pause_ms: u64,
-    late_delivery_ms: u64,
-    fences_in_flight_max: u32,
-    storm_fences_max: u32,
-    storm_window_ms: u64,
-    proofs: Vec<&'static str>,
-    starts_per_host_max: u32,
-    max_restart_attempts: u32,
+    pub profile: &'static str,
+    pub heartbeat_interval_ms: u64,
+    pub suspect_after_ms: u64,
+    pub permit_life_ms: u64,
+    pub device_deadline_ms: u64,
+    pub attempts_per_level: u32,
+    pub retry_pause_ms: u64,
+    pub human_retry_pause_ms: u64,
+    pub late_delivery_ms: u64,
+    pub fences_in_flight_max: u32,
+    pub storm_fences_max: u32,
+    pub storm_window_ms: u64,
+    pub proofs: Vec<&'static str>,
+    pub starts_per_host_max: u32,
+    pub max_restart_attempts: u32,
 }
 
 impl Printed for SettingsView {

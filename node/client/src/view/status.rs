@@ -3,6 +3,7 @@
 use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Millis, ProblemKind, Version};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::dash;
 use super::fence::FenceView;
@@ -18,56 +19,57 @@ use crate::{Exit, Failure};
 const PROBLEMS_SHOWN: usize = 10;
 
 /// The cluster's status.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusView {
-    cluster: String,
-    cluster_id: String,
-    armed: bool,
-    armed_reason: String,
+    pub cluster: String,
+    pub cluster_id: String,
+    pub armed: bool,
+    pub armed_reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    rearm_in_ms: Option<u64>,
-    storm_brake_closed: bool,
-    laboratory: bool,
-    answered_by: u64,
-    leader: Option<u64>,
-    term: u64,
-    applied: u64,
-    digest: String,
-    version: String,
-    cluster_version: u32,
-    members: Vec<MemberView>,
-    members_changing: bool,
-    hosts: HostsView,
-    instances: u32,
-    parked: u32,
-    guest_problems: Vec<ProblemView>,
-    hypervisors_down: Vec<String>,
-    host_problems: Vec<HostProblemGroupView>,
-    segments_off: Vec<String>,
+    pub rearm_in_ms: Option<u64>,
+    pub storm_brake_closed: bool,
+    pub laboratory: bool,
+    pub answered_by: u64,
+    pub leader: Option<u64>,
+    pub term: u64,
+    pub applied: u64,
+    pub digest: String,
+    pub version: String,
+    pub cluster_version: u32,
+    pub members: Vec<MemberView>,
+    pub members_changing: bool,
+    pub hosts: HostsView,
+    pub instances: u32,
+    pub parked: u32,
+    pub guest_problems: Vec<ProblemView>,
+    pub hypervisors_down: Vec<String>,
+    pub host_problems: Vec<HostProblemGroupView>,
+    pub segments_off: Vec<String>,
     /// What `--check` fails for.
     pub needs_person: Vec<String>,
-    fences: Vec<FenceView>,
-    settings: SettingsView,
+    pub fences: Vec<FenceView>,
+    pub settings: SettingsView,
 }
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct HostsView {
-    new: u32,
-    up: u32,
-    lost: u32,
-    fencing: u32,
-    fenced: u32,
-    maintenance: u32,
+pub struct HostsView {
+    pub new: u32,
+    pub up: u32,
+    pub lost: u32,
+    pub fencing: u32,
+    pub fenced: u32,
+    pub maintenance: u32,
 }
 
-#[derive(Debug, Serialize)]
-struct ProblemView {
-    instance: InstanceId,
-    name: String,
-    problem: &'static str,
-    message: String,
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ProblemView {
+    #[schema(value_type = String)]
+    pub instance: InstanceId,
+    pub name: String,
+    pub problem: &'static str,
+    pub message: String,
 }
 
 impl From<GuestProblem> for ProblemView {

@@ -6,22 +6,24 @@ use quorumfence_machine::InstanceId;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 use tonic::{Code, Response};
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::{Exit, Failure};
 
 /// The hosts that could take one guest, and why the others could not.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TargetsView {
+    #[schema(value_type = String)]
     pub instance: InstanceId,
     pub name: String,
     /// Why it stays on its host whatever the others offer.
     pub pinned: Option<String>,
     pub hosts: Vec<String>,
-    obstacles: BTreeMap<String, String>,
+    pub obstacles: BTreeMap<String, String>,
     /// The segment has further hosts, which `instance show` lists.
-    has_more: bool,
+    pub has_more: bool,
 }
 
 impl TargetsView {

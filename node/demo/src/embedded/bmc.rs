@@ -120,11 +120,15 @@ async fn relay_once(laboratory: &Laboratory, host: &HostId, directory: &Path) ->
         }
         fs::remove_file(&order)?;
     }
+    if fs::remove_file(directory.join("order-on")).is_ok() {
+        laboratory.power_on(host);
+    }
     // Written only when it changes: the BMC reads it for every request.
     let power = directory.join("power");
-    if !laboratory.is_on(host) && fs::read_to_string(&power)?.trim() != "0" {
+    let state = if laboratory.is_on(host) { "1\n" } else { "0\n" };
+    if fs::read_to_string(&power)? != state {
         let draft = directory.join("power.written");
-        fs::write(&draft, "0\n")?;
+        fs::write(&draft, state)?;
         fs::rename(draft, power)?;
     }
     Ok(())

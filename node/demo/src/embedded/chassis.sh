@@ -35,6 +35,7 @@ case $operation in
         while [ $# -ge 2 ]; do
             case $1=$2 in
                 power=0 | shutdown=*) power_off || exit 1 ;;
+                power=1) : >"$host_directory/order-on" ;;
                 boot=* | identify=*) ;;
                 *) exit 1 ;;
             esac

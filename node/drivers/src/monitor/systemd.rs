@@ -88,7 +88,7 @@ fn failure(properties: &BTreeMap<String, OwnedVariant>) -> UnitStatus {
     }
     let was_stopped = time("ExecMainStart") < time("ActiveExit") && time("ActiveExit") < time("ExecMainExit");
     match text("Result") {
-        "exit-code" | "signal" | "core-dump" | "timeout" if was_stopped => UnitStatus::Inactive,
+        "exit-code" | "signal" | "core-dump" | "timeout" if was_stopped => UnitStatus::Stopped,
         result => {
             UnitStatus::Failed(UnitFault { failure: time("InactiveEnter"), reason: format!("result '{result}'") })
         }

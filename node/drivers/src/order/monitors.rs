@@ -32,8 +32,10 @@ pub enum UnitStatus {
     Missing,
     /// It runs, or is starting or stopping.
     Active,
-    /// It was stopped, or waits for its socket.
+    /// It was stopped, waits for its socket, or did not start because of a dependency.
     Inactive,
+    /// It ran, and exited with an error when it was told to stop.
+    Stopped,
     /// It has failed, and the service manager has given up.
     Failed(UnitFault),
 }

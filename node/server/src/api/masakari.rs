@@ -12,7 +12,7 @@ mod fault;
 mod hosts;
 pub mod keystone;
 mod listing;
-mod notifications;
+pub(crate) mod notifications;
 mod openapi;
 mod operations;
 mod rate_limit;

@@ -76,6 +76,18 @@ pub struct Controller {
     /// Accepts Keystone tokens of administrators of the `[openstack]` cloud on the Masakari API.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub masakari_keystone: bool,
+    /// The `address:port` that serves the web console and the REST API, usually port 7422. Off by default.
+    #[serde(default)]
+    pub console_listen: Option<String>,
+    /// Certificate chain (PEM) of the console. It is needed unless the console listens on loopback.
+    #[serde(default)]
+    pub console_certificate: Option<PathBuf>,
+    /// Private key (PEM) of `console_certificate`. Both files are reloaded when they change.
+    #[serde(default)]
+    pub console_key: Option<PathBuf>,
+    /// The URL at which browsers reach this controller's console, if it is not the one that it listens on.
+    #[serde(default)]
+    pub console_url: Option<String>,
     /// The UDP `address:port` that receives messages of `fence_kdump_send`, usually port 7410. Off by default.
     #[serde(default)]
     pub kdump_listen: Option<String>,
@@ -135,6 +147,10 @@ impl Controller {
             masakari_key: None,
             masakari_client_ca: None,
             masakari_keystone: false,
+            console_listen: None,
+            console_certificate: None,
+            console_key: None,
+            console_url: None,
             kdump_listen: None,
             raft_profile: Profile::default(),
             snapshot_after: default_snapshot_after(),
@@ -184,6 +200,7 @@ impl Controller {
             check_collector(endpoint).map_err(invalid)?;
         }
         masakari::check(&config).map_err(invalid)?;
+        super::console::check(&config).map_err(invalid)?;
         for entry in &config.fence_agents {
             agent::allowed_program(entry).map_err(|error| invalid(format!("fence_agents: {error}")))?;
         }
@@ -233,6 +250,10 @@ impl File for Controller {
         "masakari_key",
         "masakari_client_ca",
         "masakari_keystone",
+        "console_listen",
+        "console_certificate",
+        "console_key",
+        "console_url",
         "kdump_listen",
         "raft_profile",
         "snapshot_after",

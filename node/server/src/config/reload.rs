@@ -23,6 +23,10 @@ impl Reload for Controller {
             masakari_key: read.masakari_key.clone(),
             masakari_client_ca: read.masakari_client_ca.clone(),
             masakari_keystone: read.masakari_keystone,
+            console_listen: read.console_listen.clone(),
+            console_certificate: read.console_certificate.clone(),
+            console_key: read.console_key.clone(),
+            console_url: read.console_url.clone(),
             ..self.clone()
         };
         // Keystone may be the only authentication: no cloud would admit anyone, and a stale one the wrong admins.

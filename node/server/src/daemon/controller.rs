@@ -164,7 +164,7 @@ pub struct Running<E: DaemonEnvironment = Production> {
     config: config::Controller,
     /// Serves monitoring and the Masakari API until shutdown completes.
     http: HttpServices<E>,
-    /// Receives kdump messages, and reports power-off orders to the test harness.
+    /// Sends notifications, receives kdump messages, and reports power-off orders to the test harness.
     _tasks: JoinSet<()>,
 }
 
@@ -233,6 +233,8 @@ pub async fn start_with<E: DaemonEnvironment>(
         laboratory: config.laboratory,
         settings_lock: tokio::sync::Mutex::default(),
         read_batcher: ReadBatcher::default(),
+        console: watch::Sender::default(),
+        delivery_failures: watch::Sender::default(),
     });
     // Clients wait in the listener's backlog meanwhile, so none is told that the cluster does not exist.
     if directory.bootstrap_is_due() {
@@ -243,7 +245,7 @@ pub async fn start_with<E: DaemonEnvironment>(
     let certificates = spawn_certificate_tasks(&node, &directory, transport);
     let server = acceptor::serve(&node, listener, closed).await?;
     let http = http_ports.serve(&node, nova);
-    let tasks = start_listeners(&node, observer, kdump);
+    let tasks = start_tasks(&node, observer, kdump);
     let running = Running { node, replica, server, closing, certificates, config: config.clone(), http, _tasks: tasks };
     tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
         listen = config.listen, "controller runs");
@@ -256,13 +258,14 @@ async fn bind_kdump(config: &config::Controller) -> Result<Option<UdpSocket>, Er
     UdpSocket::bind(address).await.map(Some).map_err(|error| Error::Kdump(address.clone(), error))
 }
 
-/// Starts receiving kdump messages and reporting to the test harness, where those are configured.
-fn start_listeners<E: DaemonEnvironment>(
-    node: &Node<E>,
+/// Starts the notifier, and the receiver of kdump messages and the reports to the test harness where they are configured.
+fn start_tasks<E: DaemonEnvironment>(
+    node: &Arc<Node<E>>,
     observer: Option<Arc<SocketObserver>>,
     kdump: Option<UdpSocket>,
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
+    tasks.spawn(crate::notify::run(Arc::clone(node)));
     if let Some(socket) = kdump {
         let controller = node.controller.clone();
         tasks.spawn(crate::net::kdump::serve(socket, move |from| controller.note_dump(from)));
@@ -389,6 +392,11 @@ impl<E: DaemonEnvironment> Running<E> {
     /// Returns the controller's loops and replica.
     pub fn controller(&self) -> &Controller<E> {
         &self.node.controller
+    }
+
+    /// Returns this controller as a console sees it.
+    pub fn backend(&self) -> Arc<dyn crate::api::web::Backend> {
+        Arc::<Node<E>>::clone(&self.node)
     }
 
     /// Runs until a stop signal or a fatal error, then shuts down. Calls `read` to reload the configuration on SIGHUP.

@@ -1,4 +1,4 @@
-//! HTTP server for the monitoring port and the Masakari API, optionally with TLS.
+//! HTTP server for the monitoring port, the Masakari API and the console, optionally with TLS.
 //!
 //! Connections are short-lived and come from a pool shared fairly between addresses. A client that holds connections
 //! open thus cannot starve others, such as a liveness probe whose failure would restart the process.
@@ -43,6 +43,9 @@ const PROBE_LIFETIME: Duration = Duration::from_secs(10);
 /// How long a request may take that changes something: two reads and a change may each wait for an election.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(35);
 
+/// Lifetime of a connection to the console port: longer than an event stream lasts.
+const WEB_LIFETIME: Duration = Duration::from_secs(360);
+
 /// After this age the next response has `Connection: close`, so that no request runs into the lifetime limit.
 const KEEP_ALIVE_AGE_MAX: Duration = Duration::from_secs(2);
 
@@ -73,6 +76,8 @@ pub(crate) enum ClientKind {
     Probes,
     /// API clients, which may reuse a connection.
     Clients,
+    /// Browsers and REST clients, which may also follow a stream.
+    Web,
 }
 
 impl ClientKind {
@@ -80,7 +85,7 @@ impl ClientKind {
     fn connections_max(self) -> usize {
         match self {
             Self::Probes => PROBES_MAX,
-            Self::Clients => CLIENTS_MAX,
+            Self::Clients | Self::Web => CLIENTS_MAX,
         }
     }
 
@@ -89,6 +94,7 @@ impl ClientKind {
         match self {
             Self::Probes => PROBE_LIFETIME,
             Self::Clients => KEEP_ALIVE_AGE_MAX + HEADER_TIMEOUT + WRITE_TIMEOUT,
+            Self::Web => WEB_LIFETIME,
         }
     }
 }
@@ -212,8 +218,12 @@ async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usiz
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY on an HTTP connection");
     }
+    let routes = match stream.peer_addr().ok().filter(|_| callers == ClientKind::Web) {
+        Some(from) => Router::new().fallback_service(routes).layer(axum::Extension(from.ip())),
+        None => routes,
+    };
     // Idle keep-alive connections must not cause the eviction of an active one.
-    let keep_alive = callers == ClientKind::Clients && others <= CLIENTS_MAX / 2;
+    let keep_alive = callers != ClientKind::Probes && others <= CLIENTS_MAX / 2;
     let answered = async {
         let Some(tls) = tls else { return exchange(stream, routes, keep_alive, None, site).await };
         let Some(acceptor) = tls.acceptor() else { return };

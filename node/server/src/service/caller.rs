@@ -1,6 +1,6 @@
 //! Authorization: what an authenticated caller may do.
 
-use quorumfence_machine::Actor;
+use quorumfence_machine::{Actor, LogIndex, State};
 use quorumfence_node_pki::identity::Peer;
 
 use super::Error;
@@ -12,6 +12,28 @@ pub enum Caller {
     Peer(Peer),
     /// A Masakari monitor, which may only send and read notifications.
     Monitor(String),
+}
+
+/// A user of the console or the REST API.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct User {
+    /// An operator or a reader.
+    pub peer: Peer,
+    /// The log entry in the certificate that a login came from; `None` for an API token.
+    pub as_of: Option<LogIndex>,
+}
+
+impl User {
+    /// Returns whether the certificate behind a login was revoked.
+    pub fn is_revoked(&self, state: &State) -> bool {
+        let record = state.certificates_of(&self.peer.clone().into());
+        record.zip(self.as_of).is_some_and(|(record, as_of)| record.refusal(as_of).is_some())
+    }
+
+    /// Returns whether the user may change something.
+    pub fn is_operator(&self) -> bool {
+        matches!(self.peer, Peer::Operator(_))
+    }
 }
 
 impl Caller {

@@ -86,13 +86,13 @@ fn reasons<E: Environment>(node: &Node<E>) -> Arc<Report> {
 }
 
 /// What the state says about fencing a host, beyond the host's record.
-struct FenceFacts {
+pub(super) struct FenceFacts {
     paused: Option<pb::PausedFence>,
     bounds: Option<pb::FenceBounds>,
 }
 
 impl FenceFacts {
-    fn of(state: &State, host: &Host) -> Self {
+    pub(super) fn of(state: &State, host: &Host) -> Self {
         let paused = host.fence().and_then(|token| status::paused(state, state.fence(&token)?));
         Self { paused, bounds: bounds(state, host) }
     }
@@ -122,7 +122,7 @@ fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     })
 }
 
-fn host_report(
+pub(super) fn host_report(
     host: Host,
     health: &HostHealth,
     report: &Report,

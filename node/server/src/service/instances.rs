@@ -143,7 +143,7 @@ pub(super) fn reported_state(row: &Instance, presence: Presence) -> InstanceStat
 }
 
 /// Returns an instance without the passwords in its definition, or without a definition if that cannot be read.
-fn redacted(key: &ClusterKey, row: Instance, presence: Presence) -> pb::Instance {
+pub(super) fn redacted(key: &ClusterKey, row: Instance, presence: Presence) -> pb::Instance {
     let opened = key.open_definition(row.id, &row.definition);
     let definition = opened.ok().and_then(|xml| definition::without_passwords(&xml).ok()).unwrap_or_default();
     let row = Instance { definition: definition.into(), state: reported_state(&row, presence), ..row };
@@ -172,7 +172,12 @@ pub async fn targets<E: Environment>(
     Ok(Box::pin(stream::iter(replies)))
 }
 
-fn targets_of(state: &State, down: &BTreeSet<HostId>, guest: &Instance, most: usize) -> pb::InstanceTargetsReply {
+pub(super) fn targets_of(
+    state: &State,
+    down: &BTreeSet<HostId>,
+    guest: &Instance,
+    most: usize,
+) -> pb::InstanceTargetsReply {
     let mut reply =
         pb::InstanceTargetsReply { instance: guest.id.0.into(), name: guest.name.clone(), ..Default::default() };
     let segment = state.host(&guest.owner).and_then(|owner| state.segment(owner.segment()?));

@@ -1,5 +1,7 @@
 //! Handles to a running controller and a running agent.
 
+use super::logins::Logins;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -7,7 +9,7 @@ use futures_util::FutureExt;
 use quorumfence_drivers::fencing::LocalSettings;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::LogIndex;
+use quorumfence_machine::{IntegrationId, LogIndex};
 use quorumfence_node_core::agent::Agent;
 use quorumfence_node_core::controller::Controller;
 use quorumfence_node_core::environment::{AgentEnvironment, Environment};
@@ -48,6 +50,10 @@ pub struct Node<E: Environment> {
     pub settings_lock: tokio::sync::Mutex<()>,
     /// Batches clients' linearizable reads.
     pub read_batcher: ReadBatcher,
+    /// The logins of the console, while one is served.
+    pub console: tokio::sync::watch::Sender<Option<Arc<Logins>>>,
+    /// Why this controller's last delivery to a notification target failed.
+    pub delivery_failures: tokio::sync::watch::Sender<BTreeMap<IntegrationId, String>>,
 }
 
 impl<E: Environment> Node<E> {

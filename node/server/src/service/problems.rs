@@ -122,6 +122,15 @@ impl Now {
         let cluster = replica.cluster_time().or_else(|| replica.read(|state| Some(state.cluster()?.clock)));
         Self { cluster: cluster.unwrap_or_default(), wall: node.clock.wall() }
     }
+
+    /// Like [`Self::at`], but a follower adds the wall time since the last event. For display only.
+    pub(crate) fn estimated<E: Environment>(node: &Node<E>, state: &State) -> Self {
+        let now = Self::at(node);
+        let last = state.events_from(state.last_event()).next().filter(|last| last.wall.0 > 0);
+        let last = last.filter(|_| node.controller.replica().cluster_time().is_none());
+        let estimate = last.map(|last| ClusterTime(last.clock.0 + now.wall.0.saturating_sub(last.wall.0)));
+        Self { cluster: now.cluster.max(estimate.unwrap_or_default()), ..now }
+    }
 }
 
 pub(crate) fn of_all(state: &State, health_by_host: &BTreeMap<HostId, HostHealth>, now: Now) -> Problems {

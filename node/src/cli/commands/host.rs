@@ -19,15 +19,15 @@ mod show;
 
 use std::time::Duration;
 
-use quorumfence_machine::{Host, HostId, Millis};
-use quorumfence_node_client::client::{Client, from_proto};
+use quorumfence_machine::{HostId, Millis};
+use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::host::HostView;
 use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
 use super::super::Globals;
+pub(super) use quorumfence_node_client::operation::read::{host as shown, host_record as record};
 
 /// Interval between polls while waiting for a host.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -87,17 +87,6 @@ impl Verb {
             Self::Release(args) => release::run(args, globals).await,
         }
     }
-}
-
-/// Returns what the leader knows of a host.
-pub(super) async fn shown(client: &mut Client, host: &HostId) -> Result<pb::HostShowReply, Failure> {
-    let request = pb::HostRequest { host: host.to_string(), local: false };
-    client.read(request, |mut client, request| async move { client.host_show(request).await }).await
-}
-
-/// Returns the host's record from such an answer.
-pub(super) fn record(shown: &pb::HostShowReply) -> Result<Host, Failure> {
-    from_proto(required_field(shown.host.as_ref().and_then(|report| report.host.clone()))?)
 }
 
 /// Waits until a host is in a state, at most as long as a call may take.

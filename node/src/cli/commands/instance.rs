@@ -3,7 +3,6 @@
 mod explain;
 mod export;
 mod forget;
-mod guest;
 mod list;
 mod request;
 mod set;
@@ -11,9 +10,8 @@ mod show;
 mod start;
 mod stop;
 
-pub(super) use guest::Guest;
-pub(super) use list::listed;
 use quorumfence_node_client::Failure;
+pub(super) use quorumfence_node_client::operation::guest::Guest;
 
 use super::super::Globals;
 

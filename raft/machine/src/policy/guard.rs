@@ -1,12 +1,12 @@
 //! Fencing limits: what holds a fence back. The leader checks them before it proposes, and `State::apply` checks them
 //! again, so that they hold across leader changes (promise S5).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{self, Access};
 use super::{RECONNECT_TIME, failure_timeout};
 use crate::state::is_readmitted_in_place;
-use crate::{ClusterTime, Hold, Host, HostState, LogIndex, ProofClass, Reason, SegmentId, Stage, State};
+use crate::{ClusterTime, Hold, Host, HostId, HostState, LogIndex, ProofClass, Reason, SegmentId, Stage, State};
 
 /// Per-segment cache of the limits. They count hosts and fences, and one decision may check thousands of lost hosts.
 /// MUST NOT outlive the state that it was computed from.
@@ -33,7 +33,10 @@ impl LimitCache {
 
     fn of(&mut self, state: &State, host: &Host, access: Access) -> Option<Reason> {
         let segment = host.segment()?;
-        let limits = self.segments.entry(segment.clone()).or_insert_with(|| limits(state, segment, self.clock));
+        let limits = self
+            .segments
+            .entry(segment.clone())
+            .or_insert_with(|| limits(state, segment, self.clock, &BTreeSet::new()));
         if access == Access::Read {
             return limits.minimum_healthy.clone();
         }
@@ -69,6 +72,16 @@ pub(crate) fn holds(state: &State, host: &Host, cache: &mut LimitCache) -> Optio
     }
 }
 
+/// Returns what would hold back the fence of a host that dies together with the others in `lost`, and reads off.
+pub(super) fn holds_if_dead(state: &State, host: &Host, lost: &BTreeSet<HostId>) -> Option<Reason> {
+    let Some(enrolment) = &host.enrolment else { return Some(Reason::NotEnrolled) };
+    access::check_armed(state, host)
+        .err()
+        .or_else(|| host.maintenance.as_ref().map(|_| Reason::Maintenance))
+        .or_else(|| enrolment.levels.is_empty().then_some(Reason::NoFencingLevel))
+        .or_else(|| limits(state, &enrolment.segment, ClusterTime::default(), lost).minimum_healthy)
+}
+
 /// Returns whether the fence of a lost host has to cut its power: its agent reports no later boot, or that is no proof.
 pub(crate) fn needs_power(state: &State, host: &Host) -> bool {
     !rebooted(host) || !state.settings().proofs.contains(&ProofClass::NewBootId)
@@ -102,7 +115,7 @@ fn storm(state: &State) -> Option<Reason> {
 }
 
 /// Counts admitted hosts out of maintenance as healthy. The host in question is lost, so it is not among them.
-fn limits(state: &State, segment: &SegmentId, clock: ClusterTime) -> SegmentLimits {
+fn limits(state: &State, segment: &SegmentId, clock: ClusterTime, also_lost: &BTreeSet<HostId>) -> SegmentLimits {
     let percent = state.segment(segment).map_or(0, |segment| segment.minimum_healthy_percent);
     let is_counted =
         |host: &&Host| host.state != HostState::New && (host.maintenance.is_none() || !state.protects_hosts());
@@ -110,6 +123,7 @@ fn limits(state: &State, segment: &SegmentId, clock: ClusterTime) -> SegmentLimi
     let hosts = members().count();
     let mut healthy: Vec<&Host> =
         members().filter(|host| host.up_boot().is_some() && host.maintenance.is_none()).collect();
+    healthy.retain(|host| !also_lost.contains(&host.id));
     let needed = (hosts * usize::from(percent)).div_ceil(100);
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let minimum_healthy = (healthy.len() < needed).then(|| Reason::MinimumHealthy {

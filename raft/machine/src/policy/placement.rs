@@ -64,6 +64,11 @@ impl Targets {
         self.hosts.iter().map(|(id, free)| (id, free.memory_mib))
     }
 
+    /// Takes all starts in flight for finished.
+    pub(super) fn finish_starts(&mut self) {
+        self.hosts.values_mut().for_each(|target| target.starting = 0);
+    }
+
     /// Takes hosts away.
     pub(super) fn lose(&mut self, lost: &[&HostId]) {
         self.hosts.retain(|id, _| !lost.contains(&id));

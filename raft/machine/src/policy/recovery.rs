@@ -69,6 +69,27 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
     }
 }
 
+/// Returns where [`decide`] would send these instances if only the `healthy` hosts were left and every start worked.
+pub(super) fn simulate<'a>(
+    state: &State,
+    healthy: impl Fn(&Host) -> bool + Copy,
+    mut displaced: Vec<&'a Instance>,
+) -> BTreeMap<&'a InstanceId, Destination> {
+    displaced.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.id.cmp(&b.id)));
+    let (inventories, clock) = (Inventories { state, listed: BTreeSet::new() }, ClusterTime::default());
+    let mut by_segment: BTreeMap<SegmentId, Targets> = BTreeMap::new();
+    let place = |instance: &'a Instance| {
+        let recovery =
+            Recovery { fence: instance.token, stage: RecoveryStage::Waiting, refusals: 0, not_before: clock };
+        let to = destination(&inventories, healthy, clock, &mut by_segment, instance, &recovery).or_else(|| {
+            by_segment.values_mut().for_each(Targets::finish_starts);
+            destination(&inventories, healthy, clock, &mut by_segment, instance, &recovery)
+        });
+        Some((&instance.id, to?))
+    };
+    displaced.into_iter().filter_map(place).collect()
+}
+
 /// A class of candidate targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pool {

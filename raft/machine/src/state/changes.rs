@@ -5,8 +5,8 @@ use super::{
     State, StoredReply,
 };
 use crate::{
-    Actor, ControllerId, EventRecord, HostId, InstanceId, JoinTokenId, LocationId, LocationPolicy, LogIndex, RequestId,
-    Segment, SegmentId, Token,
+    Actor, ApiToken, ControllerId, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId, LocationId,
+    LocationPolicy, LogIndex, NotifyTarget, RequestId, Segment, SegmentId, Token,
 };
 
 /// One row of the state.
@@ -41,6 +41,10 @@ pub enum Record {
     Authority(AuthorityRecord),
     /// A location.
     Location(LocationPolicy),
+    /// An API token.
+    ApiToken(ApiToken),
+    /// A notification target.
+    NotifyTarget(NotifyTarget),
 }
 
 /// The name of a row.
@@ -74,6 +78,10 @@ pub enum RecordKey {
     Authority,
     /// A location.
     Location(LocationId),
+    /// An API token.
+    ApiToken(IntegrationId),
+    /// A notification target.
+    NotifyTarget(IntegrationId),
 }
 
 impl Record {
@@ -94,6 +102,8 @@ impl Record {
             Self::Evacuation(row) => RecordKey::Evacuation(row.fence),
             Self::Authority(_) => RecordKey::Authority,
             Self::Location(row) => RecordKey::Location(row.id.clone()),
+            Self::ApiToken(row) => RecordKey::ApiToken(row.id.clone()),
+            Self::NotifyTarget(row) => RecordKey::NotifyTarget(row.id.clone()),
         }
     }
 }
@@ -116,6 +126,8 @@ impl State {
         records.extend(self.evacuations.values().cloned().map(Record::Evacuation));
         records.extend(self.authority.values().cloned().map(Record::Authority));
         records.extend(self.locations.values().cloned().map(Record::Location));
+        records.extend(self.api_tokens.values().cloned().map(Record::ApiToken));
+        records.extend(self.notify_targets.values().cloned().map(Record::NotifyTarget));
         records
     }
 
@@ -141,6 +153,8 @@ impl State {
                 Record::Evacuation(row) => state.evacuations.load(row.fence, row),
                 Record::Authority(row) => state.authority.load((), row),
                 Record::Location(row) => state.locations.load(row.id.clone(), row),
+                Record::ApiToken(row) => state.api_tokens.load(row.id.clone(), row),
+                Record::NotifyTarget(row) => state.notify_targets.load(row.id.clone(), row),
             }
         }
         state
@@ -170,6 +184,8 @@ impl State {
         take!(evacuations, Evacuation, RecordKey::Evacuation);
         take!(authority, Authority, |()| RecordKey::Authority);
         take!(locations, Location, RecordKey::Location);
+        take!(api_tokens, ApiToken, RecordKey::ApiToken);
+        take!(notify_targets, NotifyTarget, RecordKey::NotifyTarget);
         changes
     }
 }

@@ -44,6 +44,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.locations.len() > 0 {
         feed!(locations);
     }
+    if state.api_tokens.len() + state.notify_targets.len() > 0 {
+        feed!(api_tokens, notify_targets);
+    }
     Digest(fnv.0)
 }
 

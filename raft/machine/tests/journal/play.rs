@@ -237,6 +237,8 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::Event(number) => format!("event {number}"),
         RecordKey::Certificates(of) => format!("certificates of {of}"),
         RecordKey::Location(id) => format!("location {id}"),
+        RecordKey::ApiToken(id) => format!("API token {id}"),
+        RecordKey::NotifyTarget(id) => format!("notification target {id}"),
         RecordKey::Authority => "authority".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

@@ -64,7 +64,7 @@ async fn poll<E: AgentEnvironment>(
             }
             // A start that fails for a dependency leaves the unit inactive.
             (UnitStatus::Inactive, known) => known.cloned(),
-            (status @ (UnitStatus::Active | UnitStatus::Missing), _) => {
+            (status @ (UnitStatus::Active | UnitStatus::Stopped | UnitStatus::Missing), _) => {
                 missing.extend((status == UnitStatus::Missing).then_some(unit));
                 restarted.remove(unit);
                 None

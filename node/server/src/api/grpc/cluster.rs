@@ -8,8 +8,9 @@ use tonic::Request;
 
 use super::{Reply, ReplyStream, auth, respond, respond_stream};
 use crate::service::{
-    Node, arming, audit, authority, backup, certificates, diagnostics, dry_run, enrolment, events, explain, fences,
-    hosts, instances, lifecycle, members, segments, settings, status, tokens, upgrade,
+    Node, api_tokens, arming, audit, authority, backup, certificates, diagnostics, dry_run, enrolment, events, explain,
+    fences, hosts, instances, lifecycle, logins, members, notify_targets, segments, settings, status, tokens, upgrade,
+    what_if,
 };
 
 #[derive(Debug)]
@@ -26,14 +27,19 @@ macro_rules! rpcs {
         #[tonic::async_trait]
         impl<E: Environment> pb::cluster_server::Cluster for ClusterService<E> {
             $(async fn $rpc(&self, request: Request<pb::$request>) -> Reply<pb::$reply> {
-                let caller = auth::caller(&request)?;
+                let caller = auth::user(&self.node, &request)?;
                 respond($operation(&self.node, &caller, request.into_inner()).await)
             })*
+
+            // A login takes its end and its revocation from the caller's certificate.
+            async fn console_login(&self, request: Request<pb::Unit>) -> Reply<pb::ConsoleLoginReply> {
+                respond(logins::link(&self.node, auth::claims(&request)?))
+            }
 
             $(type $stream = ReplyStream<pb::$item>;)*
 
             $(async fn $stream_rpc(&self, request: Request<pb::$query>) -> Reply<Self::$stream> {
-                let caller = auth::caller(&request)?;
+                let caller = auth::user(&self.node, &request)?;
                 respond_stream($source(&self.node, &caller, request.into_inner()).await)
             })*
         }
@@ -93,6 +99,14 @@ rpcs! {
         upgrade(Mutation) -> UpgradeReply = upgrade::upgrade;
         examine(ExamineRequest) -> ExamineReply = diagnostics::collect;
         foresee(ForeseeRequest) -> ForeseeReply = dry_run::run;
+        what_if(WhatIfRequest) -> WhatIfReply = what_if::show;
+        api_token_create(ApiTokenCreateRequest) -> MutationReply = api_tokens::create;
+        api_token_list(ReadRequest) -> ApiTokenListReply = api_tokens::list;
+        api_token_revoke(IntegrationRequest) -> MutationReply = api_tokens::revoke;
+        notify_set(NotifySetRequest) -> MutationReply = notify_targets::set;
+        notify_list(ReadRequest) -> NotifyListReply = notify_targets::list;
+        notify_remove(IntegrationRequest) -> MutationReply = notify_targets::remove;
+        notify_test(IntegrationRequest) -> Unit = notify_targets::test;
     }
     streaming {
         instance_list(ReadRequest) -> InstanceListStream<Instance> = instances::list;

@@ -30,7 +30,7 @@ use crate::service::masakari::notifications::{self, NotificationState, object_id
 /// Masakari's limit on the length of a host name.
 const HOSTNAME_BYTES_MAX: usize = 255;
 
-fn status(report: &NotificationState) -> &'static str {
+pub(crate) fn status(report: &NotificationState) -> &'static str {
     match report.row.settled.as_ref().map(|settled| settled.finding) {
         None if report.is_up && report.row.restart.is_none() => "new",
         None => "running",
@@ -53,7 +53,7 @@ fn status(report: &NotificationState) -> &'static str {
     }
 }
 
-fn message(report: &NotificationState) -> String {
+pub(crate) fn message(report: &NotificationState) -> String {
     match (&report.row.settled, &report.row.restart) {
         (Some(settled), _) => {
             report.remedy.iter().fold(settled.finding.to_string(), |text, remedy| format!("{text}; {remedy}"))

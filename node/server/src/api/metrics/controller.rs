@@ -3,9 +3,9 @@
 //! Replicated values are the same on every controller: take the maximum, not the sum.
 
 mod cloud;
-mod coverage;
 mod guests;
 mod hosts;
+mod notify;
 mod phases;
 
 use std::collections::BTreeMap;
@@ -23,9 +23,9 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::validity::Validity;
 use quorumfence_raft::Status;
 
-use self::coverage::Coverage;
 use super::{Metric, MetricType, Samples, expiry, seconds};
 use crate::service::Node;
+use crate::service::coverage::Coverage;
 use crate::service::problems;
 use crate::service::problems::{Now, Problems};
 
@@ -51,6 +51,8 @@ struct Scrape {
     local_counters: LocalCounters,
     snapshot_time: Option<Duration>,
     traffic: Traffic,
+    /// Whether the last delivery to each notification target failed; empty on a follower.
+    targets: Vec<(String, bool)>,
 }
 
 /// What a scrape takes out of the replicated state.
@@ -98,6 +100,7 @@ impl Scrape {
             local_counters: node.controller.local_counters(),
             snapshot_time: replica.snapshot_time(),
             traffic: node.nova.as_ref().map(|nova| nova.traffic()).unwrap_or_default(),
+            targets: if raft.leads { notify::targets(node) } else { Vec::new() },
             raft,
         }
     }
@@ -476,6 +479,7 @@ const METRICS: &[Metric<Scrape>] = &[
     },
     cloud::REQUESTS,
     cloud::DURATION_BUCKETS,
+    notify::FAILING,
 ];
 
 fn histogram(durations: &DurationHistogram, samples: &mut Samples<'_>) {

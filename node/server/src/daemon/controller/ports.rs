@@ -1,4 +1,4 @@
-//! HTTP services of a controller: monitoring, the Masakari API and trace export.
+//! HTTP services of a controller: monitoring, the Masakari API, the console and trace export.
 //!
 //! No decision depends on them, so all are reloadable. A reload does every fallible step before it changes anything.
 
@@ -14,6 +14,7 @@ use crate::api::health;
 use crate::api::masakari::keystone::Keystone;
 use crate::api::masakari::tokens::{self, Tokens};
 use crate::api::masakari::{self, AppState, Authenticators};
+use crate::api::web::Web;
 use crate::config::{self, OpenStack};
 use crate::net::http;
 use crate::net::http::{Binding, Port, Site};
@@ -25,6 +26,7 @@ use crate::telemetry::exporter::Collector;
 pub(crate) struct HttpPorts {
     monitoring: Option<Binding>,
     masakari: Option<MasakariPort>,
+    console: Option<ConsolePort>,
     collector: Option<String>,
 }
 
@@ -37,6 +39,12 @@ struct MasakariPort {
     files: Option<TlsFiles>,
 }
 
+struct ConsolePort {
+    binding: Binding,
+    url: String,
+    files: Option<TlsFiles>,
+}
+
 /// The running HTTP services. Dropping this stops them.
 #[derive(Debug)]
 pub(crate) struct HttpServices<E: DaemonEnvironment> {
@@ -44,6 +52,7 @@ pub(crate) struct HttpServices<E: DaemonEnvironment> {
     cloud: Option<Arc<Nova>>,
     monitoring: Option<Port>,
     masakari: Option<Port>,
+    console: Option<(Port, Arc<Web>)>,
     collector: Option<String>,
     traces: JoinSet<()>,
 }
@@ -57,13 +66,19 @@ impl HttpPorts {
             tracing::error!(why, "the Masakari API is not served; correct the cause and reload this controller");
             None
         });
-        Ok(Self { monitoring, masakari, collector: config.otlp_endpoint.clone() })
+        let console = ConsolePort::take(None, config).await.unwrap_or_else(|error| {
+            let why = with_causes(&error);
+            tracing::error!(why, "the console is not served; correct the cause and reload this controller");
+            None
+        });
+        Ok(Self { monitoring, masakari, console, collector: config.otlp_endpoint.clone() })
     }
 
     /// Starts the services.
     pub(crate) fn serve<E: DaemonEnvironment>(self, node: &Arc<Node<E>>, cloud: Option<Arc<Nova>>) -> HttpServices<E> {
         let (node, traces) = (Arc::clone(node), JoinSet::new());
-        let mut serving = HttpServices { node, cloud, monitoring: None, masakari: None, collector: None, traces };
+        let mut serving =
+            HttpServices { node, cloud, monitoring: None, masakari: None, console: None, collector: None, traces };
         serving.change(self, 1);
         serving
     }
@@ -81,12 +96,14 @@ impl<E: DaemonEnvironment> HttpServices<E> {
             }
             taken => taken?,
         };
-        if let Some(files) = masakari.as_ref().and_then(|port| port.files.as_ref()) {
+        let console = ConsolePort::take(self.console.as_ref().map(|(port, _)| port), config).await?;
+        let files = [masakari.as_ref().map(|port| &port.files), console.as_ref().map(|port| &port.files)];
+        for files in files.into_iter().flatten().flatten() {
             files.check().map_err(Error::Https)?;
         }
         // Earlier events went to the previous collector, if there was one.
         let first_event = *self.node.controller.watch_timeline().borrow() + 1;
-        self.change(HttpPorts { monitoring, masakari, collector: config.otlp_endpoint.clone() }, first_event);
+        self.change(HttpPorts { monitoring, masakari, console, collector: config.otlp_endpoint.clone() }, first_event);
         Ok(())
     }
 
@@ -105,6 +122,19 @@ impl<E: DaemonEnvironment> HttpServices<E> {
             };
             binding.serve(masakari, site)
         });
+        let (present, web) = self.console.take().unzip();
+        self.console = ports.console.map(|ConsolePort { binding, url, files }| {
+            // Logins and drains outlast a reload.
+            let web = web.filter(|web| web.logins.url == url);
+            let web = web.unwrap_or_else(|| Web::new(Arc::<Node<E>>::clone(&self.node), url, None));
+            let (routes, kind) = (web.routes(), http::ClientKind::Web);
+            let site = match files {
+                Some(files) => Site::secured(routes, kind, CertificateReloader::open(files)),
+                None => Site::plain(routes, kind),
+            };
+            (binding.serve(present, site), web)
+        });
+        self.node.console.send_replace(self.console.as_ref().map(|(_, web)| Arc::clone(&web.logins)));
         if self.collector == ports.collector {
             return;
         }
@@ -114,6 +144,15 @@ impl<E: DaemonEnvironment> HttpServices<E> {
             let collector = Collector::new(endpoint, cluster_name, *controller);
             self.traces.spawn(collector.follow(self.node.controller.clone(), *cluster, first_event));
         }
+    }
+}
+
+impl ConsolePort {
+    async fn take(present: Option<&Port>, config: &config::Controller) -> Result<Option<Self>, Error> {
+        let binding = Port::bind(present, config.console_listen.as_deref()).await?;
+        let files = config.console_certificate.clone().zip(config.console_key.clone());
+        let files = files.map(|(certificate, key)| TlsFiles { certificate, key, client_ca: None });
+        Ok(binding.zip(config.console_origin()).map(|(binding, url)| Self { binding, url, files }))
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct NotificationState {
 }
 
 impl NotificationState {
-    fn of(cluster: ClusterId, state: &State, row: &Notification) -> Self {
+    pub(crate) fn of(cluster: ClusterId, state: &State, row: &Notification) -> Self {
         let (host, segment) = (state.host(&row.notice.host), state.segment_of(&row.notice.host));
         Self {
             row: row.clone(),

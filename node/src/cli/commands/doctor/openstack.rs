@@ -12,8 +12,8 @@ use serde::Serialize;
 use super::super::super::Globals;
 use super::super::openstack::cloud_of;
 use super::super::segment::Selection;
-use super::HOSTS_SHOWN;
 use crate::cli::paths;
+use quorumfence_node_client::doctor::HOSTS_SHOWN;
 
 /// Arguments of `doctor openstack`.
 #[derive(Debug, clap::Args)]

@@ -7,6 +7,7 @@ use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::Format;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::view::event::EventView;
+use quorumfence_node_client::view::event_filter::EventFilter;
 use quorumfence_node_client::{Failure, output};
 use quorumfence_proto::pb;
 use tokio::time::sleep;
@@ -28,20 +29,22 @@ pub struct Args {
     /// Print a table of these columns, in this order: any of event, time, log, by, message.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',', conflicts_with = "follow")]
     columns: Vec<String>,
+    #[command(flatten)]
+    filter: EventFilter,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let columns = listing::chosen::<EventView>(globals.output, &args.columns)?;
     let mut client = globals.client()?;
     if args.follow {
-        return follow(&mut client, args.from, globals).await;
+        return follow(&mut client, &args, globals).await;
     }
     let request = pb::EventListRequest { from: args.from, follow: false, known_version: Version::NEWEST.0 };
     let mut rows = client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
     let mut events: Vec<EventView> = Vec::new();
     while let Some(row) = rows.message().await? {
         let record: EventRecord = from_proto(row)?;
-        events.push(record.into());
+        events.extend(args.filter.matches(&record).then(|| record.into()));
     }
     if !args.columns.is_empty() || globals.output == Format::Name {
         return output::write(&output::columns::list(globals.output, &columns, &events));
@@ -50,9 +53,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 }
 
 /// Prints events until the process is interrupted, or until no controller can be reached.
-async fn follow(client: &mut Client, first: u64, globals: &Globals) -> Result<(), Failure> {
+async fn follow(client: &mut Client, args: &Args, globals: &Globals) -> Result<(), Failure> {
     let _pause = Pause::begin();
-    let mut next = first;
+    let mut next = args.from;
     loop {
         let request = pb::EventListRequest { from: next, follow: true, known_version: Version::NEWEST.0 };
         let mut rows =
@@ -61,8 +64,11 @@ async fn follow(client: &mut Client, first: u64, globals: &Globals) -> Result<()
             match rows.message().await {
                 Ok(Some(row)) => {
                     let record: EventRecord = from_proto(row)?;
+                    next = record.sequence + 1;
+                    if !args.filter.matches(&record) {
+                        continue;
+                    }
                     let event = EventView::from(record);
-                    next = event.sequence() + 1;
                     let number = |event: &EventView| format!("{}\n", event.sequence());
                     let line = if globals.output == Format::Name { number } else { EventView::line };
                     output::print_line(globals.output, &event, line)?;

@@ -1,10 +1,10 @@
 //! `quorumfence fence status`
 
-use quorumfence_machine::{Fence, HostId};
+use quorumfence_machine::HostId;
+use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
-use quorumfence_node_client::view::fence::FenceView;
-use quorumfence_node_client::{Exit, Failure};
-use quorumfence_proto::{convert, pb};
+use quorumfence_node_client::operation::read;
+use quorumfence_proto::pb;
 
 use super::super::super::Globals;
 use super::super::super::listing::TableArgs;
@@ -23,13 +23,6 @@ pub struct Args {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let request = pb::FenceStatusRequest { host: args.host.map(String::from), local: args.local };
-    let fetch = async |client: &mut Client| {
-        let request = request.clone();
-        let reply =
-            client.read(request, |mut client, request| async move { client.fence_status(request).await }).await?;
-        let fences: Vec<Fence> =
-            convert::list(reply.fences, "fences").map_err(|error| Failure::of(Exit::Failed, &error))?;
-        Ok(fences.into_iter().map(|fence| FenceView::of(fence, &reply.paused_fences)).collect::<Vec<_>>())
-    };
+    let fetch = async |client: &mut Client| read::fences(client, request.clone()).await;
     args.display.print(globals, fetch).await
 }

@@ -1,18 +1,15 @@
 //! `quorumfence host fence`, and `host power off`, which is a fence too.
 
-use quorumfence_machine::{Host, HostId, HostState, HostStep, Millis, Power};
-use quorumfence_node_client::client::Client;
-use quorumfence_node_client::view::{print_change, required_field};
-use quorumfence_node_client::{Exit, Failure};
-use quorumfence_proto::pb;
+use quorumfence_machine::{HostId, HostStep, Power};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 
-use super::super::{segment, status};
 use super::order::{self, Order};
-use super::{record, shown};
 use crate::cli::Globals;
 use crate::cli::confirm::{confirm_by_name, require_terminal_or_yes};
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
+use quorumfence_node_client::operation::fence::{Guard, checked_host};
 
 /// Arguments of `host fence`.
 #[derive(Debug, clap::Args)]
@@ -61,14 +58,6 @@ struct Request {
     dry_run: DryRun,
 }
 
-/// What must be true of the host for its power to be cut.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-enum Guard {
-    Silent,
-    Empty,
-    Forced,
-}
-
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     fence(args.request, if args.force { Guard::Forced } else { Guard::Silent }, globals).await
 }
@@ -108,39 +97,4 @@ async fn fence(request: Request, guard: Guard, globals: &Globals) -> Result<(), 
     }
     let proof = order::wait(&mut client, &host, reply, Power::Off).await?;
     print_change(globals.output, reply.at, format!("{proof}; 'quorumfence host power on {host}' brings it back"))
-}
-
-/// Returns a host's record, unless it must be empty and may not be.
-async fn checked_host(client: &mut Client, name: &HostId, guard: Guard) -> Result<Host, Failure> {
-    let shown = shown(client, name).await?;
-    let host = record(&shown)?;
-    if guard != Guard::Empty {
-        return Ok(host);
-    }
-    let segments = segment::listed(client, false).await?;
-    let is_nova = segments.iter().any(|segment| host.segment() == Some(&segment.id) && segment.platform.is_nova());
-    let suspect_after = status::cluster(client).await?.settings.suspect_after;
-    let is_proven_off = matches!(host.state, HostState::Fenced { .. })
-        && shown.fence.and_then(|fence| fence.boot) == host.agent.as_ref().map(|agent| agent.boot.0.to_vec());
-    match possible_guests(&host, &required_field(shown.host)?, is_nova, suspect_after).filter(|_| !is_proven_off) {
-        Some(why) => Err(Failure::new(
-            Exit::Held,
-            format!("host {name} was not powered off: {why}. To cut the power anyway, add --force"),
-        )),
-        None => Ok(host),
-    }
-}
-
-/// Returns why guests may be running on a host.
-fn possible_guests(host: &Host, report: &pb::HostReport, is_nova: bool, suspect_after: Millis) -> Option<String> {
-    let agent = host.agent.as_ref()?;
-    let guests = agent.running.union(&agent.moving).count();
-    let is_heard = report.attending && report.heartbeat_age_ms.is_some_and(|age| age < suspect_after.0);
-    if is_nova {
-        Some("only Nova knows whether it runs instances".into())
-    } else if !is_heard || report.hypervisor_down || !agent.is_current() {
-        Some("it may run guests, and its agent cannot list them now".into())
-    } else {
-        (guests > 0).then(|| format!("it runs {guests} guest(s); move the protected ones with 'quorumfence host drain {}' and stop the others", host.id))
-    }
 }

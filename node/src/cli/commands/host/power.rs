@@ -1,13 +1,11 @@
 //! `quorumfence host power`
 
-use quorumfence_machine::{HostId, HostStep, Outcome, Power};
-use quorumfence_node_client::client::from_proto;
-use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::output::columns::{Column, Listed, listing};
-use quorumfence_node_client::view::{dash, device, print_change, required_field};
+use quorumfence_machine::{HostId, HostStep, Power};
+use quorumfence_node_client::output::columns::listing;
+use quorumfence_node_client::view::power::readings;
+use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
-use serde::Serialize;
 
 use super::fence;
 use super::order::{self, Order};
@@ -87,56 +85,11 @@ async fn on(args: OnArgs, globals: &Globals) -> Result<(), Failure> {
     )
 }
 
-/// One device's power reading.
-#[derive(Debug, Serialize)]
-struct Reading {
-    host: HostId,
-    level: usize,
-    address: String,
-    target: String,
-    /// `on`, `off` or `unknown`.
-    power: String,
-    /// Why it is unknown.
-    cause: Option<String>,
-}
-
-impl Printed for Reading {
-    const KIND: &'static str = "PowerStatus";
-}
-
-impl Listed for Reading {
-    const COLUMNS: &'static [Column<Self>] = &[
-        Column::new("HOST", |reading| reading.host.to_string()),
-        Column::new("LEVEL", |reading| reading.level.to_string()),
-        Column::new("ADDRESS", |reading| device::name(&reading.address, &reading.target)),
-        Column::new("POWER", |reading| reading.power.clone()),
-        Column::new("CAUSE", |reading| dash(reading.cause.as_ref())),
-    ];
-    const NONE: &'static str = "No fencing device is enrolled.";
-}
-
 async fn status(host: HostId, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?.patient();
     let request = pb::HostRequest { host: host.to_string(), local: false };
     let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
-    let mut readings = Vec::new();
-    for (level, tested) in (1..).zip(reply.levels) {
-        for device in tested.devices {
-            let (power, cause) = match from_proto::<_, Outcome<Power>>(required_field(device.power)?)? {
-                Outcome::Observed(power) => (power.to_string(), None),
-                Outcome::Refused(why) => ("unknown".into(), Some(why.to_string())),
-                Outcome::Unknown(why) => ("unknown".into(), Some(why.to_string())),
-            };
-            readings.push(Reading {
-                host: host.clone(),
-                level,
-                address: device.address,
-                target: device.target,
-                power,
-                cause,
-            });
-        }
-    }
+    let readings = readings(&host, reply)?;
     output::print(globals.output, &readings, |readings| listing(globals.output, readings))?;
     if readings.iter().any(|reading| reading.cause.is_none()) {
         return Ok(());

@@ -2,12 +2,12 @@
 
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
-use quorumfence_node_client::view::instance::{InstanceView, instance_facts};
-use quorumfence_node_client::view::targets::TargetsView;
+use quorumfence_node_client::view::instance::instance_facts;
 
 use super::Guest;
 use crate::cli::Globals;
 use crate::cli::listing::WatchArgs;
+pub(super) use quorumfence_node_client::operation::read::instance_view as view;
 
 /// Arguments of `instance show`.
 #[derive(Debug, clap::Args)]
@@ -24,10 +24,4 @@ pub struct Args {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let fetch = async |client: &mut Client| Ok(vec![view(client, &args.instance, args.local).await?]);
     args.display.print(globals, fetch, |shown| shown.iter().map(instance_facts).collect()).await
-}
-
-pub(super) async fn view(client: &mut Client, guest: &Guest, local: bool) -> Result<InstanceView, Failure> {
-    let mut view = InstanceView::of(guest.row(client, local).await?)?;
-    view.targets = TargetsView::read(client, Some(view.id), local).await?.pop();
-    Ok(view)
 }

@@ -7,6 +7,7 @@ use quorumfence_proto::pb;
 
 use super::super::super::Globals;
 use super::super::super::listing::TableArgs;
+pub(in super::super) use quorumfence_node_client::operation::read::members as listed;
 
 /// Arguments of `member list`.
 #[derive(Debug, clap::Args)]
@@ -26,11 +27,4 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         Ok(members.into_iter().map(MemberView::from).collect::<Vec<_>>())
     };
     args.display.print(globals, fetch).await
-}
-
-/// Returns every controller that joined, as the leader sees it or, with `local`, as the answering controller does.
-pub(in super::super) async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::Member>, Failure> {
-    let request = pb::ReadRequest { local };
-    let reply = client.read(request, |mut client, request| async move { client.member_list(request).await }).await?;
-    Ok(reply.members)
 }

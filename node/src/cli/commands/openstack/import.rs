@@ -7,14 +7,14 @@ use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::input;
-use quorumfence_machine::{Change, Host, Platform, Rejected, Rules, ServiceStep, Version};
+use quorumfence_machine::{Change, Host, Platform, Rejected, Rules, Version};
 use quorumfence_node_client::client::{Client, from_proto, mutation};
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_server::config::OpenStack;
-use quorumfence_proto::{convert, pb};
+use quorumfence_proto::pb;
 use serde::Serialize;
 
 use self::conf::{Conf, Unmapped};
@@ -158,40 +158,9 @@ async fn known(client: &mut Client, nova: &Nova) -> Result<Known, Failure> {
     Ok(Known { hosts: hosts.collect::<Result<_, _>>()?, segments: segment::listed(client, false).await?, services })
 }
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "a plan has these six kinds of step")]
-async fn commit(client: &mut Client, change: Change) -> Result<pb::MutationReply, Failure> {
-    macro_rules! send {
-        ($call:ident, $request:expr) => {
-            client.change($request, |mut client, request| async move { client.$call(request).await }).await
-        };
-    }
+async fn commit(client: &mut Client, change: Change) -> Result<u64, Failure> {
     let reason = if let Change::HostMaintenance { .. } = change { plan::MAINTENANCE_REASON } else { "" };
-    let mutation = Some(mutation(reason));
-    match change {
-        Change::SegmentCreate { segment } => {
-            send!(segment_create, pb::SegmentCreateRequest { mutation, segment: Some(segment.into()) })
-        }
-        Change::SegmentRecovery { segment, method, .. } => {
-            let method = method.map(|method| pb::RecoveryMethod::from(method).into());
-            let recovery = Some(pb::SegmentRecovery { segment: segment.into(), method, rules: None });
-            send!(segment_recover, pb::SegmentRecoverRequest { mutation, recovery })
-        }
-        Change::Policy(change) => send!(policy_set, pb::PolicySetRequest { mutation, change: Some(change.into()) }),
-        Change::HostPlace { host, segment, label, .. } => {
-            let label = convert::label_message(label);
-            send!(host_place, pb::HostPlaceRequest { mutation, host: host.into(), segment: segment.into(), label })
-        }
-        Change::HostService { host, step } => {
-            send!(
-                host_reserve,
-                pb::HostReserveRequest { mutation, host: host.into(), end: step == ServiceStep::Unreserve }
-            )
-        }
-        Change::HostMaintenance { host, reason } => {
-            send!(host_maintenance, pb::HostMaintenanceRequest { mutation, host: host.into(), start: reason.is_some() })
-        }
-        other => unreachable!("no plan has the step '{other}'"),
-    }
+    quorumfence_node_client::operation::commit::change(client, change, mutation(reason)).await
 }
 
 impl Report {

@@ -1,6 +1,7 @@
 //! `quorumfence segment create`
 
-use quorumfence_machine::{Added, Change, Rejected, Segment, SegmentId, SegmentPolicy};
+use quorumfence_machine::{Change, Rejected, SegmentId};
+use quorumfence_node_client::operation::segment::new_segment;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
@@ -8,7 +9,7 @@ use quorumfence_proto::pb;
 use super::super::super::Globals;
 use super::super::{location, status};
 use super::placement::PlacementArgs;
-use super::values::{ValueArgs, fields, in_force};
+use super::values::{ValueArgs, in_force};
 use crate::cli::dry_run::{DryRun, print_dry_run};
 use crate::cli::request_id::RequestIdArgs;
 
@@ -32,32 +33,8 @@ pub struct Args {
     dry_run: DryRun,
 }
 
-impl Args {
-    fn segment(&self) -> Segment {
-        let (given, usual) = (self.values.given(), Segment::default());
-        let policy = SegmentPolicy {
-            enabled: given.own.enabled.unwrap_or(usual.policy.enabled),
-            own: given.location.as_ref().map(|_| fields(given.own)).unwrap_or_default(),
-            location: given.location,
-            power_on: given.power_on.unwrap_or(usual.policy.power_on),
-            stop_grace: given.stop_grace.unwrap_or(usual.policy.stop_grace),
-        };
-        Segment {
-            id: self.segment.clone(),
-            failure_threshold: given.own.failure_threshold.unwrap_or(usual.failure_threshold),
-            check_interval: given.check_interval.unwrap_or(usual.check_interval),
-            evacuation_enabled: given.own.evacuation_enabled.unwrap_or(usual.evacuation_enabled),
-            minimum_healthy_percent: given.minimum_healthy_percent.unwrap_or(usual.minimum_healthy_percent),
-            platform: given.platform.unwrap_or(usual.platform),
-            placement: Added(self.placement.or_default()),
-            policy: Added(policy),
-            ..usual
-        }
-    }
-}
-
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let segment = args.segment();
+    let segment = new_segment(args.segment.clone(), args.values.given(), args.placement.or_default());
     let mut client = globals.client()?;
     let change = Change::SegmentCreate { segment: segment.clone() };
     // A controller of release 0.1.0 would ignore the policy instead of refusing it.

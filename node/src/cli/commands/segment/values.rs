@@ -1,11 +1,8 @@
 //! The policy options that `segment create` and `segment set` share, and the wait that results from them.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorumfence_machine::{
-    Inheritable, LocationId, Millis, Platform, PolicyField, Segment, SegmentId, SegmentPatch, Settings,
-};
+use quorumfence_machine::{LocationId, Millis, Platform, Segment, SegmentId, SegmentPatch, Settings};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::duration;
 use quorumfence_node_client::duration::written;
@@ -77,16 +74,6 @@ impl From<PlatformName> for Platform {
             PlatformName::NovaSharedDisks => Self::NovaSharedDisks,
         }
     }
-}
-
-/// Returns which of the values are given.
-pub(in super::super) fn fields(values: Inheritable) -> BTreeSet<PolicyField> {
-    let fields = [
-        values.enabled.map(|_| PolicyField::Enabled),
-        values.failure_threshold.map(|_| PolicyField::FailureThreshold),
-        values.evacuation_enabled.map(|_| PolicyField::Evacuation),
-    ];
-    fields.into_iter().flatten().collect()
 }
 
 /// Says how long a segment waits for a host that is only silent.

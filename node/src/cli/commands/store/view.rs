@@ -236,6 +236,8 @@ pub(in crate::cli) fn rows(state: &State) -> BTreeMap<&'static str, u64> {
             Record::JoinToken(_) => "tokens",
             Record::Segment(_) => "segments",
             Record::Location(_) => "locations",
+            Record::ApiToken(_) => "API tokens",
+            Record::NotifyTarget(_) => "notification targets",
             Record::Host(_) => "hosts",
             Record::Instance(_) => "instances",
             Record::Fence(_) => "fences",

@@ -1,16 +1,12 @@
 //! `quorumfence token create`
 
+use quorumfence_node_client::view::join_token::{Created, token};
 use std::time::Duration;
 
-use quorumfence_machine::{self as machine, Change, JoinTokenId, Millis};
+use quorumfence_machine::{self as machine, Change, Millis};
 use quorumfence_node_client::client::mutation;
-use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::view::required_field;
-use quorumfence_node_client::{Exit, Failure, duration, output};
-use quorumfence_node_pki::authority::Fingerprint;
-use quorumfence_node_pki::token::JoinToken;
-use quorumfence_proto::{convert, pb};
-use serde::Serialize;
+use quorumfence_node_client::{Failure, duration, output};
+use quorumfence_proto::pb;
 
 use super::super::super::Globals;
 use crate::cli::dry_run::{DryRun, print_dry_run};
@@ -52,20 +48,6 @@ enum Role {
     ReadOnly,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Created {
-    id: JoinTokenId,
-    role: &'static str,
-    uses: u32,
-    ttl_ms: u64,
-    token: String,
-}
-
-impl Printed for Created {
-    const KIND: &'static str = "JoinToken";
-}
-
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let (role, role_name) = match args.role {
         Role::Controller => (machine::Role::Controller, "controller"),
@@ -101,11 +83,4 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 fn ttl(text: &str) -> Result<Duration, &'static str> {
     let ttl = duration::parse(text).ok().filter(|ttl| *ttl <= TTL_MAX);
     ttl.ok_or("give a whole number and a unit, from 1ms to 366d, such as 30m, 1h or 2d")
-}
-
-fn token(reply: pb::TokenCreateReply) -> Result<JoinToken, Failure> {
-    let malformed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
-    let authority = Fingerprint(required_field(reply.ca_fingerprint.try_into().ok())?);
-    let id = convert::name(reply.id, "id").map_err(|error| malformed(&error))?;
-    JoinToken::from_parts(authority, id, &reply.secret).map_err(|error| malformed(&error))
 }

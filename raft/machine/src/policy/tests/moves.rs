@@ -4,7 +4,7 @@ use super::{NOW, alive, view};
 use crate::state::tests_rig::{OFF, Rig, boot, host, instance};
 use crate::{
     AgentReport, Change, ClusterTime, Destination, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, Move,
-    Outcome, Parking, Reason, Refusal, Segment, SegmentId, Settings, Token, View, decide,
+    Outcome, Parking, Reason, Refusal, Segment, SegmentId, Settings, Token, View, decide, what_if,
 };
 
 struct Vm {
@@ -323,4 +323,35 @@ fn nothing_goes_to_a_host_whose_disk_keeps_no_refusals() {
     };
     rig.ok(Change::AgentReport { host: host(1), report: full });
     assert_eq!(plan(&rig), [(instance(1), 3)], "it could not say no");
+}
+
+#[test]
+fn what_if_names_the_targets_that_the_planner_then_chooses() {
+    let vms = [vm(11, 500), Vm { priority: 900, ..vm(12, 600) }, vm(13, 300), vm(14, 700)];
+    let mut rig = Rig::green();
+    report(&mut rig, 1, 1000, &[]);
+    report(&mut rig, 3, 600, &[]);
+    report(&mut rig, 2, 4096, &vms);
+    let losses = what_if(&rig.state, &[host(2)].into());
+    assert_eq!(losses[0].held, None);
+    let foreseen = losses[0].guests.iter().map(|(row, to)| Move { instance: row.id, to: to.clone().unwrap() });
+    let foreseen: Vec<Move> = foreseen.collect();
+    assert_eq!(foreseen.iter().filter(|step| step.to == Destination::Parked(Parking::NoRoom)).count(), 1);
+
+    rig.fence(2);
+    let Some(Change::RecoveryPlan { mut moves, .. }) = decide(&rig.state, &seen(), NOW).changes.pop() else { panic!() };
+    moves.sort_by_key(|step| step.instance);
+    assert_eq!(foreseen, moves);
+}
+
+#[test]
+fn what_if_places_more_guests_than_may_start_at_once_and_names_what_holds_a_fence() {
+    let mut rig = Rig::green();
+    report(&mut rig, 2, 4096, &Vec::from_iter((20..40).map(|number| vm(number, 1))));
+    let one = what_if(&rig.state, &[host(2)].into());
+    assert_eq!(one[0].guests.iter().filter(|(_, to)| matches!(to, Some(Destination::Host { .. }))).count(), 20);
+    let two = what_if(&rig.state, &[host(1), host(2)].into());
+    assert!(matches!(two[0].held, Some(Reason::MinimumHealthy { healthy: 1, hosts: 3, .. })), "{:?}", two[0].held);
+    rig.ok(Change::Disarm { reason: "work".into() });
+    assert_eq!(what_if(&rig.state, &[host(2)].into())[0].held, Some(Reason::Disarmed));
 }

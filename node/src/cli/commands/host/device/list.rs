@@ -1,14 +1,10 @@
 //! `quorumfence host device list`
 
-use quorumfence_machine::{Host, HostId};
+use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::client::{Client, from_proto};
-use quorumfence_node_client::view::device::DeviceView;
-use quorumfence_node_client::view::required_field;
-use quorumfence_proto::pb;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::read;
 
-use super::super::super::status;
-use super::super::shown;
 use crate::cli::Globals;
 use crate::cli::listing::TableArgs;
 
@@ -22,21 +18,6 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let fetch = async |client: &mut Client| {
-        let cluster = status::cluster(client).await?;
-        let reports = match &args.host {
-            Some(host) => vec![required_field(shown(client, host).await?.host)?],
-            None => {
-                let request = pb::ReadRequest { local: false };
-                client.read(request, |mut client, request| async move { client.host_list(request).await }).await?.hosts
-            }
-        };
-        let mut devices = Vec::new();
-        for report in reports {
-            let host: Host = from_proto(required_field(report.host)?)?;
-            devices.extend(DeviceView::all(&host, report.readiness.as_ref(), &cluster)?);
-        }
-        Ok(devices)
-    };
+    let fetch = async |client: &mut Client| read::devices(client, args.host.as_ref()).await;
     args.display.print(globals, fetch).await
 }

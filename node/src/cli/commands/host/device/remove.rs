@@ -1,6 +1,7 @@
 //! `quorumfence host device remove`
 
 use quorumfence_machine::HostId;
+use quorumfence_node_client::view::device::risk_of_leaving;
 use quorumfence_node_client::{Failure, output};
 use quorumfence_node_server::service::enrolment::devices::select;
 use quorumfence_proto::pb::host_device_request::Change;
@@ -41,19 +42,8 @@ pub(super) async fn confirm_leaving(
 ) -> Result<(), Failure> {
     // The controller reports a host or a device that does not exist.
     let Some(enrolment) = enrolment(&mut globals.client()?, host).await? else { return Ok(()) };
-    let Ok(device) = select(host, &enrolment, wanted) else { return Ok(()) };
-    let mut left =
-        (1..).zip(&enrolment.levels).filter(|(number, level)| Some(*number) != to && level.devices.contains(device));
-    let meaning = if let Some((number, _)) = left.find(|(_, level)| level.devices.len() > 1) {
-        format!(
-            "Level {number} will count as off without {}. If that still feeds {host}, its guests can run twice.",
-            device.name()
-        )
-    } else if to.is_none() && enrolment.devices().all(|other| other.is_same(device)) {
-        format!("Without a fencing device host {host} cannot be fenced: when it dies, its instances wait for a person.")
-    } else {
-        return Ok(());
-    };
+    let device = select(host, &enrolment, wanted).ok();
+    let Some(meaning) = device.and_then(|device| risk_of_leaving(host, &enrolment, device, to)) else { return Ok(()) };
     if change.dry_run.is_wanted {
         return output::remark(globals.output, &format!("{meaning}\n"));
     }

@@ -1,0 +1,103 @@
+//! The plan of a drain and its results, as the command reads and prints them.
+
+use crate::client::Client;
+use crate::output::Printed;
+use crate::view::required_field;
+use crate::{Exit, Failure};
+use quorumfence_machine::{HostId, InstanceId};
+use quorumfence_proto::pb::host_drain_plan_reply::guest::Step;
+use quorumfence_proto::{convert, pb};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// What a drain does, or did, with one guest.
+#[derive(Debug, Clone, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = DrainStep)]
+pub struct Row {
+    #[schema(value_type = String)]
+    pub instance: InstanceId,
+    pub name: String,
+    #[serde(flatten)]
+    pub status: Status,
+    pub copy_files: Vec<String>,
+}
+
+#[derive(Debug, Clone, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase", tag = "status")]
+#[schema(as = DrainStatus)]
+pub enum Status {
+    Planned {
+        #[schema(value_type = String)]
+        to: HostId,
+    },
+    Migrating {
+        #[schema(value_type = String)]
+        to: HostId,
+    },
+    Moved {
+        #[schema(value_type = String)]
+        to: HostId,
+    },
+    Failed {
+        #[schema(value_type = String)]
+        to: HostId,
+        reason: String,
+    },
+    Blocked {
+        reason: String,
+    },
+    Stays {
+        reason: String,
+    },
+}
+
+impl Printed for Row {
+    const KIND: &'static str = "DrainStep";
+}
+
+impl Row {
+    /// Returns its target, if it has yet to get there.
+    pub fn target(&self) -> Option<&HostId> {
+        if let Status::Planned { to } | Status::Migrating { to } = &self.status { Some(to) } else { None }
+    }
+
+    pub fn may_stay(&self) -> bool {
+        matches!(self.status, Status::Stays { .. })
+    }
+
+    pub fn line(&self) -> String {
+        let Self { name, copy_files, .. } = self;
+        let copying =
+            if copy_files.is_empty() { String::new() } else { format!(", copying {}", copy_files.join(", ")) };
+        match &self.status {
+            Status::Planned { to } => format!("{name} would move to {to}{copying}\n"),
+            Status::Migrating { to } => format!("{name} is migrating to {to}{copying}\n"),
+            Status::Moved { to } => format!("{name} is running on {to}\n"),
+            Status::Failed { to, reason } => format!("{name} did not move to {to}: {reason}\n"),
+            Status::Blocked { reason } => format!("{name} cannot move: {reason}\n"),
+            Status::Stays { reason } => format!("{name} stays: {reason}\n"),
+        }
+    }
+}
+
+/// Asks a controller for the plan.
+pub async fn read(client: &mut Client, host: &HostId, targets: &[HostId]) -> Result<Vec<Row>, Failure> {
+    let request =
+        pb::HostDrainPlanRequest { host: host.to_string(), targets: targets.iter().map(ToString::to_string).collect() };
+    let reply =
+        client.read(request, |mut client, request| async move { client.host_drain_plan(request).await }).await?;
+    reply.guests.into_iter().map(row).collect()
+}
+
+fn row(guest: pb::host_drain_plan_reply::Guest) -> Result<Row, Failure> {
+    let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
+    let status = match required_field(guest.step)? {
+        Step::MoveTo(to) => Status::Planned { to: convert::name(to, "move_to").map_err(malformed)? },
+        Step::UnderWayTo(to) => Status::Migrating { to: convert::name(to, "under_way_to").map_err(malformed)? },
+        Step::Blocked(reason) => Status::Blocked { reason },
+        Step::Stays(reason) => Status::Stays { reason },
+    };
+    let instance = InstanceId(convert::uuid(guest.instance, "instance").map_err(malformed)?);
+    Ok(Row { instance, name: guest.name, status, copy_files: guest.copy_files })
+}

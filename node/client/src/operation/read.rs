@@ -1,0 +1,124 @@
+//! Reads that several operations need.
+
+use quorumfence_machine::{Cluster, Host, HostId, Segment, Version};
+use quorumfence_proto::pb::foresee_request::Wish;
+use quorumfence_proto::{convert, pb};
+
+use super::guest::Guest;
+use crate::client::{Client, from_proto};
+use crate::view::device::DeviceView;
+use crate::view::dry_run::DryRunReport;
+use crate::view::fence::FenceView;
+use crate::view::instance::InstanceView;
+use crate::view::required_field;
+use crate::view::status::StatusView;
+use crate::view::targets::TargetsView;
+use crate::{Exit, Failure, rpc, view};
+
+/// Returns the status from any controller that answers.
+pub async fn status(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
+    let request = pb::ReadRequest { local };
+    client.read(request, |mut client, request| async move { client.status(request).await }).await
+}
+
+/// Returns the cluster's own record.
+pub async fn cluster(client: &mut Client) -> Result<Cluster, Failure> {
+    view::status::record(status(client, false).await?.cluster)
+}
+
+/// As [`status`], with what the leader knows of the other controllers. Remembers where they are.
+pub async fn status_with_members(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
+    let mut reply = status(client, local).await?;
+    if !local {
+        // Only the leader knows the replication progress of the others.
+        reply.members = members(client, false).await?;
+    }
+    let peers: Vec<pb::Peer> = reply.members.iter().filter_map(|member| member.peer.clone()).collect();
+    client.learn(&peers);
+    Ok(reply)
+}
+
+/// Returns every controller that joined, as the leader sees it or, with `local`, as the answering controller does.
+pub async fn members(client: &mut Client, local: bool) -> Result<Vec<pb::Member>, Failure> {
+    let request = pb::ReadRequest { local };
+    let reply = client.read(request, |mut client, request| async move { client.member_list(request).await }).await?;
+    Ok(reply.members)
+}
+
+/// Returns every segment.
+pub async fn segments(client: &mut Client, local: bool) -> Result<Vec<Segment>, Failure> {
+    let request = pb::ReadRequest { local };
+    let reply = client.read(request, |mut client, request| async move { client.segment_list(request).await }).await?;
+    convert::list(reply.segments, "segments").map_err(|error| Failure::of(Exit::Failed, &error))
+}
+
+/// Returns what the leader knows of a host.
+pub async fn host(client: &mut Client, host: &HostId) -> Result<pb::HostShowReply, Failure> {
+    let request = pb::HostRequest { host: host.to_string(), local: false };
+    client.read(request, |mut client, request| async move { client.host_show(request).await }).await
+}
+
+/// Returns the host's record from such an answer.
+pub fn host_record(shown: &pb::HostShowReply) -> Result<Host, Failure> {
+    from_proto(required_field(shown.host.as_ref().and_then(|report| report.host.clone()))?)
+}
+
+/// Returns every instance, converted by `read`.
+pub async fn instances<T>(
+    client: &mut Client,
+    local: bool,
+    read: fn(pb::Instance) -> Result<T, Failure>,
+) -> Result<Vec<T>, Failure> {
+    let request = pb::ReadRequest { local };
+    let mut rows =
+        client.read(request, |mut client, request| async move { client.instance_list(request).await }).await?;
+    let mut instances = Vec::new();
+    while let Some(row) = rows.message().await? {
+        instances.push(read(row)?);
+    }
+    Ok(instances)
+}
+
+/// Returns an instance with the hosts that could run it.
+pub async fn instance_view(client: &mut Client, guest: &Guest, local: bool) -> Result<InstanceView, Failure> {
+    let mut view = InstanceView::of(guest.row(client, local).await?)?;
+    view.targets = TargetsView::read(client, Some(view.id), local).await?.pop();
+    Ok(view)
+}
+
+/// Returns the status as `quorumfence status` shows it.
+pub async fn status_view(client: &mut Client, local: bool) -> Result<StatusView, Failure> {
+    let mut reply = status_with_members(client, local).await?;
+    if !local && reply.leader.as_ref().is_none_or(|leader| leader.id != reply.controller) {
+        // A follower's cluster clock stands still between entries. By now the client has found the leader.
+        reply.host_problems = status(client, false).await?.host_problems;
+    }
+    StatusView::of(reply)
+}
+
+/// Returns the fencing devices of one host or of all.
+pub async fn devices(client: &mut Client, of: Option<&HostId>) -> Result<Vec<DeviceView>, Failure> {
+    let cluster = cluster(client).await?;
+    let reports = match of {
+        Some(name) => vec![required_field(host(client, name).await?.host)?],
+        None => rpc!(client.read, host_list, pb::ReadRequest { local: false })?.hosts,
+    };
+    let mut devices = Vec::new();
+    for report in reports {
+        let host: Host = from_proto(required_field(report.host)?)?;
+        devices.extend(DeviceView::all(&host, report.readiness.as_ref(), &cluster)?);
+    }
+    Ok(devices)
+}
+
+/// Returns the kept fences of one host or of all.
+pub async fn fences(client: &mut Client, request: pb::FenceStatusRequest) -> Result<Vec<FenceView>, Failure> {
+    let reply = rpc!(client.read, fence_status, request)?;
+    reply.fences.into_iter().map(|fence| Ok(FenceView::of(from_proto(fence)?, &reply.paused_fences))).collect()
+}
+
+/// Returns what a request would do at this moment, or fails as it would. For arming, also what it would set off.
+pub async fn dry_run(client: &mut Client, wish: Wish) -> Result<(DryRunReport, Vec<pb::ArmEffect>), Failure> {
+    let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0 };
+    DryRunReport::of(rpc!(client.read, foresee, request)?)
+}

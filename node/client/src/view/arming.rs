@@ -1,0 +1,79 @@
+//! Preview of `arm`: the doctor's findings, and the actions that arming triggers.
+
+use std::collections::BTreeMap;
+
+use crate::output::Format;
+use crate::view::problem::named;
+use quorumfence_proto::pb;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// The actions of [`pb::ArmEffect`], most severe first, with their labels.
+const ACTIONS: [(&str, &str); 5] = [
+    ("power_off", "POWER OFF"),
+    ("recover", "recover, without a power-off,"),
+    ("restart", "restart guests on"),
+    ("power_on", "power on"),
+    ("held", "not fence"),
+];
+
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Preview {
+    /// The doctor's findings that block arming.
+    pub objections: Vec<String>,
+    /// The number of its other findings.
+    pub warnings: usize,
+    /// Null if the leader did not say.
+    pub sets_off: Option<Vec<EffectView>>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct EffectView {
+    pub host: String,
+    pub action: String,
+    pub why: String,
+    pub guests: Vec<String>,
+}
+
+impl From<pb::ArmEffect> for EffectView {
+    fn from(pb::ArmEffect { host, action, why, guests }: pb::ArmEffect) -> Self {
+        Self { host, action, why, guests }
+    }
+}
+
+impl Preview {
+    pub fn text(&self, format: Format) -> String {
+        let mut lines: Vec<String> =
+            self.objections.iter().map(|what| format!("The doctor objects: {what}.")).collect();
+        if self.warnings > 0 {
+            lines.push(format!("The doctor has {} warning(s); 'quorumfence doctor' lists them.", self.warnings));
+        }
+        match self.sets_off.as_deref() {
+            None => lines.push("The leader did not say what arming sets off; see 'quorumfence status'.".into()),
+            Some([]) => lines.push("At this moment arming powers no host off and starts no guest.".into()),
+            Some(effects) => lines.extend(effect_lines(effects, format)),
+        }
+        lines.join("\n") + "\n"
+    }
+}
+
+fn effect_lines(effects: &[EffectView], format: Format) -> Vec<String> {
+    let names = |names: &[String]| if format == Format::Wide { names.join(", ") } else { named(names) };
+    let mut groups: BTreeMap<(usize, &str, &str), Vec<String>> = BTreeMap::new();
+    for effect in effects {
+        let rank = ACTIONS.iter().position(|(action, _)| *action == effect.action).unwrap_or(ACTIONS.len());
+        let label = ACTIONS.get(rank).map_or(effect.action.as_str(), |(_, label)| label);
+        groups.entry((rank, label, &effect.why)).or_default().push(effect.host.clone());
+    }
+    let mut lines = vec!["Once armed, the cluster will:".to_string()];
+    for ((_, label, why), hosts) in groups {
+        let why = if why.is_empty() { String::new() } else { format!(" ({why})") };
+        lines.push(format!("  {label} {} host(s): {}{why}", hosts.len(), names(&hosts)));
+    }
+    let guests: Vec<String> = effects.iter().flat_map(|effect| &effect.guests).cloned().collect();
+    if !guests.is_empty() {
+        lines.push(format!("  start {} guest(s), where there is room: {}", guests.len(), names(&guests)));
+    }
+    lines
+}

@@ -1,0 +1,118 @@
+//! The answer of `whatif`.
+
+use quorumfence_machine::{Destination, InstanceId, Loss, State};
+use quorumfence_proto::pb::what_if_reply::guest::Fate;
+use quorumfence_proto::{convert, pb};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::output::{Printed, table};
+use crate::{Exit, Failure};
+
+/// What would follow the death of one host.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct LossView {
+    pub host: String,
+    /// What would hold its fence back; null if nothing.
+    pub held: Option<String>,
+    /// Nova knows and places its instances, so `guests` is empty.
+    pub nova: bool,
+    pub guests: Vec<FateView>,
+}
+
+/// What would become of one guest once its host is fenced.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct FateView {
+    #[schema(value_type = String)]
+    pub instance: InstanceId,
+    pub name: String,
+    pub protected: bool,
+    /// The host that would run it.
+    pub target: Option<String>,
+    /// Why it would stay down.
+    pub why: Option<String>,
+}
+
+impl Printed for LossView {
+    const KIND: &'static str = "WhatIf";
+}
+
+/// Converts the planner's answer for a reply.
+pub fn message(state: &State, loss: Loss<'_>) -> pb::what_if_reply::Loss {
+    let guests = loss.guests.into_iter().map(|(row, to)| pb::what_if_reply::Guest {
+        instance: row.id.0.into(),
+        name: row.name.clone(),
+        fate: to.map(|to| match to {
+            Destination::Host { host, .. } => Fate::MovesTo(host.into()),
+            Destination::Parked(why) => Fate::Parked(why.to_string()),
+        }),
+    });
+    pb::what_if_reply::Loss {
+        host: loss.host.id.to_string(),
+        held: loss.held.map(|why| why.to_string()),
+        is_nova: state.platform(&loss.host.id).is_nova(),
+        guests: guests.collect(),
+    }
+}
+
+impl LossView {
+    /// Converts a controller's reply.
+    pub fn list(reply: pb::WhatIfReply) -> Result<Vec<Self>, Failure> {
+        let loss = |pb::what_if_reply::Loss { host, held, is_nova, guests }| {
+            Ok(Self {
+                host,
+                held,
+                nova: is_nova,
+                guests: guests.into_iter().map(fate).collect::<Result<_, Failure>>()?,
+            })
+        };
+        reply.losses.into_iter().map(loss).collect()
+    }
+
+    /// Returns whether the host would be fenced and all its protected guests recovered, without a person.
+    pub fn recovers(&self) -> bool {
+        self.held.is_none() && self.guests.iter().all(|guest| !guest.protected || guest.target.is_some())
+    }
+
+    /// Returns the outcome in one sentence.
+    pub fn summary(&self) -> String {
+        let (host, all) = (&self.host, self.guests.len());
+        let moved = self.guests.iter().filter(|guest| guest.target.is_some()).count();
+        match &self.held {
+            Some(why) => format!("{host} would NOT be fenced, so nothing would be recovered: {why}."),
+            None if self.nova => format!("{host} would be fenced, and Nova would place its instances."),
+            None if all == 0 => format!("{host} would be fenced; it runs no guest."),
+            None => format!("{host} would be fenced, and {moved} of its {all} guest(s) would run elsewhere."),
+        }
+    }
+
+    /// Returns what would become of one of its guests.
+    pub fn outcome(&self, guest: &FateView) -> String {
+        match &guest.target {
+            Some(target) if self.held.is_some() => format!("would wait, then start on {target}"),
+            Some(target) => format!("would start on {target}"),
+            None => format!("would stay down: {}", guest.why.as_deref().unwrap_or_default()),
+        }
+    }
+}
+
+fn fate(guest: pb::what_if_reply::Guest) -> Result<FateView, Failure> {
+    let id = convert::uuid(guest.instance, "instance").map_err(|error| Failure::of(Exit::Failed, &error))?;
+    let (protected, target, why) = match guest.fate {
+        Some(Fate::MovesTo(host)) => (true, Some(host), None),
+        Some(Fate::Parked(why)) => (true, None, Some(why)),
+        None => (false, None, Some("it is not protected".into())),
+    };
+    Ok(FateView { instance: InstanceId(id), name: guest.name, protected, target, why })
+}
+
+/// Returns the answer for people.
+pub fn text(losses: &[LossView]) -> String {
+    let summaries: String = losses.iter().map(|loss| loss.summary() + "\n").collect();
+    let rows = losses.iter().flat_map(|loss| {
+        loss.guests.iter().map(|guest| vec![guest.name.clone(), loss.host.clone(), loss.outcome(guest)])
+    });
+    summaries + "\n" + &table(&["GUEST", "HOST", "OUTCOME"], rows.collect(), "No libvirt guest is affected.")
+}

@@ -1,0 +1,84 @@
+//! Web console: its routes. A page is a function from a snapshot to a [`page::Page`], which one template renders.
+
+mod form;
+mod forms;
+mod page;
+mod pages;
+pub(super) mod session;
+mod submit;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get, post};
+use quorumfence_node_client::{Exit, Failure};
+
+use self::page::Page;
+use self::pages::{Visit, cluster, events, hosts, incidents, instances, overview, readiness};
+use super::web::Web;
+
+/// htmx is release 4.0.2 of htmx.org, unchanged, under the Zero-Clause BSD licence.
+const ASSETS: [(&str, &str, &str); 4] = [
+    ("console.css", "text/css", include_str!("../../assets/console.css")),
+    ("console.js", "text/javascript", include_str!("../../assets/console.js")),
+    ("htmx.min.js", "text/javascript", include_str!("../../assets/htmx.min.js")),
+    ("icon.svg", "image/svg+xml", include_str!("../../assets/icon.svg")),
+];
+
+pub(super) fn routes() -> Router<Arc<Web>> {
+    let form =
+        |build| get(move |visit| submit::show(visit, build)).post(move |visit, body| submit::act(visit, body, build));
+    Router::new()
+        .route("/", page(overview::show))
+        .route("/hosts", page(hosts::list))
+        .route("/hosts/{host}", get(async |visit: Visit| visit.respond(hosts::show(&visit).await)))
+        .route("/hosts/{host}/test", post(submit::test_devices))
+        .route("/hosts/{host}/{action}", form(forms::hosts::of as forms::Build))
+        .route("/hosts/{host}/devices/{device}/{action}", form(forms::devices::of))
+        .route("/segments", page(cluster::segments))
+        .route("/segments/{segment}/{action}", form(forms::segments::of))
+        .route("/instances", page(instances::list))
+        .route("/instances/{instance}", page(instances::show))
+        .route("/instances/{instance}/{action}", form(forms::instances::of))
+        .route("/incidents", page(incidents::list))
+        .route("/incidents/{incident}", page(incidents::show))
+        .route("/incidents/{incident}/report.md", get(incidents::export))
+        .route("/events", page(events::list))
+        .route("/notifications", page(events::notifications))
+        .route("/audit", page(events::audit))
+        .route("/readiness", get(async |visit: Visit| visit.respond(readiness::show(&visit).await)))
+        .route("/whatif", page(readiness::what_if))
+        .route("/controllers", page(cluster::controllers))
+        .route("/controllers/{controller}/{action}", form(forms::cluster::of_controller))
+        .route("/settings", get(async |visit: Visit| visit.respond(cluster::settings(&visit).await)))
+        .route("/targets/{name}/test", form(forms::cluster::of_target))
+        .route("/cluster/{action}", form(forms::cluster::of))
+        .route("/demo/{fault}/{subject}", post(submit::break_demo))
+        .route("/login/{link}", get(session::offer).post(session::log_in))
+        .route("/logout", post(submit::log_out))
+        .route("/assets/{name}", get(asset))
+        .fallback(async |visit: Visit| visit.respond(Err(not_found("page"))))
+}
+
+/// Renders off the runtime's threads, which also run consensus.
+fn page(build: fn(&Visit) -> Result<Page, Failure>) -> MethodRouter<Arc<Web>> {
+    get(async move |visit: Visit| {
+        let rendered = tokio::task::spawn_blocking(move || visit.respond(build(&visit))).await;
+        rendered.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+    })
+}
+
+fn not_found(what: &str) -> Failure {
+    Failure::new(Exit::NotFound, format!("there is no such {what}; it may have been removed"))
+}
+
+async fn asset(Path(name): Path<String>) -> Response {
+    match ASSETS.iter().find(|(known, ..)| *known == name) {
+        Some((_, kind, text)) => ([(CONTENT_TYPE, *kind), (CACHE_CONTROL, "max-age=300")], *text).into_response(),
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
+}

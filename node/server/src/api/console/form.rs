@@ -1,0 +1,246 @@
+//! Forms: their fields, and the conversion of what was typed into the JSON that an action takes.
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use quorumfence_node_client::{Failure, duration};
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use crate::api::web::call::{Call, Done, Parameters, decode};
+use crate::service::api_tokens::hash;
+
+type Act = Box<dyn FnOnce(Call, Value) -> BoxFuture<'static, Result<Done, Failure>> + Send + Sync>;
+
+pub(super) struct Form {
+    pub(super) title: String,
+    /// What it does, a paragraph each.
+    pub(super) intro: Vec<String>,
+    pub(super) fields: Vec<Field>,
+    /// The page that it returns to.
+    pub(super) back: String,
+    /// Only fields that were changed are sent, so that the rest stays as it is, inherited values too.
+    pub(super) is_edit: bool,
+    /// What the user's decision rests on, beside the fields' values.
+    pub(super) basis: String,
+    pub(super) act: Act,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Field {
+    /// Its key in the action's JSON.
+    pub(super) name: &'static str,
+    pub(super) label: String,
+    pub(super) help: &'static str,
+    pub(super) kind: Kind,
+    pub(super) value: String,
+    pub(super) is_required: bool,
+    pub(super) error: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Kind {
+    Text,
+    /// Never sent back to the browser.
+    Password,
+    Number(u64, u64),
+    /// Such as 30s; milliseconds in JSON.
+    Duration,
+    /// On or off.
+    Switch,
+    Checkbox,
+    /// An empty choice reads "any".
+    Choice(Vec<String>),
+    /// Separated by commas or spaces.
+    List,
+    /// `name=value`, one on each line.
+    Pairs,
+    /// One `name=value`, treated as a password.
+    SecretPair,
+    /// This name must be typed.
+    Confirm(String),
+}
+
+impl Form {
+    pub(super) fn new<B, F>(title: impl Into<String>, back: impl Into<String>, act: fn(Call, B) -> F) -> Self
+    where
+        B: DeserializeOwned + Send + 'static,
+        F: Future<Output = Result<Done, Failure>> + Send + 'static,
+    {
+        let act: Act = Box::new(move |call, body| async move { act(call, decode(body)?).await }.boxed());
+        let (title, back) = (title.into(), back.into());
+        Self { title, back, act, intro: Vec::new(), fields: Vec::new(), is_edit: false, basis: String::new() }
+    }
+
+    #[must_use]
+    pub(super) fn says(mut self, paragraph: impl Into<String>) -> Self {
+        self.intro.push(paragraph.into());
+        self
+    }
+
+    #[must_use]
+    pub(super) fn fields(mut self, fields: impl IntoIterator<Item = Field>) -> Self {
+        self.fields.extend(fields);
+        self
+    }
+
+    #[must_use]
+    pub(super) fn edits(self, fields: impl IntoIterator<Item = Field>) -> Self {
+        Self { is_edit: true, ..self.fields(fields) }
+    }
+
+    #[must_use]
+    pub(super) fn based_on(self, basis: impl std::fmt::Debug) -> Self {
+        Self { basis: format!("{basis:?}"), ..self }
+    }
+
+    #[must_use]
+    pub(super) fn asks_why(self) -> Self {
+        self.fields([reason().required()])
+    }
+
+    /// Asks for a reason, and for a name to be typed.
+    #[must_use]
+    pub(super) fn dangerous(self, name: impl ToString) -> Self {
+        let name = name.to_string();
+        let confirm = Field::new("confirm", format!("Type {name} to confirm"), Kind::Confirm(name)).required();
+        self.asks_why().fields([confirm])
+    }
+
+    pub(super) fn is_dangerous(&self) -> bool {
+        self.fields.iter().any(|field| matches!(field.kind, Kind::Confirm(_)))
+    }
+
+    /// Changes whenever something that the form shows has changed. A plain button has none.
+    pub(super) fn revision(&self) -> String {
+        let shown = Vec::from_iter(self.fields.iter().map(|field| (field.name, &field.value)));
+        if shown.is_empty() { String::new() } else { hex::encode(&hash(&format!("{shown:?}{}", self.basis))[..12]) }
+    }
+
+    /// Takes what was typed. Returns the action's JSON, unless a field has an error now.
+    pub(super) fn fill(&mut self, typed: &Parameters) -> Option<Map<String, Value>> {
+        let mut body = Map::new();
+        for field in &mut self.fields {
+            let before = field.parsed().ok().flatten();
+            field.value = typed.get(field.name).cloned().unwrap_or_default();
+            match field.parsed() {
+                Ok(Some(value)) if !self.is_edit || before.as_ref() != Some(&value) => {
+                    body.insert(field.name.into(), value);
+                }
+                Ok(None) if self.is_edit && before.is_some() => field.error = Some("This cannot be emptied.".into()),
+                Ok(_) => {}
+                Err(why) => field.error = Some(why),
+            }
+        }
+        self.fields.iter().all(|field| field.error.is_none()).then_some(body)
+    }
+}
+
+/// Shows a refusal at the field that it names, among those that were sent. Returns whether it names one.
+pub(super) fn blame(fields: &mut [Field], sent: &Map<String, Value>, message: &str) -> bool {
+    let lower = message.to_lowercase().replace(['_', '-'], " ");
+    let place = |field: &Field| {
+        let by_label =
+            || lower.find(&field.label.to_lowercase().replace('-', " ")).filter(|_| sent.contains_key(field.name));
+        message
+            .find(&format!("`{}`", field.name))
+            .or_else(|| message.find(&format!("field '{}", field.name)))
+            .or_else(by_label)
+    };
+    let Some(field) = fields.iter_mut().filter(|field| place(field).is_some()).min_by_key(|field| place(field)) else {
+        return false;
+    };
+    let why = message.strip_prefix("field '").and_then(|rest| rest.split_once("': ")).map_or(message, |(_, why)| why);
+    field.error = Some(super::page::sentence(why));
+    true
+}
+
+pub(super) fn reason() -> Field {
+    Field::new("reason", "Reason", Kind::Text).help("Recorded with your name in the audit trail.")
+}
+
+impl Field {
+    pub(super) fn new(name: &'static str, label: impl Into<String>, kind: Kind) -> Self {
+        Self { name, label: label.into(), help: "", kind, value: String::new(), is_required: false, error: None }
+    }
+
+    pub(super) fn switch(name: &'static str, label: &str, is_on: bool) -> Self {
+        Self::new(name, label, Kind::Switch).value(if is_on { "on" } else { "off" })
+    }
+
+    pub(super) fn duration(name: &'static str, label: &str, millis: u64) -> Self {
+        Self::new(name, label, Kind::Duration).value(duration::written(millis))
+    }
+
+    pub(super) fn choice(name: &'static str, label: &str, choices: impl IntoIterator<Item = impl ToString>) -> Self {
+        Self::new(name, label, Kind::Choice(choices.into_iter().map(|choice| choice.to_string()).collect()))
+    }
+
+    pub(super) fn list(name: &'static str, label: &str, items: impl IntoIterator<Item = impl ToString>) -> Self {
+        Self::new(name, label, Kind::List)
+            .value(Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", "))
+    }
+
+    #[must_use]
+    pub(super) fn value(self, value: impl ToString) -> Self {
+        Self { value: value.to_string(), ..self }
+    }
+
+    #[must_use]
+    pub(super) fn help(self, help: &'static str) -> Self {
+        Self { help, ..self }
+    }
+
+    #[must_use]
+    pub(super) fn required(self) -> Self {
+        Self { is_required: true, ..self }
+    }
+
+    /// Returns the choices of a drop-down list; none for other fields.
+    pub(super) fn choices(&self) -> Vec<String> {
+        if let Kind::Choice(choices) = &self.kind {
+            return choices.clone();
+        }
+        if self.kind == Kind::Switch { vec!["on".into(), "off".into()] } else { Vec::new() }
+    }
+
+    pub(super) fn is_choice(&self) -> bool {
+        matches!(self.kind, Kind::Switch | Kind::Choice(_))
+    }
+
+    pub(super) fn is_secret(&self) -> bool {
+        matches!(self.kind, Kind::Password | Kind::SecretPair)
+    }
+
+    /// Returns its value as JSON; `None` if it is empty or not for the action.
+    fn parsed(&self) -> Result<Option<Value>, String> {
+        // A blank is a valid character in a password.
+        let text = if self.is_secret() { &self.value } else { self.value.trim() };
+        if text.is_empty() && self.is_required {
+            return Err("This is required.".into());
+        }
+        Ok(Some(match &self.kind {
+            Kind::List => json!(Vec::from_iter(text.split([',', ' ']).filter(|item| !item.is_empty()))),
+            Kind::Checkbox => json!(!text.is_empty()),
+            _ if text.is_empty() => return Ok(None),
+            Kind::Text | Kind::Password => json!(text),
+            Kind::Number(least, most) => {
+                let number = text.parse::<u64>().ok().filter(|number| (least..=most).contains(&number));
+                json!(number.ok_or_else(|| format!("Give a whole number from {least} to {most}."))?)
+            }
+            Kind::Duration if text.trim_end_matches(['m', 's', 'h', 'd']) == "0" => json!(0),
+            Kind::Duration => json!(duration::millis(text).map_err(|why| super::page::sentence(&why))?.0),
+            Kind::Switch | Kind::Choice(_) if !self.choices().iter().any(|choice| choice == text) => {
+                return Err("Choose from the list.".into());
+            }
+            Kind::Switch => json!(text == "on"),
+            Kind::Choice(_) => json!(text),
+            Kind::Pairs | Kind::SecretPair => {
+                let pair =
+                    |line: &str| line.split_once('=').map(|(name, value)| (name.trim().to_string(), json!(value)));
+                let pairs: Option<Map<_, _>> = text.lines().filter(|line| !line.trim().is_empty()).map(pair).collect();
+                pairs.ok_or("Write a name, '=' and a value.")?.into()
+            }
+            Kind::Confirm(name) => return if text == name { Ok(None) } else { Err(format!("Type {name} exactly.")) },
+        }))
+    }
+}

@@ -1,0 +1,14 @@
+//! The console's forms, by the object that they change. Each is built from the snapshot, for showing and for saving.
+
+pub(super) mod cluster;
+pub(super) mod devices;
+pub(super) mod hosts;
+pub(super) mod instances;
+pub(super) mod segments;
+
+use quorumfence_node_client::Failure;
+
+use super::form::Form;
+use super::pages::Visit;
+
+pub(super) type Build = fn(&Visit) -> Result<Form, Failure>;

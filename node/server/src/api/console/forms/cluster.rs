@@ -1,0 +1,100 @@
+//! Forms that act on the cluster and its controllers.
+
+use quorumfence_machine::Settings;
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::arm::preview_effects;
+use quorumfence_node_client::output::Format;
+use quorumfence_node_client::view::arming::Preview;
+
+use crate::api::console::form::{Field, Form, Kind, reason};
+use crate::api::console::not_found;
+use crate::api::console::pages::Visit;
+use crate::api::web::actions::cluster;
+
+pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
+    let row = visit.cluster()?;
+    Ok(match visit.parameter("action") {
+        "arm" => {
+            let despite = Field::new("despite", "Overrule the doctor", Kind::Text).help(
+                "The first arming is refused while the doctor objects, unless you say here why that does not matter.",
+            );
+            let state = &visit.snapshot.state;
+            let lost = state.hosts().filter(|host| matches!(host.state, quorumfence_machine::HostState::Lost { .. }));
+            Form::new("Arm the cluster", "/", cluster::arm)
+                .says("The cluster will power off hosts that a quorum finds dead, and restart their guests elsewhere.")
+                .fields((!row.was_armed()).then_some(despite))
+                .dangerous(&row.name)
+                .based_on(Vec::from_iter(lost.map(|host| &host.id)))
+        }
+        "disarm" => Form::new("Disarm the cluster", "/", cluster::disarm)
+            .says("No new fence starts, and those under way are paused. Guests of a host that dies stay down.")
+            .fields([Field::new("forMs", "Arm again after", Kind::Duration).help("Such as 2h. Empty stays disarmed.")])
+            .asks_why(),
+        "settings" => Form::new("Edit settings", "/settings", cluster::set_settings).edits(settings(&row.settings)),
+        "new-segment" => super::segments::create(),
+        _ => return Err(not_found("action")),
+    })
+}
+
+/// Says what arming would set off now.
+pub(in crate::api::console) async fn arming_preview(visit: &Visit) -> Vec<String> {
+    let (mut preview, mut client) = (Preview::default(), visit.web.client(&visit.session.user));
+    client.set_limit(std::time::Duration::from_secs(5));
+    if let Err(failure) = preview_effects(&mut client, "preview", &mut preview).await {
+        tracing::debug!(failure.message, "the leader did not say what arming sets off");
+    }
+    preview.text(Format::Table).lines().map(Into::into).collect()
+}
+
+pub(in crate::api::console) fn settings(now: &Settings) -> [Field; 13] {
+    let count = |name, label, value| Field::new(name, label, Kind::Number(0, u32::MAX.into())).value(value);
+    [
+        Field::duration("heartbeatIntervalMs", "Heartbeat interval", now.heartbeat_interval.0)
+            .help("How often each agent reports to each controller."),
+        Field::duration("suspectAfterMs", "Suspect after", now.suspect_after.0)
+            .help("The silence after which a host's BMC is asked whether it is off."),
+        Field::duration("permitLifeMs", "Permit life", now.permit_life.0).help("The longest fence attempt."),
+        Field::duration("deviceDeadlineMs", "Device deadline", now.device_deadline.0)
+            .help("The wait for each answer of a BMC."),
+        count("attemptsPerLevel", "Attempts per level", now.attempts_per_level)
+            .help("Tries before the next fencing level."),
+        Field::duration("retryPauseMs", "Retry pause", now.retry_pause.0).help("It doubles with each attempt."),
+        Field::duration("humanRetryPauseMs", "Human retry pause", now.human_retry_pause.0)
+            .help("The pause between rounds once every level has failed."),
+        Field::duration("lateDeliveryMs", "Late delivery", now.late_delivery.0)
+            .help("How long after its permit a power-off may still arrive."),
+        count("fencesInFlightMax", "Fences in flight", now.fences_in_flight_max).help("At most this many at once."),
+        count("stormFencesMax", "Storm fences", now.storm_fences_max)
+            .help("More within the window trip the storm limit."),
+        Field::duration("stormWindowMs", "Storm window", now.storm_window.0)
+            .help("The period over which fences are counted."),
+        count("startsPerHostMax", "Starts per host", now.starts_per_host_max)
+            .help("Guests that start on one host at once."),
+        count("maxRestartAttempts", "Restart attempts", now.max_restart_attempts)
+            .help("Tries before a guest is moved or parked."),
+    ]
+}
+
+pub(in crate::api::console) fn of_controller(visit: &Visit) -> Result<Form, Failure> {
+    let state = &visit.snapshot.state;
+    let id = visit.parameter("controller").parse().ok().filter(|id| state.controllers().any(|row| row.id == *id));
+    let id: quorumfence_machine::ControllerId = id.ok_or_else(|| not_found("controller"))?;
+    Ok(match visit.parameter("action") {
+        "lead" => Form::new(format!("Make {id} the leader"), "/controllers", cluster::make_leader).fields([reason()]),
+        "role" => Form::new(format!("Change the role of {id}"), "/controllers", cluster::change_member)
+            .says("add makes a joined controller a learner, and promote a learner a voter. demote takes a vote away.")
+            .says("remove takes a learner out for good: its machine can only join again under a new id.")
+            .fields([Field::choice("step", "Step", ["add", "promote", "demote", "remove"]).required()])
+            .dangerous(id),
+        _ => return Err(not_found("action")),
+    })
+}
+
+pub(in crate::api::console) fn of_target(visit: &Visit) -> Result<Form, Failure> {
+    let target = visit.snapshot.state.notify_targets().find(|target| target.id.as_str() == visit.parameter("name"));
+    Ok(Form::new(
+        format!("Send a test to {}", target.ok_or_else(|| not_found("target"))?.id),
+        "/settings",
+        cluster::send_test,
+    ))
+}

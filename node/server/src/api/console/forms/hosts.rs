@@ -1,0 +1,81 @@
+//! Forms that act on a host.
+
+use quorumfence_machine::Host;
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::drain::DEFAULT_URI;
+
+use crate::api::console::form::{Field, Form, Kind, reason};
+use crate::api::console::not_found;
+use crate::api::console::pages::Visit;
+use crate::api::web::actions::hosts;
+
+pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
+    let host = visit.host()?;
+    let (name, back) = (&host.id, format!("/hosts/{}", host.id));
+    Ok(match visit.parameter("action") {
+        "enrol" => enrol(visit, host, back),
+        "add-device" => super::devices::add(host, back),
+        "maintenance" => Form::new(format!("Start maintenance of {name}"), back, hosts::start_maintenance)
+            .says("It is not fenced and gets no guests. Its guests stay, and are not recovered if it dies.")
+            .asks_why(),
+        "end-maintenance" => Form::new(format!("End maintenance of {name}"), back, hosts::end_maintenance)
+            .says("If it is silent and has announced no stop, it is fenced at once. Wait until it is up.")
+            .fields([reason()]),
+        "drain" => Form::new(format!("Drain {name}"), back, hosts::drain)
+            .says("Its protected guests are live-migrated one after another. Then it goes into maintenance.")
+            .fields([
+                Field::new("to", "Targets", Kind::List).help("Leave it empty for any host of the segment."),
+                Field::new("uri", "Migration URI", Kind::Text).value(DEFAULT_URI),
+                Field::new("tls", "Encrypt the migration with TLS", Kind::Checkbox),
+            ])
+            .asks_why(),
+        "power-on" => Form::new(format!("Power on {name}"), back, hosts::power_on)
+            .says("It rejoins by itself once its agent runs. After a fence, the order waits until no power-off can still arrive.")
+            .fields([reason()]),
+        "end-quarantine" => Form::new(format!("End quarantine of {name}"), back, hosts::end_quarantine).fields([reason()]),
+        action => dangerous(action, host, back)?.dangerous(name).based_on((host.agent.as_ref().map(|agent| agent.boot), host.up_boot())),
+    })
+}
+
+fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
+    let name = &host.id;
+    let cut = format!("The power of {name} will be cut without a shutdown.");
+    Ok(match action {
+        "fence" => Form::new(format!("Fence {name}"), back, hosts::fence)
+            .says(cut + " Its protected guests start on other hosts.")
+            .fields([Field::new("force", "Also if its heartbeats arrive", Kind::Checkbox)]),
+        "power-off" => Form::new(format!("Power off {name}"), back, hosts::power_off)
+            .says(cut + " It stays off until it is powered on.")
+            .fields([Field::new("force", "Also if it runs guests, which then crash", Kind::Checkbox)]),
+        "drill" => Form::new(format!("Drill {name}"), back, hosts::drill)
+            .says(cut + " Each level switches it off and on. It must be empty and in maintenance.")
+            .says("A device that belongs to another machine cuts that one's power instead.")
+            .fields([Field::new("assumeEmpty", "Nova has no instance on it", Kind::Checkbox)]),
+        "cancel" => Form::new(format!("Cancel the fence of {name}"), back, hosts::cancel)
+            .says("No new attempt starts. If the host stays silent, its guests stay down until you fence it or confirm it dead."),
+        "confirm-dead" => Form::new(format!("Confirm {name} dead"), back, hosts::confirm_dead)
+            .says("This does not power the host off: your word replaces the proof. Check first that it has no power.")
+            .says(format!("Its guests will start on other hosts. If {name} still runs, they run twice and their disks are destroyed.")),
+        "release" => Form::new(format!("Release {name}"), back, hosts::release)
+            .says("It leaves its segment and is no longer monitored. Its fencing devices are forgotten."),
+        _ => return Err(not_found("action")),
+    })
+}
+
+fn enrol(visit: &Visit, host: &Host, back: String) -> Form {
+    let known = host.enrolment.as_ref();
+    let segments = visit.snapshot.state.segments().map(|segment| &segment.id);
+    let fields = [
+        Field::choice("segment", "Segment", segments).value(host.segment().map_or("", |id| id.as_str())).required(),
+        Field::list("pings", "Ping", known.iter().flat_map(|known| known.pings()))
+            .help("Addresses of the host, one on each of its networks. A host that answers is not fenced."),
+        Field::list("healthChecks", "Health", known.iter().flat_map(|known| known.health_checks()))
+            .help("Endpoints such as tcp://192.0.2.11:22."),
+    ];
+    match known {
+        Some(_) => Form::new(format!("Edit {}", host.id), back, hosts::enrol).edits(fields),
+        None => Form::new(format!("Enrol {}", host.id), back, hosts::enrol)
+            .says("Choose its segment now, and add its BMC on the next page.")
+            .fields(fields),
+    }
+}

@@ -1,0 +1,56 @@
+//! Forms for segments.
+
+use quorumfence_machine::{RecoveryMethod, Reserve, Segment};
+use quorumfence_node_client::Failure;
+
+use crate::api::console::form::{Field, Form, Kind, reason};
+use crate::api::console::not_found;
+use crate::api::console::pages::Visit;
+use crate::api::web::actions::segments::{self, PLATFORMS};
+
+const BACK: &str = "/segments";
+
+fn policy(segment: &Segment) -> [Field; 7] {
+    [
+        Field::switch("haEnabled", "High availability", segment.policy.enabled)
+            .help("While it is off, no host is fenced."),
+        Field::new("failureThreshold", "Failure threshold", Kind::Number(1, 1000))
+            .value(segment.failure_threshold)
+            .help("A host that is only silent is fenced after this many check intervals."),
+        Field::duration("checkIntervalMs", "Check interval", segment.check_interval.0)
+            .help("Keep threshold times interval longer than a reboot of your switches."),
+        Field::switch("evacuationEnabled", "Evacuation", segment.evacuation_enabled)
+            .help("While it is off, the guests of a fenced host stay down."),
+        Field::choice("method", "Recovery method", RecoveryMethod::ALL.map(RecoveryMethod::name))
+            .value(segment.method.name())
+            .help("auto uses ordinary hosts, reserved_host reserved ones; the other two try one kind first."),
+        Field::new("minimumHealthyPercent", "Minimum healthy", Kind::Number(0, 100))
+            .value(segment.minimum_healthy_percent)
+            .help("In percent of its hosts. Below it, fences wait for a person."),
+        Field::switch("powerOn", "Power on after a fence", segment.policy.power_on),
+    ]
+}
+
+pub(super) fn create() -> Form {
+    let platform = Field::choice("instances", "Instances", PLATFORMS.map(|(name, _)| name)).value(PLATFORMS[0].0);
+    Form::new("Create segment", BACK, segments::create)
+        .fields([Field::new("name", "Name", Kind::Text).required(), platform])
+        .fields(policy(&Segment::default()))
+}
+
+pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
+    let state = &visit.snapshot.state;
+    let segment = visit.parameter("segment").parse().ok().and_then(|id| state.segment(&id));
+    let segment = segment.ok_or_else(|| not_found("segment"))?;
+    let members = state.hosts().filter(|host| host.segment() == Some(&segment.id));
+    let reserved = members.filter(|host| host.service.reserve == Reserve::Reserved).map(|host| &host.id);
+    let reserved =
+        Field::list("reservedHosts", "Reserved hosts", reserved).help("Kept free for the guests of a dead host.");
+    Ok(match visit.parameter("action") {
+        "edit" => Form::new(format!("Edit segment {}", segment.id), BACK, segments::set)
+            .edits(policy(segment))
+            .fields([reserved, reason()]),
+        "delete" => Form::new(format!("Delete segment {}", segment.id), BACK, segments::delete).dangerous(&segment.id),
+        _ => return Err(not_found("action")),
+    })
+}

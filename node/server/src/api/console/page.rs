@@ -1,0 +1,258 @@
+//! The parts that pages are made of. They hold plain text, which the template escapes.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use quorumfence_machine::WallMillis;
+use quorumfence_node_client::output::Format;
+use quorumfence_node_client::output::columns::{Listed, usual};
+use quorumfence_node_client::view::instant;
+
+use super::form::Field;
+
+const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+
+/// What a colour says. Each also has a symbol of its own.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tone {
+    Bad,
+    Warn,
+    Idle,
+    Ok,
+    #[default]
+    Plain,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Page {
+    pub(super) title: String,
+    pub(super) badges: Vec<Cell>,
+    pub(super) actions: Vec<Action>,
+    /// The fields of a search, outside the part that updates.
+    pub(super) filter: Vec<Field>,
+    pub(super) blocks: Vec<Block>,
+    /// The page is not fetched again by itself.
+    pub(super) is_still: bool,
+}
+
+/// A text, which may be a link or a state.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Cell {
+    pub(super) text: String,
+    pub(super) href: Option<String>,
+    pub(super) tone: Tone,
+    /// Buttons in place of the text.
+    pub(super) actions: Vec<Action>,
+}
+
+/// A button. Read-only users get none that changes something.
+#[derive(Debug, Clone)]
+pub(super) struct Action {
+    pub(super) text: String,
+    pub(super) href: String,
+    pub(super) kind: ActionKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ActionKind {
+    /// Leads to a page.
+    Look,
+    /// Leads to a form.
+    Form,
+    /// Leads to a form that asks for a name.
+    Danger,
+    /// Acts at once.
+    Post,
+}
+
+#[derive(Debug)]
+pub(super) struct Block {
+    pub(super) title: String,
+    pub(super) is_half: bool,
+    pub(super) actions: Vec<Action>,
+    pub(super) body: Body,
+    pub(super) footer: String,
+}
+
+#[derive(Debug)]
+pub(super) enum Body {
+    Stats(Vec<Stat>),
+    Notes(Vec<Note>),
+    Facts(Vec<(String, Cell)>),
+    Table(Table),
+    Grid(Vec<(String, Vec<Cell>)>),
+    Chart(Chart),
+    Form(FormView),
+}
+
+#[derive(Debug)]
+pub(super) struct Stat {
+    pub(super) label: &'static str,
+    pub(super) value: Cell,
+    pub(super) detail: String,
+}
+
+#[derive(Debug)]
+pub(super) struct Note {
+    pub(super) what: Cell,
+    pub(super) advice: String,
+}
+
+#[derive(Debug)]
+pub(super) struct Table {
+    pub(super) columns: Vec<String>,
+    pub(super) rows: Vec<Vec<Cell>>,
+    pub(super) empty: String,
+}
+
+/// A timeline, in the coordinates of its drawing.
+#[derive(Debug)]
+pub(super) struct Chart {
+    pub(super) height: u64,
+    pub(super) ticks: Vec<(u64, String)>,
+    pub(super) bars: Vec<Bar>,
+}
+
+#[derive(Debug)]
+pub(super) struct Bar {
+    pub(super) class: &'static str,
+    pub(super) label: String,
+    pub(super) took: String,
+    pub(super) x: u64,
+    pub(super) y: u64,
+    /// 0 for a moment.
+    pub(super) width: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct FormView {
+    pub(super) intro: Vec<String>,
+    pub(super) errors: Vec<String>,
+    pub(super) fields: Vec<Field>,
+    pub(super) hidden: [(&'static str, String); 2],
+    pub(super) submit: String,
+    pub(super) is_dangerous: bool,
+    pub(super) back: String,
+}
+
+impl Tone {
+    pub(super) fn class(self) -> &'static str {
+        match self {
+            Self::Bad => "bad",
+            Self::Warn => "warn",
+            Self::Idle => "idle",
+            Self::Ok => "ok",
+            Self::Plain => "plain",
+        }
+    }
+
+    pub(super) fn cell(self, text: impl ToString) -> Cell {
+        Cell { text: text.to_string(), tone: self, ..Cell::default() }
+    }
+}
+
+pub(super) fn text(text: impl ToString) -> Cell {
+    Tone::Plain.cell(text)
+}
+
+/// Returns a link to the page of a host or an instance.
+pub(super) fn link(folder: &str, name: impl ToString) -> Cell {
+    text(name.to_string()).to(format!("/{folder}/{}", encoded(&name.to_string())))
+}
+
+pub(super) fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, UNRESERVED).to_string()
+}
+
+pub(super) fn switch(is_on: bool) -> Cell {
+    if is_on { Tone::Ok.cell("on") } else { Tone::Warn.cell("off") }
+}
+
+/// Returns a time in UTC, to the second.
+pub(super) fn time(wall: WallMillis) -> String {
+    let written = instant(wall).replace('T', " ");
+    written.split_once('.').filter(|_| wall.0 > 0).map_or("-", |(seconds, _)| seconds).into()
+}
+
+/// Returns a message of the command line as a sentence.
+pub(super) fn sentence(message: &str) -> String {
+    let is_name = message.split(' ').next().is_some_and(|word| !word.bytes().all(|byte| byte.is_ascii_lowercase()));
+    let mut letters = message.chars();
+    let first = letters.next().map(|letter| if is_name { letter } else { letter.to_ascii_uppercase() });
+    first.into_iter().chain(letters).chain((!message.ends_with('.')).then_some('.')).collect()
+}
+
+impl Cell {
+    #[must_use]
+    pub(super) fn to(self, href: impl Into<String>) -> Self {
+        Self { href: Some(href.into()), ..self }
+    }
+
+    pub(super) fn buttons(actions: Vec<Action>) -> Self {
+        Self { actions, ..Self::default() }
+    }
+
+    pub(super) fn advise(self, advice: impl Into<String>) -> Note {
+        Note { what: self, advice: advice.into() }
+    }
+
+    /// Short texts such as names and times are not broken over lines.
+    pub(super) fn is_short(&self) -> bool {
+        self.text.len() <= 24
+    }
+}
+
+impl ActionKind {
+    pub(super) fn to(self, text: impl Into<String>, href: impl Into<String>) -> Action {
+        Action { text: text.into(), href: href.into(), kind: self }
+    }
+}
+
+impl Block {
+    pub(super) fn new(title: impl Into<String>, body: Body) -> Self {
+        Self { title: title.into(), is_half: false, actions: Vec::new(), body, footer: String::new() }
+    }
+
+    pub(super) fn table(title: &str, columns: &[&str], rows: impl IntoIterator<Item = Vec<Cell>>, empty: &str) -> Self {
+        let columns = columns.iter().map(ToString::to_string).collect();
+        Self::new(title, Body::Table(Table { columns, rows: Vec::from_iter(rows), empty: empty.into() }))
+    }
+
+    /// Returns the table that the command line prints for these items.
+    pub(super) fn listing<T: Listed>(title: &str, items: &[T]) -> Self {
+        let columns = usual::<T>(Format::Table);
+        let heading = |name: &str| name[..1].to_string() + name[1..].to_ascii_lowercase().as_str();
+        let rows = items.iter().map(|item| columns.iter().map(|column| text(column.cell(item))).collect()).collect();
+        let columns = columns.iter().map(|column| heading(column.name())).collect();
+        Self::new(title, Body::Table(Table { columns, rows, empty: T::NONE.into() }))
+    }
+
+    pub(super) fn facts(title: &str, facts: impl IntoIterator<Item = (impl Into<String>, Cell)>) -> Self {
+        Self::new(title, Body::Facts(facts.into_iter().map(|(name, value)| (name.into(), value)).collect()))
+    }
+
+    /// Figures bring their own frames.
+    pub(super) fn is_bare(&self) -> bool {
+        matches!(self.body, Body::Stats(_))
+    }
+
+    #[must_use]
+    pub(super) fn half(self) -> Self {
+        Self { is_half: true, ..self }
+    }
+
+    #[must_use]
+    pub(super) fn with(mut self, action: Action) -> Self {
+        self.actions.push(action);
+        self
+    }
+
+    #[must_use]
+    pub(super) fn footer(self, footer: impl Into<String>) -> Self {
+        Self { footer: footer.into(), ..self }
+    }
+}
+
+impl Page {
+    pub(super) fn new(title: impl ToString, blocks: Vec<Block>) -> Self {
+        Self { title: title.to_string(), blocks, ..Self::default() }
+    }
+}

@@ -1,0 +1,218 @@
+//! The console's pages, and the request that each is made for.
+
+pub(super) mod cluster;
+pub(super) mod events;
+pub(super) mod hosts;
+pub(super) mod incidents;
+pub(super) mod instances;
+pub(super) mod overview;
+pub(super) mod readiness;
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{FromRequestParts, Path};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{Html, IntoResponse, Response};
+use quorumfence_machine::{Cluster, Host, Instance};
+use quorumfence_node_client::{Exit, Failure};
+
+use super::form::{Field, Kind};
+use super::not_found;
+use super::page::{Action, ActionKind, Block, Body, Cell, Page, Tone, sentence, time};
+use super::session::{self, Session};
+use crate::api::web::call::Parameters;
+use crate::api::web::{Web, status_of};
+use crate::service::snapshot::Snapshot;
+
+/// Rows of a table on one page.
+const ROWS_MAX: usize = 100;
+
+const NAVIGATION: [(&str, &str); 12] = [
+    ("Overview", "/"),
+    ("Hosts", "/hosts"),
+    ("Segments", "/segments"),
+    ("Instances", "/instances"),
+    ("Incidents", "/incidents"),
+    ("Events", "/events"),
+    ("Notifications", "/notifications"),
+    ("Readiness", "/readiness"),
+    ("What if", "/whatif"),
+    ("Controllers", "/controllers"),
+    ("Settings", "/settings"),
+    ("Audit trail", "/audit"),
+];
+
+/// A request of a logged-in user.
+pub(super) struct Visit {
+    pub(super) web: Arc<Web>,
+    pub(super) session: Session,
+    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) uri: Uri,
+    pub(super) parameters: Parameters,
+    pub(super) is_cross_site: bool,
+    query: Parameters,
+    /// The page is fetched again by itself.
+    is_update: bool,
+    is_get: bool,
+}
+
+#[derive(Template)]
+#[template(path = "page.html")]
+struct Layout<'a> {
+    page: Page,
+    cluster: &'a str,
+    armed: Cell,
+    stale: Option<String>,
+    notice: Option<String>,
+    navigation: Vec<(&'static str, &'static str, bool)>,
+    user: String,
+    may_change: bool,
+    csrf: String,
+    source: String,
+    /// The page's own address, if it updates.
+    live: Option<String>,
+    /// The link that pauses or resumes the updates.
+    pause: Option<Action>,
+}
+
+impl FromRequestParts<Arc<Web>> for Visit {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Response> {
+        let session = Session::of(web, &parts.headers).ok_or_else(|| {
+            session::login_page(StatusCode::UNAUTHORIZED, "You are not logged in, or your login has ended.")
+        })?;
+        let parameters =
+            Path::<Parameters>::from_request_parts(parts, web).await.map(|path| path.0).unwrap_or_default();
+        Ok(Self {
+            web: Arc::clone(web),
+            snapshot: web.snapshot(&session.user).await,
+            query: form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect(),
+            uri: parts.uri.clone(),
+            is_cross_site: session::is_cross_site(&parts.headers),
+            is_update: parts.headers.contains_key("hx-request"),
+            is_get: parts.method == Method::GET,
+            session,
+            parameters,
+        })
+    }
+}
+
+impl Visit {
+    pub(super) fn parameter(&self, name: &str) -> &str {
+        self.parameters.get(name).map_or("", String::as_str)
+    }
+
+    fn query(&self, name: &str) -> &str {
+        self.query.get(name).map_or("", |value| value.trim())
+    }
+
+    pub(super) fn cluster(&self) -> Result<&Cluster, Failure> {
+        let none = || {
+            Failure::new(Exit::Unreachable, "this controller has no state yet; add it with 'quorumfence member add'")
+        };
+        self.snapshot.state.cluster().ok_or_else(none)
+    }
+
+    pub(super) fn host(&self) -> Result<&Host, Failure> {
+        self.parameter("host")
+            .parse()
+            .ok()
+            .and_then(|id| self.snapshot.state.host(&id))
+            .ok_or_else(|| not_found("host"))
+    }
+
+    pub(super) fn instance(&self) -> Result<&Instance, Failure> {
+        let found = self.parameter("instance").parse().ok().and_then(|id| self.snapshot.state.instance(&id));
+        found.ok_or_else(|| not_found("instance"))
+    }
+
+    /// Returns a field of the page's search, with what the query has for it.
+    fn search(&self, field: Field) -> Field {
+        let value = self.query(field.name).to_string();
+        field.value(value)
+    }
+
+    fn search_text(&self, name: &'static str, label: &str) -> Field {
+        self.search(Field::new(name, label, Kind::Text))
+    }
+
+    fn search_choice(
+        &self,
+        name: &'static str,
+        label: &str,
+        choices: impl IntoIterator<Item = impl ToString>,
+    ) -> Field {
+        let choices = std::iter::once(String::new()).chain(choices.into_iter().map(|choice| choice.to_string()));
+        self.search(Field::choice(name, label, choices))
+    }
+
+    /// Returns this page's address with one value of the query replaced.
+    fn with_query(&self, name: &str, value: &str) -> String {
+        let others = self.query.iter().filter(|(key, _)| *key != name);
+        let query =
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(others).append_pair(name, value).finish();
+        format!("{}?{query}", self.uri.path())
+    }
+
+    /// Builds a table from the items of the page that the query names, with links to the pages beside it.
+    fn paged<T>(&self, items: &[T], table: impl FnOnce(&[T]) -> Block) -> Block {
+        let pages = items.len().div_ceil(ROWS_MAX).max(1);
+        let page = self.query("page").parse().unwrap_or(1).clamp(1, pages);
+        let (from, to) = ((page - 1) * ROWS_MAX, items.len().min(page * ROWS_MAX));
+        let mut block = table(&items[from..to]);
+        for (text, other) in [("Previous", page - 1), ("Next", page + 1)] {
+            let action = ActionKind::Look.to(text, self.with_query("page", &other.to_string()));
+            block.actions.extend((1..=pages).contains(&other).then_some(action));
+        }
+        if pages > 1 { block.footer(format!("{} to {to} of {}", from + 1, items.len())) } else { block }
+    }
+
+    pub(super) fn respond(&self, page: Result<Page, Failure>) -> Response {
+        match page {
+            Ok(page) if page.filter.iter().any(|field| field.error.is_some()) => {
+                self.render(StatusCode::BAD_REQUEST, page)
+            }
+            Ok(page) => self.render(StatusCode::OK, page),
+            Err(failure) => self.refuse(status_of(&failure), &failure.message, &failure.causes),
+        }
+    }
+
+    pub(super) fn refuse(&self, status: StatusCode, why: &str, causes: &[String]) -> Response {
+        let block = Block::new("", Body::Notes(vec![Tone::Bad.cell(sentence(why)).advise(causes.join("; "))]));
+        self.render(
+            status,
+            Page { is_still: true, ..Page::new(status.canonical_reason().unwrap_or("Error"), vec![block]) },
+        )
+    }
+
+    pub(super) fn render(&self, status: StatusCode, page: Page) -> Response {
+        let (snapshot, path) = (&self.snapshot, self.uri.path());
+        let cluster = snapshot.state.cluster();
+        let is_current = |href: &str| path == href || (href != "/" && path.starts_with(href));
+        let (is_paused, may_update) = (self.query("live") == "off", !page.is_still && self.is_get);
+        let (text, next) = if is_paused { ("Resume updates", "on") } else { ("Pause updates", "off") };
+        let stale = format!(
+            "Stale: {} reaches no quorum. This is its own copy, which may be out of date. Nothing can be changed or fenced \
+             through it until a majority of the controllers is back.",
+            snapshot.controller
+        );
+        let layout = Layout {
+            cluster: cluster.map_or("", |cluster| &cluster.name),
+            armed: overview::armed(cluster),
+            stale: snapshot.is_stale.then_some(stale),
+            notice: if self.is_update { None } else { self.web.logins.swap_notice(&self.session.secret, None) },
+            navigation: NAVIGATION.map(|(text, href)| (text, href, is_current(href))).into(),
+            user: quorumfence_machine::Actor::from(self.session.user.peer.clone()).to_string(),
+            may_change: self.session.user.is_operator(),
+            csrf: self.session.csrf(),
+            source: format!("{} at {} UTC", snapshot.controller, time(snapshot.taken)),
+            live: (may_update && !is_paused).then(|| self.with_query("live", "on")),
+            pause: may_update.then(|| ActionKind::Look.to(text, self.with_query("live", next))),
+            page,
+        };
+        (status, Html(layout.render().expect("it only writes text"))).into_response()
+    }
+}

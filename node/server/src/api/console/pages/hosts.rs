@@ -1,0 +1,268 @@
+//! The list of hosts, and the page of one host.
+
+use quorumfence_machine::{ControllerId, Host, HostState, Reserve, Stage, WallMillis};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::read;
+use quorumfence_node_client::view::device::{self, DeviceView};
+use quorumfence_node_client::view::event_filter::hosts_of;
+use quorumfence_node_client::view::fence::FenceView;
+use quorumfence_node_client::view::host::HostView;
+use quorumfence_node_client::view::problem::span;
+use quorumfence_node_client::view::{age, dash};
+use tokio::time::timeout;
+
+use super::{ROWS_MAX, Visit, events, instances};
+use crate::api::console::page::{Action, ActionKind, Block, Body, Cell, Note, Page, Tone, link, sentence, text, time};
+use crate::api::web::LEADER_TIMEOUT;
+use crate::service::snapshot::Snapshot;
+
+const EVENTS_SHOWN: usize = 15;
+
+/// Returns a host's state in a word or two.
+pub(super) fn condition(snapshot: &Snapshot, host: &Host) -> Cell {
+    let worst = snapshot.problems.get(&host.id).and_then(|problems| problems.first());
+    let tone = |otherwise| if worst.is_some_and(|problem| problem.needs_person) { Tone::Bad } else { otherwise };
+    match (host.state, worst) {
+        _ if host.enrolment.is_none() => Tone::Idle.cell("not enrolled"),
+        (HostState::Fencing { .. }, _) => Tone::Bad.cell("fencing"),
+        (HostState::Fenced { .. }, _) => tone(Tone::Warn).cell("fenced"),
+        _ if host.maintenance.is_some() => tone(Tone::Idle).cell("maintenance"),
+        (HostState::Lost { .. }, _) => Tone::Bad.cell("lost"),
+        (HostState::New, _) => Tone::Idle.cell("new"),
+        (HostState::Up { .. }, Some(problem)) => tone(Tone::Warn).cell(problem.kind.name().replace('_', " ")),
+        (HostState::Up { .. }, None) => Tone::Ok.cell("up"),
+    }
+}
+
+pub(in crate::api::console) fn list(visit: &Visit) -> Result<Page, Failure> {
+    let snapshot = &*visit.snapshot;
+    let (name, segment, state) = (visit.query("name").to_lowercase(), visit.query("segment"), visit.query("state"));
+    let is_wanted = |host: &&Host| {
+        host.id.as_str().contains(&name)
+            && (segment.is_empty() || host.segment().is_some_and(|id| id.as_str() == segment))
+            && (state.is_empty() || (condition(snapshot, host).tone == Tone::Ok) == (state == "up"))
+    };
+    let row = |host: &&Host| {
+        let health = snapshot.health.get(&host.id);
+        let fencing = match health.and_then(|health| health.readiness.as_ref()) {
+            _ if host.devices().next().is_none() => Tone::Warn.cell("no device"),
+            None => Tone::Idle.cell("not checked yet"),
+            Some(readiness) if readiness.is_fenceable() => Tone::Ok.cell("answers"),
+            Some(_) => Tone::Bad.cell("does not answer"),
+        };
+        vec![
+            link("hosts", &host.id),
+            condition(snapshot, host),
+            text(dash(host.segment())),
+            text(age(health.and_then(|health| health.heartbeat_age).map(|age| age.0))),
+            fencing,
+            text(host.agent.as_ref().map_or(0, |agent| agent.running.len())),
+            text(dash(host.agent.as_ref().map(|agent| format!("{} MiB", agent.memory_mib)))),
+        ]
+    };
+    let columns = ["Host", "State", "Segment", "Last heartbeat", "Fencing", "Guests", "Memory"];
+    let empty = "No host matches. A new host joins with a token from 'quorumfence token create --role agent'.";
+    let hosts = Vec::from_iter(snapshot.state.hosts().filter(is_wanted));
+    let filter = vec![
+        visit.search_text("name", "Name"),
+        visit.search_choice("segment", "Segment", snapshot.state.segments().map(|segment| &segment.id)),
+        visit.search_choice("state", "State", ["up", "troubled"]),
+    ];
+    Ok(Page {
+        filter,
+        ..Page::new(
+            "Hosts",
+            vec![visit.paged(&hosts, |hosts| Block::table("", &columns, hosts.iter().map(row), empty))],
+        )
+    })
+}
+
+pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure> {
+    let (snapshot, host) = (&*visit.snapshot, visit.host()?);
+    let (state, mut report) = (&*snapshot.state, snapshot.host(host));
+    // Only the leader knows what it waits for.
+    if host.up_boot().is_none() && snapshot.leader.is_some_and(|leader| leader != snapshot.controller) {
+        let mut client = visit.web.client(&visit.session.user);
+        let shown = timeout(LEADER_TIMEOUT, read::host(&mut client, &host.id)).await;
+        report.reasons = shown.ok().and_then(|shown| shown.ok()?.host).map(|host| host.reasons).unwrap_or_default();
+    }
+    let devices = DeviceView::all(host, report.readiness.as_ref(), visit.cluster()?)?;
+    let paused = report.paused_fence.clone();
+    let view = HostView::of(report)?;
+    let mut blocks = vec![
+        Block::new("Why it is or is not fenced", Body::Notes(verdict(visit, host, &view))).half(),
+        facts(host, &view).half(),
+        votes(snapshot, &view),
+        device_table(&devices, false),
+    ];
+    if host.enrolment.is_some() {
+        blocks[3].actions = vec![
+            ActionKind::Post.to("Test", format!("/hosts/{}/test", host.id)),
+            ActionKind::Form.to("Add device", format!("/hosts/{}/add-device", host.id)),
+        ];
+    }
+    if let Some(fence) = host.fence().and_then(|token| state.fence(&token)) {
+        blocks.insert(2, Block::listing("Fence", &[FenceView::of(fence.clone(), paused.as_slice())]));
+    }
+    blocks.extend(drain(visit, host));
+    let guests = Vec::from_iter(state.instances_of(&host.id));
+    blocks.push(visit.paged(&guests, |guests| instances::table("Guests", snapshot, guests, "It has no guest.")));
+    let own = Vec::from_iter(state.events_from(0).filter(|record| hosts_of(&record.event).contains(&Some(&host.id))));
+    let all = ActionKind::Look.to("All", format!("/events?host={}", host.id));
+    blocks.push(events::table("Latest events", own.into_iter().rev().take(EVENTS_SHOWN)).with(all));
+    Ok(Page { badges: vec![condition(snapshot, host)], actions: actions(visit, host), ..Page::new(&host.id, blocks) })
+}
+
+fn actions(visit: &Visit, host: &Host) -> Vec<Action> {
+    use ActionKind::{Danger, Form, Post};
+    let (is_enrolled, is_up, rests) = (host.enrolment.is_some(), host.up_boot().is_some(), host.maintenance.is_some());
+    let is_open = matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. });
+    let has_device = host.devices().next().is_some();
+    let offers = [
+        (!is_enrolled, Form, "Enrol", "enrol"),
+        (is_enrolled, Form, "Edit", "enrol"),
+        (is_enrolled && !rests, Form, "Maintenance", "maintenance"),
+        (rests, Form, "End maintenance", "end-maintenance"),
+        (is_enrolled && is_up && !visit.snapshot.state.platform(&host.id).is_nova(), Form, "Drain", "drain"),
+        (host.life.quarantined_until.is_some(), Form, "End quarantine", "end-quarantine"),
+        (has_device && !is_up, Form, "Power on", "power-on"),
+        (has_device && is_up && rests, Danger, "Drill", "drill"),
+        (has_device && is_up, Danger, "Power off", "power-off"),
+        (has_device && host.fence().is_none(), Danger, "Fence", "fence"),
+        (is_open || host.life.drill.is_some(), Danger, "Cancel fence", "cancel"),
+        (
+            host.state != HostState::New && !matches!(host.state, HostState::Fenced { .. }),
+            Danger,
+            "Confirm dead",
+            "confirm-dead",
+        ),
+        (is_enrolled && rests, Danger, "Release", "release"),
+    ];
+    let offered = offers.into_iter().filter(|(applies, ..)| *applies);
+    let mut actions =
+        Vec::from_iter(offered.map(|(_, kind, text, path)| kind.to(text, format!("/hosts/{}/{path}", host.id))));
+    for (text, fault) in [("Demo: cut power", "cut-power"), ("Demo: isolate", "isolate")] {
+        actions.extend(
+            visit
+                .web
+                .playground
+                .as_ref()
+                .filter(|_| is_up)
+                .map(|_| Post.to(text, format!("/demo/{fault}/{}", host.id))),
+        );
+    }
+    actions
+}
+
+fn verdict(visit: &Visit, host: &Host, view: &HostView) -> Vec<Note> {
+    let state = &visit.snapshot.state;
+    let fence = host.fence().and_then(|token| state.fence(&token));
+    let first = match (host.state, fence.map(|fence| &fence.stage)) {
+        _ if host.enrolment.is_none() => Tone::Idle.cell("It is not enrolled, so it is never fenced."),
+        (_, Some(Stage::Proven { proof, .. })) => Tone::Warn.cell(format!("It is fenced: {proof}.")),
+        (_, Some(Stage::NeedsHuman)) => Tone::Bad.cell("No fencing level has proven it off, so its guests wait."),
+        (_, Some(Stage::Working)) => Tone::Bad.cell("A quorum found it dead, and it is being fenced."),
+        (HostState::Lost { .. }, None) => Tone::Bad.cell("A quorum finds it lost, but it is not fenced."),
+        (HostState::New, None) => Tone::Idle.cell("It has not been admitted yet, so it is not fenced."),
+        (_, None) => Tone::Ok.cell("No majority of the controllers votes it dead, so it is not fenced."),
+    };
+    let mut notes = vec![first.advise("")];
+    notes.extend(view.reasons.iter().map(|reason| Tone::Warn.cell(sentence(reason)).advise("")));
+    notes.extend(view.problems.iter().map(|problem| {
+        if problem.needs_person { Tone::Bad } else { Tone::Idle }
+            .cell(problem.sentence(host.id.as_str()))
+            .advise(&problem.advice)
+    }));
+    if let Some(bounds) = view.bounds.as_ref().filter(|_| host.up_boot().is_some()) {
+        let held = quorumfence_machine::what_if(state, &[host.id.clone()].into()).pop().and_then(|loss| loss.held);
+        let (off, silent) = (age(Some(bounds.suspect_after_ms)), span(bounds.lost_after_ms));
+        let times = format!("It counts as lost after {off} of silence if it reads off, and after {silent} otherwise.");
+        let what = held.map_or_else(
+            || Tone::Ok.cell("If it died now, it would be fenced."),
+            |why| Tone::Warn.cell(format!("If it died now, it would not be fenced: {why}.")),
+        );
+        notes.push(what.to(format!("/whatif?hosts={}", host.id)).advise(times));
+    }
+    notes
+}
+
+fn facts(host: &Host, view: &HostView) -> Block {
+    let mut facts = vec![
+        ("Segment", host.segment().map_or_else(|| text("-"), |id| text(id).to(format!("/hosts?segment={id}")))),
+        ("Last heartbeat here", text(age(view.heartbeat_age_ms))),
+        ("Memory", text(dash(view.memory_mib.map(|mib| format!("{mib} MiB"))))),
+        ("Machine", text(dash(view.system_uuid))),
+        ("Boot", text(dash(host.agent.as_ref().map(|agent| agent.boot)))),
+    ];
+    facts.extend(view.maintenance.iter().map(|reason| ("Maintenance", text(reason))));
+    facts.extend(
+        (host.service.reserve == Reserve::Reserved).then(|| ("Reserved", text("for the guests of a dead host"))),
+    );
+    facts.extend(view.probes.iter().map(|probe| {
+        let (tone, result) = match probe.answers {
+            Some(true) => (Tone::Ok, "answers"),
+            Some(false) => (Tone::Warn, "does not answer"),
+            None => (Tone::Idle, "was not tried yet"),
+        };
+        (if probe.kind == "ping" { "Ping" } else { "Health" }, tone.cell(format!("{} {result}", probe.address)))
+    }));
+    Block::facts("Details", facts)
+}
+
+fn votes(snapshot: &Snapshot, view: &HostView) -> Block {
+    let rows = view.votes.iter().map(|vote| {
+        let is_voter = snapshot.state.cluster().is_some_and(|row| row.voters.contains(&ControllerId(vote.controller)));
+        let tone = if vote.verdict == "alive" { Tone::Ok } else { Tone::Warn };
+        let ages = [vote.heartbeat_age_ms, vote.ping_age_ms, vote.health_age_ms].map(|one| text(age(one)));
+        let voter = [text(ControllerId(vote.controller)), if is_voter { tone } else { Tone::Idle }.cell(&vote.verdict)];
+        voter.into_iter().chain(ages).chain([text(dash(vote.power)), text(format!("#{}", vote.log_index))]).collect()
+    });
+    let columns = ["Controller", "Vote", "Heartbeat age", "Ping age", "Health age", "Power", "Log"];
+    Block::table("Votes and evidence", &columns, rows, "No controller has voted on it.")
+        .footer("The evidence is from the time of each vote.")
+}
+
+/// Returns a table of fencing devices: of many hosts, or of one with its buttons.
+pub(super) fn device_table(devices: &[DeviceView], names_hosts: bool) -> Block {
+    let rows = devices.iter().take(ROWS_MAX).map(|row| {
+        let check = match row.last_check.as_deref() {
+            None => Tone::Idle.cell("not checked yet"),
+            Some(answer) => if answer.starts_with("power is") { Tone::Ok } else { Tone::Bad }.cell(answer),
+        };
+        let path = format!("/hosts/{}/devices/{}", row.host, row.device);
+        let buttons = vec![
+            ActionKind::Form.to("Edit", format!("{path}/edit")),
+            ActionKind::Danger.to("Remove", format!("{path}/remove")),
+        ];
+        let mut cells = vec![
+            text(&row.device),
+            text(row.options.get("agent").unwrap_or(&row.driver)),
+            text(device::name(&row.address, &row.target)),
+            text(&row.user),
+            if row.trust == "trusted" { Tone::Ok } else { Tone::Warn }.cell(&row.trust),
+            check,
+            row.drill.as_ref().map_or_else(|| Tone::Idle.cell("never"), |drill| text(time(WallMillis(drill.at_ms)))),
+        ];
+        if names_hosts {
+            cells.insert(0, link("hosts", &row.host))
+        } else {
+            cells.push(Cell::buttons(buttons))
+        }
+        cells
+    });
+    let columns = ["Host", "Device", "Driver", "Address", "User", "Trust", "Last check", "Last drill", "Actions"];
+    let columns = if names_hosts { &columns[..8] } else { &columns[1..] };
+    Block::table("Fencing devices", columns, rows, "There is no fencing device, so only a person can prove a host off.")
+}
+
+fn drain(visit: &Visit, host: &Host) -> Option<Block> {
+    let job = visit.web.jobs.drain(&host.id)?;
+    let first = match job.result {
+        None => Tone::Idle.cell("The drain is under way."),
+        Some(Ok(())) if host.maintenance.is_none() => return None,
+        Some(Ok(())) => Tone::Ok.cell("It is drained and in maintenance."),
+        Some(Err(why)) => Tone::Bad.cell(sentence(&why)),
+    };
+    let steps = job.steps.iter().map(|step| text(step.line().trim_end()).advise(""));
+    Some(Block::new("Last drain", Body::Notes(std::iter::once(first.advise("")).chain(steps).collect())))
+}

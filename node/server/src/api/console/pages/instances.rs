@@ -1,0 +1,136 @@
+//! The search for instances, and the page of one instance.
+
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{Instance, ProblemKind};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::dash;
+use quorumfence_node_client::view::event_filter::instance_of;
+use quorumfence_node_client::view::instance::{InstanceView, RecoveryView};
+
+use super::{ROWS_MAX, Visit, events};
+use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text};
+use crate::service::coverage::unprotected;
+use crate::service::snapshot::Snapshot;
+
+const EVENTS_SHOWN: usize = 15;
+
+fn condition(view: &InstanceView) -> Cell {
+    match (&view.recovery, view.state) {
+        (Some(recovery), _) => {
+            if recovery.stage == "parked" { Tone::Bad } else { Tone::Warn }.cell(RecoveryView::description(recovery))
+        }
+        (None, "running") => Tone::Ok.cell(view.state),
+        (None, "down" | "crashed") => Tone::Bad.cell(view.state),
+        (None, "stopped") => Tone::Idle.cell(view.state),
+        (None, _) => Tone::Warn.cell(view.state),
+    }
+}
+
+fn protection(snapshot: &Snapshot, row: &Instance) -> Cell {
+    match unprotected(&snapshot.state, row) {
+        _ if snapshot.state.platform(&row.owner).is_nova() => Tone::Idle.cell("by its segment's rules"),
+        Some(why) => Tone::Warn.cell(why),
+        None if row.ha_enabled => Tone::Ok.cell("protected"),
+        None => Tone::Idle.cell("off"),
+    }
+}
+
+pub(super) fn table(title: &str, snapshot: &Snapshot, rows: &[&Instance], empty: &str) -> Block {
+    let rows = rows.iter().map(|row| {
+        vec![
+            text(&row.name).to(format!("/instances/{}", row.id)),
+            InstanceView::of(snapshot.instance(row))
+                .map_or_else(|failure| Tone::Bad.cell(failure.message), |view| condition(&view)),
+            link("hosts", &row.owner),
+            protection(snapshot, row),
+            text(row.priority),
+            text(format!("{} MiB", row.memory_mib)),
+        ]
+    });
+    Block::table(title, &["Name", "State", "Host", "Protection", "Priority", "Memory"], rows, empty)
+}
+
+pub(in crate::api::console) fn list(visit: &Visit) -> Result<Page, Failure> {
+    let snapshot = &*visit.snapshot;
+    let (name, host) = (visit.query("name").to_lowercase(), visit.query("host").to_lowercase());
+    let troubled = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
+    let (troubled, id) = (BTreeSet::from_iter(troubled.map(|guest| guest.instance)), name.parse().ok());
+    let is_wanted = |row: &&Instance| {
+        (name.is_empty() || Some(row.id) == id || row.name.to_lowercase().contains(&name))
+            && (host.is_empty() || row.owner.as_str() == host)
+            && match visit.query("protection") {
+                "protected" => row.ha_enabled && unprotected(&snapshot.state, row).is_none(),
+                "unprotected" => unprotected(&snapshot.state, row).is_some(),
+                "troubled" => troubled.contains(&row.id),
+                _ => true,
+            }
+    };
+    let mut rows = Vec::from_iter(snapshot.state.instances().filter(is_wanted));
+    rows.sort_unstable_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+    let filter = vec![
+        visit.search_text("name", "Name or UUID"),
+        visit.search_text("host", "Host"),
+        visit.search_choice("protection", "Show", ["protected", "unprotected", "troubled"]),
+    ];
+    let empty = "No instance matches. Agents report the guests of libvirt; Nova keeps its own list.";
+    Ok(Page { filter, ..Page::new("Instances", vec![visit.paged(&rows, |rows| table("", snapshot, rows, empty))]) })
+}
+
+pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
+    let (snapshot, row) = (&*visit.snapshot, visit.instance()?);
+    let view = InstanceView::of(snapshot.instance(row))?;
+    let switch = |is_on| text(if is_on { "on" } else { "off" });
+    let restarts = view.max_restart_attempts.map_or_else(
+        || format!("{} (the cluster's setting)", snapshot.state.settings().max_restart_attempts),
+        |most| most.to_string(),
+    );
+    let mut facts = vec![
+        ("Host", link("hosts", &row.owner)),
+        ("Protection", protection(snapshot, row)),
+        ("Priority", text(row.priority)),
+        ("Restart attempts", text(restarts)),
+        ("Heartbeat", switch(view.heartbeat)),
+        ("Autostart", switch(view.cluster_autostart)),
+        ("Memory", text(format!("{} MiB", row.memory_mib))),
+        ("Disk lock", text(dash(view.disk_lock))),
+        ("UUID", text(row.id)),
+    ];
+    facts.extend(view.pending.iter().map(|request| ("Pending", Tone::Idle.cell(request))));
+    facts.extend(view.last_failure.iter().map(|failure| ("Last failure", Tone::Warn.cell(failure))));
+    let targets = snapshot.targets(row, ROWS_MAX / 2);
+    let places = targets.targets.iter().map(|host| vec![link("hosts", host), Tone::Ok.cell("can take it")]);
+    let places =
+        places.chain(targets.obstacles.iter().map(|no| vec![link("hosts", &no.host), Tone::Warn.cell(&no.why)]));
+    let nowhere = format!(
+        "On no other host: {}.",
+        if targets.pinned.is_empty() { "its segment has none" } else { &targets.pinned }
+    );
+    let places = Block::table("Where it could run", &["Host", "Result"], places, &nowhere);
+    let own = Vec::from_iter(snapshot.state.events_from(0).filter(|record| instance_of(&record.event) == Some(row.id)));
+    let problems = snapshot.guest_problems.iter().filter(|guest| guest.instance == row.id);
+    let notes =
+        Vec::from_iter(problems.map(|guest| Tone::Bad.cell(sentence(&format!("it {}", guest.text))).advise("")));
+    let mut blocks = Vec::from_iter((!notes.is_empty()).then(|| Block::new("Problems", Body::Notes(notes))));
+    blocks.extend([
+        Block::facts("Policy and details", facts).half(),
+        places.half().footer(if targets.has_more { "Its segment has further hosts." } else { "" }),
+        events::table("Latest events", own.into_iter().rev().take(EVENTS_SHOWN))
+            .with(ActionKind::Look.to("All", format!("/events?instance={}", row.id))),
+    ]);
+    let path = format!("/instances/{}", row.id);
+    let power = if view.state == "running" {
+        ActionKind::Danger.to("Stop", format!("{path}/stop"))
+    } else {
+        ActionKind::Form.to("Start", format!("{path}/start"))
+    };
+    let mut actions = vec![ActionKind::Form.to("Edit", format!("{path}/edit")), power];
+    actions.extend(
+        visit
+            .web
+            .playground
+            .as_ref()
+            .map(|_| ActionKind::Post.to("Demo: kill", format!("/demo/kill-guest/{}", row.id))),
+    );
+    Ok(Page { badges: vec![condition(&view)], actions, ..Page::new(&row.name, blocks) })
+}

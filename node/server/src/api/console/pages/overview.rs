@@ -1,0 +1,212 @@
+//! The overview: whether the cluster protects its guests, and what needs a person.
+
+use std::collections::BTreeMap;
+
+use quorumfence_machine::{Cluster, Host, LOSSES_MAX, ProblemKind, Segment, State};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::problem::HostProblemGroupView;
+use quorumfence_proto::pb;
+
+use super::{Visit, events, hosts, incidents};
+use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
+use crate::service::coverage::{Coverage, unprotected};
+use crate::service::problems;
+use crate::service::snapshot::Snapshot;
+
+/// Hosts in the grid, troubled ones first.
+const TILES_MAX: usize = 600;
+
+/// Rows of each of the short lists.
+const SHOWN: usize = 8;
+
+pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
+    let (snapshot, cluster) = (&*visit.snapshot, visit.cluster()?);
+    let state = &*snapshot.state;
+    let exposed = Vec::from_iter(state.instances().filter_map(|row| Some((row, unprotected(state, row)?))));
+    let running = state.instances().filter(|row| row.state.dies_with_its_owner()).count();
+    let up = state.hosts().filter(|host| host.up_boot().is_some()).count();
+    let all = state.hosts().count();
+    let stats = vec![
+        Stat { label: "Fencing", value: armed(Some(cluster)), detail: cluster.armed_reason.clone() },
+        quorum(snapshot),
+        Stat {
+            label: "Hosts up",
+            value: if up == all { Tone::Plain } else { Tone::Warn }.cell(format!("{up} of {all}")).to("/hosts"),
+            detail: format!("{running} guests, {} unprotected", exposed.len()),
+        },
+        tolerance(state, cluster),
+    ];
+    let rows = exposed.iter().take(SHOWN).map(|(row, why)| {
+        vec![text(&row.name).to(format!("/instances/{}", row.id)), link("hosts", &row.owner), text(why)]
+    });
+    let unprotected =
+        Block::table("Unprotected guests", &["Guest", "Host", "Reason"], rows, "No running guest is unprotected.");
+    let recent = Vec::from_iter(state.events_from(state.last_event().saturating_sub(SHOWN as u64 - 1)));
+    let mut blocks = vec![
+        Block::new("", Body::Stats(stats)),
+        Block::new("Needs a person", Body::Notes(attention(snapshot, cluster))),
+    ];
+    blocks.extend(visit.web.playground.as_ref().map(|_| playground(state)));
+    blocks.extend([
+        grid(snapshot),
+        incidents::table(&crate::service::incidents::all(state), SHOWN)
+            .half()
+            .with(ActionKind::Look.to("All", "/incidents")),
+        unprotected.half().with(ActionKind::Look.to("All", "/instances?protection=unprotected")),
+        events::table("Latest events", recent.into_iter().rev()).with(ActionKind::Look.to("All", "/events")),
+    ]);
+    let mut actions =
+        Vec::from_iter((!cluster.armed || cluster.storm.is_some()).then(|| ActionKind::Form.to("Arm", "/cluster/arm")));
+    actions.extend(cluster.armed.then(|| ActionKind::Form.to("Disarm", "/cluster/disarm")));
+    Ok(Page { actions, ..Page::new("Overview", blocks) })
+}
+
+pub(super) fn armed(cluster: Option<&Cluster>) -> Cell {
+    match cluster {
+        Some(cluster) if cluster.armed && cluster.storm.is_some() => Tone::Bad.cell("Storm limit tripped"),
+        Some(cluster) if cluster.armed => Tone::Ok.cell("Armed"),
+        Some(_) | None => Tone::Warn.cell("Disarmed"),
+    }
+}
+
+fn voters(snapshot: &Snapshot) -> impl Iterator<Item = &pb::Member> {
+    snapshot.members.iter().filter(|member| member.role() == pb::MemberRole::Voter)
+}
+
+fn quorum(snapshot: &Snapshot) -> Stat {
+    let (all, silent) =
+        (voters(snapshot).count(), voters(snapshot).filter(|voter| voter.answers == Some(false)).count());
+    let value = match snapshot.leader {
+        None => Tone::Bad.cell("Lost"),
+        Some(_) if voters(snapshot).any(|voter| voter.answers.is_none()) => Tone::Ok.cell("Held"),
+        Some(_) => if silent == 0 { Tone::Ok } else { Tone::Warn }.cell(format!("{} of {all}", all - silent)),
+    };
+    let detail = snapshot.leader.map_or_else(|| "no leader is confirmed".into(), |leader| format!("{leader} leads"));
+    Stat { label: "Quorum", value: value.to("/controllers"), detail }
+}
+
+/// Returns how many hosts each segment may lose, by its memory and by its minimum healthy share.
+pub(super) fn losses(state: &State) -> Vec<(&Segment, usize)> {
+    let coverage = Coverage::of(state);
+    let room: BTreeMap<_, _> = coverage.losses_tolerated().collect();
+    let mut members: BTreeMap<_, Vec<&Host>> = BTreeMap::new();
+    state.hosts().for_each(|host| members.entry(host.segment().cloned()).or_default().push(host));
+    let of = |segment: &Segment| {
+        let allowed = segment.losses_allowed(members.remove(&Some(segment.id.clone()))?, state.version());
+        let recovers = segment.policy.enabled && segment.evacuation_enabled;
+        Some(if recovers { allowed.min(*room.get(&segment.id).unwrap_or(&LOSSES_MAX)) } else { 0 })
+    };
+    state.segments().zip(state.segments().map(of)).filter_map(|(segment, losses)| Some((segment, losses?))).collect()
+}
+
+fn tolerance(state: &State, cluster: &Cluster) -> Stat {
+    let (value, detail) = match losses(state).into_iter().min_by_key(|(_, losses)| *losses) {
+        None => (Tone::Idle.cell("-"), "no host is enrolled".into()),
+        Some((segment, losses)) => {
+            let tone = if losses == 0 || !cluster.armed { Tone::Warn } else { Tone::Ok };
+            let or_more = if losses >= LOSSES_MAX { " or more" } else { "" };
+            let once = if cluster.armed { "" } else { ", once armed" };
+            (tone.cell(format!("{losses}{or_more}")), format!("in segment {}{once}", segment.id))
+        }
+    };
+    Stat { label: "Hosts that may be lost", value: value.to("/whatif"), detail }
+}
+
+fn attention(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Note> {
+    let mut notes = Vec::new();
+    if snapshot.is_stale {
+        notes.push(
+            Tone::Bad
+                .cell("The quorum is lost")
+                .to("/controllers")
+                .advise("Start the controllers that are down, or repair their network."),
+        );
+    }
+    let urgent = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
+    for guest in urgent.clone().take(SHOWN) {
+        notes.push(
+            Tone::Bad
+                .cell(format!("{} {}", guest.name, guest.text))
+                .to(format!("/instances/{}", guest.instance))
+                .advise(""),
+        );
+    }
+    if let more @ 1.. = urgent.count().saturating_sub(SHOWN) {
+        notes.push(
+            Tone::Bad
+                .cell(format!("{more} more guests are down or run twice"))
+                .to("/instances?protection=troubled")
+                .advise(""),
+        );
+    }
+    if cluster.storm.is_some() {
+        notes.push(
+            Tone::Bad
+                .cell("The storm limit has tripped")
+                .advise("Find out why so many hosts failed. Arming resets it."),
+        );
+    }
+    for group in problems::grouped(&snapshot.problems).into_iter().map(HostProblemGroupView::from) {
+        let href = if group.count == 1 { format!("/hosts/{}", group.hosts[0]) } else { "/hosts?state=troubled".into() };
+        let tone = if group.first.needs_person { Tone::Bad } else { Tone::Idle };
+        notes.push(tone.cell(group.sentence()).to(href).advise(group.advice()));
+    }
+    for voter in voters(snapshot).filter(|voter| voter.answers == Some(false) && !snapshot.is_stale) {
+        let id = quorumfence_machine::ControllerId(voter.peer.as_ref().map_or(0, |peer| peer.id));
+        notes.push(
+            Tone::Warn
+                .cell(format!("{id} does not answer the leader"))
+                .to("/controllers")
+                .advise("Start it, or repair its network."),
+        );
+    }
+    if snapshot.state.hosts().all(|host| host.enrolment.is_none()) {
+        let advice = "Create a segment, join a host with a token from 'quorumfence token create --role agent', then enrol it here.";
+        notes.push(Tone::Warn.cell("No host is enrolled yet").to("/hosts").advise(advice));
+    }
+    notes.sort_by_key(|note| note.what.tone);
+    if notes.iter().all(|note| note.what.tone == Tone::Idle) {
+        notes.insert(0, Tone::Ok.cell("Nothing needs a person now").advise(""));
+    }
+    notes
+}
+
+fn grid(snapshot: &Snapshot) -> Block {
+    let mut all = Vec::from_iter(snapshot.state.hosts().map(|host| (hosts::condition(snapshot, host), host)));
+    let count = all.len();
+    if count > TILES_MAX {
+        all.sort_by_key(|(condition, _)| condition.tone);
+    }
+    let mut groups: BTreeMap<String, Vec<Cell>> = BTreeMap::new();
+    for (condition, host) in all.into_iter().take(TILES_MAX) {
+        let group = host.segment().map_or_else(|| "not enrolled".into(), ToString::to_string);
+        let words =
+            if condition.tone == Tone::Ok { host.id.to_string() } else { format!("{}: {}", host.id, condition.text) };
+        groups.entry(group).or_default().push(condition.tone.cell(words).to(format!("/hosts/{}", host.id)));
+    }
+    let footer = match count {
+        0 => "No host has joined.".into(),
+        1..=TILES_MAX => String::new(),
+        _ => format!("{TILES_MAX} of {count} hosts, troubled ones first."),
+    };
+    Block::new("Hosts", Body::Grid(Vec::from_iter(groups))).footer(footer).with(ActionKind::Look.to("All", "/hosts"))
+}
+
+fn playground(state: &State) -> Block {
+    let busiest =
+        state.hosts().filter(|host| host.up_boot().is_some()).max_by_key(|host| state.instances_of(&host.id).count());
+    let mut buttons = Vec::new();
+    if let Some(host) = busiest.map(|host| &host.id) {
+        buttons.push(ActionKind::Post.to(format!("Cut the power of {host}"), format!("/demo/cut-power/{host}")));
+        buttons.push(ActionKind::Post.to(format!("Isolate {host}"), format!("/demo/isolate/{host}")));
+        let guest = state.instances_of(host).find(|row| row.state.dies_with_its_owner());
+        buttons.extend(
+            guest.map(|row| ActionKind::Post.to(format!("Kill {}", row.name), format!("/demo/kill-guest/{}", row.id))),
+        );
+    }
+    buttons.push(ActionKind::Post.to("Kill the leader", "/demo/kill-leader/now"));
+    buttons.push(ActionKind::Post.to("Repair everything", "/demo/repair/now"));
+    let note = Cell::buttons(buttons)
+        .advise("These buttons exist only in the demo. The pages of hosts and instances have them too.");
+    Block::new("Break the simulated fleet", Body::Notes(vec![note]))
+}

@@ -1,0 +1,106 @@
+//! Readiness: the doctor's report, the fencing devices, and what would follow if hosts died.
+
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::doctor::{Diagnosis, Severity};
+use quorumfence_node_client::view::device::DeviceView;
+use quorumfence_node_client::view::what_if::LossView;
+
+use super::{ROWS_MAX, Visit, hosts};
+use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text, time};
+use crate::service::what_if;
+
+fn grade(severity: Option<Severity>) -> Cell {
+    match severity {
+        None => Tone::Ok.cell("ok"),
+        Some(Severity::Warning) => Tone::Warn.cell("warning"),
+        Some(Severity::Stop) => Tone::Bad.cell("stop"),
+    }
+}
+
+fn report(diagnosis: &Diagnosis, when: &str) -> [Block; 2] {
+    let rows = diagnosis.checks.iter().map(|check| {
+        vec![text(check.name), grade(check.findings.iter().map(|finding| finding.grade).max()), text(&check.seen)]
+    });
+    let findings = diagnosis.grouped_findings();
+    let notes = findings.iter().take(ROWS_MAX).map(|finding| {
+        grade(Some(finding.grade))
+            .tone
+            .cell(sentence(&finding.what))
+            .advise(format!("{} {}", finding.meaning, finding.advice))
+    });
+    let mut notes = Vec::from_iter(notes);
+    notes.extend(notes.is_empty().then(|| Tone::Ok.cell("The doctor has found nothing.").advise("")));
+    let more = if findings.len() > ROWS_MAX { "There are more; 'quorumfence doctor' lists all." } else { "" };
+    [
+        Block::table("Checks", &["Check", "Result", "Seen"], rows, "")
+            .half()
+            .footer(format!("Examined at {when} UTC.")),
+        Block::new("Findings", Body::Notes(notes)).half().footer(more),
+    ]
+}
+
+pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure> {
+    let (snapshot, cluster) = (&*visit.snapshot, visit.cluster()?);
+    let waiting = |note| (Vec::new(), vec![Block::new("Checks", Body::Notes(vec![note]))]);
+    let (badges, mut blocks) = match visit.web.jobs.diagnosis(visit.web.client(&visit.session.user)).await {
+        None => waiting(
+            Tone::Idle.cell("The doctor is asking every controller.").advise("Reload the page if it does not update."),
+        ),
+        Some((_, Err(why))) => waiting(Tone::Bad.cell("The doctor could not look.").advise(sentence(&why))),
+        Some((when, Ok(diagnosis))) => {
+            let badge = if diagnosis.safe_to_arm { Tone::Ok.cell("safe to arm") } else { Tone::Bad.cell("not ready") };
+            (vec![badge], report(&diagnosis, &time(when)).into())
+        }
+    };
+    // Devices of the hosts that cannot be fenced come first.
+    let mut all = Vec::from_iter(
+        snapshot.state.hosts().flat_map(|host| (0..host.devices().count()).map(move |place| (host, place))),
+    );
+    all.sort_by_key(|(host, _)| {
+        snapshot.health.get(&host.id).and_then(|health| Some(health.readiness.as_ref()?.is_fenceable()))
+    });
+    blocks.push(visit.paged(&all, |page| {
+        let views = page.iter().filter_map(|(host, place)| {
+            DeviceView::all(host, snapshot.host(host).readiness.as_ref(), cluster).ok()?.into_iter().nth(*place)
+        });
+        hosts::device_table(&Vec::from_iter(views), true)
+    }));
+    Ok(Page {
+        badges,
+        actions: vec![ActionKind::Look.to("What if hosts die?", "/whatif")],
+        ..Page::new("Readiness", blocks)
+    })
+}
+
+pub(in crate::api::console) fn what_if(visit: &Visit) -> Result<Page, Failure> {
+    let mut field = visit.search_text("hosts", "Hosts that die at once").help("Names, separated by commas.");
+    let names = Vec::from_iter(field.value.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_lowercase));
+    let intro = text("Name one or more hosts.")
+        .advise("The recovery planner answers from the present state. Nothing is changed.");
+    let mut blocks = vec![Block::new("", Body::Notes(vec![intro]))];
+    match Some(names).filter(|names| !names.is_empty()).map(|names| what_if::of(&visit.snapshot.state, names)) {
+        None => {}
+        Some(Err(why)) => field.error = Some(sentence(why.to_string().trim_start_matches("field 'hosts': "))),
+        Some(Ok(reply)) => {
+            let losses = LossView::list(reply)?;
+            let notes = losses
+                .iter()
+                .map(|loss| if loss.recovers() { Tone::Ok } else { Tone::Bad }.cell(loss.summary()).advise(""));
+            let guests =
+                Vec::from_iter(losses.iter().flat_map(|loss| loss.guests.iter().map(move |guest| (loss, guest))));
+            let table = visit.paged(&guests, |guests| {
+                let rows = guests.iter().map(|(loss, guest)| {
+                    let tone = if guest.target.is_some() && loss.held.is_none() { Tone::Ok } else { Tone::Warn };
+                    vec![
+                        text(&guest.name).to(format!("/instances/{}", guest.instance)),
+                        link("hosts", &loss.host),
+                        tone.cell(loss.outcome(guest)),
+                    ]
+                });
+                Block::table("Guests", &["Guest", "Host", "Outcome"], rows, "No libvirt guest is affected.")
+            });
+            blocks = vec![Block::new("Hosts", Body::Notes(notes.collect())), table];
+        }
+    }
+    Ok(Page { filter: vec![field], is_still: true, ..Page::new("What if these hosts die?", blocks) })
+}

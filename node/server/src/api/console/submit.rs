@@ -1,0 +1,193 @@
+//! Requests that change something: forms and buttons.
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use quorumfence_node_client::client::secret;
+use quorumfence_node_client::view::fence_test::Tested;
+use quorumfence_node_client::{Exit, Failure};
+use serde_json::Value;
+use tokio::sync::oneshot;
+
+use super::form::{Field, Form, blame};
+use super::forms::Build;
+use super::page::{self, ActionKind, Block, FormView, Page, Tone, sentence};
+use super::pages::Visit;
+use super::{not_found, session};
+use crate::api::web::actions::devices;
+use crate::api::web::call::{Call, Done, Parameters};
+use crate::api::web::playground::Fault;
+use crate::api::web::{self, status_of};
+
+const STALE: &str = "Somebody changed this after you opened the form, so nothing was saved.";
+
+pub(super) async fn show(visit: Visit, build: Build) -> Response {
+    if let Some(refusal) = refuse_reader(&visit) {
+        return refusal;
+    }
+    match build(&visit) {
+        Ok(mut form) => {
+            if visit.uri.path() == "/cluster/arm" {
+                form.intro.extend(super::forms::cluster::arming_preview(&visit).await);
+            }
+            let revision = form.revision();
+            visit.render(StatusCode::OK, Shown::of(&form).page(form.fields, revision, Vec::new()))
+        }
+        Err(failure) => visit.respond(Err(failure)),
+    }
+}
+
+pub(super) async fn act(mut visit: Visit, body: Body, build: Build) -> Response {
+    let typed = match accept(&visit, body, true).await {
+        Ok(typed) => typed,
+        Err(refusal) => return *refusal,
+    };
+    visit.web.expire_snapshot().await;
+    visit.snapshot = visit.web.snapshot(&visit.session.user).await;
+    let mut form = match build(&visit) {
+        Ok(form) => form,
+        Err(failure) => return visit.respond(Err(failure)),
+    };
+    let (shown, revision, current) = (Shown::of(&form), form.revision(), form.fields.clone());
+    let body = form.fill(&typed);
+    let Form { mut fields, back, act, is_edit, .. } = form;
+    if typed.get("revision").map_or("", String::as_str) != revision {
+        // What was typed is named, but not put back: saving it unseen would undo the other change.
+        let differs = |(now, typed): &(&Field, &Field)| now.value != typed.value && !typed.is_secret() && is_edit;
+        let yours =
+            current.iter().zip(&fields).filter(differs).map(|(_, typed)| format!("{}: {}", typed.label, typed.value));
+        let yours = Vec::from_iter(yours).join("; ");
+        let next = if is_edit {
+            format!("The fields show the present values. You had: {yours}")
+        } else {
+            "Look again first.".into()
+        };
+        let fields = if is_edit { current } else { fields };
+        return visit.render(StatusCode::CONFLICT, shown.page(fields, revision, vec![STALE.into(), next]));
+    }
+    let Some(body) = body else {
+        let errors = vec!["Nothing was saved. Correct the marked fields.".into()];
+        return visit.render(StatusCode::BAD_REQUEST, shown.page(fields, revision, errors));
+    };
+    if is_edit && body.keys().all(|key| key == "reason") {
+        return finish(&visit, "nothing was changed", &back).await;
+    }
+    let identity = format!("{} {body:?} {}", visit.uri.path(), typed.get("request").cloned().unwrap_or_else(secret));
+    match act(call(&visit, &identity), Value::Object(body.clone())).await {
+        Ok(Done::Made(change)) => finish(&visit, &change.message, &back).await,
+        Ok(Done::Foreseen(_)) => unreachable!("forms make no dry run"),
+        Err(failure) => {
+            let is_input = !matches!(failure.exit, Exit::TimedOut | Exit::Unreachable);
+            let is_placed = is_input && blame(&mut fields, &body, &failure.message);
+            let first = if is_placed { "Nothing was saved. Correct the marked field." } else { &failure.message };
+            let errors =
+                std::iter::once(first).chain(failure.causes.iter().map(String::as_str)).map(sentence).collect();
+            visit.render(status_of(&failure), shown.page(fields, revision, errors))
+        }
+    }
+}
+
+/// The parts of a form that stay the same whatever is typed.
+struct Shown {
+    title: String,
+    intro: Vec<String>,
+    back: String,
+    is_dangerous: bool,
+    is_edit: bool,
+}
+
+impl Shown {
+    fn of(form: &Form) -> Self {
+        let (title, intro, back) = (form.title.clone(), form.intro.clone(), form.back.clone());
+        Self { title, intro, back, is_dangerous: form.is_dangerous(), is_edit: form.is_edit }
+    }
+
+    fn page(self, fields: Vec<Field>, revision: String, errors: Vec<String>) -> Page {
+        let Self { title, intro, back, is_dangerous, is_edit } = self;
+        let submit = if is_edit { "Save".into() } else { title.clone() };
+        let hidden = [("revision", revision), ("request", secret())];
+        let form = FormView { intro, errors, fields, hidden, submit, is_dangerous, back };
+        Page { is_still: true, ..Page::new(title, vec![Block::new("", page::Body::Form(form))]) }
+    }
+}
+
+fn call(visit: &Visit, identity: &str) -> Call {
+    Call::new(&visit.web, visit.session.user.clone(), visit.parameters.clone(), identity.as_bytes(), false)
+}
+
+fn refuse_reader(visit: &Visit) -> Option<Response> {
+    let why = "You are logged in read-only, so you cannot change anything. Ask an operator.";
+    (!visit.session.user.is_operator()).then(|| visit.refuse(StatusCode::FORBIDDEN, why, &[]))
+}
+
+/// Returns the fields of a request that this session's own page has sent.
+async fn accept(visit: &Visit, body: Body, needs_operator: bool) -> Result<Parameters, Box<Response>> {
+    let bytes = web::body(body).await.map_err(|(status, why)| visit.refuse(status, &why, &[]))?;
+    let typed: Parameters = form_urlencoded::parse(&bytes).into_owned().collect();
+    if visit.is_cross_site || !typed.get("csrf").is_some_and(|token| visit.session.has_csrf(token)) {
+        let why =
+            "This request did not come from a page of your present login, so nothing was done. Open the form again.";
+        return Err(visit.refuse(StatusCode::FORBIDDEN, why, &[]).into());
+    }
+    refuse_reader(visit).filter(|_| needs_operator).map_or(Ok(typed), |refusal| Err(refusal.into()))
+}
+
+async fn finish(visit: &Visit, message: &str, back: &str) -> Response {
+    visit.web.logins.swap_notice(&visit.session.secret, Some(sentence(message)));
+    visit.web.expire_snapshot().await;
+    Redirect::to(back).into_response()
+}
+
+pub(super) async fn test_devices(visit: Visit, body: Body) -> Response {
+    if let Err(refusal) = accept(&visit, body, true).await {
+        return *refusal;
+    }
+    let page = devices::read_power(&mut call(&visit, "")).await.and_then(Tested::list).map(|tests| {
+        let host = visit.parameter("host");
+        let is_whole = |level| tests.iter().filter(|test| test.level == level).all(|test| test.fenceable);
+        let can_fence = tests.iter().any(|test| is_whole(test.level));
+        let causes = Vec::from_iter(tests.iter().filter_map(Tested::cause)).join(" ");
+        Page {
+            badges: vec![if can_fence { Tone::Ok.cell("can be fenced") } else { Tone::Bad.cell("cannot be fenced") }],
+            actions: vec![ActionKind::Look.to(format!("Back to {host}"), format!("/hosts/{host}"))],
+            is_still: true,
+            ..Page::new(
+                format!("Fence test of {host}"),
+                vec![Block::listing("Nothing was switched", &tests).footer(causes)],
+            )
+        }
+    });
+    visit.respond(page)
+}
+
+pub(super) async fn break_demo(visit: Visit, body: Body) -> Response {
+    if let Err(refusal) = accept(&visit, body, true).await {
+        return *refusal;
+    }
+    let subject = visit.parameter("subject");
+    let fault = match visit.parameter("fault") {
+        "cut-power" => subject.parse().ok().map(Fault::CutPower),
+        "isolate" => subject.parse().ok().map(Fault::Isolate),
+        "kill-guest" => subject.parse().ok().map(Fault::KillGuest),
+        "kill-leader" => Some(Fault::KillLeader),
+        "repair" => Some(Fault::Repair),
+        _ => None,
+    };
+    let Some((demo, fault)) = visit.web.playground.as_ref().zip(fault) else {
+        return visit.respond(Err(not_found("page")));
+    };
+    let (reply, done) = oneshot::channel();
+    let done = if demo.try_send((fault, reply)).is_ok() { done.await.ok() } else { None };
+    match done.unwrap_or_else(|| Err("the demo is busy; try again".into())) {
+        Ok(message) => finish(&visit, &message, "/").await,
+        Err(why) => visit.respond(Err(Failure::new(Exit::Conflict, why))),
+    }
+}
+
+pub(super) async fn log_out(visit: Visit, body: Body) -> Response {
+    if let Err(refusal) = accept(&visit, body, false).await {
+        return *refusal;
+    }
+    visit.web.logins.end(&visit.session.secret);
+    (session::cookie(&visit.web, None), Redirect::to("/")).into_response()
+}

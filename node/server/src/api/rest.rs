@@ -1,0 +1,110 @@
+//! REST API: its routes. [`endpoint`] serves each one and describes it in the OpenAPI document.
+
+mod endpoint;
+mod events;
+mod openapi;
+mod reads;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::Method;
+
+use self::endpoint::Api;
+use super::web::Web;
+use super::web::actions::{cluster, devices, hosts, instances, segments};
+
+pub(super) const PREFIX: &str = "/api/v1";
+
+const POST: Method = Method::POST;
+const PUT: Method = Method::PUT;
+const PATCH: Method = Method::PATCH;
+const DELETE: Method = Method::DELETE;
+
+pub(super) fn routes() -> Router<Arc<Web>> {
+    let mut api = Api::default();
+    of_cluster(&mut api);
+    of_hosts(&mut api);
+    of_policy(&mut api);
+    of_access(&mut api);
+    api.finish()
+}
+
+fn of_cluster(api: &mut Api) {
+    api.read("/status", "Show the cluster's status", reads::status);
+    api.read("/doctor", "Check whether it is safe to arm", reads::doctor);
+    api.read("/whatif", "Show what would follow if hosts died", reads::what_if);
+    api.change(POST, "/arm", "Arm the cluster", cluster::arm);
+    api.change(POST, "/disarm", "Disarm the cluster", cluster::disarm);
+    api.change(POST, "/upgrade", "Raise the cluster version", cluster::upgrade);
+    api.read("/settings", "Show the settings", reads::settings);
+    api.change(PATCH, "/settings", "Change settings", cluster::set_settings);
+    api.read("/members", "List the controllers", reads::members);
+    api.change(POST, "/members/{controller}", "Change a controller's role", cluster::change_member);
+    api.change(POST, "/members/{controller}/lead", "Transfer the leadership", cluster::make_leader);
+    api.read("/events", "List events", events::list);
+    api.stream("/events/stream", "Follow events", events::follow);
+    api.read("/fences", "List fences", reads::fences);
+}
+
+fn of_hosts(api: &mut Api) {
+    api.read("/hosts", "List hosts", reads::hosts);
+    api.read("/hosts/{host}", "Show a host", reads::host);
+    api.read("/hosts/{host}/explanation", "Explain a host", reads::explain_host);
+    api.change(PATCH, "/hosts/{host}", "Enrol a host or change its enrolment", hosts::enrol);
+    api.change(DELETE, "/hosts/{host}", "Remove a host", hosts::remove);
+    api.change(POST, "/hosts/{host}/release", "Take a host out of its segment", hosts::release);
+    api.change(PUT, "/hosts/{host}/maintenance", "Start maintenance", hosts::start_maintenance);
+    api.change(DELETE, "/hosts/{host}/maintenance", "End maintenance", hosts::end_maintenance);
+    api.change(PUT, "/hosts/{host}/reserve", "Reserve a host or end that", hosts::reserve);
+    api.change(DELETE, "/hosts/{host}/quarantine", "End a quarantine", hosts::end_quarantine);
+    api.change(POST, "/hosts/{host}/drain", "Start a drain", hosts::drain);
+    api.read("/hosts/{host}/drain", "Show the drain that this controller runs", reads::drain);
+    api.change(POST, "/hosts/{host}/fence", "Fence a silent host", hosts::fence);
+    api.change(DELETE, "/hosts/{host}/fence", "Cancel a fence or a drill", hosts::cancel);
+    api.change(POST, "/hosts/{host}/confirm-dead", "Confirm that a host is off", hosts::confirm_dead);
+    api.change(POST, "/hosts/{host}/power-on", "Power a host on", hosts::power_on);
+    api.change(POST, "/hosts/{host}/power-off", "Power an empty host off", hosts::power_off);
+    api.change(POST, "/hosts/{host}/power-status", "Read a host's power", reads::power);
+    api.change(POST, "/hosts/{host}/fence-test", "Test a host's fencing devices", devices::test);
+    api.change(POST, "/hosts/{host}/drill", "Start a fence drill", hosts::drill);
+    api.read("/devices", "List fencing devices", reads::devices);
+    api.change(POST, "/hosts/{host}/devices", "Add a fencing device", devices::add);
+    api.change(PATCH, "/hosts/{host}/devices/{device}", "Change a fencing device", devices::set);
+    api.change(DELETE, "/hosts/{host}/devices/{device}", "Remove a fencing device", devices::remove);
+}
+
+fn of_policy(api: &mut Api) {
+    api.read("/segments", "List segments", reads::segments);
+    api.read("/segments/{segment}/recovery", "Show a segment's recovery rules", reads::recovery);
+    api.change(POST, "/segments", "Create a segment", segments::create);
+    api.change(PATCH, "/segments/{segment}", "Change a segment", segments::set);
+    api.change(DELETE, "/segments/{segment}", "Delete a segment", segments::delete);
+    api.read("/locations", "List locations", reads::locations);
+    api.change(POST, "/locations", "Create a location", segments::create_location);
+    api.change(PATCH, "/locations/{location}", "Change a location", segments::set_location);
+    api.change(DELETE, "/locations/{location}", "Delete a location", segments::delete_location);
+    api.read("/instances", "List instances", reads::instances);
+    api.read("/instances/{instance}", "Show an instance", reads::instance);
+    api.read("/instances/{instance}/explanation", "Explain an instance", reads::explain_instance);
+    api.change(PATCH, "/instances/{instance}", "Change an instance's policy", instances::set);
+    api.change(DELETE, "/instances/{instance}", "Forget an instance", instances::forget);
+    api.change(POST, "/instances/{instance}/start", "Start an instance", instances::start);
+    api.change(POST, "/instances/{instance}/stop", "Stop an instance", instances::stop);
+}
+
+fn of_access(api: &mut Api) {
+    api.read("/join-tokens", "List join tokens", reads::join_tokens);
+    api.change(POST, "/join-tokens", "Create a join token", cluster::create_join_token);
+    api.change(DELETE, "/join-tokens/{name}", "Revoke a join token", cluster::revoke_join_token);
+    api.read("/api-tokens", "List API tokens", reads::api_tokens);
+    api.change(DELETE, "/api-tokens/{name}", "Revoke an API token", cluster::revoke_api_token);
+    api.read("/certificates", "List certificates", reads::certificates);
+    api.change(POST, "/certificates/{member}/revoke", "Revoke a member's certificates", cluster::revoke_certificates);
+    api.change(POST, "/certificates/{member}/rotate", "Have a certificate renewed", cluster::rotate_certificates);
+    api.read("/authority", "Show the certificate authority", reads::authority);
+    api.read("/notify-targets", "List notification targets", reads::targets);
+    api.change(PUT, "/notify-targets/{name}", "Set a notification target", cluster::set_target);
+    api.change(DELETE, "/notify-targets/{name}", "Remove a notification target", cluster::remove_target);
+    api.change(POST, "/notify-targets/{name}/test", "Send a test notification", cluster::send_test);
+}

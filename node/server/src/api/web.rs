@@ -1,0 +1,170 @@
+//! The console's port: what the console and the REST API share.
+//!
+//! Pages are rendered from a [`Snapshot`] of this controller. Every change, and every read of the REST API, goes to the
+//! service layer by the command line's own client, on the user's behalf. So it finds the leader, is retried across an
+//! election, and is authorized and audited as a command is.
+
+pub(super) mod actions;
+mod backend;
+pub(super) mod call;
+pub(super) mod jobs;
+pub mod playground;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::map_response;
+use axum::response::Response;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::read;
+use quorumfence_node_client::{Exit, Failure};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+pub use self::backend::{Backend, Credential};
+use self::jobs::Jobs;
+use self::playground::FaultSender;
+use super::{console, rest};
+use crate::service::User;
+use crate::service::logins::Logins;
+use crate::service::snapshot::Snapshot;
+
+/// Size limit of a request's body.
+const BODY_BYTES_MAX: usize = 64 * 1024;
+
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// As the command line's default.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A page does without what only the leader knows, rather than wait longer than this.
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// All consoles share a snapshot for this long, so their number does not matter to the state's lock.
+const SNAPSHOT_LIFE: Duration = Duration::from_secs(1);
+
+/// Concurrent requests of each kind. Reads have their own, so that they cannot keep an operator from disarming.
+const READS_MAX: usize = 4;
+const CHANGES_MAX: usize = 32;
+pub(super) const STREAMS_MAX: usize = 64;
+
+const HEADERS: [(&str, &str); 4] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; \
+         base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("referrer-policy", "no-referrer"),
+    ("cache-control", "no-store"),
+];
+
+/// The state of one console and its REST API.
+#[derive(Debug)]
+pub(crate) struct Web {
+    pub(crate) logins: Arc<Logins>,
+    backend: Mutex<Arc<dyn Backend>>,
+    /// The client whose connections all requests share, and the certificate and addresses that it was made for.
+    connections: Mutex<Option<(String, Client)>>,
+    snapshot: tokio::sync::Mutex<Option<(Option<Instant>, Arc<Snapshot>)>>,
+    pub(super) jobs: Jobs,
+    pub(super) failed_logins: console::session::FailedLogins,
+    pub(super) reads: Semaphore,
+    pub(super) changes: Semaphore,
+    pub(super) streams: Arc<Semaphore>,
+    /// Only the demo has one.
+    pub(super) playground: Option<FaultSender>,
+}
+
+impl Web {
+    pub(crate) fn new(backend: Arc<dyn Backend>, url: String, playground: Option<FaultSender>) -> Arc<Self> {
+        Arc::new(Self {
+            logins: Arc::new(Logins::new(url)),
+            backend: Mutex::new(backend),
+            connections: Mutex::default(),
+            snapshot: tokio::sync::Mutex::default(),
+            jobs: Jobs::default(),
+            failed_logins: Default::default(),
+            reads: Semaphore::new(READS_MAX),
+            changes: Semaphore::new(CHANGES_MAX),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            playground,
+        })
+    }
+
+    pub(crate) fn routes(self: &Arc<Self>) -> Router {
+        console::routes().nest(rest::PREFIX, rest::routes()).layer(map_response(secure)).with_state(Arc::clone(self))
+    }
+
+    pub(super) fn backend(&self) -> Arc<dyn Backend> {
+        Arc::clone(&lock(&self.backend))
+    }
+
+    /// Returns a client that acts for a user.
+    pub(super) fn client(&self, user: &User) -> Client {
+        let (context, leader) = self.backend().context();
+        let key = format!("{}{:?}", context.identity.certificate_pem(), context.controllers);
+        let mut shared = lock(&self.connections);
+        shared.take_if(|(known, _)| *known != key);
+        let (_, client) = shared.get_or_insert_with(|| (key, Client::new(context, Default::default(), CALL_TIMEOUT)));
+        client.on_behalf_of(user.peer.clone().into(), user.as_of, leader).patient()
+    }
+
+    /// Returns a recent snapshot.
+    pub(super) async fn snapshot(&self, user: &User) -> Arc<Snapshot> {
+        let mut kept = self.snapshot.lock().await;
+        if let Some((Some(taken), snapshot)) = &*kept
+            && taken.elapsed() < SNAPSHOT_LIFE
+        {
+            return Arc::clone(snapshot);
+        }
+        let mut snapshot = self.backend().snapshot(kept.take().map(|(_, earlier)| earlier)).await;
+        if snapshot.leader.is_some_and(|leader| leader != snapshot.controller)
+            && let Ok(Ok(members)) = timeout(LEADER_TIMEOUT, read::members(&mut self.client(user), false)).await
+        {
+            snapshot.members = members;
+        }
+        Arc::clone(&kept.insert((Some(Instant::now()), Arc::new(snapshot))).1)
+    }
+
+    /// Makes the next snapshot show every change that is committed by now.
+    pub(super) async fn expire_snapshot(&self) {
+        self.snapshot.lock().await.iter_mut().for_each(|(taken, _)| *taken = None);
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn secure(mut response: Response) -> Response {
+    for (name, value) in HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Reads a request's body within its limits.
+pub(super) async fn body(body: Body) -> Result<Bytes, (StatusCode, String)> {
+    match timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
+        Ok(Ok(bytes)) => Ok(bytes),
+        Ok(Err(_)) => {
+            Err((StatusCode::PAYLOAD_TOO_LARGE, format!("a request's body has at most {BODY_BYTES_MAX} bytes")))
+        }
+        Err(_) => Err((StatusCode::REQUEST_TIMEOUT, "the request's body did not arrive within 10 s".into())),
+    }
+}
+
+pub(super) fn status_of(failure: &Failure) -> StatusCode {
+    match failure.exit {
+        Exit::Usage => StatusCode::BAD_REQUEST,
+        Exit::NotFound => StatusCode::NOT_FOUND,
+        Exit::Held | Exit::Conflict => StatusCode::CONFLICT,
+        Exit::TimedOut => StatusCode::GATEWAY_TIMEOUT,
+        Exit::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
+        Exit::Failed => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}

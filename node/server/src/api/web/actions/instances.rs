@@ -1,0 +1,85 @@
+//! Actions on instances. A request is committed, and the guest's agent carries it out afterwards.
+
+use quorumfence_machine::{Change, GuestAction, PRIORITY_MAX, RESTARTS_MAX, StateKind, TagChange};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::guest::Guest;
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::{Because, Justified};
+use crate::api::web::call::{Call, Done, invalid};
+
+/// What is left out stays as it is.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct InstancePatch {
+    /// Whether it is recovered when its host dies.
+    ha_enabled: Option<bool>,
+    /// Higher starts first.
+    #[schema(maximum = 1000)]
+    priority: Option<u16>,
+    /// The host-local state that a recovery may leave behind: tpm, nvram, media, device and disk.
+    may_lose: Option<Vec<String>>,
+    cluster_autostart: Option<bool>,
+    max_restart_attempts: Option<u32>,
+    /// Whether it is checked through its guest agent.
+    heartbeat: Option<bool>,
+    /// For the audit trail.
+    #[serde(default)]
+    reason: String,
+}
+
+pub(crate) async fn set(call: Call, given: InstancePatch) -> Result<Done, Failure> {
+    if given.priority > Some(PRIORITY_MAX) {
+        return Err(invalid("priority", format!("give 0 to {PRIORITY_MAX}")));
+    }
+    if given.max_restart_attempts > Some(RESTARTS_MAX) {
+        return Err(invalid("maxRestartAttempts", format!("give 0 to {RESTARTS_MAX}")));
+    }
+    let kinds =
+        |kinds: Vec<String>| if kinds.is_empty() { Ok([].into()) } else { StateKind::parse_list(&kinds.join(",")) };
+    let change = TagChange {
+        enabled: given.ha_enabled,
+        priority: given.priority,
+        may_lose: given.may_lose.map(kinds).transpose().map_err(|why| invalid("mayLose", why))?,
+        autostart: given.cluster_autostart,
+        max_restarts: given.max_restart_attempts,
+        heartbeat: given.heartbeat,
+    };
+    if change == TagChange::default() {
+        return Err(Failure::new(quorumfence_node_client::Exit::Usage, "give at least one value to change"));
+    }
+    request(call, GuestAction::Tag(change), &given.reason).await
+}
+
+pub(crate) async fn start(call: Call, Because { reason }: Because) -> Result<Done, Failure> {
+    request(call, GuestAction::Start, &reason).await
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Stop {
+    /// Destroys the guest instead of shutting it down.
+    #[serde(default)]
+    force: bool,
+    /// For the audit trail.
+    #[serde(default)]
+    reason: String,
+}
+
+pub(crate) async fn stop(call: Call, Stop { force, reason }: Stop) -> Result<Done, Failure> {
+    request(call, if force { GuestAction::Destroy } else { GuestAction::Shutdown }, &reason).await
+}
+
+async fn request(mut call: Call, action: GuestAction, reason: &str) -> Result<Done, Failure> {
+    let guest = call.path::<Guest>("instance")?.find(&mut call.client).await?;
+    let message = format!("requested {action} for {}", guest.name);
+    call.commit(Change::InstanceRequest { instance: guest.id, action }, reason).await?;
+    call.done(message)
+}
+
+pub(crate) async fn forget(mut call: Call, Justified { reason }: Justified) -> Result<Done, Failure> {
+    let instance = call.path::<Guest>("instance")?.id(&mut call.client).await?;
+    call.commit(Change::InstanceForget { instance }, &reason.0).await?;
+    call.done(format!("instance {instance} is forgotten"))
+}

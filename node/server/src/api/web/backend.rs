@@ -1,0 +1,77 @@
+//! The controller behind a console. A trait object, so that the pages are compiled once for all environments.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use hmac::{Hmac, Mac};
+use quorumfence_machine::ControllerId;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::operator::Context;
+use quorumfence_raft::Clock;
+use sha2::Sha256;
+
+use crate::service::logins::Logins;
+use crate::service::snapshot::Snapshot;
+use crate::service::{Node, User, api_tokens};
+
+/// What a console needs of its controller.
+pub trait Backend: Debug + Send + Sync {
+    /// Takes a snapshot.
+    fn snapshot(self: Arc<Self>, earlier: Option<Arc<Snapshot>>) -> BoxFuture<'static, Snapshot>;
+
+    /// Returns this controller's certificate with the members' addresses, and the leader.
+    fn context(&self) -> (Context, Option<ControllerId>);
+
+    /// Returns the user behind a credential that is still valid.
+    fn authenticate(&self, credential: Credential<'_>) -> Option<User>;
+
+    /// Returns a hash that is the same at every controller, and that nobody else can compute.
+    fn keyed_hash(&self, data: &[u8]) -> [u8; 32];
+
+    /// Lets `quorumfence console login` make links at this controller.
+    fn offer(&self, logins: Arc<Logins>);
+}
+
+/// What a request shows.
+#[expect(missing_debug_implementations, reason = "it holds a secret")]
+pub enum Credential<'a> {
+    /// A bearer token.
+    ApiToken(&'a str),
+    /// The user of a console session.
+    Session(User),
+}
+
+impl<E: Environment> Backend for Node<E> {
+    fn snapshot(self: Arc<Self>, earlier: Option<Arc<Snapshot>>) -> BoxFuture<'static, Snapshot> {
+        Snapshot::take(self, earlier).boxed()
+    }
+
+    fn context(&self) -> (Context, Option<ControllerId>) {
+        let raft = self.controller.replica().status();
+        let context = Context {
+            cluster_name: self.description.cluster_name.clone(),
+            cluster: self.description.cluster,
+            identity: Clone::clone(&self.identity.get()),
+            controllers: raft.voters.iter().chain(&raft.learners).map(|peer| (peer.id, peer.address.clone())).collect(),
+        };
+        (context, raft.leader.map(|leader| leader.id))
+    }
+
+    fn authenticate(&self, credential: Credential<'_>) -> Option<User> {
+        self.controller.replica().read(|state| match credential {
+            Credential::ApiToken(token) => api_tokens::authenticate(state, token, self.clock.wall()),
+            Credential::Session(user) => (!user.is_revoked(state)).then_some(user),
+        })
+    }
+
+    fn keyed_hash(&self, data: &[u8]) -> [u8; 32] {
+        let mac = Hmac::<Sha256>::new_from_slice(self.cluster_key.expose()).expect("HMAC takes a key of any length");
+        mac.chain_update(b"quorumfence web request:").chain_update(data).finalize().into_bytes().into()
+    }
+
+    fn offer(&self, logins: Arc<Logins>) {
+        self.console.send_replace(Some(logins));
+    }
+}

@@ -1,0 +1,154 @@
+//! Notification messages: which events are sent, and in what words.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{
+    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, NotifyTarget, RestartEnding, State, Stay,
+    WallMillis,
+};
+use serde::Serialize;
+
+use crate::service::view::event_filter::{hosts_of, instance_of};
+
+const HOST_DOWN: &str = "host.down";
+const HOST_FENCED: &str = "host.fenced";
+const HOST_UP: &str = "host.up";
+const EVACUATED: &str = "instance.evacuated";
+const RESTARTED: &str = "instance.restarted";
+const PARKED: &str = "instance.parked";
+const DOUBLE_RUN: &str = "instance.double_run";
+pub(super) const PERSON_NEEDED: &str = "person.needed";
+
+/// What a target can subscribe to, most urgent first.
+pub(crate) const TOPICS: [&str; 8] =
+    [DOUBLE_RUN, PERSON_NEEDED, PARKED, HOST_DOWN, HOST_FENCED, RESTARTED, EVACUATED, HOST_UP];
+
+/// One notification. The serialized fields are a CloudEvent's `data`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Message {
+    #[serde(skip)]
+    pub(super) topic: &'static str,
+    /// The same for each delivery of one event.
+    #[serde(skip)]
+    pub(super) id: String,
+    #[serde(skip)]
+    pub(super) time: WallMillis,
+    #[serde(rename = "message")]
+    pub(super) text: String,
+    pub(super) host: Option<String>,
+    pub(super) instance: Option<String>,
+    pub(super) instance_name: Option<String>,
+}
+
+impl Message {
+    pub(crate) fn new(topic: &'static str, id: String, time: WallMillis, text: String) -> Self {
+        Self { topic, id, time, text, host: None, instance: None, instance_name: None }
+    }
+
+    fn of(topic: &'static str, record: &EventRecord) -> Self {
+        let host = hosts_of(&record.event).into_iter().flatten().next().map(ToString::to_string);
+        let advice = match (topic, &host) {
+            (PERSON_NEEDED | DOUBLE_RUN | PARKED, Some(host)) => format!(". See 'quorumfence explain host {host}'."),
+            _ => String::new(),
+        };
+        // The log index is there because a restored cluster uses event numbers again.
+        let id = format!("{}-{}", record.at.0, record.sequence);
+        Self {
+            instance: instance_of(&record.event).map(|id| id.to_string()),
+            instance_name: record.instance_name.clone().into_set(),
+            host,
+            ..Self::new(topic, id, record.wall, record.message() + &advice)
+        }
+    }
+}
+
+pub(super) fn is_wanted(target: &NotifyTarget, topic: &str) -> bool {
+    target.topics.is_empty() || target.topics.contains(topic)
+}
+
+/// Returns whether a Nova server that stays on a dead host should have moved.
+pub(crate) fn is_unwanted(why: Stay) -> bool {
+    !matches!(why, Stay::OptedOut | Stay::NotOptedIn | Stay::Deleted | Stay::HostIsBack)
+}
+
+/// Returns at most `most` messages that follow a target's cursor, and the last event that they cover.
+pub(crate) fn pending(state: &State, target: &NotifyTarget, most: usize) -> (Vec<Message>, u64) {
+    let (mut messages, mut through) = (Vec::new(), target.cursor);
+    let returns = LazyCell::new(|| returns(state));
+    for record in state.events_from(target.cursor + 1) {
+        if messages.len() >= most {
+            break;
+        }
+        if record.sequence > through + 1 {
+            let (first, last) = (through + 1, record.sequence - 1);
+            let text =
+                format!("events {first} to {last} were pruned before they could be sent; see 'quorumfence status'");
+            messages.push(Message::new(PERSON_NEEDED, format!("pruned-{first}"), record.wall, text));
+        }
+        let topic =
+            topic(state, record, || returns.contains(&record.sequence)).filter(|topic| is_wanted(target, topic));
+        messages.extend(topic.map(|topic| Message::of(topic, record)));
+        through = record.sequence;
+    }
+    (messages, through)
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "most events are not sent")]
+fn topic(state: &State, record: &EventRecord, ends_failure: impl Fn() -> bool) -> Option<&'static str> {
+    Some(match &record.event {
+        Event::HostLost { .. } => HOST_DOWN,
+        Event::HostFenced { .. } => HOST_FENCED,
+        Event::HostRegained { .. } => HOST_UP,
+        Event::HostAdmitted { .. } if ends_failure() => HOST_UP,
+        Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. } => EVACUATED,
+        Event::InstanceChanged { what: GuestEvent::Done(action), .. } if action.is_remedy() => RESTARTED,
+        Event::RecoveryPlanned { to: Destination::Parked(_), .. }
+        | Event::InstanceChanged { what: GuestEvent::KeepsCrashing(_), .. } => PARKED,
+        Event::InstanceStays { why, .. } if is_unwanted(*why) => PARKED,
+        Event::NotificationSettled { finding: Finding::Instance { instance, ending }, .. }
+            if state.instance(instance).is_none() =>
+        {
+            nova_topic(*ending)?
+        }
+        Event::InstanceStray { .. } => DOUBLE_RUN,
+        Event::FenceNeedsHuman { .. }
+        | Event::StormBrakeClosed { .. }
+        | Event::EvacuationUnknown { .. }
+        | Event::HostChanged { what: HostEvent::FencedBootHeard | HostEvent::PowerFailed { .. }, .. } => PERSON_NEEDED,
+        _ => return None,
+    })
+}
+
+/// A libvirt guest has events of its own for the same.
+fn nova_topic(ending: RestartEnding) -> Option<&'static str> {
+    match ending {
+        RestartEnding::Restarted => Some(RESTARTED),
+        RestartEnding::Moved => Some(EVACUATED),
+        RestartEnding::NotMoved
+        | RestartEnding::Failed
+        | RestartEnding::Refused
+        | RestartEnding::KeepsCrashing
+        | RestartEnding::TooMany
+        | RestartEnding::Expired
+        | RestartEnding::TooOld => Some(PARKED),
+        RestartEnding::NotOptedIn
+        | RestartEnding::Gone
+        | RestartEnding::LeftAlone
+        | RestartEnding::Held
+        | RestartEnding::HostFailed => None,
+    }
+}
+
+/// Returns the numbers of the admissions that end a failure. The first one of a new host does not.
+fn returns(state: &State) -> BTreeSet<u64> {
+    let mut down: BTreeSet<&HostId> = BTreeSet::new();
+    let ends = state.events_from(0).filter(|record| {
+        if let Event::HostLost { host, .. } | Event::HostFenced { host, .. } = &record.event {
+            down.insert(host);
+        }
+        matches!(&record.event, Event::HostRegained { host } | Event::HostAdmitted { host, .. } if down.remove(host))
+    });
+    ends.map(|record| record.sequence).collect()
+}

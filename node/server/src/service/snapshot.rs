@@ -1,0 +1,97 @@
+//! Snapshot: a copy of the state with one controller's observations. The console renders from it, so that no page holds
+//! the state's lock or needs a quorum.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::{
+    ControllerId, GuestProblem, Host, HostId, Instance, LogIndex, Millis, Report, State, WallMillis,
+};
+use quorumfence_node_core::controller::HostHealth;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb;
+use quorumfence_raft::Clock;
+use tokio::time::timeout;
+
+use super::problems::{self, Now, Problems};
+use super::{Node, hosts, incidents, instances, members};
+
+/// A quorum that has not confirmed the state within this time counts as lost.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What one controller knows at one moment.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub(crate) state: Arc<State>,
+    pub(crate) guest_problems: Arc<Vec<GuestProblem>>,
+    pub(crate) controller: ControllerId,
+    pub(crate) leader: Option<ControllerId>,
+    /// No quorum has confirmed the state.
+    pub(crate) is_stale: bool,
+    pub(crate) taken: WallMillis,
+    pub(crate) members: Vec<pb::Member>,
+    pub(crate) health: BTreeMap<HostId, HostHealth>,
+    pub(crate) problems: Problems,
+    /// How long each lost host had been silent here, by the entry that found it lost.
+    pub(crate) silences: BTreeMap<(LogIndex, HostId), Millis>,
+    report: Arc<Report>,
+    hypervisors_down: BTreeSet<HostId>,
+    key: ClusterKey,
+}
+
+impl Snapshot {
+    /// Takes a snapshot. The state of `earlier` is used again if no entry was applied since.
+    pub(crate) async fn take<E: Environment>(node: Arc<Node<E>>, earlier: Option<Arc<Self>>) -> Self {
+        let has_leader = node.controller.replica().status().leader.is_some();
+        let is_stale = !has_leader || !matches!(timeout(CONFIRM_TIMEOUT, node.linearizable()).await, Ok(Ok(_)));
+        let taken = tokio::task::spawn_blocking(move || Self::of(&node, earlier, is_stale)).await;
+        taken.expect("copying does not panic")
+    }
+
+    fn of<E: Environment>(node: &Node<E>, earlier: Option<Arc<Self>>, is_stale: bool) -> Self {
+        let (replica, applied) = (node.controller.replica(), |state: &State| state.cluster().map(|row| row.applied));
+        let (state, guest_problems) = match earlier.filter(|old| applied(&old.state) == replica.read(applied)) {
+            Some(old) => (Arc::clone(&old.state), Arc::clone(&old.guest_problems)),
+            None => {
+                let state = replica.read(State::clone);
+                let problems = state.guest_problems();
+                (Arc::new(state), Arc::new(problems))
+            }
+        };
+        let health = node.controller.health_by_host();
+        Self {
+            problems: problems::of_all(&state, &health, Now::estimated(node, &state)),
+            controller: node.description.controller,
+            leader: replica.status().leader.map(|leader| leader.id).filter(|_| !is_stale),
+            taken: node.clock.wall(),
+            members: members::reports(node),
+            silences: incidents::silences(&node.controller.timeline_from(0)),
+            report: Arc::clone(&node.controller.report().borrow()),
+            hypervisors_down: node.controller.hypervisors_down(),
+            key: node.cluster_key.clone(),
+            state,
+            guest_problems,
+            is_stale,
+            health,
+        }
+    }
+
+    /// Returns a host as `host show` reports it. Only the leader has reasons.
+    pub(crate) fn host(&self, host: &Host) -> pb::HostReport {
+        let (unseen, found) = (HostHealth::default(), self.problems.get(&host.id).map_or(&[][..], Vec::as_slice));
+        let fence = hosts::FenceFacts::of(&self.state, host);
+        hosts::host_report(host.clone(), self.health.get(&host.id).unwrap_or(&unseen), &self.report, found, fence)
+    }
+
+    /// Returns an instance as `instance show` reports it.
+    pub(crate) fn instance(&self, row: &Instance) -> pb::Instance {
+        instances::redacted(&self.key, row.clone(), instances::presence(&self.state, &self.hypervisors_down, row))
+    }
+
+    /// Returns where an instance could be recovered, with at most `most` targets and as many obstacles.
+    pub(crate) fn targets(&self, row: &Instance, most: usize) -> pb::InstanceTargetsReply {
+        instances::targets_of(&self.state, &self.hypervisors_down, row, most)
+    }
+}

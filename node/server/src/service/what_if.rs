@@ -1,0 +1,35 @@
+//! What would follow if some hosts died now.
+
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{HostId, State, what_if};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::{convert, pb};
+
+use super::{Caller, Error, Node, hosts, view};
+
+/// The planner's work grows with the guests of these hosts times the size of their segments.
+const HOSTS_MAX: usize = 64;
+
+/// Runs the planner on a copy of the state, so that it delays no entry.
+pub async fn show<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::WhatIfRequest,
+) -> Result<pb::WhatIfReply, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(request.local).await?;
+    let state = node.controller.replica().read(State::clone);
+    let planned = tokio::task::spawn_blocking(move || of(&state, request.hosts)).await;
+    planned.map_err(|error| Error::Internal(error.to_string()))?
+}
+
+pub(crate) fn of(state: &State, names: Vec<String>) -> Result<pb::WhatIfReply, Error> {
+    if !(1..=HOSTS_MAX).contains(&names.len()) {
+        return Err(Error::InvalidArgument(format!("name 1 to {HOSTS_MAX} hosts")));
+    }
+    let lost = names.into_iter().map(|name| convert::name(name, "hosts")).collect::<Result<BTreeSet<HostId>, _>>()?;
+    lost.iter().try_for_each(|id| hosts::known(state, id).map(drop))?;
+    let losses = what_if(state, &lost).into_iter().map(|loss| view::what_if::message(state, loss));
+    Ok(pb::WhatIfReply { losses: losses.collect() })
+}

@@ -1,0 +1,54 @@
+//! `quorumfence console`
+
+use quorumfence_machine::ControllerId;
+use quorumfence_node_client::output::{self, Printed};
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_proto::pb;
+use serde::Serialize;
+
+use crate::cli::Globals;
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub enum Verb {
+    /// Print a link that logs a browser in under your name and role. It works once, within ten minutes.
+    Login {
+        /// The controller whose console to open [default: the first that serves one].
+        #[arg(long)]
+        controller: Option<ControllerId>,
+    },
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Link {
+    controller: ControllerId,
+    url: String,
+    valid_ms: u64,
+}
+
+impl Printed for Link {
+    const KIND: &'static str = "ConsoleLink";
+}
+
+impl Verb {
+    pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
+        let Self::Login { controller } = self;
+        let mut client = globals.client()?;
+        // The context file may be older than a controller. The local read needs no quorum.
+        let members = super::member::listed(&mut client, true).await?;
+        client.learn(&Vec::from_iter(members.iter().filter_map(|member| member.peer.clone())));
+        let all = members.iter().filter_map(|member| Some(ControllerId(member.peer.as_ref()?.id)));
+        let mut causes = Vec::new();
+        for id in controller.map_or_else(|| Vec::from_iter(all), |id| vec![id]) {
+            match client.ask(id, |mut stub| async move { stub.console_login(pb::Unit {}).await }).await {
+                Ok(pb::ConsoleLoginReply { url, valid_ms }) => {
+                    let link = Link { controller: id, url, valid_ms };
+                    return output::print_line(globals.output, &link, |link| format!("{}\n", link.url));
+                }
+                Err(failure) => causes.push(format!("{id}: {}", failure.message)),
+            }
+        }
+        Err(Failure { causes, ..Failure::new(Exit::Failed, "no controller gave a link to its console") })
+    }
+}

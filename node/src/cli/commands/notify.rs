@@ -1,0 +1,180 @@
+//! `quorumfence notify`
+
+use std::path::PathBuf;
+
+use quorumfence_drivers::input;
+use quorumfence_machine::{IntegrationChange, IntegrationId};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::{self, Printed};
+use quorumfence_node_client::view::integration::NotifyTargetView;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure, rpc};
+use quorumfence_proto::pb;
+use serde::Serialize;
+
+use super::api_token::RemoveArgs;
+use crate::cli::Globals;
+use crate::cli::confirm::ReasonArgs;
+use crate::cli::listing::TableArgs;
+
+/// Size limit of each file that is read.
+const FILE_BYTES_MAX: u64 = 12 * 1024;
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub enum Verb {
+    /// Add a notification target, or replace the one of that name.
+    Set(SetArgs),
+    /// List the targets, and what they have not got yet.
+    List(TableArgs),
+    /// Send a test message from every controller, since any may become the leader.
+    Test {
+        /// The target.
+        name: IntegrationId,
+    },
+    /// Remove a target.
+    Remove(RemoveArgs),
+}
+
+/// Arguments of `notify set`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("address").required(true))]
+#[command(
+    after_help = "Topics: host.down, host.fenced, host.up, instance.evacuated, instance.restarted, instance.parked, \
+    instance.double_run and person.needed.\n\n\
+    Examples:\n  quorumfence notify set pager --protocol webhook --url https://pager.example.org/hook --secret-file signing.key\n  \
+    quorumfence notify set chat --protocol slack --url-file slack.url\n  \
+    quorumfence notify set ops --protocol mail --url smtp+starttls://mail.example.org --from ha@example.org --to ops@example.org"
+)]
+pub struct SetArgs {
+    /// The target's name.
+    name: IntegrationId,
+    /// How messages are sent.
+    #[arg(long, value_enum)]
+    protocol: Protocol,
+    /// Where they go: https:// or http://; for mail smtp+starttls://, smtps:// or smtp://.
+    #[arg(long, group = "address")]
+    url: Option<String>,
+    /// A file with the URL, where that is a secret; - is standard input.
+    #[arg(long, group = "address", value_name = "FILE")]
+    url_file: Option<PathBuf>,
+    /// A file with a webhook's signing key or the SMTP password; - is standard input.
+    #[arg(long, value_name = "FILE", required_if_eq("protocol", "webhook"))]
+    secret_file: Option<PathBuf>,
+    /// The SMTP user.
+    #[arg(long, requires = "secret_file")]
+    user: Option<String>,
+    /// The sender of the mail.
+    #[arg(long, value_name = "ADDRESS", required_if_eq("protocol", "mail"))]
+    from: Option<String>,
+    /// A recipient of the mail; may be repeated.
+    #[arg(long, value_name = "ADDRESS", required_if_eq("protocol", "mail"))]
+    to: Vec<String>,
+    /// CA certificates (PEM) to trust beside the system's.
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Send only these topics [default: all].
+    #[arg(long, value_delimiter = ',')]
+    topic: Vec<String>,
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Protocol {
+    /// Signed CloudEvents.
+    Webhook,
+    /// An incoming webhook of Slack or a compatible service.
+    Slack,
+    /// SMTP.
+    Mail,
+}
+
+#[derive(Serialize)]
+struct Tested {
+    controller: u64,
+    /// Null if the target accepted the message.
+    failure: Option<String>,
+}
+
+impl Printed for Tested {
+    const KIND: &'static str = "NotifyTest";
+}
+
+impl Verb {
+    pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
+        match self {
+            Self::Set(args) => set(args, globals).await,
+            Self::List(display) => display.print(globals, list).await,
+            Self::Test { name } => send_test(&name, globals).await,
+            Self::Remove(args) => args.run(globals, IntegrationChange::TargetRemove, "removed").await,
+        }
+    }
+}
+
+fn read(file: Option<&PathBuf>) -> Result<String, Failure> {
+    let Some(file) = file else { return Ok(String::new()) };
+    let text = input::argument_text(file, FILE_BYTES_MAX)
+        .map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}", file.display())).because(Some(&error)))?;
+    Ok(text.trim_end_matches(['\r', '\n']).into())
+}
+
+async fn set(args: SetArgs, globals: &Globals) -> Result<(), Failure> {
+    let kind = match args.protocol {
+        Protocol::Webhook => pb::TargetKind::Webhook,
+        Protocol::Slack => pb::TargetKind::Slack,
+        Protocol::Mail => pb::TargetKind::Mail,
+    };
+    let target = pb::ClearTarget {
+        kind: kind.into(),
+        url: args.url.map_or_else(|| read(args.url_file.as_ref()), Ok)?,
+        secret: read(args.secret_file.as_ref())?,
+        user: args.user.unwrap_or_default(),
+        from: args.from.unwrap_or_default(),
+        to: args.to,
+        ca_pem: read(args.ca_file.as_ref())?,
+    };
+    let (mut client, name) = (globals.client()?, args.name);
+    let request = pb::NotifySetRequest {
+        mutation: Some(args.why.mutation()),
+        id: name.to_string(),
+        target: Some(target),
+        topics: args.topic,
+    };
+    let at = rpc!(client.change, notify_set, request)?.at;
+    print_change(
+        globals.output,
+        at,
+        format!("notification target {name} is set; 'quorumfence notify test {name}' tries it"),
+    )
+}
+
+async fn list(client: &mut Client) -> Result<Vec<NotifyTargetView>, Failure> {
+    let reply = rpc!(client.read, notify_list, pb::ReadRequest { local: false })?;
+    reply.targets.into_iter().map(NotifyTargetView::of).collect()
+}
+
+async fn send_test(name: &IntegrationId, globals: &Globals) -> Result<(), Failure> {
+    let mut client = globals.client()?;
+    if list(&mut client).await?.iter().all(|target| target.name != name.as_str()) {
+        return Err(Failure::new(Exit::NotFound, format!("there is no notification target {name}")));
+    }
+    let members = super::member::listed(&mut client, false).await?;
+    let members = members.iter().filter(|member| member.role() != pb::MemberRole::Outside);
+    let request = &pb::IntegrationRequest { mutation: None, id: name.to_string() };
+    // Inside a success, a refusal keeps the controller's own words.
+    let send =
+        |mut stub: quorumfence_node_client::client::Stub| async move { Ok(stub.notify_test(request.clone()).await) };
+    let answers = client.among(members.filter_map(|member| member.peer.as_ref())).each(send).await;
+    let results = Vec::from_iter(answers.into_iter().map(|(id, answer)| {
+        let failure = answer.and_then(|answer| Ok(answer?)).err().map(|failure| failure.message);
+        Tested { controller: id.0, failure }
+    }));
+    let line =
+        |one: &Tested| format!("controller-{}: {}\n", one.controller, one.failure.as_deref().unwrap_or("accepted"));
+    output::print(globals.output, &results, |results| results.iter().map(line).collect())?;
+    if results.iter().any(|one| one.failure.is_some()) {
+        return Err(Failure::new(Exit::Failed, format!("not every controller can notify {name}")));
+    }
+    Ok(())
+}

@@ -1,0 +1,38 @@
+//! `quorumfence whatif`
+
+use quorumfence_machine::HostId;
+use quorumfence_node_client::view::what_if::{LossView, text};
+use quorumfence_node_client::{Exit, Failure, output, rpc};
+use quorumfence_proto::pb;
+
+use crate::cli::Globals;
+
+/// Arguments of `whatif`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "The recovery planner answers from the present state. It assumes that the hosts' fencing devices read off, \
+    that the controllers keep their quorum, and that every start works.\n\n\
+    Example:\n  quorumfence whatif host2 host3"
+)]
+pub struct Args {
+    /// The hosts that die at once.
+    #[arg(required = true, value_name = "HOST", value_delimiter = ',')]
+    hosts: Vec<HostId>,
+    /// Exit with 4 unless every host would be fenced and every protected guest recovered.
+    #[arg(long)]
+    check: bool,
+    /// Read from one controller, without a quorum. The result may be out of date.
+    #[arg(long)]
+    local: bool,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let mut client = globals.client()?;
+    let request = pb::WhatIfRequest { hosts: args.hosts.into_iter().map(Into::into).collect(), local: args.local };
+    let losses = LossView::list(rpc!(client.read, what_if, request)?)?;
+    output::print(globals.output, &losses, text)?;
+    if args.check && !losses.iter().all(LossView::recovers) {
+        return Err(Failure::new(Exit::Held, "this loss would need a person, or leave protected guests down"));
+    }
+    Ok(())
+}

@@ -1,0 +1,116 @@
+//! Conversions of API tokens and notification targets.
+
+use quorumfence_machine::{ApiToken, IntegrationChange, IntegrationEvent, NotifyTarget, WallMillis};
+
+use super::{Error, fixed, missing, name, number, plain_enum, required, sorted};
+use crate::pb;
+use crate::pb::{integration_change as change, integration_event as event};
+
+plain_enum!(TargetKind { Webhook, Slack, Mail });
+
+impl From<ApiToken> for pb::ApiToken {
+    fn from(ApiToken { id, secret_hash, read_only, by, ends }: ApiToken) -> Self {
+        Self { id: id.into(), secret_hash: secret_hash.into(), read_only, by: Some(by.into()), ends_ms: ends.0 }
+    }
+}
+
+impl TryFrom<pb::ApiToken> for ApiToken {
+    type Error = Error;
+
+    fn try_from(pb::ApiToken { id, secret_hash, read_only, by, ends_ms }: pb::ApiToken) -> Result<Self, Error> {
+        Ok(Self {
+            id: name(id, "id")?,
+            secret_hash: fixed(secret_hash, "secret_hash")?,
+            read_only,
+            by: required(by, "by")?,
+            ends: WallMillis(ends_ms),
+        })
+    }
+}
+
+impl From<NotifyTarget> for pb::NotifyTarget {
+    fn from(NotifyTarget { id, kind, destination, topics, sealed, cursor }: NotifyTarget) -> Self {
+        let kind = pb::TargetKind::from(kind).into();
+        Self { id: id.into(), kind, destination, topics: Vec::from_iter(topics), sealed, cursor }
+    }
+}
+
+impl TryFrom<pb::NotifyTarget> for NotifyTarget {
+    type Error = Error;
+
+    fn try_from(message: pb::NotifyTarget) -> Result<Self, Error> {
+        let pb::NotifyTarget { id, kind, destination, topics, sealed, cursor } = message;
+        Ok(Self {
+            id: name(id, "id")?,
+            kind: number::<pb::TargetKind, _>(kind, "kind")?,
+            destination,
+            topics: sorted(topics, "topics")?.into_iter().collect(),
+            sealed,
+            cursor,
+        })
+    }
+}
+
+impl From<IntegrationChange> for pb::IntegrationChange {
+    fn from(change: IntegrationChange) -> Self {
+        let kind = match change {
+            IntegrationChange::TokenCreate(token) => change::Kind::TokenCreate(token.into()),
+            IntegrationChange::TokenRevoke(id) => change::Kind::TokenRevoke(id.into()),
+            IntegrationChange::TargetSet(target) => change::Kind::TargetSet(target.into()),
+            IntegrationChange::TargetRemove(id) => change::Kind::TargetRemove(id.into()),
+            IntegrationChange::Delivered { target, through } => {
+                change::Kind::Delivered(change::Delivered { target: target.into(), through })
+            }
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+impl TryFrom<pb::IntegrationChange> for IntegrationChange {
+    type Error = Error;
+
+    fn try_from(message: pb::IntegrationChange) -> Result<Self, Error> {
+        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            change::Kind::TokenCreate(token) => Self::TokenCreate(required(Some(token), "token_create")?),
+            change::Kind::TokenRevoke(id) => Self::TokenRevoke(name(id, "token_revoke")?),
+            change::Kind::TargetSet(target) => Self::TargetSet(required(Some(target), "target_set")?),
+            change::Kind::TargetRemove(id) => Self::TargetRemove(name(id, "target_remove")?),
+            change::Kind::Delivered(change::Delivered { target, through }) => {
+                Self::Delivered { target: name(target, "delivered.target")?, through }
+            }
+        })
+    }
+}
+
+impl From<IntegrationEvent> for pb::IntegrationEvent {
+    fn from(event: IntegrationEvent) -> Self {
+        let kind = match event {
+            IntegrationEvent::TokenCreated { token, read_only } => {
+                event::Kind::TokenCreated(event::TokenCreated { token: token.into(), read_only })
+            }
+            IntegrationEvent::TokenRevoked(id) => event::Kind::TokenRevoked(id.into()),
+            IntegrationEvent::TargetSet { target, destination } => {
+                event::Kind::TargetSet(event::TargetSet { target: target.into(), destination })
+            }
+            IntegrationEvent::TargetRemoved(id) => event::Kind::TargetRemoved(id.into()),
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+impl TryFrom<pb::IntegrationEvent> for IntegrationEvent {
+    type Error = Error;
+
+    fn try_from(message: pb::IntegrationEvent) -> Result<Self, Error> {
+        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            event::Kind::TokenCreated(event::TokenCreated { token, read_only }) => {
+                Self::TokenCreated { token: name(token, "token_created.token")?, read_only }
+            }
+            event::Kind::TokenRevoked(id) => Self::TokenRevoked(name(id, "token_revoked")?),
+            event::Kind::TargetSet(event::TargetSet { target, destination }) => {
+                Self::TargetSet { target: name(target, "target_set.target")?, destination }
+            }
+            event::Kind::TargetRemoved(id) => Self::TargetRemoved(name(id, "target_removed")?),
+        })
+    }
+}

@@ -1,0 +1,76 @@
+//! API tokens and notification targets in the state.
+
+use super::State;
+use super::apply::Effect;
+use crate::{ApiToken, Event, IntegrationChange, IntegrationEvent, IntegrationId, NotifyTarget, Rejected, Reply};
+
+/// Most API tokens, expired ones included.
+const TOKENS_MAX: usize = 256;
+
+/// Most notification targets. Each commits a cursor of its own.
+const TARGETS_MAX: usize = 16;
+
+impl State {
+    /// Returns the API tokens, by name.
+    pub fn api_tokens(&self) -> impl Iterator<Item = &ApiToken> {
+        self.api_tokens.values()
+    }
+
+    /// Returns the notification targets, by name.
+    pub fn notify_targets(&self) -> impl Iterator<Item = &NotifyTarget> {
+        self.notify_targets.values()
+    }
+
+    /// Returns the number of the newest event.
+    pub fn last_event(&self) -> u64 {
+        self.events.last_key().unwrap_or(0)
+    }
+}
+
+pub(super) fn change(state: &mut State, change: &IntegrationChange) -> Effect {
+    let event = match change {
+        IntegrationChange::TokenCreate(token) => create_token(state, token)?,
+        IntegrationChange::TokenRevoke(id) => {
+            state.api_tokens.remove(id).ok_or_else(|| unknown("API token", id))?;
+            IntegrationEvent::TokenRevoked(id.clone())
+        }
+        IntegrationChange::TargetSet(target) => set_target(state, target)?,
+        IntegrationChange::TargetRemove(id) => {
+            state.notify_targets.remove(id).ok_or_else(|| unknown("notification target", id))?;
+            IntegrationEvent::TargetRemoved(id.clone())
+        }
+        IntegrationChange::Delivered { target, through } => {
+            let through = state.last_event().min(*through);
+            let row = state.notify_targets.get_mut(target).ok_or_else(|| unknown("notification target", target))?;
+            // A deposed leader's entry may come late.
+            row.cursor = row.cursor.max(through);
+            return Ok((Reply::Done, Vec::new()));
+        }
+    };
+    Ok((Reply::Done, vec![Event::IntegrationChanged(event)]))
+}
+
+fn unknown(what: &str, id: &IntegrationId) -> Rejected {
+    Rejected::Conflict(format!("there is no {what} {id}"))
+}
+
+fn create_token(state: &mut State, token: &ApiToken) -> Result<IntegrationEvent, Rejected> {
+    if state.api_tokens.contains(&token.id) {
+        return Err(Rejected::Conflict(format!("API token {} exists; revoke it, or choose another name", token.id)));
+    }
+    if state.api_tokens.len() >= TOKENS_MAX {
+        return Err(Rejected::Conflict(format!("there are {TOKENS_MAX} API tokens; revoke one first")));
+    }
+    state.api_tokens.insert(token.id.clone(), token.clone());
+    Ok(IntegrationEvent::TokenCreated { token: token.id.clone(), read_only: token.read_only })
+}
+
+fn set_target(state: &mut State, target: &NotifyTarget) -> Result<IntegrationEvent, Rejected> {
+    let known = state.notify_targets.get(&target.id).map(|known| known.cursor);
+    if known.is_none() && state.notify_targets.len() >= TARGETS_MAX {
+        return Err(Rejected::Conflict(format!("there are {TARGETS_MAX} notification targets; remove one first")));
+    }
+    let cursor = known.unwrap_or(state.last_event());
+    state.notify_targets.insert(target.id.clone(), NotifyTarget { cursor, ..target.clone() });
+    Ok(IntegrationEvent::TargetSet { target: target.id.clone(), destination: target.destination.clone() })
+}
