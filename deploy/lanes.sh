@@ -4,7 +4,7 @@
 # The gate runs every test that no lane names. A test belongs in a lane if it is slow, waits for a real timeout, assumes
 # that a real timeout does not fire (an election's, a BMC's), or draws fresh seeds. CONTRIBUTING.md says when to run which.
 
-unoptimised_lanes="consensus fencing cli hosts openstack processes security soak"
+unoptimised_lanes="consensus fencing cli web hosts openstack processes security soak"
 lanes="$unoptimised_lanes upgrade install package"
 
 # Prints a filter for the tests of a binary whose names begin with one of the words.
@@ -44,6 +44,10 @@ lane_filter() {
             reloading::a_connection_is_used_again service::a_service_manager_hears_no_sign \
             watching::connections_that_say_nothing watching::a_controller_is_ready_while
         tests_of node::readme every_command_of_the_readme
+        ;;
+    web)
+        tests_of node::web browser::an_operator browser::the_demos console::a_follower dashboard:: notify::a_failure \
+            rest::a_follower rest::schemathesis
         ;;
     hosts)
         binaries drivers::libvirt node::rig chaos::hosts

@@ -12,7 +12,7 @@ set -eu
 
 build_packages="ca-certificates clang g++ libclang-dev libvirt-dev make pkg-config"
 host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-clients libvirt-daemon-system nftables openipmi qemu-system-x86 util-linux"
-test_packages="dbus fence-agents openssl ovmf polkitd python3 python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
+test_packages="chromium dbus fence-agents fonts-dejavu-core openssl ovmf polkitd python3 python3-aiosmtpd python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
 lint_packages="git python3 python3-venv shellcheck"
 guest_kernel_package="linux-image-cloud-amd64"
 
@@ -140,6 +140,7 @@ build)
 test)
     install_packages $build_packages $host_packages $test_packages
     install_guest_kernel
+    command -v npm >/dev/null 2>&1 || install_packages nodejs npm
     install_nextest
     take_program promtool prometheus
     take_program qemu-ga qemu-guest-agent sbin

@@ -115,6 +115,12 @@ if runs openstack; then
     prepare openstack ./node/tests/masakari/install-clients.sh
     prepare masakari ./node/tests/nova/install-masakari.sh node/tests/nova/masakari-constraints.txt
 fi
+if runs gate web; then
+    prepare web ./node/tests/web/install-browser.sh
+fi
+if runs web; then
+    prepare schemathesis ./node/tests/web/install-schemathesis.sh
+fi
 if runs gate openstack; then
     prepare nova ./node/tests/nova/install-nova.sh node/tests/nova/constraints.txt node/tests/nova/start_keystone.py
 fi

@@ -339,3 +339,17 @@ tests:
             value: 1
           - labels: '{alertname="QuorumfenceBootIdUnknown"}'
             value: 1
+
+  - name: a notification target that keeps failing alerts, and one failed attempt does not
+    interval: 1m
+    input_series:
+      - series: quorumfence_notify_target_failing{job="lab", instance="c1", target="pager"}
+        values: 1x20
+      - series: quorumfence_notify_target_failing{job="lab", instance="c1", target="chat"}
+        values: 0x14 1 0x5
+    promql_expr_test:
+      - expr: count by (alertname, target) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - labels: '{alertname="QuorumfenceNotificationsFail", target="pager"}'
+            value: 1

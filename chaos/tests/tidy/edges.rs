@@ -54,7 +54,8 @@ const WALLS: [Wall; 13] = [
     },
     Wall {
         package: CLIENT,
-        ours: &[MACHINE, PROTO, RAFT, DRIVERS, PKI],
+        // Only its tests use the core, for sample data.
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS, PKI, CORE],
         others: Others::Without(&["axum", "rocksdb", "librocksdb"]),
     },
     Wall {

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use self::channel::Channel;
 use self::message::{Message, PERSON_NEEDED};
 use crate::service::Node;
-use crate::service::problems::{self, Now, ProblemKind};
+use crate::service::problems::{self, Now, Problem, ProblemKind};
 use crate::service::view::problem::{HostProblemView, named};
 
 /// Events of this long go out together, so that a host with many guests makes few mails.
@@ -76,7 +76,9 @@ fn find_conditions<E: Environment>(node: &Node<E>) -> Conditions {
         for (host, found) in problems::of_all(state, &health, now) {
             let fence = state.host(&host).and_then(|row| state.fence(&row.fence()?));
             let has_event = fence.is_some_and(|fence| fence.stage == Stage::NeedsHuman);
-            for problem in found.iter().filter(|problem| problem.needs_person && !has_event) {
+            // The repair of a host whose guests were recovered wakes nobody.
+            let is_urgent = |problem: &Problem| problem.needs_person && problem.kind != ProblemKind::Fenced;
+            for problem in found.iter().filter(|problem| is_urgent(problem) && !has_event) {
                 conditions.entry(problem.kind).or_default().insert(host.to_string(), problem.message(&host).into());
             }
         }

@@ -38,6 +38,15 @@ fn every_metric_and_every_key_can_be_looked_up() {
 }
 
 #[test]
+fn every_alert_has_its_runbook_and_every_runbook_its_alert() {
+    let rules = std::fs::read_to_string(folder().join("alerts.yaml")).expect("it comes with the product");
+    let alerts: BTreeSet<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let page = include_str!("../../../deploy/docs/runbooks.md");
+    assert_eq!(alerts, page.lines().filter_map(|line| line.strip_prefix("### ")).collect());
+    assert!(alerts.iter().all(|name| rules.contains(&format!("/runbooks.md#{}\n", name.to_lowercase()))));
+}
+
+#[test]
 fn every_trouble_has_its_alert_and_a_cluster_that_is_well_has_none() {
     let promtool = std::env::var("QUORUMFENCE_TEST_PROMTOOL").unwrap_or_else(|_| "promtool".into());
     let tested = Command::new(promtool).current_dir(folder()).args(["test", "rules", "alerts.test.yaml"]).output();

@@ -50,6 +50,14 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
             observations.insert(id, observation);
         }
     }
+    if devices == Devices::LastReadings {
+        // An Off may be from before the host came back. A device that says so of a running host is found distrusted.
+        let seen =
+            observations.values_mut().flatten().flat_map(|one: &mut ControllerObservation| one.hosts.values_mut());
+        for readings in seen.filter_map(|host| host.readings.as_mut()) {
+            readings.devices.retain(|(_, power)| *power != Outcome::Observed(Power::Off));
+        }
+    }
     let doubtful = hosts.iter().filter(|host| devices == Devices::TestDoubtful && is_doubtful(host, &observations));
     let tests = Vec::from_iter(doubtful.map(|host| test(client.clone().patient(), host.id.clone())));
     let tests = stream::iter(tests).buffer_unordered(TESTS_MAX).try_collect().await?;

@@ -134,6 +134,11 @@ pub struct WronglyLost {
 }
 
 impl Fleet {
+    /// Returns the controllers.
+    pub fn controllers(&self) -> &Controllers {
+        &self.controllers
+    }
+
     /// Starts three controllers of `program`, joins and connects all hosts, and waits until they are admitted. `bar`
     /// creates a progress bar for each step.
     pub async fn start(

@@ -1,9 +1,9 @@
 //! Incidents: the events of one host failure, from its last heartbeat until its guests run again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    Destination, Event, EventRecord, HostEvent, HostId, InstanceId, LogIndex, Millis, State, Token, Verdict,
+    Destination, Event, EventRecord, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Millis, State, Token, Verdict,
 };
 use quorumfence_node_core::controller::{TimelineEvent, TimelineKind};
 
@@ -86,7 +86,12 @@ fn collect<'a>(records: impl Iterator<Item = &'a EventRecord>) -> Vec<Incident<'
     let mut by_host: BTreeMap<&HostId, usize> = BTreeMap::new();
     let mut by_fence: BTreeMap<Token, usize> = BTreeMap::new();
     let mut by_guest: BTreeMap<InstanceId, usize> = BTreeMap::new();
+    // The last fence of each host, and the guests that leave a host for their own crashes instead.
+    let (mut recovering, mut crashed) = (BTreeMap::new(), BTreeSet::new());
     for record in records {
+        if let Event::InstanceChanged { instance, what: GuestEvent::ProvenStopped, .. } = &record.event {
+            crashed.insert(instance);
+        }
         let Some((host, token)) = record.event.subject() else { continue };
         let opens = matches!(record.event, Event::FenceDecided { .. } | Event::HostFenced { .. });
         if matches!(record.event, Event::HostLost { .. }) || (opens && !by_host.contains_key(host)) {
@@ -109,16 +114,21 @@ fn collect<'a>(records: impl Iterator<Item = &'a EventRecord>) -> Vec<Incident<'
             }
             Event::FenceDecided { token, .. } | Event::HostFenced { token, .. } => {
                 by_fence.extend(open.map(|place| (*token, place)));
+                recovering.extend(open.map(|place| (host, place)));
                 open
             }
-            Event::RecoveryPlanned { instance, token, .. } => {
-                let place = by_fence.get(token).copied();
+            // Its token is the start's, not the fence's.
+            Event::RecoveryPlanned { instance, .. } => {
+                let place = recovering.get(host).copied().filter(|_| !crashed.contains(instance));
                 by_guest.remove(instance);
                 by_guest.extend(place.map(|place| (*instance, place)));
                 place
             }
             Event::StartRefused { instance, .. } => by_guest.get(instance).copied(),
-            Event::InstanceStarted { instance, .. } => by_guest.remove(instance),
+            Event::InstanceStarted { instance, .. } => {
+                crashed.remove(instance);
+                by_guest.remove(instance)
+            }
             Event::InstanceRegistered { .. } | Event::InstanceMoved { .. } => None,
             _ => token.map_or(open, |token| by_fence.get(&token).copied()),
         };
@@ -288,7 +298,8 @@ mod tests {
         let [dead, other]: [HostId; 2] = ["host2", "host1"].map(|name| name.parse().unwrap());
         let (token, boot, guests) = (Token(LogIndex(5)), BootId([1; 16]), [InstanceId([1; 16]), InstanceId([2; 16])]);
         let vote = |by, verdict| Event::VoteCast { controller: ControllerId(by), host: dead.clone(), verdict };
-        let plan = |instance, to| Event::RecoveryPlanned { instance, from: dead.clone(), to, token };
+        let plan =
+            |instance, to| Event::RecoveryPlanned { instance, from: dead.clone(), to, token: Token(LogIndex(9)) };
         let records = records(vec![
             (100, vote(3, Verdict::Unreachable)),
             (200, vote(3, Verdict::Alive { boot })),

@@ -201,7 +201,7 @@ impl Visit {
         );
         let layout = Layout {
             cluster: cluster.map_or("", |cluster| &cluster.name),
-            armed: overview::armed(cluster),
+            armed: overview::armed(snapshot),
             stale: snapshot.is_stale.then_some(stale),
             notice: if self.is_update { None } else { self.web.logins.swap_notice(&self.session.secret, None) },
             navigation: NAVIGATION.map(|(text, href)| (text, href, is_current(href))).into(),

@@ -66,7 +66,7 @@ fn value(key: &str) -> Schema {
         "raft_profile" => Schema::Word { r#enum: &["default", "fast"] },
         "openstack" => table(&["clouds", "cloud", "shared_disks"]),
         "controllers" => Schema::Array { items: Box::new(table(&["id", "address"])) },
-        "fence_agents" | "services" | "heartbeat_directories" => Schema::Array { items: Box::new(Schema::String) },
+        "fence_agents" | "services" | "storage_heartbeat_dirs" => Schema::Array { items: Box::new(Schema::String) },
         _ => Schema::String,
     }
 }

@@ -93,7 +93,7 @@ pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure
         Block::new("Why it is or is not fenced", Body::Notes(verdict(visit, host, &view))).half(),
         facts(host, &view).half(),
         votes(snapshot, &view),
-        device_table(&devices, false),
+        device_table(snapshot, &devices, false),
     ];
     if host.enrolment.is_some() {
         blocks[3].actions = vec![
@@ -223,11 +223,15 @@ fn votes(snapshot: &Snapshot, view: &HostView) -> Block {
 }
 
 /// Returns a table of fencing devices: of many hosts, or of one with its buttons.
-pub(super) fn device_table(devices: &[DeviceView], names_hosts: bool) -> Block {
+pub(super) fn device_table(snapshot: &Snapshot, devices: &[DeviceView], names_hosts: bool) -> Block {
     let rows = devices.iter().take(ROWS_MAX).map(|row| {
+        let checked = snapshot.health.get(&row.host).and_then(|health| Some(health.readiness.as_ref()?.at.0));
+        let ago = span(snapshot.taken.0.saturating_sub(checked.unwrap_or_default()));
         let check = match row.last_check.as_deref() {
             None => Tone::Idle.cell("not checked yet"),
-            Some(answer) => if answer.starts_with("power is") { Tone::Ok } else { Tone::Bad }.cell(answer),
+            Some(answer) => {
+                if answer.starts_with("power is") { Tone::Ok } else { Tone::Bad }.cell(format!("{answer} ({ago} ago)"))
+            }
         };
         let path = format!("/hosts/{}/devices/{}", row.host, row.device);
         let buttons = vec![

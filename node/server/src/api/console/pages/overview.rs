@@ -27,14 +27,14 @@ pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
     let up = state.hosts().filter(|host| host.up_boot().is_some()).count();
     let all = state.hosts().count();
     let stats = vec![
-        Stat { label: "Fencing", value: armed(Some(cluster)), detail: cluster.armed_reason.clone() },
+        Stat { label: "Fencing", value: armed(snapshot), detail: cluster.armed_reason.clone() },
         quorum(snapshot),
         Stat {
             label: "Hosts up",
             value: if up == all { Tone::Plain } else { Tone::Warn }.cell(format!("{up} of {all}")).to("/hosts"),
             detail: format!("{running} guests, {} unprotected", exposed.len()),
         },
-        tolerance(state, cluster),
+        tolerance(snapshot, cluster),
     ];
     let rows = exposed.iter().take(SHOWN).map(|(row, why)| {
         vec![text(&row.name).to(format!("/instances/{}", row.id)), link("hosts", &row.owner), text(why)]
@@ -61,8 +61,9 @@ pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
     Ok(Page { actions, ..Page::new("Overview", blocks) })
 }
 
-pub(super) fn armed(cluster: Option<&Cluster>) -> Cell {
-    match cluster {
+pub(super) fn armed(snapshot: &Snapshot) -> Cell {
+    match snapshot.state.cluster() {
+        Some(cluster) if cluster.armed && snapshot.is_stale => Tone::Bad.cell("Cannot fence"),
         Some(cluster) if cluster.armed && cluster.storm.is_some() => Tone::Bad.cell("Storm limit tripped"),
         Some(cluster) if cluster.armed => Tone::Ok.cell("Armed"),
         Some(_) | None => Tone::Warn.cell("Disarmed"),
@@ -99,8 +100,9 @@ pub(super) fn losses(state: &State) -> Vec<(&Segment, usize)> {
     state.segments().zip(state.segments().map(of)).filter_map(|(segment, losses)| Some((segment, losses?))).collect()
 }
 
-fn tolerance(state: &State, cluster: &Cluster) -> Stat {
-    let (value, detail) = match losses(state).into_iter().min_by_key(|(_, losses)| *losses) {
+fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
+    let (value, detail) = match losses(&snapshot.state).into_iter().min_by_key(|(_, losses)| *losses) {
+        _ if snapshot.is_stale => (Tone::Bad.cell(0), "until the quorum is back".into()),
         None => (Tone::Idle.cell("-"), "no host is enrolled".into()),
         Some((segment, losses)) => {
             let tone = if losses == 0 || !cluster.armed { Tone::Warn } else { Tone::Ok };

@@ -63,7 +63,7 @@ pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure
         let views = page.iter().filter_map(|(host, place)| {
             DeviceView::all(host, snapshot.host(host).readiness.as_ref(), cluster).ok()?.into_iter().nth(*place)
         });
-        hosts::device_table(&Vec::from_iter(views), true)
+        hosts::device_table(snapshot, &Vec::from_iter(views), true)
     }));
     Ok(Page {
         badges,

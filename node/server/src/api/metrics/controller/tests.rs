@@ -97,6 +97,7 @@ fn a_scrape_covers_ten_thousand_hosts() {
     let (facts, state_held) = timed(|| Facts::of(&log.state));
     let (health_by_host, board_held) = timed(|| board.health_by_host(Millis(2500)));
     let scrape = Scrape {
+        targets: Vec::new(),
         laboratory: false,
         certificate: Validity { signed: SystemTime::UNIX_EPOCH, ends: SystemTime::UNIX_EPOCH + Duration::from_secs(7) },
         raft: leader(),

@@ -1,0 +1,191 @@
+// Journeys through the console in Debian's Chromium: node browser.mjs JOURNEY JSON
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import fs from "node:fs";
+import { createRequire } from "node:module";
+
+const require = createRequire(`${process.env.QUORUMFENCE_TEST_WEB}/`);
+const { chromium } = require("playwright-core");
+const axe = require("axe-core").source;
+
+const given = JSON.parse(process.argv[3]);
+const shots = process.env.QUORUMFENCE_TEST_SCREENSHOTS;
+const PAGES = ["Overview", "Hosts", "Segments", "Instances", "Incidents", "Events", "Notifications", "Readiness", "What if", "Controllers", "Settings", "Audit trail"];
+
+const browser = await chromium.launch({
+  executablePath: "/usr/bin/chromium",
+  args: ["--disable-gpu", "--disable-quic", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"],
+});
+const faults = [];
+
+async function logIn(link, options = {}) {
+  const page = await browser.newPage({ viewport: { width: 1360, height: 860 }, ...options });
+  page.setDefaultTimeout(60_000);
+  page.on("dialog", (dialog) => faults.push(`a script ran: ${dialog.message()}`));
+  page.on("pageerror", (error) => faults.push(error.message));
+  page.on("console", (line) => line.text().includes("Content Security Policy") && faults.push(line.text()));
+  await page.goto(link);
+  await press(page, "Log in");
+  await sees(page, "Needs a person");
+  return page;
+}
+
+const sees = (page, text) => page.getByText(text).first().waitFor();
+const press = (page, name) => page.getByRole("button", { name, exact: typeof name === "string" }).first().click();
+const follow = (page, name) => page.getByRole("link", { name, exact: typeof name === "string" }).first().click();
+const type = (page, label, text) => page.getByLabel(label, { exact: true }).fill(text);
+
+// Checks the page with axe, in both colour schemes.
+async function inspect(page, name, schemes = ["light", "dark"]) {
+  await page.waitForLoadState();
+  await page.evaluate(axe);
+  for (const colorScheme of schemes) {
+    await page.emulateMedia({ colorScheme });
+    const { violations } = await page.evaluate(() => window.axe.run({ resultTypes: ["violations"] }));
+    const serious = violations.filter((found) => ["serious", "critical"].includes(found.impact));
+    faults.push(...serious.map((found) => `${name}, ${colorScheme}: ${found.id}: ${found.nodes[0].html}`));
+    if (shots) await page.screenshot({ path: `${shots}/${name}-${colorScheme}.png`.replaceAll(" ", "-").toLowerCase(), fullPage: true });
+  }
+  await page.emulateMedia({ colorScheme: "light" });
+}
+
+async function inspectAll(page, state, schemes) {
+  for (const name of PAGES) {
+    await follow(page, name);
+    await page.getByRole("heading", { level: 1, name }).waitFor();
+    if (name === "Readiness") await sees(page, "Examined at");
+    await inspect(page, `${state}-${name}`, schemes);
+  }
+}
+
+async function enrol(page) {
+  await follow(page, "host2: not enrolled");
+  await follow(page, "Enrol");
+  await page.getByLabel("Segment").selectOption("rack");
+  await press(page, "Enrol host2");
+  await follow(page, "Add device");
+  await type(page, "Address", given.bmc);
+  await type(page, "User", "admin");
+  await type(page, "Password", "not-the-one");
+  await press(page, /^Add a fencing device/);
+  await sees(page, "Nothing was saved");
+  assert.equal(await page.getByLabel("Address").inputValue(), given.bmc);
+  assert.ok(!(await page.content()).includes("not-the-one"));
+  await inspect(page, "form-error");
+  await type(page, "Password", "s3cret");
+  await press(page, /^Add a fencing device/);
+  await sees(page, "answered and is added");
+  await press(page, "Test");
+  await sees(page, "power is on");
+  await inspect(page, "fence-test");
+}
+
+const journeys = {
+  async update() {
+    const page = await logIn(given.link);
+    await inspect(page, "first");
+    await follow(page, "Events");
+    await type(page, "Host", "half-typed");
+    execFileSync(given.program, ["segment", "create", "rack", "--context", given.context]);
+    await sees(page, "segment rack created");
+    assert.equal(await page.getByLabel("Host").inputValue(), "half-typed");
+    await page.context().setOffline(true);
+    await sees(page, "is not being updated");
+  },
+
+  async empty() {
+    await inspectAll(await logIn(given.link), "empty", ["light"]);
+  },
+
+  async incident() {
+    const page = await logIn(given.link);
+    await enrol(page);
+    await follow(page, "Overview");
+    await follow(page, "Arm");
+    await type(page, "Overrule the doctor", "the test driver has no start guard");
+    await type(page, "Reason", "go live");
+    await type(page, "Type lab to confirm", "lab");
+    await inspect(page, "form-arm");
+    await press(page, "Arm the cluster");
+    await sees(page, "The cluster may fence");
+    await follow(page, "host2");
+    await sees(page, "If it died now, it would be fenced.");
+    await inspect(page, "healthy-host");
+    await follow(page, given.guest);
+    await sees(page, "can take it");
+    await inspect(page, "healthy-instance");
+    await follow(page, "Edit");
+    await type(page, "Priority", "900");
+    await press(page, "Save");
+    await sees(page, "Requested priority 900");
+    await page.getByText("900", { exact: true }).waitFor();
+    await follow(page, "What if");
+    await type(page, "Hosts that die at once", "host2");
+    await press(page, "Show");
+    await sees(page, "1 of its 1 guest(s) would run elsewhere");
+    await inspect(page, "healthy-answer");
+
+    await follow(page, "Overview");
+    process.kill(given.agent, "SIGKILL");
+    fs.writeFileSync(given.powerFile, "");
+    await follow(page, /^Incident \d+$/);
+    await sees(page, `${given.guest} runs on host`);
+    await sees(page, "Last heartbeat to quorum");
+    await inspect(page, "incident");
+    const [download] = await Promise.all([page.waitForEvent("download"), follow(page, "Export as Markdown")]);
+    const report = fs.readFileSync(await download.path(), "utf8");
+    assert.ok(report.includes("| Power-off and proof |") && report.includes("&lt;script&gt;") && !report.includes("<"), report);
+    await follow(page, "Host host2");
+    await sees(page, "It is fenced");
+    await inspect(page, "incident-host");
+    await inspectAll(page, "incident");
+    await sees(page, "armed: go live");
+
+    const reader = await logIn(given.readersLink, { javaScriptEnabled: false });
+    await follow(reader, /^Incident \d+$/);
+    await sees(reader, `${given.guest} runs on host`);
+    for (const path of ["/", "/hosts/host1", "/hosts/host2", "/segments", "/controllers", "/settings"]) {
+      await reader.goto(new URL(path, given.readersLink).href);
+      assert.deepEqual(await reader.locator("main button, main a.danger").allTextContents(), [], path);
+    }
+    assert.equal((await reader.goto(new URL("/hosts/host1/fence", given.readersLink).href)).status(), 403);
+  },
+
+  async demo() {
+    const page = await logIn(given.link);
+    const recovered = (count) => page.getByText("recovered", { exact: true }).nth(count - 1).waitFor();
+    await press(page, /^Kill vm/);
+    await sees(page, /is settled: .* runs again/);
+    await press(page, /^Isolate/);
+    await recovered(2);
+    await press(page, "Kill the leader");
+    await sees(page, "does not answer the leader");
+    await press(page, /^Cut the power/);
+    await recovered(3);
+    await inspect(page, "demo-overview");
+    await follow(page, /^Incident \d+$/);
+    await sees(page, /^vm\d+ runs on host\d$/);
+    await inspect(page, "demo-incident");
+    await follow(page, "Overview");
+    await press(page, "Kill the leader");
+    await sees(page, "reaches no quorum");
+    await inspect(page, "demo-stale");
+    await press(page, "Repair everything");
+    await sees(page, "8 of 8");
+    await sees(page, "Nothing needs a person now");
+    await inspectAll(page, "healthy", ["light"]);
+  },
+};
+
+try {
+  await journeys[process.argv[2]]();
+  assert.deepEqual(faults, []);
+  console.log("The journey is complete.");
+} catch (error) {
+  for (const page of browser.contexts().flatMap((context) => context.pages())) {
+    console.log(`${page.url()}\n${await page.locator("main").innerText({ timeout: 1000 }).catch(() => "")}`);
+  }
+  throw error;
+} finally {
+  await browser.close();
+}

@@ -1,0 +1,176 @@
+//! The console without a browser: access, forms, and what it shows without a quorum.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
+
+use serde_json::json;
+
+use crate::http::{Answer, Http};
+use crate::lab::write;
+use crate::site::{Site, own_ip, words};
+
+/// The fields of a page's form, as a browser would send them.
+struct Form {
+    path: String,
+    fields: BTreeMap<String, String>,
+}
+
+impl Form {
+    fn open(session: &Http, path: &str) -> Self {
+        let page = session.get(path);
+        assert_eq!(page.status, 200, "{page:?}");
+        let attribute =
+            |tag: &str, name: &str| Some(tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0.to_string());
+        let (mut fields, mut select) = (BTreeMap::new(), String::new());
+        for tag in page.text.split('<').filter_map(|rest| Some(rest.split_once('>')?.0)) {
+            if tag.starts_with("select") {
+                select = attribute(tag, "name").expect("a name");
+            } else if tag.starts_with("option") && tag.ends_with("selected") {
+                fields.insert(select.clone(), attribute(tag, "value").expect("a value"));
+            } else if tag.starts_with("input") {
+                fields.extend(attribute(tag, "name").zip(attribute(tag, "value")));
+            }
+        }
+        Self { path: path.into(), fields }
+    }
+
+    fn send(&self, session: &Http, typed: &[(&str, &str)]) -> Answer {
+        let mut fields = self.fields.clone();
+        fields.extend(typed.iter().map(|(name, value)| (name.to_string(), value.to_string())));
+        session.send(
+            "POST",
+            &self.path,
+            &[],
+            &form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish(),
+        )
+    }
+}
+
+#[test]
+fn a_link_works_once_and_a_login_ends_with_its_certificate_or_a_logout() {
+    let site = Site::start(1);
+    let link = site.readers_link(1);
+    let (base, path) = link.split_at(link.find("/login/").expect("a link"));
+    let stranger = Http::new(base, ("cookie", String::new()), None);
+    assert_eq!([stranger.get("/").status, stranger.get(path).status, stranger.get(path).status], [401, 200, 200]);
+    let reader = Http::log_in(&link, None);
+    assert_eq!(stranger.send("POST", path, &[], "").status, 401);
+    let page = reader.get("/");
+    assert!(page.text.contains("bob") && page.header("content-security-policy").starts_with("default-src 'none';"));
+    assert_eq!(reader.get("/api/v1/status").status, 401, "a cookie is no API token");
+
+    let operator = Http::log_in(&site.link(1), None);
+    site.must("cert revoke bob.reader --yes");
+    reader.until("/", "your login has ended");
+    let csrf = Form::open(&operator, "/cluster/disarm").fields["csrf"].clone();
+    assert_eq!(operator.send("POST", "/logout", &[], &format!("csrf={csrf}")).status, 303);
+    assert_eq!(operator.get("/").status, 401);
+
+    let guesses = Vec::from_iter((0..10).map(|_| stranger.send("POST", "/login/guess", &[], "").status));
+    assert_eq!(guesses[8..], [401, 429]);
+}
+
+#[test]
+fn neither_a_reader_nor_another_site_changes_anything() {
+    let site = Site::start(1);
+    let [operator, reader] = [site.link(1), site.readers_link(1)].map(|link| Http::log_in(&link, None));
+    let form = Form::open(&operator, "/cluster/new-segment");
+    let own = Form::open(&reader, "/events").fields["csrf"].clone();
+    assert_eq!(reader.get(&form.path).status, 403);
+    assert_eq!(form.send(&reader, &[("name", "rack"), ("csrf", &own)]).status, 403);
+    assert!(!reader.get("/segments").text.contains("Create segment"));
+    assert_eq!(form.send(&operator, &[("name", "rack"), ("csrf", &own)]).status, 403);
+    let body = format!("name=rack&csrf={}", form.fields["csrf"]);
+    assert_eq!(operator.send("POST", &form.path, &[("sec-fetch-site", "same-site")], &body).status, 403);
+    assert_eq!(form.send(&operator, &[("name", &"a".repeat(70_000))]).status, 413);
+    assert_eq!(operator.send("POST", "/demo/kill-leader/now", &[], &body).status, 404, "only the demo has buttons");
+    assert_eq!(site.lab.items(&["segment", "list"]), json!([]));
+}
+
+#[test]
+fn a_wrong_value_is_shown_at_its_field_and_an_edit_of_stale_data_is_refused() {
+    let site = Site::start(1);
+    let session = Http::log_in(&site.link(1), None);
+    let error_at = |page: &Answer, field: &str| {
+        assert!(page.text.contains(&format!("id=\"about-{field}\"><p class=\"bad error\">")), "{}", page.text);
+    };
+    let create = Form::open(&session, "/cluster/new-segment");
+    let wrong = create.send(&session, &[("name", "rack"), ("checkIntervalMs", "\"soon")]);
+    error_at(&wrong, "checkIntervalMs");
+    assert!(wrong.status == 400 && wrong.text.contains("value=\"rack\"") && wrong.text.contains("value=\"&#34;soon\""));
+    error_at(&create.send(&session, &[("name", "Rack 1")]), "name");
+    error_at(&Form::open(&session, "/cluster/settings").send(&session, &[("stormWindowMs", "1s")]), "stormWindowMs");
+    error_at(&session.get("/events?since=lately"), "since");
+    for _twice in 0..2 {
+        assert_eq!(create.send(&session, &[("name", "rack"), ("method", "rh_priority")]).status, 303);
+    }
+
+    let segment = || site.lab.items(&["segment", "list"])[0].clone();
+    let edit = Form::open(&session, "/segments/rack/edit");
+    site.must("segment set rack --failure-threshold 7");
+    let stale = edit.send(&session, &[("haEnabled", "off")]);
+    assert!(stale.status == 409 && stale.text.contains("value=\"7\"") && stale.text.contains("High availability: off"));
+    assert_eq!(segment()["haEnabled"], true);
+    assert_eq!(
+        Form::open(&session, &edit.path).send(&session, &[("haEnabled", "off"), ("reason", "a new switch")]).status,
+        303
+    );
+    assert_eq!(
+        [&segment()["haEnabled"], &segment()["failureThreshold"], &segment()["method"]],
+        [&json!(false), &json!(7), &json!("rh_priority")]
+    );
+
+    let delete = Form::open(&session, "/segments/rack/delete");
+    error_at(&delete.send(&session, &[("confirm", "rack")]), "reason");
+    error_at(&delete.send(&session, &[("confirm", "rac"), ("reason", "unused")]), "confirm");
+    assert_eq!(delete.send(&session, &[("confirm", "rack"), ("reason", "unused")]).status, 303);
+    let events = site.lab.items(&words("event list --type cluster --since 1h"));
+    let last = events.as_array().and_then(|all| all.last()).expect("an event");
+    assert_eq!([&last["by"], &last["message"]], ["operator admin", "asked to delete segment rack: unused"]);
+}
+
+#[test]
+fn a_follower_takes_changes_and_stays_readable_and_marked_without_a_quorum() {
+    let mut site = Site::start(3);
+    let leader = site.leader();
+    let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let session = Http::log_in(&site.link(follower), None);
+    assert_eq!(Form::open(&session, "/cluster/new-segment").send(&session, &[("name", "rack")]).status, 303);
+    assert_eq!(Form::open(&session, "/cluster/settings").send(&session, &[("stormFencesMax", "9")]).status, 303);
+    assert!(!session.until("/", "3 of 3").text.contains("reaches no quorum"));
+
+    site.kill_controller(leader);
+    site.kill_controller(other);
+    let late = Http::log_in(&site.link(follower), None);
+    assert!(late.until("/segments", "reaches no quorum").text.contains(">rack<"));
+    for path in [
+        "/",
+        "/hosts",
+        "/instances",
+        "/incidents",
+        "/events",
+        "/notifications",
+        "/readiness",
+        "/controllers",
+        "/settings",
+        "/audit",
+    ] {
+        let page = late.get(path);
+        assert!(page.status == 200 && page.text.contains("reaches no quorum"), "{path}: {page:?}");
+    }
+}
+
+#[test]
+fn over_https_the_cookie_is_secure() {
+    let mut site = Site::start(1);
+    let own = rcgen::generate_simple_self_signed([own_ip()]).expect("a certificate");
+    write(&site.lab.path("console.pem"), &own.cert.pem());
+    write(&site.lab.path("console.key"), &own.signing_key.serialize_pem());
+    std::fs::set_permissions(site.lab.path("console.key"), PermissionsExt::from_mode(0o600)).expect("a file");
+    let [certificate, key] = ["console.pem", "console.key"].map(|file| site.lab.path(file).display().to_string());
+    site.kill_controller(1);
+    site.run_controller(1, &format!("console_certificate = '{certificate}'\nconsole_key = '{key}'\n"));
+    let session = Http::log_in(&site.link(1), Some(&own.cert.pem()));
+    assert!(session.base.starts_with("https://") && session.credential.1.starts_with("__Host-"), "{session:?}");
+    assert_eq!(session.get("/").status, 200);
+}

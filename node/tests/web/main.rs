@@ -1,0 +1,14 @@
+//! End-to-end tests of the console, the REST API and notifications, with real controllers, agents and BMCs on loopback.
+
+#[path = "../cli/bmc.rs"]
+mod bmc;
+mod browser;
+mod console;
+mod dashboard;
+mod http;
+#[path = "../cli/lab.rs"]
+#[expect(dead_code, reason = "the command line's own tests need more of it")]
+mod lab;
+mod notify;
+mod rest;
+mod site;
