@@ -125,13 +125,18 @@ impl<E: Environment> Delivery<'_, E> {
         let (mut messages, through) = replica.read(|state| message::pending(state, &target, BATCH_MAX));
         let has_events = !messages.is_empty();
         for (kind, hosts) in conditions.iter().filter(|_| message::is_wanted(&target, PERSON_NEEDED)) {
-            let mut new = hosts.iter().filter(|(host, _)| !self.announced.contains(&(*kind, (*host).clone())));
-            let Some((host, problem)) = new.next() else { continue };
-            let others = Vec::from_iter(new.map(|(host, _)| host.clone()));
-            let also = if others.is_empty() { String::new() } else { format!(", as have {}", named(&others)) };
-            let text = format!("{}{also}. {}", problem.sentence(host), problem.advice);
-            let message = Message::new(PERSON_NEEDED, format!("{}-{host}-{}", kind.name(), now.0), now, text);
-            messages.push(Message { host: Some(host.clone()), ..message });
+            let mut by_advice: BTreeMap<String, Vec<_>> = BTreeMap::new();
+            for (host, problem) in hosts.iter().filter(|(host, _)| !self.announced.contains(&(*kind, (*host).clone())))
+            {
+                by_advice.entry(problem.advice.replace(host, "")).or_default().push((host, problem));
+            }
+            for ((host, problem), others) in by_advice.values().filter_map(|group| group.split_first()) {
+                let others = Vec::from_iter(others.iter().map(|(host, _)| (*host).clone()));
+                let also = if others.is_empty() { String::new() } else { format!(", as have {}", named(&others)) };
+                let text = format!("{}{also}. {}", problem.sentence(host), problem.advice);
+                let message = Message::new(PERSON_NEEDED, format!("{}-{host}-{}", kind.name(), now.0), now, text);
+                messages.push(Message { host: Some((*host).clone()), ..message });
+            }
         }
         if !messages.is_empty() {
             Channel::of(&self.node.cluster_key, &target)?.send(&self.node.description, &messages, now).await?;

@@ -219,10 +219,15 @@ impl From<pb::FenceBounds> for BoundsView {
     }
 }
 
+/// Writes a configured time without rounding it.
+pub fn threshold(millis: u64) -> String {
+    if millis.is_multiple_of(1000) { span(millis) } else { Millis(millis).to_string() }
+}
+
 impl BoundsView {
     fn lines(&self) -> Vec<(&'static str, String)> {
         let description = |lost: u64, fenced: Option<u64>| {
-            let lost = if lost.is_multiple_of(1000) { span(lost) } else { Millis(lost).to_string() };
+            let lost = threshold(lost);
             match fenced.map(|fenced| span(fenced.next_multiple_of(1000))) {
                 Some(fenced) => format!("lost after {lost}; fenced within {fenced} with all retries, unless held back"),
                 None => format!("lost after {lost}; never fenced by the cluster"),

@@ -76,7 +76,7 @@ fn answers(member: &MemberView) -> String {
         (Some(true), Some(ago)) => format!("yes, {ago}"),
         (Some(true), None) => "yes".into(),
         (Some(false), Some(ago)) => format!("NO, last {ago}"),
-        (Some(false), None) => "NO, never".into(),
+        (Some(false), None) => "NO, not to this leader".into(),
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
             controller-1  c1:1     voter    yes     #9   0       a quorum, 0.031 s ago\n\
             controller-2  c2:1     voter    -       #8   1       yes, 0.040 s ago\n\
             controller-3  c3:1     voter    -       #7   2       NO, last 12.041 s ago\n\
-            controller-4  c4:1     voter    -       #6   3       NO, never\n\
+            controller-4  c4:1     voter    -       #6   3       NO, not to this leader\n\
             controller-5  c5:1     outside  -       -    -       -\n";
         assert_eq!(listing(Format::Table, &members), expected);
     }

@@ -17,7 +17,7 @@ pub(super) fn check(config: &Controller) -> Result<(), String> {
     }
     if !certificate && !address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
         return Err(format!(
-            "console_listen is {address}, which other machines can reach, so it needs HTTPS; add console_certificate and \
+            "console_listen is {address}, which is no loopback IP address, so it needs HTTPS; add console_certificate and \
              console_key, or listen on 127.0.0.1:7422"
         ));
     }

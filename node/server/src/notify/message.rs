@@ -1,10 +1,10 @@
 //! Notification messages: which events are sent, and in what words.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, NotifyTarget, RestartEnding, State, Stay,
+    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, NotifyTarget, RestartEnding, State, Stay,
     WallMillis,
 };
 use serde::Serialize;
@@ -76,7 +76,7 @@ pub(crate) fn is_unwanted(why: Stay) -> bool {
 /// Returns at most `most` messages that follow a target's cursor, and the last event that they cover.
 pub(crate) fn pending(state: &State, target: &NotifyTarget, most: usize) -> (Vec<Message>, u64) {
     let (mut messages, mut through) = (Vec::new(), target.cursor);
-    let returns = LazyCell::new(|| returns(state));
+    let outages = LazyCell::new(|| outages(state.events_from(0).map(|record| (record.sequence, &record.event))));
     for record in state.events_from(target.cursor + 1) {
         if messages.len() >= most {
             break;
@@ -87,8 +87,8 @@ pub(crate) fn pending(state: &State, target: &NotifyTarget, most: usize) -> (Vec
                 format!("events {first} to {last} were pruned before they could be sent; see 'quorumfence status'");
             messages.push(Message::new(PERSON_NEEDED, format!("pruned-{first}"), record.wall, text));
         }
-        let topic =
-            topic(state, record, || returns.contains(&record.sequence)).filter(|topic| is_wanted(target, topic));
+        let topic = topic(state, &record.event, || outages.get(&record.sequence).copied())
+            .filter(|topic| is_wanted(target, topic));
         messages.extend(topic.map(|topic| Message::of(topic, record)));
         through = record.sequence;
     }
@@ -96,12 +96,10 @@ pub(crate) fn pending(state: &State, target: &NotifyTarget, most: usize) -> (Vec
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "most events are not sent")]
-fn topic(state: &State, record: &EventRecord, ends_failure: impl Fn() -> bool) -> Option<&'static str> {
-    Some(match &record.event {
-        Event::HostLost { .. } => HOST_DOWN,
+fn topic(state: &State, event: &Event, of_outage: impl Fn() -> Option<&'static str>) -> Option<&'static str> {
+    Some(match event {
+        Event::HostLost { .. } | Event::HostRegained { .. } | Event::HostAdmitted { .. } => of_outage()?,
         Event::HostFenced { .. } => HOST_FENCED,
-        Event::HostRegained { .. } => HOST_UP,
-        Event::HostAdmitted { .. } if ends_failure() => HOST_UP,
         Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. } => EVACUATED,
         Event::InstanceChanged { what: GuestEvent::Done(action), .. } if action.is_remedy() => RESTARTED,
         Event::RecoveryPlanned { to: Destination::Parked(_), .. }
@@ -112,7 +110,8 @@ fn topic(state: &State, record: &EventRecord, ends_failure: impl Fn() -> bool) -
         {
             nova_topic(*ending)?
         }
-        Event::InstanceStray { .. } => DOUBLE_RUN,
+        Event::InstanceStray { .. }
+        | Event::InstanceChanged { what: GuestEvent::CopyStopped { was_only: false }, .. } => DOUBLE_RUN,
         Event::FenceNeedsHuman { .. }
         | Event::StormBrakeClosed { .. }
         | Event::EvacuationUnknown { .. }
@@ -141,14 +140,60 @@ fn nova_topic(ending: RestartEnding) -> Option<&'static str> {
     }
 }
 
-/// Returns the numbers of the admissions that end a failure. The first one of a new host does not.
-fn returns(state: &State) -> BTreeSet<u64> {
-    let mut down: BTreeSet<&HostId> = BTreeSet::new();
-    let ends = state.events_from(0).filter(|record| {
-        if let Event::HostLost { host, .. } | Event::HostFenced { host, .. } = &record.event {
-            down.insert(host);
+/// Returns the topics of the events that begin and end outages, by event number.
+///
+/// The first admission of a new host ends none, and a host that goes down in maintenance, as in a drill, begins none.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most events are no part of an outage")]
+fn outages<'a>(events: impl Iterator<Item = (u64, &'a Event)>) -> BTreeMap<u64, &'static str> {
+    let (mut in_maintenance, mut down, mut planned) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut topics = BTreeMap::new();
+    for (number, event) in events {
+        match event {
+            Event::MaintenanceStarted { host, .. } => drop(in_maintenance.insert(host)),
+            Event::MaintenanceEnded { host } | Event::HostReleased { host } => drop(in_maintenance.remove(host)),
+            Event::HostLost { host, .. } if in_maintenance.contains(host) => drop(planned.insert(host)),
+            Event::HostLost { host, .. } => {
+                down.insert(host);
+                topics.insert(number, HOST_DOWN);
+            }
+            Event::HostFenced { host, .. } => drop(down.insert(host)),
+            Event::HostRegained { host } | Event::HostAdmitted { host, .. } => {
+                // The loss of a regained host may have been pruned.
+                let was_unplanned = !planned.remove(host) && matches!(event, Event::HostRegained { .. });
+                topics.extend((down.remove(host) || was_unplanned).then_some((number, HOST_UP)));
+            }
+            _ => {}
         }
-        matches!(&record.event, Event::HostRegained { host } | Event::HostAdmitted { host, .. } if down.remove(host))
-    });
-    ends.map(|record| record.sequence).collect()
+    }
+    topics
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::InstanceId;
+    use quorumfence_node_core::sample::{Log, boot, host};
+
+    use super::*;
+
+    #[test]
+    fn a_host_that_goes_down_in_maintenance_is_no_outage() {
+        let lost = Event::HostLost { host: host("a"), votes: 2, voters: 3 };
+        let (back, admitted) =
+            (Event::HostRegained { host: host("a") }, Event::HostAdmitted { host: host("a"), boot: boot(1) });
+        let start = Event::MaintenanceStarted { host: host("a"), reason: "drill".into() };
+        let end = Event::MaintenanceEnded { host: host("a") };
+        let events = [&admitted, &start, &lost, &back, &lost, &admitted, &end, &lost, &admitted, &lost, &start, &back];
+        let sent = Vec::from_iter(outages((0..).zip(events)));
+        assert_eq!(sent, [(7, HOST_DOWN), (8, HOST_UP), (9, HOST_DOWN), (11, HOST_UP)]);
+    }
+
+    #[test]
+    fn a_second_copy_that_was_stopped_is_a_double_run() {
+        let state = Log::of(&["a"]).state;
+        let of = |was_only| {
+            let (instance, what) = (InstanceId(boot(1).0), GuestEvent::CopyStopped { was_only });
+            topic(&state, &Event::InstanceChanged { instance, host: host("a"), what }, || None)
+        };
+        assert_eq!([of(false), of(true)], [Some(DOUBLE_RUN), None]);
+    }
 }

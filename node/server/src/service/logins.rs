@@ -47,7 +47,7 @@ struct Grant {
 pub fn link<E: Environment>(node: &Node<E>, claims: &CertClaims) -> Result<pb::ConsoleLoginReply, Error> {
     Caller::Peer(claims.peer.clone()).authorize_read()?;
     let logins = node.console.borrow().clone().ok_or_else(|| {
-        Error::FailedPrecondition("it serves no console; set console_listen in its configuration, and reload it".into())
+        Error::FailedPrecondition("it serves no console; set console_listen in its configuration, and reload it; its log says why a reload failed".into())
     })?;
     let user = User { peer: claims.peer.clone(), as_of: Some(claims.as_of) };
     let link = logins.links.add(user, SystemTime::now(), LINK_LIFE, claims.validity.ends);

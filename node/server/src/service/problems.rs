@@ -75,7 +75,7 @@ impl ProblemKind {
             Self::ProbesNotSent => "unfenceable when silent (a probe cannot be sent)",
             Self::NoFencingDevice => "unfenceable (no fencing device)",
             Self::ServiceFailed => "degraded (a service has failed)",
-            Self::StorageLost => "degraded (shared storage is lost)",
+            Self::StorageLost => "cut off from shared storage",
             Self::MonitorError => "not monitored as configured",
         }
     }
@@ -320,6 +320,10 @@ fn advice_for_silence(state: &State, host: &Host, needs_person: bool) -> &'stati
              host fence {host} --reason TEXT'."
         }
         None if host.maintenance.is_some() => "It is in maintenance, so it is not fenced.",
+        None if host.life.cancelled => {
+            "An operator cancelled its fence, so its guests are not recovered. If it is dead, run 'quorumfence host fence \
+             {host} --reason TEXT'."
+        }
         None if state.cluster().is_some_and(|cluster| !cluster.armed) => {
             "The cluster is disarmed; 'quorumfence arm --reason TEXT --dry-run' shows what arming would do."
         }

@@ -137,7 +137,7 @@ impl Form {
 
 /// Shows a refusal at the field that it names, among those that were sent. Returns whether it names one.
 pub(super) fn blame(fields: &mut [Field], sent: &Map<String, Value>, message: &str) -> bool {
-    let lower = message.to_lowercase().replace(['_', '-'], " ");
+    let lower = message.to_lowercase().replace("--reason", "").replace(['_', '-'], " ");
     let place = |field: &Field| {
         let by_label =
             || lower.find(&field.label.to_lowercase().replace('-', " ")).filter(|_| sent.contains_key(field.name));

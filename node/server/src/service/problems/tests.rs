@@ -138,3 +138,13 @@ fn as_many_losses_are_allowed_as_the_state_machine_fences() {
         assert_eq!(Some(allowed), first_held, "{hosts} hosts, {maintained} in maintenance");
     }
 }
+
+#[test]
+fn the_advice_names_a_cancelled_fence() {
+    let mut log = admitted(&["a"]);
+    vote(&mut log, "a", Verdict::CannotTell(Uncertainty::NeverSeen));
+    let mut host = log.state.hosts().next().unwrap().clone();
+    host.life.cancelled = true;
+    let found = of_host(&log.state, &host, &HostHealth::default(), after(200));
+    assert!(found[0].advice.starts_with("An operator cancelled its fence"), "{found:?}");
+}

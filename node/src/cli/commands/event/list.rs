@@ -8,7 +8,7 @@ use quorumfence_node_client::output::Format;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::view::event::EventView;
 use quorumfence_node_client::view::event_filter::EventFilter;
-use quorumfence_node_client::{Failure, output};
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use tokio::time::sleep;
 
@@ -35,16 +35,26 @@ pub struct Args {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let columns = listing::chosen::<EventView>(globals.output, &args.columns)?;
+    if args.filter.since.zip(args.filter.until).is_some_and(|(since, until)| since >= until) {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--since is not before --until; an age counts back, so --since needs the larger one",
+        ));
+    }
     let mut client = globals.client()?;
     if args.follow {
         return follow(&mut client, &args, globals).await;
     }
     let request = pb::EventListRequest { from: args.from, follow: false, known_version: Version::NEWEST.0 };
     let mut rows = client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
-    let mut events: Vec<EventView> = Vec::new();
+    let (mut events, mut read) = (Vec::<EventView>::new(), 0_usize);
     while let Some(row) = rows.message().await? {
+        read += 1;
         let record: EventRecord = from_proto(row)?;
         events.extend(args.filter.matches(&record).then(|| record.into()));
+    }
+    if events.is_empty() && read > 0 {
+        output::remark(globals.output, &format!("none of {read} events matches; check the filters' spelling\n"))?;
     }
     if !args.columns.is_empty() || globals.output == Format::Name {
         return output::write(&output::columns::list(globals.output, &columns, &events));

@@ -79,12 +79,14 @@ pub(in crate::api::console) fn of_controller(visit: &Visit) -> Result<Form, Fail
     let state = &visit.snapshot.state;
     let id = visit.parameter("controller").parse().ok().filter(|id| state.controllers().any(|row| row.id == *id));
     let id: quorumfence_machine::ControllerId = id.ok_or_else(|| not_found("controller"))?;
+    let is_voter = state.cluster().is_some_and(|cluster| cluster.voters.contains(&id));
+    let steps: &[&str] = if is_voter { &["demote"] } else { &["add", "promote", "remove"] };
     Ok(match visit.parameter("action") {
         "lead" => Form::new(format!("Make {id} the leader"), "/controllers", cluster::make_leader).fields([reason()]),
         "role" => Form::new(format!("Change the role of {id}"), "/controllers", cluster::change_member)
             .says("add makes a joined controller a learner, and promote a learner a voter. demote takes a vote away.")
             .says("remove takes a learner out for good: its machine can only join again under a new id.")
-            .fields([Field::choice("step", "Step", ["add", "promote", "demote", "remove"]).required()])
+            .fields([Field::choice("step", "Step", steps).required()])
             .dangerous(id),
         _ => return Err(not_found("action")),
     })

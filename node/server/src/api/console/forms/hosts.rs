@@ -43,10 +43,10 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
     Ok(match action {
         "fence" => Form::new(format!("Fence {name}"), back, hosts::fence)
             .says(cut + " Its protected guests start on other hosts.")
-            .fields([Field::new("force", "Also if its heartbeats arrive", Kind::Checkbox)]),
+            .fields([Field::new("force", "Force: also if its heartbeats arrive", Kind::Checkbox)]),
         "power-off" => Form::new(format!("Power off {name}"), back, hosts::power_off)
             .says(cut + " It stays off until it is powered on.")
-            .fields([Field::new("force", "Also if it runs guests, which then crash", Kind::Checkbox)]),
+            .fields([Field::new("force", "Force: also if it runs guests, which then crash", Kind::Checkbox)]),
         "drill" => Form::new(format!("Drill {name}"), back, hosts::drill)
             .says(cut + " Each level switches it off and on. It must be empty and in maintenance.")
             .says("A device that belongs to another machine cuts that one's power instead.")

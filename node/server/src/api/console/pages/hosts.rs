@@ -6,7 +6,7 @@ use quorumfence_node_client::operation::read;
 use quorumfence_node_client::view::device::{self, DeviceView};
 use quorumfence_node_client::view::event_filter::hosts_of;
 use quorumfence_node_client::view::fence::FenceView;
-use quorumfence_node_client::view::host::HostView;
+use quorumfence_node_client::view::host::{HostView, threshold};
 use quorumfence_node_client::view::problem::span;
 use quorumfence_node_client::view::{age, dash};
 use tokio::time::timeout;
@@ -118,12 +118,13 @@ fn actions(visit: &Visit, host: &Host) -> Vec<Action> {
     let (is_enrolled, is_up, rests) = (host.enrolment.is_some(), host.up_boot().is_some(), host.maintenance.is_some());
     let is_open = matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. });
     let has_device = host.devices().next().is_some();
+    let can_migrate = visit.web.playground.is_none() && !visit.snapshot.state.platform(&host.id).is_nova();
     let offers = [
         (!is_enrolled, Form, "Enrol", "enrol"),
         (is_enrolled, Form, "Edit", "enrol"),
         (is_enrolled && !rests, Form, "Maintenance", "maintenance"),
         (rests, Form, "End maintenance", "end-maintenance"),
-        (is_enrolled && is_up && !visit.snapshot.state.platform(&host.id).is_nova(), Form, "Drain", "drain"),
+        (is_enrolled && is_up && can_migrate, Form, "Drain", "drain"),
         (host.life.quarantined_until.is_some(), Form, "End quarantine", "end-quarantine"),
         (has_device && !is_up, Form, "Power on", "power-on"),
         (has_device && is_up && rests, Danger, "Drill", "drill"),
@@ -167,7 +168,8 @@ fn verdict(visit: &Visit, host: &Host, view: &HostView) -> Vec<Note> {
         (_, None) => Tone::Ok.cell("No majority of the controllers votes it dead, so it is not fenced."),
     };
     let mut notes = vec![first.advise("")];
-    notes.extend(view.reasons.iter().map(|reason| Tone::Warn.cell(sentence(reason)).advise("")));
+    let reasons = view.reasons.iter().map(|reason| reason.replace(" HOST'", &format!(" {}'", host.id)));
+    notes.extend(reasons.map(|reason| Tone::Warn.cell(sentence(&reason)).advise("")));
     notes.extend(view.problems.iter().map(|problem| {
         if problem.needs_person { Tone::Bad } else { Tone::Idle }
             .cell(problem.sentence(host.id.as_str()))
@@ -175,7 +177,7 @@ fn verdict(visit: &Visit, host: &Host, view: &HostView) -> Vec<Note> {
     }));
     if let Some(bounds) = view.bounds.as_ref().filter(|_| host.up_boot().is_some()) {
         let held = quorumfence_machine::what_if(state, &[host.id.clone()].into()).pop().and_then(|loss| loss.held);
-        let (off, silent) = (age(Some(bounds.suspect_after_ms)), span(bounds.lost_after_ms));
+        let (off, silent) = (threshold(bounds.suspect_after_ms), threshold(bounds.lost_after_ms));
         let times = format!("It counts as lost after {off} of silence if it reads off, and after {silent} otherwise.");
         let what = held.map_or_else(
             || Tone::Ok.cell("If it died now, it would be fenced."),

@@ -139,7 +139,7 @@ pub(crate) async fn change_member(mut call: Call, request: MemberChange) -> Resu
             (member_wish::Wish::Replace(pb::MemberReplaceRequest { mutation: None, old, new: id.0 }), "votes")
         }
         (_, Some(_)) => return Err(invalid("replaces", "it goes with the step promote")),
-        (MemberStep::Add, None) => (member_wish::Wish::Add(id.0), "is a learner"),
+        (MemberStep::Add, None) => (member_wish::Wish::Add(id.0), "is a member"),
         (MemberStep::Promote, None) => (member_wish::Wish::Promote(id.0), "votes"),
         (MemberStep::Demote, None) => (member_wish::Wish::Demote(id.0), "is a learner"),
         (MemberStep::Remove, None) => (member_wish::Wish::Remove(id.0), "is out of the cluster"),

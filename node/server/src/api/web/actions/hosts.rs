@@ -84,7 +84,9 @@ pub(crate) async fn power_off(call: Call, PowerOff { reason, force }: PowerOff) 
 
 async fn order_fence(mut call: Call, Reason(reason): Reason, guard: Guard) -> Result<Done, Failure> {
     let host: HostId = call.path("host")?;
-    let boot = checked_host(&mut call.client, &host, guard).await?.agent.map(|agent| agent.boot);
+    let names_field =
+        |failure: Failure| Failure { message: failure.message.replace("add --force", "set `force`"), ..failure };
+    let boot = checked_host(&mut call.client, &host, guard).await.map_err(names_field)?.agent.map(|agent| agent.boot);
     order(call, HostStep::Fence { reason, boot, force: guard != Guard::Silent }, "", "its power-off is ordered").await
 }
 
@@ -190,6 +192,9 @@ pub(crate) async fn drain(mut call: Call, given: StartDrain) -> Result<Done, Fai
         allow_unsafe: given.allow_unsafe,
         reason: given.reason.0,
     };
+    if parameters.to.contains(&parameters.host) {
+        return Err(invalid("to", "the drained host cannot be a target"));
+    }
     let steps = plan::read(&mut call.client, &parameters.host, &parameters.to).await?;
     if call.is_dry_run() {
         let events = steps.iter().map(|row| row.line().trim_end().into()).collect();
