@@ -169,6 +169,11 @@ impl Fleet {
         self.switched_off(Some(row)).or(reasons.into_iter().find(|(holds, _)| *holds).map(|(_, why)| why))
     }
 
+    /// Returns whether the log has armed the cluster.
+    pub(crate) fn is_armed(&self) -> bool {
+        self.armed
+    }
+
     /// A host without levels may be in another segment.
     fn switched_off(&self, row: Option<&Host>) -> Option<&'static str> {
         if !self.armed {

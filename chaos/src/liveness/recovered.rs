@@ -73,6 +73,8 @@ struct Instance {
     stopped_by_request: bool,
     /// It crashed, the log has said that no restart follows, and it has not started since.
     is_left_down: bool,
+    /// It was left down before its last start. The log may not have heard of that start, and then says nothing of the next crash.
+    was_left_down: bool,
     /// It crashed or was destroyed as hung, and has not started since.
     has_failed: bool,
     /// An operator's start is open. Its failure is the command's error, and nothing follows.
@@ -115,6 +117,7 @@ impl Promise for Recovered {
             row.lost_on_its_way = false;
             (row.has_run, row.has_failed) = (true, false);
             row.runs_on.insert(host.clone());
+            row.was_left_down = row.is_left_down;
             (row.ended_by_hand, row.stopped_by_request, row.is_left_down) = (false, false, false);
         } else if let Seen::Ended { instance, host } = &observation.seen {
             let row = self.instances.entry(*instance).or_default();
@@ -124,6 +127,7 @@ impl Promise for Recovered {
         } else if let Seen::Changed { instance, host, change } = &observation.seen {
             let row = self.instances.entry(*instance).or_default();
             row.has_failed |= matches!(change, GuestChange::Crashed | GuestChange::Destroyed);
+            row.is_left_down |= *change == GuestChange::Crashed && row.was_left_down && !self.fleet.is_armed();
             // It crashed where other hands had put it, before the log knew.
             row.lost_on_its_way |= *change == GuestChange::Crashed && row.holder.as_ref() != Some(host);
             row.opted_out = (row.opted_out && *change != GuestChange::OptedIn) || *change == GuestChange::OptedOut;

@@ -54,8 +54,7 @@ const WALLS: [Wall; 13] = [
     },
     Wall {
         package: CLIENT,
-        // Only its tests use the core, for sample data.
-        ours: &[MACHINE, PROTO, RAFT, DRIVERS, PKI, CORE],
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS, PKI],
         others: Others::Without(&["axum", "rocksdb", "librocksdb"]),
     },
     Wall {
@@ -84,6 +83,9 @@ const WALLS: [Wall; 13] = [
         others: Others::Without(&["rocksdb", "librocksdb"]),
     },
 ];
+
+/// Edges for tests alone: the client's use the core's sample data, and the node's the harness's disk.
+const TEST_EDGES: [(&str, &str); 2] = [(CLIENT, CORE), (NODE, CHAOS)];
 
 /// Folders whose files may not name these crates: the judge knows only public facts.
 const JUDGE: [&str; 4] = ["chaos/src/invariants", "chaos/src/liveness", "chaos/src/history", "chaos/src/observation"];
@@ -132,7 +134,8 @@ fn manifest(file: &SourceFile, found: &mut BTreeSet<String>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (dependency, section) in dependencies(&table) {
         if dependency.starts_with("quorumfence-") {
-            if !wall.ours.contains(&dependency.as_str()) {
+            let is_for_tests = section == "dev-dependencies" && TEST_EDGES.contains(&(wall.package, &dependency));
+            if !wall.ours.contains(&dependency.as_str()) && !is_for_tests {
                 findings.push(file.finding(0, format!("{package} may not use {dependency}")));
             }
             continue;

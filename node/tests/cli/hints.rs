@@ -4,13 +4,17 @@
 
 use std::path::Path;
 
+use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 use quorumfence_node::cli::Cli;
 
-const SOURCES: [&str; 11] = [
+const SOURCES: [&str; 14] = [
     "../deploy/monitoring/alerts.yaml",
     "server/src/service/problems.rs",
-    "src/cli/commands/arm",
+    "server/src/api/console/pages",
+    "client/src/doctor",
+    "client/src/doctor.rs",
+    "client/src/view/arming.rs",
     "src/cli/commands/arm.rs",
     "src/cli/commands/disarm.rs",
     "src/cli/commands/doctor",
@@ -47,7 +51,8 @@ fn error(hint: &str) -> Option<String> {
         _ if word.starts_with('{') || word.chars().all(char::is_uppercase) => "controller-2",
         _ => word,
     });
-    Cli::try_parse_from(filled).err().map(|error| format!("'{hint}': {error}"))
+    let error = Cli::try_parse_from(filled).err().filter(|error| error.kind() != ErrorKind::DisplayHelp);
+    error.map(|error| format!("'{hint}': {error}"))
 }
 
 #[test]

@@ -59,6 +59,10 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/CertificateList",
             "fencing.v1.Cluster/AuthorityShow",
             "fencing.v1.Cluster/AuditList",
+            "fencing.v1.Cluster/ApiTokenList",
+            "fencing.v1.Cluster/ConsoleLogin",
+            "fencing.v1.Cluster/NotifyList",
+            "fencing.v1.Cluster/WhatIf",
             "fencing.v1.Cluster/EventList",
             "fencing.v1.Cluster/Examine",
             "fencing.v1.Cluster/Explain",
@@ -80,6 +84,11 @@ const MAY: [(&[&str], &[&str]); 6] = [
     (
         &["operator"],
         &[
+            "fencing.v1.Cluster/ApiTokenCreate",
+            "fencing.v1.Cluster/ApiTokenRevoke",
+            "fencing.v1.Cluster/NotifyRemove",
+            "fencing.v1.Cluster/NotifySet",
+            "fencing.v1.Cluster/NotifyTest",
             "fencing.v1.Cluster/Arm",
             "fencing.v1.Cluster/AuthorityRetire",
             "fencing.v1.Cluster/AuthorityRotate",

@@ -22,7 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 19] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 22] = [
     ("agent guard allow", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("agent guard install", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("instance forget", LIBVIRT, "guests/commands", "a_guest_is_set_stopped_started_exported_and_forgotten_by_name"),
@@ -41,6 +41,9 @@ const ELSEWHERE: [(&str, &str, &str, &str); 19] = [
     ("bench commit", FIGURES, "cli/measuring", "commits_and_reads_are_measured_and_change_nothing"),
     ("bench hosts", FIGURES, "cli/measuring", "simulated_hosts_are_heard_and_missed_by_controllers_of_their_own"),
     ("demo", FIGURES, "demo_embedded", "a_host_without_power_is_found_off_and_its_guests_run_elsewhere"),
+    ("console login", SECRET, "web/console", "a_link_works_once_and_a_login_ends_with_its_certificate_or_a_logout"),
+    ("api-token create", SECRET, "web/rest", "a_token_has_its_role_until_it_expires_or_is_revoked"),
+    ("notify test", "it needs a receiver", "web/notify", "every_protocol_is_tested_and_no_secret_is_shown"),
     ("completions", "it is for a shell to read", "cli/manual", "a_shell_completes_what_the_binary_can_do"),
     ("doctor openstack", CLOUD, "nova/examining", CREDENTIAL),
     ("openstack bootstrap-credential", CLOUD, "nova/examining", CREDENTIAL),
@@ -55,6 +58,7 @@ const ELSEWHERE: [(&str, &str, &str, &str); 19] = [
 ];
 
 const POWER: &str = "it needs a host whose power may be cut";
+const SECRET: &str = "it prints a secret, which differs from run to run";
 const NO_END: &str = "it never ends";
 const FIGURES: &str = "it tells what it measured, which differs from run to run";
 const LIBVIRT: &str = "it needs a host with a libvirt of its own";

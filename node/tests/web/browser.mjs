@@ -59,7 +59,7 @@ async function inspectAll(page, state, schemes) {
 }
 
 async function enrol(page) {
-  await follow(page, "host2: not enrolled");
+  await follow(page, /host2: not enrolled$/);
   await follow(page, "Enrol");
   await page.getByLabel("Segment").selectOption("rack");
   await press(page, "Enrol host2");
@@ -71,6 +71,7 @@ async function enrol(page) {
   await sees(page, "Nothing was saved");
   assert.equal(await page.getByLabel("Address").inputValue(), given.bmc);
   assert.ok(!(await page.content()).includes("not-the-one"));
+  assert.equal(await page.getByLabel("Password", { exact: true }).getAttribute("aria-invalid"), "true");
   await inspect(page, "form-error");
   await type(page, "Password", "s3cret");
   await press(page, /^Add a fencing device/);
@@ -108,7 +109,7 @@ const journeys = {
     await inspect(page, "form-arm");
     await press(page, "Arm the cluster");
     await sees(page, "The cluster may fence");
-    await follow(page, "host2");
+    await follow(page, /host2$/);
     await sees(page, "If it died now, it would be fenced.");
     await inspect(page, "healthy-host");
     await follow(page, given.guest);

@@ -36,7 +36,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/", page(overview::show))
         .route("/hosts", page(hosts::list))
         .route("/hosts/{host}", get(async |visit: Visit| visit.respond(hosts::show(&visit).await)))
-        .route("/hosts/{host}/test", post(submit::test_devices))
+        .route("/hosts/{host}/test", post(submit::read_devices))
         .route("/hosts/{host}/{action}", form(forms::hosts::of as forms::Build))
         .route("/hosts/{host}/devices/{device}/{action}", form(forms::devices::of))
         .route("/segments", page(cluster::segments))

@@ -139,8 +139,15 @@ impl Form {
 pub(super) fn blame(fields: &mut [Field], sent: &Map<String, Value>, message: &str) -> bool {
     let lower = message.to_lowercase().replace("--reason", "").replace(['_', '-'], " ");
     let place = |field: &Field| {
-        let by_label =
-            || lower.find(&field.label.to_lowercase().replace('-', " ")).filter(|_| sent.contains_key(field.name));
+        // The cause follows the last colon, and says more than what precedes it.
+        let (label, cause) =
+            (field.label.to_lowercase().replace('-', " "), lower.rsplit(": ").next().unwrap_or_default());
+        let by_label = || {
+            cause
+                .find(&label)
+                .or_else(|| Some(cause.len() + lower.find(&label)?))
+                .filter(|_| sent.contains_key(field.name))
+        };
         message
             .find(&format!("`{}`", field.name))
             .or_else(|| message.find(&format!("field '{}", field.name)))

@@ -138,7 +138,7 @@ async fn finish(visit: &Visit, message: &str, back: &str) -> Response {
     Redirect::to(back).into_response()
 }
 
-pub(super) async fn test_devices(visit: Visit, body: Body) -> Response {
+pub(super) async fn read_devices(visit: Visit, body: Body) -> Response {
     if let Err(refusal) = accept(&visit, body, true).await {
         return *refusal;
     }

@@ -350,8 +350,10 @@ fn what_if_places_more_guests_than_may_start_at_once_and_names_what_holds_a_fenc
     report(&mut rig, 2, 4096, &Vec::from_iter((20..40).map(|number| vm(number, 1))));
     let one = what_if(&rig.state, &[host(2)].into());
     assert_eq!(one[0].guests.iter().filter(|(_, to)| matches!(to, Some(Destination::Host { .. }))).count(), 20);
-    let two = what_if(&rig.state, &[host(1), host(2)].into());
-    assert!(matches!(two[0].held, Some(Reason::MinimumHealthy { healthy: 1, hosts: 3, .. })), "{:?}", two[0].held);
+    // The rig's segment needs 30 % of its hosts.
+    assert_eq!(what_if(&rig.state, &[host(1), host(2)].into())[0].held, None);
+    let all = what_if(&rig.state, &[host(1), host(2), host(3)].into());
+    assert_eq!(all[0].held, Some(Reason::MinimumHealthy { healthy: 0, hosts: 3, percent: 30 }));
     rig.ok(Change::Disarm { reason: "work".into() });
     assert_eq!(what_if(&rig.state, &[host(2)].into())[0].held, Some(Reason::Disarmed));
 }

@@ -1,6 +1,6 @@
 //! The list of hosts, and the page of one host.
 
-use quorumfence_machine::{ControllerId, Host, HostState, Reserve, Stage, WallMillis};
+use quorumfence_machine::{ControllerId, Host, HostState, Reason, Reserve, Stage, WallMillis};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::read;
 use quorumfence_node_client::view::device::{self, DeviceView};
@@ -168,8 +168,9 @@ fn verdict(visit: &Visit, host: &Host, view: &HostView) -> Vec<Note> {
         (_, None) => Tone::Ok.cell("No majority of the controllers votes it dead, so it is not fenced."),
     };
     let mut notes = vec![first.advise("")];
-    let reasons = view.reasons.iter().map(|reason| reason.replace(" HOST'", &format!(" {}'", host.id)));
-    notes.extend(reasons.map(|reason| Tone::Warn.cell(sentence(&reason)).advise("")));
+    // The advice for a fenced host says the same, with the host's name.
+    let reasons = view.reasons.iter().filter(|reason| **reason != Reason::WaitsForNewBoot.to_string());
+    notes.extend(reasons.map(|reason| Tone::Warn.cell(sentence(reason)).advise("")));
     notes.extend(view.problems.iter().map(|problem| {
         if problem.needs_person { Tone::Bad } else { Tone::Idle }
             .cell(problem.sentence(host.id.as_str()))
