@@ -5,7 +5,7 @@
 # that a real timeout does not fire (an election's, a BMC's), or draws fresh seeds. CONTRIBUTING.md says when to run which.
 
 unoptimised_lanes="consensus fencing cli web hosts openstack processes security soak"
-lanes="$unoptimised_lanes upgrade install package"
+lanes="$unoptimised_lanes upgrade install package deploy"
 
 # Prints a filter for the tests of a binary whose names begin with one of the words.
 tests_of() {
@@ -37,7 +37,8 @@ lane_filter() {
         tests_of drivers lab::remote::
         tests_of node-server loop_tests::
         tests_of node-core controller::leader::tests::
-        tests_of node::cli devices:: drilling:: enrolling:: powering::
+        tests_of node::cli devices:: drilling:: enrolling:: powering:: site::a_bmc site::a_host_joins site::only_prune \
+            site::a_file_is_applied site::an_imported
         ;;
     cli)
         tests_of node::cli seen::a_person_sees conditions:: doctoring:: measuring:: auditing::the_reason_for_taking \
@@ -73,7 +74,10 @@ lane_filter() {
         ;;
     install) ;;
     package)
-        binaries node::package
+        all_but node::package '/^(ansible|by_hand|formats)::/'
+        ;;
+    deploy)
+        tests_of node::package ansible:: by_hand:: formats::
         ;;
     soak)
         binaries chaos::long

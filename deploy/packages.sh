@@ -6,6 +6,8 @@
 #   deploy/packages.sh lint         run deploy/lint.sh
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
 #   deploy/packages.sh package      compile it and make its Debian package
+#   deploy/packages.sh image        make its OCI image
+#   deploy/packages.sh deploy       test the RPM, the image, the Helm chart and the Ansible collection
 #   deploy/packages.sh etcd         compile it and measure it beside etcd
 #   deploy/packages.sh masakari     compile it and measure it beside Masakari
 set -eu
@@ -14,10 +16,11 @@ build_packages="ca-certificates clang g++ libclang-dev libvirt-dev make pkg-conf
 host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-clients libvirt-daemon-system nftables openipmi qemu-system-x86 util-linux"
 test_packages="chromium dbus fence-agents fonts-dejavu-core openssl ovmf polkitd python3 python3-aiosmtpd python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
 lint_packages="git python3 python3-venv shellcheck"
+image_packages="buildah mmdebstrap netavark"
 guest_kernel_package="linux-image-cloud-amd64"
 
 usage() {
-    echo "usage: $0 build|test|lint|demo|package|etcd|masakari" >&2
+    echo "usage: $0 build|test|lint|demo|package|image|deploy|etcd|masakari" >&2
     exit 2
 }
 
@@ -157,6 +160,13 @@ demo)
 package)
     install_packages $build_packages dpkg-dev lintian
     install_cargo_deb
+    ;;
+image)
+    install_packages $image_packages
+    ;;
+deploy)
+    install_packages $image_packages curl python3-apt python3-venv rpm
+    take_program etcd etcd-server
     ;;
 etcd)
     install_packages $build_packages

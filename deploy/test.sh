@@ -121,7 +121,11 @@ fi
 if runs web; then
     prepare schemathesis ./node/tests/web/install-schemathesis.sh
 fi
-if runs gate openstack; then
+if runs deploy; then
+    ./deploy/packages.sh deploy
+    prepare deploy ./node/tests/package/install-tools.sh
+fi
+if runs gate openstack deploy; then
     prepare nova ./node/tests/nova/install-nova.sh node/tests/nova/constraints.txt node/tests/nova/start_keystone.py
 fi
 
@@ -139,20 +143,20 @@ if runs soak; then
 fi
 
 # These come last: with an empty cache their optimised builds take most of an hour, which no other result should wait for.
-if runs upgrade; then
+if runs upgrade deploy; then
     step "release 0.1.0" build_release
 fi
-if runs install package; then
+if runs install package deploy; then
     export QUORUMFENCE_TEST_INSTALLED="$cache/installed/bin/quorumfence"
     step "cargo install" install_program
 fi
 if runs install; then
     step "demo of the installed program" installed_demo
 fi
-if runs package; then
+if runs package deploy; then
     step "packaging tools" ./deploy/packages.sh package
 fi
-run_lanes upgrade package
+run_lanes upgrade package deploy
 
 if [ -n "$failed" ]; then
     echo "test: FAILED: ${failed#, }" >&2

@@ -12,6 +12,7 @@ mod paths;
 #[cfg(test)]
 mod reference;
 mod request_id;
+mod service;
 mod trail;
 
 use std::path::PathBuf;

@@ -29,10 +29,11 @@ const PKI: &str = "quorumfence-node-pki";
 const CLIENT: &str = "quorumfence-node-client";
 const SERVER: &str = "quorumfence-node-server";
 const DEMO: &str = "quorumfence-node-demo";
+const SITE: &str = "quorumfence-node-site";
 const CHAOS: &str = "quorumfence-chaos";
 const FUZZ: &str = "quorumfence-fuzz";
 
-const WALLS: [Wall; 13] = [
+const WALLS: [Wall; 14] = [
     Wall { package: MACHINE, ours: &[], others: Others::Only(&["serde", "thiserror"]) },
     Wall { package: PROTO, ours: &[MACHINE], others: Others::Without(&["openraft", "rocksdb", "librocksdb"]) },
     Wall { package: STORAGE, ours: &[], others: Others::Without(&["tonic", "axum"]) },
@@ -68,8 +69,13 @@ const WALLS: [Wall; 13] = [
         others: Others::Without(&["axum", "rocksdb", "librocksdb"]),
     },
     Wall {
+        package: SITE,
+        ours: &[MACHINE, PROTO, DRIVERS, CLIENT],
+        others: Others::Without(&["axum", "rocksdb", "librocksdb"]),
+    },
+    Wall {
         package: NODE,
-        ours: &[MACHINE, PROTO, RAFT, DRIVERS, CORE, PKI, CLIENT, SERVER, DEMO],
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS, CORE, PKI, CLIENT, SERVER, DEMO, SITE],
         others: Others::Without(&["rocksdb", "librocksdb"]),
     },
     Wall {

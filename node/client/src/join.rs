@@ -1,8 +1,11 @@
 //! Join client: authenticates the cluster, then presents the join token and receives a certificate.
 
 use std::fmt;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
+use quorumfence_drivers::input;
 use quorumfence_machine::{ClusterId, ControllerId};
 use quorumfence_node_pki::identity::{Identity, Peer, PendingIdentity, SignedCertificate};
 use quorumfence_node_pki::pin::fetch_authority;
@@ -16,15 +19,45 @@ use super::client::request_id;
 use super::{Exit, Failure};
 use crate::dial::connect;
 
+/// A token has about 120 bytes.
+const TOKEN_FILE_BYTES_MAX: u64 = 1024;
+
 /// Options shared by all join commands.
 #[derive(clap::Args)]
 pub struct Target {
     /// The join token that 'quorumfence token create' printed.
-    #[arg(long, env = "QUORUMFENCE_JOIN_TOKEN", hide_env_values = true)]
-    token: String,
+    #[arg(long, env = "QUORUMFENCE_JOIN_TOKEN", hide_env_values = true, required_unless_present = "token_file")]
+    token: Option<String>,
+    /// A file with the join token, or - for standard input. Other users of this machine can read an argument.
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
     /// A controller of the cluster; may be given more than once.
     #[arg(long, value_name = "HOST:PORT", required = true)]
     controller: Vec<String>,
+    /// Standard input can be read only once.
+    #[arg(skip)]
+    read: OnceLock<String>,
+}
+
+impl Target {
+    /// Returns the controllers' addresses.
+    pub fn controllers(&self) -> &[String] {
+        &self.controller
+    }
+
+    fn token(&self) -> Result<JoinToken, Failure> {
+        let text = match (&self.token_file, self.read.get()) {
+            (None, _) => self.token.as_deref().unwrap_or_default(),
+            (Some(_), Some(text)) => text,
+            (Some(file), None) => {
+                let text = input::argument_text(file, TOKEN_FILE_BYTES_MAX).map_err(|error| {
+                    Failure::new(Exit::Usage, "cannot read the file that --token-file names").because(Some(&error))
+                })?;
+                self.read.get_or_init(|| text)
+            }
+        };
+        text.parse().map_err(|error| Failure::of(Exit::Usage, &error))
+    }
 }
 
 impl fmt::Debug for Target {
@@ -54,7 +87,7 @@ pub async fn join(
     expected: impl Fn(&pb::JoinReply) -> Result<Peer, Failure>,
     limit: Duration,
 ) -> Result<Admitted, Failure> {
-    let token: JoinToken = target.token.parse().map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let token = target.token()?;
     let pending = PendingIdentity::generate().map_err(|error| Failure::of(Exit::Failed, &error))?;
     let request = request(&token, &pending, joiner);
     let mut last = Failure::new(Exit::Usage, "no controller was named");
@@ -100,7 +133,7 @@ pub fn complete(
 
 /// Returns the cluster that a join token belongs to, without consuming the token.
 pub async fn cluster_of(target: &Target, limit: Duration) -> Result<ClusterId, Failure> {
-    let token: JoinToken = target.token.parse().map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let token = target.token()?;
     let mut last = Failure::new(Exit::Usage, "no controller was named");
     for address in &target.controller {
         let asked = async {

@@ -2,7 +2,7 @@
 
 pub mod columns;
 pub mod progress;
-mod yaml;
+pub mod yaml;
 
 use std::io::{self, Write};
 

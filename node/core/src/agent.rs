@@ -58,6 +58,9 @@ pub type SaveControllers = Box<dyn Fn(&Controllers) + Send + Sync>;
 /// block, and is never called concurrently.
 pub type SaveRefusals = Box<dyn Fn(&[Refused]) -> bool + Send + Sync>;
 
+/// Returns the address of the host's BMC, if it is known by now.
+pub type ReadBmcAddress = Box<dyn Fn() -> Option<core::net::IpAddr> + Send + Sync>;
+
 /// Configuration and dependencies of an agent.
 pub struct Setup<E: AgentEnvironment> {
     /// The host's name, as its certificate says.
@@ -66,6 +69,8 @@ pub struct Setup<E: AgentEnvironment> {
     pub boot: BootId,
     /// The machine's SMBIOS UUID, where it could be read.
     pub system_uuid: Option<SystemUuid>,
+    /// Called for each report.
+    pub bmc_address: ReadBmcAddress,
     /// Memory for instances, in MiB.
     pub memory_mib: u64,
     /// How long an acknowledged heartbeat counts.
@@ -137,6 +142,7 @@ impl<E: AgentEnvironment> Agent<E> {
             host: setup.host,
             boot: setup.boot,
             system_uuid: setup.system_uuid,
+            bmc_address: setup.bmc_address,
             memory_mib: setup.memory_mib,
             hypervisor: setup.hypervisor,
             link: setup.link,
@@ -256,6 +262,7 @@ struct Shared<E: AgentEnvironment> {
     host: HostId,
     boot: BootId,
     system_uuid: Option<SystemUuid>,
+    bmc_address: ReadBmcAddress,
     memory_mib: u64,
     hypervisor: E::Hypervisor,
     link: E::Link,

@@ -169,6 +169,7 @@ impl Embedded {
         let guests = Some(GuestChecks { probe, interval, threshold: 3, checks_all: false });
         let host = self.host(id);
         let setup = Setup::<SimulatedHost> {
+            bmc_address: Box::new(|| None),
             host: id.clone(),
             boot: host.boot,
             system_uuid: Some(host.machine),

@@ -17,7 +17,7 @@ use std::path::Path;
 use serde::de::DeserializeOwned;
 
 pub use self::address::{check_address, is_unspecified};
-pub use self::agent::{Agent, BOOT_ID_FILE};
+pub use self::agent::{Agent, BMC_ADDRESS_FILE, BOOT_ID_FILE};
 pub use self::controller::{CERTIFICATE_LIFE_SECONDS_MIN, Controller, Profile};
 pub use self::error::{Error, Location};
 pub use self::openstack::OpenStack;
@@ -91,6 +91,7 @@ mod tests {
             check_all_instances: true,
             services: vec!["a".into()],
             process_list: Some("/p".into()),
+            bmc_address_file: Some("/b".into()),
             storage_heartbeat_dirs: vec!["/s".into()],
             ..Agent::new("/d".into(), "h1".parse().expect("a name"))
         };
@@ -109,7 +110,7 @@ mod tests {
         assert_eq!(
             refusal::<Agent>("fence_timeout = 3\n"),
             "c.toml:1: unknown key 'fence_timeout'; the known keys are data_dir, host, hypervisor, laboratory, \
-             boot_id_file, system_uuid_file, memory_mib, reserved_memory_mib, metrics_listen, instance_check_interval, \
+             boot_id_file, system_uuid_file, bmc_address_file, memory_mib, reserved_memory_mib, metrics_listen, instance_check_interval, \
              instance_check_threshold, check_all_instances, services, process_list, storage_heartbeat_dirs, controllers"
         );
     }

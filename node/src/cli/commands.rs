@@ -29,6 +29,7 @@ mod operator;
 mod policy;
 mod segment;
 mod settings;
+mod site;
 mod status;
 mod store;
 mod token;
@@ -70,6 +71,9 @@ pub enum Command {
     Leader(leader::Verb),
     /// Show the cluster's health and current activity.
     Status(status::Args),
+    /// Apply, export or import a site file, which describes hosts, devices and policy.
+    #[command(subcommand)]
+    Site(site::Verb),
     /// Enrol, inspect, drain, fence or power hosts.
     #[command(subcommand)]
     Host(host::Verb),
@@ -159,6 +163,7 @@ impl Command {
             Self::Member(verb) => verb.run(globals).await,
             Self::Leader(verb) => verb.run(globals).await,
             Self::Status(args) => status::run(args, globals).await,
+            Self::Site(verb) => verb.run(globals).await,
             Self::Host(verb) => verb.run(globals).await,
             Self::Fence(verb) => verb.run(globals).await,
             Self::Segment(verb) => verb.run(globals).await,

@@ -36,6 +36,7 @@ mod repeating;
 mod roles;
 mod seen;
 mod service;
+mod site;
 mod store;
 mod terminal;
 mod upgrading;

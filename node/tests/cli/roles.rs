@@ -89,6 +89,8 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/NotifyRemove",
             "fencing.v1.Cluster/NotifySet",
             "fencing.v1.Cluster/NotifyTest",
+            "fencing.v1.Cluster/SitePlan",
+            "fencing.v1.Cluster/HostApply",
             "fencing.v1.Cluster/Arm",
             "fencing.v1.Cluster/AuthorityRetire",
             "fencing.v1.Cluster/AuthorityRotate",

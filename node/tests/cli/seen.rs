@@ -22,7 +22,19 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 22] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 24] = [
+    (
+        "agent release",
+        LIBVIRT,
+        "package/ansible",
+        "one_switch_deploys_a_cluster_that_recovers_a_guest_and_one_play_removes_it",
+    ),
+    (
+        "site schema",
+        "it is for an editor to read",
+        "package/formats",
+        "the_schema_accepts_the_examples_and_refuses_a_password_in_the_file",
+    ),
     ("agent guard allow", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("agent guard install", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("instance forget", LIBVIRT, "guests/commands", "a_guest_is_set_stopped_started_exported_and_forgotten_by_name"),
@@ -87,6 +99,11 @@ fn a_person_sees_what_the_page_shows() {
     write(&lab.path("boot"), "11111111-1111-1111-1111-111111111111");
     write(&lab.path("password"), "s3cret\n");
     write(&lab.path("hasty.toml"), "late_delivery = \"2s\"\n");
+    write(&lab.path("hosts.csv"), "Host;BMC;User;Password;Rack\nhost7;;fence;0815;A1\n");
+    write(
+        &lab.path("rack.yaml"),
+        "segments: [{name: rack-2, check_interval: 1m}]\nhosts: [{name: host8, segment: rack-2}]\n",
+    );
     let config = std::fs::read_to_string(lab.path("a1/agent.toml")).expect("join wrote it");
     let stays = |line: &&str| !line.starts_with("system_uuid_file") && !line.starts_with("boot_id_file");
     let config: String = config.lines().filter(stays).map(|line| format!("{line}\n")).collect();

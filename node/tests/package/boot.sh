@@ -29,8 +29,10 @@ mkdir -p root/etc/systemd/system/quorumfence-controller.service.d root/etc/syste
 printf '[Service]\nBindReadOnlyPaths=/run/boot_id:/proc/sys/kernel/random/boot_id\n' \
     >root/etc/systemd/system/quorumfence-agent.service.d/nested.conf
 echo 'C /run/boot_id 0444 - - - /proc/sys/kernel/random/boot_id' >root/etc/tmpfiles.d/nested.conf
+# A link named "shared" leads to storage that several machines have.
+if [ -L shared ]; then set -- "--bind=$(readlink shared):/shared"; else set --; fi
 while read -r _; do
     systemd-nspawn --quiet --register=no --keep-unit --console=pipe --link-journal=no --resolv-conf=off --directory=root \
-        --private-network --boot -- --unit=package.target --show-status=false </dev/null ||
+        --private-network "$@" --boot -- --unit=package.target --show-status=false </dev/null ||
         echo "the machine ended with status $?"
 done

@@ -3,6 +3,10 @@
 //! The machine is this one's files under an overlay, booted by systemd-nspawn.
 
 mod agents;
+mod ansible;
+mod by_hand;
+mod fleet;
+mod formats;
 mod libvirt;
 mod monitors;
 mod probes;
@@ -31,7 +35,15 @@ struct Machine {
 impl Machine {
     /// Boots a machine that has this file as /quorumfence.deb.
     fn boot(package: &str) -> Self {
+        Self::boot_sharing(package, None)
+    }
+
+    /// The same, with a directory of this machine as /shared.
+    fn boot_sharing(package: &str, shared: Option<&Path>) -> Self {
         let place = tempfile::tempdir().expect("a temporary directory");
+        if let Some(shared) = shared {
+            std::os::unix::fs::symlink(shared, place.path().join("shared")).expect("a link");
+        }
         fs::create_dir(place.path().join("upper")).expect("a directory");
         fs::copy(package, place.path().join("upper/quorumfence.deb")).expect("there is room");
         let log = File::create(place.path().join("console")).expect("a log");

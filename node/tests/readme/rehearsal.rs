@@ -49,7 +49,7 @@ pub(crate) enum How {
     Elsewhere(&'static str),
 }
 
-const WAYS: [(&str, How); 45] = [
+const WAYS: [(&str, How); 46] = [
     ("./deploy/demo.sh", How::Elsewhere("node/tests/demo_real.rs")),
     ("./deploy/test.sh", How::Elsewhere("deploy/test.sh")),
     ("quorumfence bench commit", How::Elsewhere("node/tests/cli/measuring.rs")),
@@ -57,6 +57,7 @@ const WAYS: [(&str, How); 45] = [
     ("quorumfence demo --embedded --hold", How::Elsewhere("node/tests/masakari/trying.rs")),
     ("quorumfence demo", How::Elsewhere("node/tests/demo_real.rs")),
     ("quorumfence host confirm-dead", How::Elsewhere("node/tests/demo/run.rs")),
+    ("quorumfence cluster init --enable", How::Elsewhere("node/tests/package/by_hand.rs")),
     ("quorumfence cluster init", How::MakesController),
     ("quorumfence cluster backup", How::Ends),
     ("quorumfence cluster restore", How::Elsewhere("node/tests/cli/backup.rs")),

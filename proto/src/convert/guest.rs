@@ -172,6 +172,7 @@ impl From<HostDetails> for pb::HostDetails {
             unguarded: details.unguarded.into_iter().map(|id| id.0.into()).collect(),
             results: details.results.into_iter().map(Into::into).collect(),
             monitors: unless_empty(details.monitors),
+            bmc_address: details.bmc_address.map(|address| address.to_string()),
         }
     }
 }
@@ -185,6 +186,8 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             unguarded: ids(message.unguarded, "unguarded")?,
             results: list(message.results, "results")?,
             monitors: optional(message.monitors, "monitors")?.unwrap_or_default(),
+            // It is a hint, and no reason to refuse a report.
+            bmc_address: quorumfence_machine::Added(message.bmc_address.and_then(|address| address.parse().ok())),
         })
     }
 }

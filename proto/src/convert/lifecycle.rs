@@ -128,6 +128,7 @@ impl From<HostStep> for pb::HostStep {
             HostStep::Cancel { reason } => Kind::Cancel(reason),
             HostStep::PowerOn => Kind::PowerOn(pb::Unit {}),
             HostStep::EndQuarantine => Kind::EndQuarantine(pb::Unit {}),
+            HostStep::Declare => Kind::Declare(pb::Unit {}),
             HostStep::Remove => Kind::Remove(pb::Unit {}),
             HostStep::Drill { level, assume_empty } => {
                 Kind::Drill(Drill { level: level.map(Into::into), assume_empty })
@@ -161,6 +162,7 @@ impl TryFrom<pb::HostStep> for HostStep {
             Kind::Cancel(reason) => Self::Cancel { reason },
             Kind::PowerOn(pb::Unit {}) => Self::PowerOn,
             Kind::EndQuarantine(pb::Unit {}) => Self::EndQuarantine,
+            Kind::Declare(pb::Unit {}) => Self::Declare,
             Kind::Remove(pb::Unit {}) => Self::Remove,
             Kind::Drill(Drill { level, assume_empty }) => {
                 Self::Drill { level: level.map(|level| byte(level, "drill.level")).transpose()?, assume_empty }

@@ -65,7 +65,8 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
         directories: [("/s".into(), "lost".into()), ("/t".into(), String::new())].into(),
         errors: vec!["wrong".into()],
     };
+    let bmc_address = quorumfence_machine::Added(Some([192, 0, 2, 111].into()));
     *host.agent.as_mut().expect("it was chosen so").details =
-        Some(Arc::new(HostDetails { monitors, ..HostDetails::default() }));
+        Some(Arc::new(HostDetails { monitors, bmc_address, ..HostDetails::default() }));
     vec![Record::Instance(row), Record::Host(host)]
 }

@@ -26,7 +26,14 @@ pub(super) fn changes() -> Vec<Change> {
         IntegrationChange::TargetRemove(id()),
         IntegrationChange::Delivered { target: id(), through: 4 },
     ];
-    targets.map(IntegrationChange::TargetSet).into_iter().chain(others).map(Change::Integration).collect()
+    let declare = Change::Host { host: "host1".parse().expect("a name"), step: quorumfence_machine::HostStep::Declare };
+    targets
+        .map(IntegrationChange::TargetSet)
+        .into_iter()
+        .chain(others)
+        .map(Change::Integration)
+        .chain([declare])
+        .collect()
 }
 
 pub(super) fn events() -> [Event; 4] {

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Added, Enrolment, LogIndex, Millis, Power, Rejected, Settings, SystemUuid, Version, WallMillis};
 
+/// Fencing levels of one host, and devices of one level.
+pub const LEVELS_MAX: usize = 8;
+
 /// Default time for a login. Loaded BMCs take seconds to check an account.
 const LOGIN_TIMEOUT: Millis = Millis(10_000);
 

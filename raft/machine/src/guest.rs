@@ -121,6 +121,9 @@ pub struct HostDetails {
     /// What its monitors have found.
     #[serde(default)]
     pub monitors: MonitorReport,
+    /// The address of its BMC, as in-band IPMI gave it.
+    #[serde(default, skip_serializing_if = "crate::Added::is_unset")]
+    pub bmc_address: crate::Added<Option<core::net::IpAddr>>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.

@@ -141,6 +141,8 @@ pub enum HostStep {
     DeviceRead { device: String, power: Power, as_of: LogIndex },
     /// The leader acts on what the host's monitors report.
     Monitor,
+    /// An operator adds a host whose agent has not joined yet, so that it can be enrolled. A known host stays as it is.
+    Declare,
 }
 
 impl HostStep {
@@ -148,7 +150,7 @@ impl HostStep {
     pub fn is_for_operators(&self) -> bool {
         match self {
             Self::Fence { .. } | Self::Cancel { .. } | Self::PowerOn | Self::EndQuarantine | Self::Remove => true,
-            Self::Drill { .. } => true,
+            Self::Drill { .. } | Self::Declare => true,
             Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
             Self::DrillAdvance { .. } | Self::DeviceRead { .. } | Self::Monitor => false,
         }

@@ -271,6 +271,7 @@ impl Sim {
         add(&mut self.stood, seated.node.stood());
         seated.node = Arc::clone(&node);
         let setup = agent::Setup {
+            bmc_address: Box::new(|| None),
             host: host.clone(),
             boot,
             system_uuid: Some(SystemUuid([seated.number; 16])),

@@ -6,7 +6,7 @@ use serde::Serialize;
 use yaml_rust2::{Yaml, YamlEmitter, YamlLoader};
 
 /// Returns `value` as one YAML document, without a `---` marker.
-pub(super) fn to_string(value: &impl Serialize) -> String {
+pub fn to_string(value: &impl Serialize) -> String {
     // JSON is valid YAML. Loading its text keeps the order of keys, which `serde_json::Value` would sort.
     let json = to_json(value);
     let Some(document) = YamlLoader::load_from_str(&json).ok().and_then(|mut documents| documents.pop()) else {

@@ -56,6 +56,9 @@ pub struct HostView {
     pub levels: Vec<LevelView>,
     #[schema(value_type = Option<String>)]
     pub system_uuid: Option<SystemUuid>,
+    /// The address of its BMC, as its agent reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reported_bmc: Option<String>,
     pub memory_mib: Option<u64>,
     pub running: usize,
     pub votes: Vec<VoteView>,
@@ -136,6 +139,7 @@ impl HostView {
     /// Returns the view of a controller's report.
     pub fn of(report: pb::HostReport) -> Result<Self, Failure> {
         let host: Host = from_proto(required_field(report.host)?)?;
+        let reported_bmc = host.reported_bmc().map(|address| address.to_string());
         let reasons: Vec<Reason> = convert::list(report.reasons, "reasons")
             .map_err(|error| Failure::of(super::super::Exit::Failed, &error))?;
         let (boot, fence) = match host.state {
@@ -157,6 +161,7 @@ impl HostView {
                 Reserve::No | Reserve::Reserved => None,
             },
             compute_stopped: host.service.is_stopped,
+            reported_bmc,
             agent_joined: host.agent_joined,
             attending: report.attending,
             hypervisor_down: report.hypervisor_down,

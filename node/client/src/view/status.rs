@@ -26,6 +26,8 @@ pub struct StatusView {
     pub cluster_id: String,
     pub armed: bool,
     pub armed_reason: String,
+    /// Nobody has armed or disarmed it yet.
+    pub never_armed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rearm_in_ms: Option<u64>,
     pub storm_brake_closed: bool,
@@ -100,6 +102,7 @@ impl StatusView {
             cluster_id: cluster.id.to_string(),
             armed: cluster.armed,
             armed_reason: cluster.armed_reason,
+            never_armed: reply.never_armed,
             rearm_in_ms: reply.rearm_in_ms,
             storm_brake_closed: cluster.storm.is_some(),
             laboratory: reply.laboratory,

@@ -141,7 +141,7 @@ fn host_details<E: AgentEnvironment>(
         offered.guard_missing && is_elsewhere && !domain.details.transient && !domain.state.is_here()
     };
     let unguarded = domains.iter().filter(is_unguarded).map(|domain| domain.instance).collect();
-    HostDetails { unguarded, results, ..offered }
+    HostDetails { unguarded, results, bmc_address: Added((shared.bmc_address)()), ..offered }
 }
 
 fn row(domain: Domain) -> InstanceReport {

@@ -14,6 +14,7 @@ use quorumfence_machine::{Budget, Doubt, Millis, Outcome, Power, Refusal, System
 
 use self::metadata::Metadata;
 use self::options::Options;
+pub use self::options::{check_option_name, is_secret_option};
 use self::process::Ended;
 use super::{ConfigError, DeviceConfig, DeviceError, Discovery, Driver, LocalSettings, Notes, with_port};
 use crate::order::{DeviceNotes, FenceDevice, FenceSession, SendDeadline};

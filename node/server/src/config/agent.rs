@@ -15,6 +15,9 @@ const LABORATORY_SCHEME: &str = "laboratory:";
 /// The kernel's boot id file.
 pub const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
+/// Where the package's unit writes the address of the host's BMC.
+pub const BMC_ADDRESS_FILE: &str = "/run/quorumfence-bmc/address";
+
 /// Most storage heartbeat directories.
 const DIRECTORIES_MAX: usize = 8;
 
@@ -38,6 +41,9 @@ pub struct Agent {
     /// File with the machine's SMBIOS UUID. If it is missing, the UUID is reported as unknown.
     #[serde(default = "default_system_uuid_file")]
     pub system_uuid_file: PathBuf,
+    /// File with the IP address of the machine's BMC, which is reported for site files. Default: [`BMC_ADDRESS_FILE`].
+    #[serde(default)]
+    pub bmc_address_file: Option<PathBuf>,
     /// Total memory in MiB to assume when placing instances. Default: the machine's memory.
     #[serde(default)]
     pub memory_mib: Option<u64>,
@@ -92,6 +98,7 @@ impl Agent {
             laboratory: false,
             boot_id_file: default_boot_id_file(),
             system_uuid_file: default_system_uuid_file(),
+            bmc_address_file: None,
             memory_mib: None,
             reserved_memory_mib: None,
             metrics_listen: None,
@@ -166,6 +173,7 @@ impl File for Agent {
         "laboratory",
         "boot_id_file",
         "system_uuid_file",
+        "bmc_address_file",
         "memory_mib",
         "reserved_memory_mib",
         "metrics_listen",

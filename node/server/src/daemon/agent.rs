@@ -150,6 +150,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
         host: config.host.clone(),
         boot,
         system_uuid,
+        bmc_address: bmc_address(config),
         memory_mib: guest_memory_mib(config, Path::new("/proc/meminfo"))?,
         lease: LEASE,
         controllers: Controllers {
@@ -227,6 +228,16 @@ async fn announce_stop(agent: &Agent<Production>) {
                        put the host in maintenance";
         tracing::warn!(?kind, acknowledged, controllers, "{warning}");
     }
+}
+
+/// The agent has no access to the BMC: `quorumfence-bmc-address.service` asks it, and may finish after the agent starts.
+fn bmc_address(config: &config::Agent) -> quorumfence_node_core::agent::ReadBmcAddress {
+    let path = config.bmc_address_file.clone().unwrap_or_else(|| config::BMC_ADDRESS_FILE.into());
+    Box::new(move || {
+        let text = input::open_promptly(&path).and_then(|file| input::text(file, SYSTEM_FILE_BYTES_MAX)).ok()?;
+        // A BMC without a network configuration says 0.0.0.0.
+        text.trim().parse().ok().filter(|address: &std::net::IpAddr| !address.is_unspecified())
+    })
 }
 
 fn hypervisor(config: &config::Agent) -> Result<HostHypervisor, Error> {

@@ -360,6 +360,7 @@ impl World {
     pub(crate) fn start_agent(&mut self, id: &HostId, boot: BootId) {
         let disk = self.disk(id);
         let setup = agent::Setup {
+            bmc_address: Box::new(|| None),
             host: id.clone(),
             boot,
             system_uuid: None,

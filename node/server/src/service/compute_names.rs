@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::nova::names::{counterpart, similar};
-use quorumfence_machine::{Actor, Change, HostId, Label, Rejected, SegmentId, Version};
+use quorumfence_machine::{Actor, Change, HostId, Label, SegmentId, Version};
 use quorumfence_node_core::environment::{self, Environment};
 
 use super::{Error, Node};
@@ -86,11 +86,12 @@ pub(super) async fn label_for<E: Environment>(
     given: Option<&str>,
 ) -> Result<Option<Label>, Error> {
     let replica = node.controller.replica();
-    let known = replica.read(|state| {
+    let (known, is_nova) = replica.read(|state| {
         let is_nova = state.segment(segment).is_some_and(|segment| segment.platform.is_nova());
-        state.host(host).map(|host| (host.label.clone(), host.segment() == Some(segment), is_nova))
+        (state.host(host).map(|host| (host.label.clone(), host.segment() == Some(segment))), is_nova)
     });
-    let (mut label, is_there, is_nova) = known.ok_or_else(|| Rejected::UnknownHost(host.clone()))?;
+    // A site file may declare a host before its agent joins.
+    let (mut label, is_there) = known.unwrap_or_default();
     if given.is_some() && !is_nova {
         return Err(Error::InvalidArgument(format!(
             "--compute-name is for Nova, and the instances of segment {segment} are libvirt's"
@@ -99,7 +100,11 @@ pub(super) async fn label_for<E: Environment>(
     if given.is_none() && (is_there || label.alias.name.is_some()) {
         return Ok(None);
     }
-    let alias = Names::read(node, segment).await.alias_of(host, given).map_err(Error::FailedPrecondition)?;
+    let mut names = Names::read(node, segment).await;
+    if names.agents.iter().all(|agent| agent != host.as_str()) {
+        names.agents.push(host.to_string());
+    }
+    let alias = names.alias_of(host, given).map_err(Error::FailedPrecondition)?;
     if is_nova {
         replica.read(|state| state.check_compute_name(host, alias.as_deref().unwrap_or(host.as_str())))?;
     }

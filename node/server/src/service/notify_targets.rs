@@ -24,12 +24,47 @@ pub async fn set<E: Environment>(
     request: pb::NotifySetRequest,
 ) -> Result<pb::MutationReply, Error> {
     let by = caller.authorize_change()?;
-    let id: IntegrationId = convert::name(request.id, "id")?;
-    let clear = request.target.ok_or_else(|| Error::missing_field("target"))?;
+    if request.target.is_none() {
+        node.controller.replica().linearizable().await?;
+    }
+    let change = Change::Integration(IntegrationChange::TargetSet(checked(node, &request)?.0));
+    propose_with_reason(node, by, request.mutation.as_ref(), change).await
+}
+
+/// Describes what setting a target would change. The caller has passed a read barrier.
+pub(super) fn differences<E: Environment>(
+    node: &Node<E>,
+    request: &pb::NotifySetRequest,
+) -> Result<Vec<String>, Error> {
+    let (new, clear) = checked(node, request)?;
+    let Some(old) = stored(node, &new.id) else { return Ok(vec![format!("sends to {}", new.destination)]) };
+    let moved = (old.destination != new.destination).then(|| format!("sends to {}", new.destination));
+    let resealed = (opened(node, &old) != Some(clear)).then(|| "its URL, account or secret changes".into());
+    let topics = if new.topics.is_empty() { "all".into() } else { Vec::from_iter(new.topics.clone()).join(", ") };
+    Ok(moved.or(resealed).into_iter().chain((old.topics != new.topics).then(|| format!("topics: {topics}"))).collect())
+}
+
+fn stored<E: Environment>(node: &Node<E>, id: &IntegrationId) -> Option<NotifyTarget> {
+    node.controller.replica().read(|state| state.notify_targets().find(|row| row.id == *id).cloned())
+}
+
+fn opened<E: Environment>(node: &Node<E>, target: &NotifyTarget) -> Option<pb::ClearTarget> {
+    pb::ClearTarget::decode(node.cluster_key.open_target(target.id.as_str(), &target.sealed).ok()?.expose()).ok()
+}
+
+/// Returns a request's target, as it is stored and in clear.
+fn checked<E: Environment>(
+    node: &Node<E>,
+    request: &pb::NotifySetRequest,
+) -> Result<(NotifyTarget, pb::ClearTarget), Error> {
+    let id: IntegrationId = convert::name(request.id.clone(), "id")?;
+    let clear = request.target.clone().or_else(|| opened(node, &stored(node, &id)?)).ok_or_else(|| {
+        Error::InvalidArgument(format!("the cluster has no URL for notification target {id}; give one"))
+    })?;
     if clear.encoded_len() > TARGET_BYTES_MAX {
         return Err(Error::InvalidArgument(format!("a target has at most {TARGET_BYTES_MAX} bytes; shorten it")));
     }
-    let topics = BTreeSet::from_iter(request.topics);
+    let topics = BTreeSet::from_iter(request.topics.clone());
     if let Some(unknown) = topics.iter().find(|topic| !TOPICS.contains(&topic.as_str())) {
         return Err(Error::InvalidArgument(format!("{unknown:?} is no topic; choose from {}", TOPICS.join(", "))));
     }
@@ -38,9 +73,7 @@ pub async fn set<E: Environment>(
     let nonce = std::array::from_fn(|_| E::random().to_le_bytes()[0]);
     let sealed = node.cluster_key.seal_target(id.as_str(), &Secret::new(clear.encode_to_vec()), nonce);
     let sealed = sealed.map_err(|error| Error::Internal(error.to_string()))?.0;
-    let target = NotifyTarget { id, kind, destination, topics, sealed, cursor: 0 };
-    let change = Change::Integration(IntegrationChange::TargetSet(target));
-    propose_with_reason(node, by, request.mutation.as_ref(), change).await
+    Ok((NotifyTarget { id, kind, destination, topics, sealed, cursor: 0 }, clear))
 }
 
 /// Lists the targets, with the state of their deliveries.
@@ -90,8 +123,7 @@ pub async fn test<E: Environment>(
     let by = caller.authorize_change()?;
     let id: IntegrationId = convert::name(request.id, "id")?;
     node.read_barrier(false).await?;
-    let target = node.controller.replica().read(|state| state.notify_targets().find(|row| row.id == id).cloned());
-    let target = target.ok_or_else(|| Error::NotFound(format!("there is no notification target {id}")))?;
+    let target = stored(node, &id).ok_or_else(|| Error::NotFound(format!("there is no notification target {id}")))?;
     let (now, from) = (node.clock.wall(), node.description.controller);
     let message =
         Message::new("test", format!("test-{from}-{}", now.0), now, format!("{by} sent this test from {from}"));

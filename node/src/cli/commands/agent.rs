@@ -2,6 +2,7 @@
 
 mod guard;
 mod join;
+mod release;
 mod run;
 
 use quorumfence_node_client::Failure;
@@ -15,6 +16,8 @@ pub enum Verb {
     Run(run::Args),
     /// Join this machine to a cluster as a host.
     Join(join::Args),
+    /// Give this host's guests libvirt's autostart back, before the package is removed.
+    Release(release::Args),
     /// Manage the libvirt hook that keeps protected guests from being started twice.
     #[command(subcommand)]
     Guard(guard::Verb),
@@ -25,6 +28,7 @@ impl Verb {
         match self {
             Self::Run(args) => run::run(args, globals).await,
             Self::Join(args) => join::run(args, globals).await,
+            Self::Release(args) => release::run(args, globals).await,
             Self::Guard(verb) => verb.run(globals),
         }
     }

@@ -43,7 +43,7 @@ pub enum Verb {
 impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
-            Self::Init(args) => init::run(args, globals),
+            Self::Init(args) => init::run(args, globals).await,
             Self::Status(args) => status::run(args, globals).await,
             Self::Backup(args) => backup::run(args, globals).await,
             Self::Upgrade(args) => upgrade::run(args, globals).await,

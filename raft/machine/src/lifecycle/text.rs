@@ -13,6 +13,7 @@ impl fmt::Display for HostStep {
             Self::Cancel { reason } => write!(f, "cancel its fence: {reason}"),
             Self::PowerOn => f.write_str("power it on"),
             Self::EndQuarantine => f.write_str("end its quarantine"),
+            Self::Declare => f.write_str("expect its agent"),
             Self::Remove => f.write_str("remove it from the cluster"),
             Self::Withdraw => f.write_str("withdraw its fence"),
             Self::PowerPermit { executor, .. } => write!(f, "let {executor} switch its power"),

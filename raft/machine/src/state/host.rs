@@ -116,6 +116,11 @@ impl Host {
         }
     }
 
+    /// Returns the address of its BMC, as its agent reports it.
+    pub fn reported_bmc(&self) -> Option<core::net::IpAddr> {
+        *self.agent.as_ref()?.details.as_ref()?.bmc_address
+    }
+
     /// Returns the admitted boot when the host is up.
     pub fn up_boot(&self) -> Option<BootId> {
         match self.state {

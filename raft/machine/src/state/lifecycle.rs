@@ -84,10 +84,15 @@ impl Host {
 }
 
 pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &HostId, step: &HostStep) -> Effect {
-    let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?.clone();
+    let declared = || (*step == HostStep::Declare).then(|| Host { agent_joined: false, ..Host::joined(name.clone()) });
+    let host = state.host(name).cloned().or_else(declared).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     let by_operator = matches!(command.by, Actor::Operator(_));
     let events = match step {
-        HostStep::Fence { .. } | HostStep::Cancel { .. } | HostStep::Remove | HostStep::Drill { .. }
+        HostStep::Fence { .. }
+        | HostStep::Cancel { .. }
+        | HostStep::Remove
+        | HostStep::Drill { .. }
+        | HostStep::Declare
             if !by_operator =>
         {
             return Err(Rejected::Invalid("only an operator can ask for this".into()));
@@ -104,6 +109,10 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         HostStep::EndQuarantine => end_quarantine(state, host, by_operator),
         HostStep::Monitor => monitor::advance(state, at, command.wall, name),
         HostStep::Remove => remove(state, at, &host)?,
+        HostStep::Declare => {
+            state.hosts.insert(name.clone(), host);
+            Vec::new()
+        }
     };
     Ok((Reply::Done, events))
 }

@@ -58,9 +58,8 @@ impl Options {
     pub(super) fn of(config: &DeviceConfig) -> Result<Self, ConfigError> {
         let (mut plain, mut secret) = (config.options.clone(), config.secrets.clone());
         plain.remove(AGENT_OPTION);
-        plain.keys().chain(secret.keys()).try_for_each(|name| check_name(name))?;
-        let is_secret = |name: &&String| SECRET.iter().any(|part| name.contains(part)) && !name.ends_with("_file");
-        if let Some(name) = plain.keys().find(is_secret) {
+        plain.keys().chain(secret.keys()).try_for_each(|name| check_option_name(name))?;
+        if let Some(name) = plain.keys().find(|name| is_secret_option(name)) {
             return Err(must_be_secret(name));
         }
         if let Some(name) = secret.keys().find(|name| TARGET.contains(&name.as_str())) {
@@ -146,7 +145,13 @@ impl Options {
     }
 }
 
-fn check_name(given: &str) -> Result<(), ConfigError> {
+/// Returns whether an agent's option holds a secret.
+pub fn is_secret_option(name: &str) -> bool {
+    SECRET.iter().any(|part| name.contains(part)) && !name.ends_with("_file")
+}
+
+/// Refuses the options that no device may set.
+pub fn check_option_name(given: &str) -> Result<(), ConfigError> {
     // Agents take a hyphen for an underscore.
     let name = given.to_ascii_lowercase().replace('-', "_");
     let names_a_program = (name.ends_with("_path") && name != "api_path") || name.ends_with("_script");

@@ -107,6 +107,8 @@ rpcs! {
         notify_list(ReadRequest) -> NotifyListReply = notify_targets::list;
         notify_remove(IntegrationRequest) -> MutationReply = notify_targets::remove;
         notify_test(IntegrationRequest) -> Unit = notify_targets::test;
+        site_plan(SitePlanRequest) -> SitePlanReply = enrolment::site::plan;
+        host_apply(HostApplyRequest) -> MutationReply = enrolment::site::apply;
     }
     streaming {
         instance_list(ReadRequest) -> InstanceListStream<Instance> = instances::list;

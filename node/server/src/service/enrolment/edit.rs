@@ -7,8 +7,8 @@ use super::verify::noun;
 use crate::production::probes::{Probe, ProbeError};
 use crate::service::Error;
 
-const PING: &str = "ping address";
-const HEALTH: &str = "health endpoint";
+pub(super) const PING: &str = "ping address";
+pub(super) const HEALTH: &str = "health endpoint";
 
 /// A requested change of a host's enrolment.
 pub(super) struct Edit {

@@ -16,7 +16,7 @@ use quorumfence_proto::{convert, pb};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::production::devices::unsealed;
-use crate::service::{Error, Node, fences, hosts};
+use crate::service::{Error, Node, fences};
 
 /// Time to find a BMC's address by its name.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -160,6 +160,21 @@ impl Draft {
         Ok(())
     }
 
+    /// Checks the options, without touching the network.
+    pub(super) fn check<E: Environment>(&self, node: &Node<E>) -> Result<(), Error> {
+        (self.driver.build)(&self.config, &node.driver_settings).map(drop).map_err(invalid)
+    }
+
+    /// Returns the device's configuration, secrets included.
+    pub(super) fn config(&self) -> &DeviceConfig {
+        &self.config
+    }
+
+    /// Returns the timeouts that differ from the defaults.
+    pub(super) fn budget(&self) -> Budget {
+        self.budget
+    }
+
     /// Logs in, and returns the device as it is stored. The caller has passed a read barrier.
     pub(super) async fn verify<E: Environment>(mut self, node: &Node<E>) -> Result<Device, Error> {
         let replica = node.controller.replica();
@@ -229,14 +244,14 @@ impl Draft {
         device: &Device,
         named: Option<SystemUuid>,
     ) -> Result<(Option<SystemUuid>, Option<SystemUuid>), Error> {
-        let host = hosts::known(state, &self.host)?;
+        let host = &self.host;
         let Some(named) = named else { return Ok((None, None)) };
         let known = self.known.as_ref().filter(|known| known.is_same(device));
-        let machine = state.machine(host);
+        let machine = state.host(host).and_then(|host| state.machine(host));
         // The host's UUID is preferred: the device may send its bytes in another order.
         let stored = Some(machine.unwrap_or(named));
         let has_it =
-            |other: &&Host| other.id != host.id && state.machine(other).is_some_and(|its| same_machine(named, its));
+            |other: &&Host| other.id != *host && state.machine(other).is_some_and(|its| same_machine(named, its));
         let (other, matches) = (state.hosts().find(has_it), machine.is_none_or(|machine| same_machine(named, machine)));
         let doubt = match other {
             _ if matches && is_placeholder(named) => {
@@ -247,10 +262,9 @@ impl Draft {
             }
             Some(other) if !is_placeholder(named) => {
                 return Err(Error::FailedPrecondition(format!(
-                    "the BMC at {} belongs to host {}, not to {}, so nothing was changed; check the BMC address",
+                    "the BMC at {} belongs to host {}, not to {host}, so nothing was changed; check the BMC address",
                     device.name(),
-                    other.id,
-                    host.id
+                    other.id
                 )));
             }
             _ if matches => return Ok((stored, None)),
@@ -262,16 +276,15 @@ impl Draft {
         if self.binds_identity || was_bound {
             Ok((if was_bound { known.and_then(|known| known.identity) } else { stored }, Some(named)))
         } else if doubt.is_empty() {
-            Err(Rejected::WrongMachine { address: device.name(), host: host.id.clone() }.into())
+            Err(Rejected::WrongMachine { address: device.name(), host: host.clone() }.into())
         } else if known.is_some_and(|known| known.identity == stored) || state.version() < Version::GENERAL_DEVICES {
             // A password must stay changeable, and earlier versions cannot store a binding. `doctor` reports these.
             Ok((stored, None))
         } else {
             Err(Error::FailedPrecondition(format!(
-                "the BMC at {} {doubt}, so nothing shows that it belongs to host {}, and nothing was changed. Check that by \
+                "the BMC at {} {doubt}, so nothing shows that it belongs to host {host}, and nothing was changed. Check that by \
                  hand, with the identify light for example, then add --bind-identity",
-                device.name(),
-                host.id
+                device.name()
             )))
         }
     }

@@ -15,15 +15,16 @@ use serde::Serialize;
 use super::super::super::Globals;
 use super::super::controller::{check_config_place, write_config};
 use crate::cli::paths;
+use crate::cli::service::{self, EnableArgs};
 
 /// Arguments of `agent join`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
     target: Target,
-    /// This host's name in the cluster. It is fixed in the agent's certificate.
-    #[arg(long, value_name = "NAME")]
-    host: HostId,
+    /// This host's name in the cluster. It is fixed in the agent's certificate [default: the machine's name].
+    #[arg(long, value_name = "NAME", required_if_eq("again", "true"))]
+    host: Option<HostId>,
     /// The directory for this agent's certificate, key and state.
     #[arg(long, value_name = "DIR", default_value = paths::AGENT_DIRECTORY)]
     data_dir: PathBuf,
@@ -39,6 +40,8 @@ pub struct Args {
     /// With --again: accept a different cluster id, after a restore with --new-cluster.
     #[arg(long, requires = "again")]
     new_cluster: bool,
+    #[command(flatten)]
+    enable: EnableArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -55,8 +58,10 @@ impl Printed for Joined {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let host = args.host.clone().map_or_else(machine_name, Ok)?;
+    args.enable.check(service::AGENT)?;
     if args.again {
-        return again(args, globals).await;
+        return again(args, host, globals).await;
     }
     let config_path = args.config.clone().unwrap_or_else(|| args.data_dir.join("agent.toml"));
     if AgentDirectory::open(&args.data_dir).is_ok() {
@@ -67,13 +72,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Conflict, message));
     }
     check_config_place(&config_path, &args.data_dir)?;
-    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Agent(args.host.to_string())) };
-    let admitted = join(&args.target, joiner, |_| Ok(Peer::Agent(args.host.clone())), globals.timeout).await?;
+    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Agent(host.to_string())) };
+    let admitted = join(&args.target, joiner, |_| Ok(Peer::Agent(host.clone())), globals.timeout).await?;
     let cluster = convert::uuid(admitted.reply.cluster.clone(), "cluster");
     let cluster = ClusterId(cluster.map_err(|error| Failure::of(Exit::Failed, &error))?);
     let description = AgentDescription {
         cluster,
-        host: args.host.clone(),
+        host: host.clone(),
         controllers: controllers(&admitted.reply),
         controllers_at: LogIndex(0),
     };
@@ -81,20 +86,29 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         .map_err(|error| Failure::of(Exit::Failed, &error))?;
     let config = config::Agent {
         hypervisor: args.hypervisor,
-        ..config::Agent::new(paths::anchored(&args.data_dir), args.host.clone())
+        ..config::Agent::new(paths::anchored(&args.data_dir), host.clone())
     };
     write_config(&config_path, &config)?;
-    let joined = Joined { cluster, name: admitted.reply.cluster_name, host: args.host, config: config_path };
-    output::print(globals.output, &[joined], |joined| joined.iter().map(next_steps).collect())
+    let joined = Joined { cluster, name: admitted.reply.cluster_name, host, config: config_path };
+    args.enable.start(service::AGENT)?;
+    output::print(globals.output, &[joined], |joined| joined.iter().map(|one| next_steps(one, args.enable)).collect())
+}
+
+fn machine_name() -> Result<HostId, Failure> {
+    let name = rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase();
+    let usable = name.parse().ok().filter(|_| !name.starts_with("localhost"));
+    usable.ok_or_else(|| {
+        Failure::new(Exit::Usage, format!("this machine's name {name:?} cannot name a host; give --host"))
+    })
 }
 
 /// Keeps the starts that the agent refused in this boot. Without them it could start a guest that now runs elsewhere.
-async fn again(args: Args, globals: &Globals) -> Result<(), Failure> {
+async fn again(args: Args, host: HostId, globals: &Globals) -> Result<(), Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let directory = AgentDirectory::open(&args.data_dir).map_err(|error| failed(&error))?;
-    let _lock = directory.lock().map_err(|error| Failure::of(Exit::Conflict, &error))?;
+    let lock = directory.lock().map_err(|error| Failure::of(Exit::Conflict, &error))?;
     let known = directory.description().map_err(|error| failed(&error))?;
-    if known.host != args.host {
+    if known.host != host {
         let message =
             format!("{} belongs to the agent of host {}, so no token was used", args.data_dir.display(), known.host);
         return Err(Failure::new(Exit::Conflict, message));
@@ -108,8 +122,8 @@ async fn again(args: Args, globals: &Globals) -> Result<(), Failure> {
         );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Agent(args.host.to_string())) };
-    let admitted = join(&args.target, joiner, |_| Ok(Peer::Agent(args.host.clone())), globals.timeout).await?;
+    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Agent(host.to_string())) };
+    let admitted = join(&args.target, joiner, |_| Ok(Peer::Agent(host.clone())), globals.timeout).await?;
     let description = if cluster == known.cluster {
         known
     } else {
@@ -117,10 +131,21 @@ async fn again(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     directory.rejoin(&description, &admitted.identity).map_err(|error| failed(&error))?;
     let until = admitted.identity.validity().until();
-    output::write(&format!("The agent of {} has a new certificate, valid until {until}. Start it.\n", args.host))
+    drop(lock);
+    args.enable.start(service::AGENT)?;
+    let next = if args.enable.is_wanted { "It runs" } else { "Start it" };
+    output::write(&format!("The agent of {host} has a new certificate, valid until {until}. {next}.\n"))
 }
 
-fn next_steps(joined: &Joined) -> String {
+fn next_steps(joined: &Joined, enable: EnableArgs) -> String {
+    if enable.is_wanted {
+        return format!(
+            "This machine is host {0} of cluster {1}, and its agent runs.\n\n\
+             List {0} in the site file. Once all hosts have joined, from an operator's machine:\n     \
+             quorumfence site apply site.yaml\n",
+            joined.host, joined.name,
+        );
+    }
     format!(
         "This machine is host {} of cluster {}.\n\n\
          1. Start its agent:\n     quorumfence agent run --config {}\n\

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use quorumfence_machine::{ClusterId, ControllerId, HostId, LogIndex};
+use quorumfence_node_client::client::mutation;
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_client::view::join_token;
+use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_node_pki::authority::Authority;
 use quorumfence_node_pki::directory::{
     ControllerDescription, ControllerDirectory, ControllerFiles, Entry, generate_cluster_key,
@@ -16,14 +18,19 @@ use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::config;
 use quorumfence_node_server::config::Profile;
+use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
 use super::super::controller::{check_config_place, write_config};
 use crate::cli::paths;
+use crate::cli::service::{self, EnableArgs};
 
 /// The first controller's id.
 const FIRST: ControllerId = ControllerId(1);
+
+/// Lifetime of the join tokens that `--enable` prints: that of `token create`.
+const TOKEN_LIFE_MS: u64 = 60 * 60 * 1000;
 
 /// Arguments of `cluster init`.
 #[derive(Debug, clap::Args)]
@@ -61,6 +68,11 @@ pub struct Args {
     /// For tests only: allow simulated drivers, which fence nothing real.
     #[arg(long)]
     laboratory: bool,
+    #[command(flatten)]
+    enable: EnableArgs,
+    /// With --enable: how many hosts can join with the token that is printed [default: 3].
+    #[arg(long, value_name = "COUNT", requires = "enable", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    hosts: Option<u32>,
 }
 
 #[derive(Debug, Serialize)]
@@ -72,6 +84,9 @@ struct ClusterCreated {
     config: PathBuf,
     context: PathBuf,
     authority: String,
+    /// With `--enable`: the commands that join two controllers and the hosts, with their tokens.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    next: Vec<String>,
 }
 
 impl Printed for ClusterCreated {
@@ -79,12 +94,13 @@ impl Printed for ClusterCreated {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a cluster is founded once, by hand")]
-pub(super) fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let context_path = globals.context_path()?;
     let config_path = args.config.clone().unwrap_or_else(|| args.data_dir.join("controller.toml"));
     let config = checked_config(&args)?;
     refuse_existing(&context_path)?;
     check_config_place(&config_path, &args.data_dir)?;
+    args.enable.check(service::CONTROLLER)?;
     let cluster = ClusterId(rand::random());
     let now = SystemTime::now();
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
@@ -115,7 +131,10 @@ pub(super) fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         controllers: BTreeMap::from([(FIRST, args.advertise.clone())]),
     };
     context.create(&context_path).map_err(|error| failed(&error))?;
+    args.enable.start(service::CONTROLLER)?;
+    let next = if args.enable.is_wanted { join_commands(&args, globals).await? } else { Vec::new() };
     let founded = ClusterCreated {
+        next,
         cluster,
         name: args.name.to_string(),
         controller: FIRST.0,
@@ -124,6 +143,34 @@ pub(super) fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         authority: authority.fingerprint().to_string(),
     };
     output::print(globals.output, &[founded], |founded| founded.iter().map(next_steps).collect())
+}
+
+/// Creates the join tokens for a cluster of three controllers.
+async fn join_commands(args: &Args, globals: &Globals) -> Result<Vec<String>, Failure> {
+    let mut client = globals.client()?;
+    let mut token = async |role: pb::Role, uses| {
+        let (mutation, role) = (Some(mutation("")), role.into());
+        let request = pb::TokenCreateRequest { mutation, role, life_ms: TOKEN_LIFE_MS, uses, remembered_as: None };
+        let created = rpc!(client.change, token_create, request).map_err(|failure| {
+            let message =
+                "the cluster is created, but made no join token; once it runs, use 'quorumfence token create'";
+            Failure {
+                exit: failure.exit,
+                message: message.into(),
+                causes: [vec![failure.message], failure.causes].concat(),
+            }
+        });
+        Ok::<_, Failure>(format!(
+            "--enable --controller {} --token {}",
+            args.advertise,
+            join_token::token(created?)?.expose()
+        ))
+    };
+    let profile = if args.profile == Profile::Fast { " --profile fast" } else { "" };
+    Ok(vec![
+        format!("quorumfence controller join{profile} {}", token(pb::Role::Controller, 2).await?),
+        format!("quorumfence agent join {}", token(pb::Role::Agent, args.hosts.unwrap_or(3)).await?),
+    ])
 }
 
 fn checked_config(args: &Args) -> Result<config::Controller, Failure> {
@@ -153,6 +200,17 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
 }
 
 fn next_steps(founded: &ClusterCreated) -> String {
+    if let [controller, agent] = founded.next.as_slice() {
+        return format!(
+            "Cluster {} created. This machine is controller-1, and it runs.\n\n\
+             1. On each of the two other controllers:\n     {controller}\n\
+             2. On each hypervisor:\n     {agent}\n\n\
+             These tokens are secret, and valid for an hour. Run operators' commands here; their key is in {}.\n\
+             The cluster is disarmed: it monitors hosts but fences nothing until 'quorumfence arm'.\n",
+            founded.name,
+            founded.context.display(),
+        );
+    }
     format!(
         "Cluster {} created. This machine is controller-1; its authority's fingerprint is\n  {}\n\n\
          1. Start this controller:\n     quorumfence controller run --config {}\n\

@@ -1,5 +1,6 @@
 //! `quorumfence controller join`
 
+use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
 
 use quorumfence_drivers::secret::{ClusterKey, Secret};
@@ -19,6 +20,7 @@ use serde::Serialize;
 use super::super::super::Globals;
 use super::{check_config_place, write_config};
 use crate::cli::paths;
+use crate::cli::service::{self, EnableArgs};
 
 /// Arguments of `controller join`.
 #[derive(Debug, clap::Args)]
@@ -31,9 +33,10 @@ pub struct Args {
     /// The address that this controller listens on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]
     listen: String,
-    /// The address at which other controllers, agents and operators reach this controller.
+    /// The address at which other controllers, agents and operators reach this controller. It must never change
+    /// [default: this machine's address on the route to --controller, with the port of --listen].
     #[arg(long, value_name = "HOST:PORT")]
-    advertise: String,
+    advertise: Option<String>,
     /// Raft timing; use the same on all controllers.
     #[arg(long, value_enum, default_value_t = Profile::Default)]
     profile: Profile,
@@ -43,6 +46,8 @@ pub struct Args {
     /// For tests only: allow simulated drivers, which fence nothing real.
     #[arg(long)]
     laboratory: bool,
+    #[command(flatten)]
+    enable: EnableArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -52,6 +57,7 @@ struct Joined {
     name: String,
     controller: u64,
     config: PathBuf,
+    advertise: String,
 }
 
 impl Printed for Joined {
@@ -60,9 +66,15 @@ impl Printed for Joined {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let config_path = args.config.clone().unwrap_or_else(|| args.data_dir.join("controller.toml"));
-    let usual = config::Controller::new(paths::anchored(&args.data_dir), args.listen.clone(), args.advertise.clone());
+    config::check_address("--listen", &args.listen).map_err(|message| Failure::new(Exit::Usage, message))?;
+    let advertise = args.advertise.clone().or_else(|| own_address(&args)).ok_or_else(|| {
+        Failure::new(
+            Exit::Usage,
+            "this machine has no route to --controller, so its own address is not known; give --advertise",
+        )
+    })?;
+    let usual = config::Controller::new(paths::anchored(&args.data_dir), args.listen.clone(), advertise.clone());
     let config = config::Controller { raft_profile: args.profile, laboratory: args.laboratory, ..usual };
-    config::check_address("--listen", &config.listen).map_err(|message| Failure::new(Exit::Usage, message))?;
     config::check_address("--advertise", &config.advertise).map_err(|message| Failure::new(Exit::Usage, message))?;
     if ControllerDirectory::open(&args.data_dir).is_ok() {
         let message = format!(
@@ -72,16 +84,37 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Conflict, message));
     }
     check_config_place(&config_path, &args.data_dir)?;
-    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Controller(args.advertise.clone())) };
+    args.enable.check(service::CONTROLLER)?;
+    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Controller(advertise.clone())) };
     let expected =
         |reply: &pb::JoinReply| Ok(Peer::Controller(ControllerId(required_field(reply.controller.as_ref())?.id)));
     let admitted = join(&args.target, joiner, expected, globals.timeout).await?;
-    let joined = save_identity(admitted, &args, &config_path)?;
+    let joined = save_identity(admitted, &args, &config_path, advertise)?;
     write_config(&config_path, &config)?;
-    output::print(globals.output, &[joined], |joined| joined.iter().map(next_steps).collect())
+    args.enable.start(service::CONTROLLER)?;
+    output::print(globals.output, &[joined], |joined| joined.iter().map(|one| next_steps(one, args.enable)).collect())
 }
 
-fn save_identity(admitted: Admitted, args: &Args, config: &std::path::Path) -> Result<Joined, Failure> {
+/// Connecting a UDP socket picks the route, and sends nothing.
+fn own_address(args: &Args) -> Option<String> {
+    if !config::is_unspecified(&args.listen) {
+        return Some(args.listen.clone());
+    }
+    let listen: SocketAddr = args.listen.parse().ok()?;
+    let peers = args.target.controllers().iter().filter_map(|address| address.to_socket_addrs().ok()).flatten();
+    peers.filter(|peer| peer.is_ipv4() == listen.is_ipv4()).find_map(|peer| {
+        let socket = UdpSocket::bind((listen.ip(), 0)).ok()?;
+        socket.connect(peer).ok()?;
+        Some(SocketAddr::new(socket.local_addr().ok()?.ip(), listen.port()).to_string())
+    })
+}
+
+fn save_identity(
+    admitted: Admitted,
+    args: &Args,
+    config: &std::path::Path,
+    advertise: String,
+) -> Result<Joined, Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let reply = admitted.reply;
     let secrets = required_field(reply.controller)?;
@@ -99,11 +132,18 @@ fn save_identity(admitted: Admitted, args: &Args, config: &std::path::Path) -> R
         entry: Entry::Joins,
     };
     ControllerDirectory::create(&args.data_dir, &files).map_err(|error| failed(&error))?;
-    Ok(Joined { cluster, name: reply.cluster_name, controller: controller.0, config: config.into() })
+    Ok(Joined { cluster, name: reply.cluster_name, controller: controller.0, config: config.into(), advertise })
 }
 
-fn next_steps(joined: &Joined) -> String {
+fn next_steps(joined: &Joined, enable: EnableArgs) -> String {
     let id = ControllerId(joined.controller);
+    if enable.is_wanted {
+        return format!(
+            "This machine is {id} of cluster {}, and it runs at {}.\n\n\
+             Let it vote, from an operator's machine:\n     quorumfence member add {id} --promote --wait\n",
+            joined.name, joined.advertise,
+        );
+    }
     format!(
         "This machine is {id} of cluster {}.\n\n\
          1. Start it:\n     quorumfence controller run --config {}\n\

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::Placement;
+use quorumfence_node_site::file::Ratio;
 
 /// How a segment's libvirt guests are placed.
 #[derive(Debug, clap::Args)]
@@ -38,7 +39,5 @@ impl PlacementArgs {
 }
 
 fn percent(ratio: &str) -> Result<u32, &'static str> {
-    let (whole, fraction) = ratio.split_once('.').unwrap_or((ratio, ""));
-    let percent = format!("{whole}{fraction:0<2}").parse().ok().filter(|_| fraction.len() <= 2);
-    percent.ok_or("give a ratio with at most two decimals, such as 1.5")
+    ratio.parse().map(|Ratio(percent)| percent)
 }

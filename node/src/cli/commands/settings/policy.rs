@@ -5,11 +5,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use prost::Message;
-use quorumfence_machine::{Change, Millis, ProofClass, Settings};
+use quorumfence_machine::{Change, ProofClass, Settings};
+use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::view::print_change;
-use quorumfence_node_client::{Failure, duration};
+use quorumfence_node_site::file::Time;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 use serde::{Deserialize, Serialize};
@@ -58,29 +59,6 @@ pub(super) struct SettingsToml {
     proofs: BTreeSet<ProofClass>,
     starts_per_host_max: u32,
     max_restart_attempts: u32,
-}
-
-/// A time such as `2500ms` or `10m`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
-struct Time(Millis);
-
-impl From<Time> for String {
-    fn from(time: Time) -> Self {
-        duration::written(time.0.0)
-    }
-}
-
-impl TryFrom<String> for Time {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
-        // Zero is a valid pause, although the parser for options such as --timeout refuses it.
-        if matches!(text.as_str(), "0ms" | "0s" | "0m" | "0h" | "0d") {
-            return Ok(Self(Millis::ZERO));
-        }
-        let time = duration::parse(&text)?;
-        Ok(Self(Millis(u64::try_from(time.as_millis()).expect("durations are limited to ten years"))))
-    }
 }
 
 impl From<&Settings> for SettingsToml {
@@ -225,6 +203,8 @@ fn differences(from: &Settings, to: &Settings) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use quorumfence_machine::Millis;
+
     use super::*;
 
     fn wanted(text: &str) -> Result<Settings, String> {

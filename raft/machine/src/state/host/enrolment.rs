@@ -3,10 +3,7 @@
 use super::{Host, HostState};
 use crate::state::apply::Effect;
 use crate::state::{State, lifecycle, segment};
-use crate::{Device, Enrolment, Event, HostId, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid, Token};
-
-/// Fencing levels of one host, and devices of one level.
-const LEVELS_MAX: usize = 8;
+use crate::{Device, Enrolment, Event, HostId, LEVELS_MAX, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid, Token};
 
 pub(in crate::state) fn enrol(state: &mut State, at: LogIndex, name: &HostId, enrolment: &Enrolment) -> Effect {
     if !state.segments.contains(&enrolment.segment) {

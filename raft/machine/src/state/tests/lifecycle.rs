@@ -210,6 +210,18 @@ fn a_host_is_removed_only_without_running_protected_guests_and_its_agent_is_shut
 }
 
 #[test]
+fn a_declared_host_is_enrolled_before_its_agent_joins_and_a_known_one_is_left_alone() {
+    let mut rig = rig();
+    let before = first(&rig).clone();
+    rig.ok(step(HostStep::Declare));
+    assert_eq!(*first(&rig), before);
+    rig.ok(Change::Host { host: host(9), step: HostStep::Declare });
+    rig.ok(rig.enrolment(9, 1));
+    let declared = rig.state.host(&host(9)).unwrap();
+    assert_eq!((declared.agent_joined, &declared.state, declared.devices().count()), (false, &HostState::New, 1));
+}
+
+#[test]
 fn a_host_that_stays_silent_in_maintenance_needs_a_person_only_if_guests_were_left_on_it() {
     let needs_person = |running: &[u8], minutes: u64| {
         let mut rig = rig();

@@ -1,0 +1,99 @@
+# build-rpm.sh defines version, program and tree. The files are those of the Debian package, which node/Cargo.toml lists.
+%global debug_package %{nil}
+%global _build_id_links none
+
+Name: quorumfence
+Version: %{version}
+Release: 1%{?dist}
+Summary: High availability for virtual machines, by a quorum that fences
+License: Apache-2.0 AND LGPL-2.1-only AND 0BSD
+URL: https://quorumfence.dev
+Requires: systemd
+Requires(post): systemd
+Requires(preun): systemd
+Suggests: ipmitool, libvirt-daemon-kvm, polkit
+
+%description
+Controllers agree by Raft which hypervisor is dead, power it off, prove that
+it is off, and only then start its instances on other hosts.
+
+This package holds the controller, the agent of a hypervisor and the command
+line, which are one program. Neither service runs before it is switched on.
+
+%install
+cd %{buildroot}
+install -D %{program} usr/bin/quorumfence
+usr/bin/quorumfence manual usr/share/man/man1 >/dev/null
+gzip -9n usr/share/man/man1/*
+completions() {
+    usr/bin/quorumfence completions "$1" | install -D -m 644 /dev/stdin "usr/share/$2"
+}
+completions bash bash-completion/completions/quorumfence
+completions zsh zsh/site-functions/_quorumfence
+completions fish fish/vendor_completions.d/quorumfence.fish
+install -D %{tree}/deploy/libvirt/qemu-hook.sh etc/libvirt/hooks/qemu.d/quorumfence
+install -D %{tree}/deploy/libvirt/daemon-hook.sh etc/libvirt/hooks/daemon.d/quorumfence
+install -D -m 644 -t usr/lib/systemd/system %{tree}/deploy/systemd/*.service
+install -D -m 644 -t usr/share/polkit-1/rules.d %{tree}/deploy/systemd/*.rules
+install -D -m 644 %{tree}/deploy/systemd/quorumfence.sysusers usr/lib/sysusers.d/quorumfence.conf
+install -D -m 644 %{tree}/deploy/systemd/quorumfence.tmpfiles usr/lib/tmpfiles.d/quorumfence.conf
+install -D -m 644 %{tree}/deploy/package/needrestart.conf etc/needrestart/conf.d/quorumfence.conf
+doc=usr/share/doc/quorumfence
+install -D -m 644 -t $doc %{tree}/README.md %{tree}/CONTRIBUTING.md %{tree}/deploy/package/copyright %{tree}/deploy/monitoring/alerts.yaml \
+    %{tree}/deploy/monitoring/dashboard.json
+install -D -m 644 -t $doc/chaos %{tree}/chaos/README.md
+mkdir -p $doc/deploy etc/quorumfence/controller.d etc/quorumfence/agent.d var/lib/quorumfence var/lib/quorumfence-agent
+cp -r %{tree}/deploy/docs $doc/deploy/
+ln -s ../../../etc/quorumfence/controller.d var/lib/quorumfence/
+ln -s ../../../etc/quorumfence/agent.d var/lib/quorumfence-agent/
+
+%pre
+# These hold the keys of the cluster.
+umask 077
+mkdir -p /var/lib/quorumfence /var/lib/quorumfence-agent
+
+%post
+# An upgrade restarts nothing: controllers are upgraded one after the other.
+systemd-sysusers quorumfence.conf
+if [ -d /run/systemd/system ]; then
+    systemd-tmpfiles --create quorumfence.conf
+    systemctl daemon-reload
+    # libvirt notices a new hook when it reloads, which leaves its guests alone.
+    for unit in libvirtd.service virtqemud.service; do
+        if [ ! -e /run/quorumfence-guard/loaded ] && systemctl --quiet is-active "$unit"; then
+            systemctl reload "$unit" || echo "$unit did not reload; restart it to load Quorumfence's start guard"
+        fi
+    done
+fi
+
+%preun
+if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
+    if systemctl --quiet is-active quorumfence-agent.service; then
+        echo "The agent stops. Put this host in maintenance or run 'quorumfence host remove': otherwise it may be fenced."
+    fi
+    systemctl --no-reload disable --now quorumfence-controller.service quorumfence-agent.service
+fi
+
+%postun
+if [ -d /run/systemd/system ]; then
+    systemctl daemon-reload
+fi
+
+%files
+/usr/bin/quorumfence
+/usr/lib/systemd/system/*.service
+/usr/lib/sysusers.d/quorumfence.conf
+/usr/lib/tmpfiles.d/quorumfence.conf
+/usr/share/polkit-1/rules.d/*.rules
+/usr/share/bash-completion/completions/quorumfence
+/usr/share/zsh/site-functions/_quorumfence
+/usr/share/fish/vendor_completions.d/quorumfence.fish
+/usr/share/man/man1/*
+%doc /usr/share/doc/quorumfence
+/etc/libvirt/hooks/*/quorumfence
+%config(noreplace) /etc/needrestart/conf.d/quorumfence.conf
+/etc/quorumfence
+# The package does not own the two directories above these. systemd gives them to the services' users, and each upgrade
+# would hand them back to root, which locks a running node out.
+/var/lib/quorumfence/controller.d
+/var/lib/quorumfence-agent/agent.d

@@ -1,0 +1,289 @@
+//! The scalar values of a site file, each with its parser and its schema.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use quorumfence_machine::{self as machine, HostId, Millis, ParseError, RecoveryMethod};
+use quorumfence_node_client::duration;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::de::{self, Deserializer, SeqAccess, Visitor};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_saphyr::Spanned;
+
+macro_rules! schema {
+    ($type:ident, $schema:tt) => {
+        impl JsonSchema for $type {
+            fn schema_name() -> Cow<'static, str> {
+                stringify!($type).into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> Schema {
+                json_schema!($schema)
+            }
+        }
+    };
+}
+
+/// Deserializes a type from a scalar's text. Done in a visitor, so that an error gets the scalar's line.
+macro_rules! from_text {
+    ($type:ident) => {
+        impl<'de> Deserialize<'de> for $type {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                struct Text;
+                impl Visitor<'_> for Text {
+                    type Value = $type;
+                    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                        f.write_str("a single value")
+                    }
+                    fn visit_str<E: de::Error>(self, text: &str) -> Result<$type, E> {
+                        text.parse().map_err(E::custom)
+                    }
+                }
+                deserializer.deserialize_string(Text)
+            }
+        }
+    };
+}
+
+/// The name of a host, segment, location or target, in lower case, with the line on which it stands.
+#[derive(Debug, Clone, Default)]
+pub struct Name {
+    text: String,
+    pub(crate) line: u64,
+}
+
+schema!(Name, { "type": "string", "pattern": "^[A-Za-z0-9][A-Za-z0-9._-]*$" });
+
+impl Name {
+    /// Takes a name that the cluster has.
+    pub(crate) fn of(id: &impl fmt::Display) -> Self {
+        Self { text: id.to_string(), line: 0 }
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    pub(crate) fn id<T: FromStr<Err = ParseError>>(&self) -> T {
+        self.text.parse().expect("all kinds of names have the same rules, and this one was checked")
+    }
+}
+
+impl FromStr for Name {
+    type Err = ParseError;
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        text.trim().to_ascii_lowercase().parse::<HostId>().map(|id| Self::of(&id))
+    }
+}
+
+impl PartialEq for Name {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl Serialize for Name {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.text)
+    }
+}
+
+impl<'de> Deserialize<'de> for Name {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Spanned { value, referenced, .. } = Spanned::<String>::deserialize(deserializer)?;
+        Ok(Self { line: referenced.line(), ..value.parse().map_err(de::Error::custom)? })
+    }
+}
+
+/// A value that is taken as text, even if it looks like a number.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Scalar(pub String);
+
+schema!(Scalar, { "type": ["string", "number", "boolean"] });
+
+/// A list of texts. A single one needs no brackets.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[serde(transparent)]
+pub struct List(pub Vec<String>);
+
+schema!(List, { "type": ["array", "string"], "items": { "type": "string" } });
+
+impl<'de> Deserialize<'de> for List {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Items;
+        impl<'de> Visitor<'de> for Items {
+            type Value = List;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a text or a list of them")
+            }
+            fn visit_str<E>(self, text: &str) -> Result<List, E> {
+                Ok(List(vec![text.into()]))
+            }
+            fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<List, A::Error> {
+                Vec::deserialize(de::value::SeqAccessDeserializer::new(items)).map(List)
+            }
+        }
+        deserializer.deserialize_any(Items)
+    }
+}
+
+/// A time such as `2500ms` or `10m`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(into = "String")]
+pub struct Time(pub Millis);
+
+schema!(Time, { "type": "string", "pattern": "^[0-9]+(ms|s|m|h|d)$" });
+from_text!(Time);
+
+impl FromStr for Time {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        // Zero is a valid pause, although the parser for options such as --timeout refuses it.
+        if matches!(text, "0ms" | "0s" | "0m" | "0h" | "0d") {
+            Ok(Self(Millis::ZERO))
+        } else {
+            duration::millis(text).map(Self)
+        }
+    }
+}
+
+impl From<Time> for String {
+    fn from(time: Time) -> Self {
+        duration::written(time.0.0)
+    }
+}
+
+impl From<Millis> for Time {
+    fn from(millis: Millis) -> Self {
+        Self(millis)
+    }
+}
+
+impl From<Time> for Millis {
+    fn from(time: Time) -> Self {
+        time.0
+    }
+}
+
+/// A ratio such as `1.5`, in percent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ratio(pub u32);
+
+schema!(Ratio, { "type": "number", "minimum": 0.1, "maximum": 10 });
+from_text!(Ratio);
+
+impl FromStr for Ratio {
+    type Err = &'static str;
+    fn from_str(ratio: &str) -> Result<Self, &'static str> {
+        let (whole, fraction) = ratio.split_once('.').unwrap_or((ratio, ""));
+        let percent = format!("{whole}{fraction:0<2}").parse().ok().filter(|_| fraction.len() <= 2);
+        percent.map(Self).ok_or("give a ratio with at most two decimals, such as 1.5")
+    }
+}
+
+impl Serialize for Ratio {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_f64(f64::from(self.0) / 100.0)
+    }
+}
+
+/// Where a secret is. A site file never holds one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum SecretRef {
+    /// In a file of its own, relative to the site file.
+    File(PathBuf),
+    /// In an environment variable.
+    Env(String),
+    /// Under this name in the secrets file.
+    Secret(String),
+    /// The cluster has it already.
+    Stored(bool),
+}
+
+impl<'de> Deserialize<'de> for SecretRef {
+    /// The parser's message would quote a password that stands in place of the reference.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let entries = std::collections::BTreeMap::<String, String>::deserialize(deserializer).unwrap_or_default();
+        match Vec::from_iter(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())))[..] {
+            [("file", path)] => Ok(Self::File(path.into())),
+            [("env", name)] => Ok(Self::Env(name.into())),
+            [("secret", name)] => Ok(Self::Secret(name.into())),
+            [("stored", "true")] => Ok(Self::Stored(true)),
+            _ => Err(de::Error::custom(
+                "a secret is given by reference: {file: PATH}, {env: VARIABLE}, {secret: NAME} or {stored: true}",
+            )),
+        }
+    }
+}
+
+/// Defines an enum of words, in any letter case, optionally with its counterpart in the state machine.
+macro_rules! words {
+    ($(#[$meta:meta])* $type:ident { $($variant:ident = $word:literal),* }) => {
+        $(#[$meta])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+        pub enum $type { $(#[serde(rename = $word)] $variant),* }
+
+        from_text!($type);
+
+        impl $type {
+            /// Returns its word.
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$variant => $word),* }
+            }
+        }
+
+        impl FromStr for $type {
+            type Err = String;
+            fn from_str(text: &str) -> Result<Self, String> {
+                let found = [$(Self::$variant),*].into_iter().find(|one| one.name().eq_ignore_ascii_case(text));
+                found.ok_or_else(|| format!("{text:?} is not one of {}", [$($word),*].join(", ")))
+            }
+        }
+    };
+    ($(#[$meta:meta])* $type:ident is $other:ty { $($variant:ident = $word:literal),* }) => {
+        words! { $(#[$meta])* $type { $($variant = $word),* } }
+
+        impl From<$type> for $other {
+            fn from(word: $type) -> Self {
+                match word { $($type::$variant => Self::$variant),* }
+            }
+        }
+
+        impl From<$other> for $type {
+            fn from(other: $other) -> Self {
+                type Other = $other;
+                match other { $(Other::$variant => Self::$variant),* }
+            }
+        }
+    };
+}
+
+words! {
+    /// A fencing driver.
+    Driver { Ipmi = "ipmi", Redfish = "redfish", Agent = "agent" }
+}
+
+words! {
+    /// The platform that manages instances.
+    Platform is machine::Platform { Libvirt = "libvirt", Nova = "nova", NovaSharedDisks = "nova-shared-disks" }
+}
+
+words! {
+    /// A recovery method.
+    Method is RecoveryMethod { Auto = "auto", ReservedHost = "reserved_host", AutoPriority = "auto_priority", RhPriority = "rh_priority" }
+}
+
+words! {
+    /// How notifications are sent.
+    Protocol is machine::TargetKind { Webhook = "webhook", Slack = "slack", Mail = "mail" }
+}

@@ -1,0 +1,131 @@
+//! Importer for a spreadsheet of hosts, and reader of the table of passwords.
+
+use super::table::{self, Column, Row};
+use super::{Found, FoundDevice, PASSWORD, Remarks};
+use crate::file::{Device, Driver, Host, List, Name};
+
+const HOST: Column = ("host", &["host", "hostname", "name", "node", "nodename", "server", "servername", "hypervisor"]);
+const USER: Column = ("user", &["user", "username", "login", "bmcuser", "bmcusername", "ipmiuser", "ipmiusername"]);
+const SECRET: Column = (PASSWORD, &["password", "passwd", "pass", "bmcpassword", "ipmipassword"]);
+
+/// A column "IP" or "address" could be the host's or the BMC's, so it is neither.
+const COLUMNS: [Column; 9] = [
+    HOST,
+    (
+        "bmc",
+        &["bmc", "bmcaddress", "bmcip", "ipmi", "ipmiaddress", "ipmiip", "ilo", "iloip", "idrac", "idracip", "oobip"],
+    ),
+    ("port", &["port", "bmcport", "ipmiport"]),
+    ("driver", &["driver", "bmcdriver", "protocol"]),
+    USER,
+    SECRET,
+    ("segment", &["segment"]),
+    ("ping", &["ping", "hostip", "hostaddress"]),
+    ("health", &["health"]),
+];
+
+/// A row of the table of passwords.
+pub(super) struct Account {
+    pub(super) row: u64,
+    /// A host's name, a device's address, or `*`.
+    key: String,
+    pub(super) user: Option<String>,
+    pub(super) password: String,
+    pub(super) is_used: bool,
+}
+
+pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, String> {
+    let table = table::read(text, &COLUMNS)?;
+    table.ignored.iter().for_each(|(place, why)| remarks.add(place, *why));
+    let mut found = Vec::new();
+    for row in table.rows {
+        let place = format!("row {}", row.number);
+        // A note or a total below the table.
+        let is_text = row.cells.get("host").is_none_or(|host| host.parse::<Name>().is_err());
+        if row.cells.keys().all(|column| *column == "host") && (is_text || table.columns.len() > 1) {
+            remarks.add(&place, "not imported, because it has no value beside the host's name");
+            continue;
+        }
+        found.push(host(row, place.clone(), remarks).map_err(|why| format!("{place}: {why}"))?);
+    }
+    Ok(found)
+}
+
+fn host(mut row: Row, place: String, remarks: &mut Remarks) -> Result<Found, String> {
+    let password = password(&mut row)?;
+    let mut take = |column: &str| row.cells.remove(column);
+    let name: Name = take("host").ok_or("it names no host")?.parse().map_err(|error| format!("host: {error}"))?;
+    if password.as_ref().is_some_and(|password| password.trim() != password) {
+        remarks.add(&name, "the password has blanks around it, which are kept");
+    }
+    let driver = take("driver").map(|driver| driver.parse()).transpose().map_err(|why| format!("driver: {why}"))?;
+    if driver == Some(Driver::Agent) {
+        return Err("a fence agent needs options; add it to the site file".into());
+    }
+    let address = take("bmc");
+    let is_url = address.as_ref().is_some_and(|address| address.contains("://"));
+    if address.is_none() {
+        remarks.add(&name, "no BMC address, so the one that its agent reports will be used");
+    } else if is_url && driver.is_none() {
+        remarks.add(&name, "the BMC is a URL, so it is taken for Redfish over HTTPS");
+    }
+    let driver = driver.unwrap_or(if is_url { Driver::Redfish } else { Driver::Ipmi });
+    // A spreadsheet may show the port 623 as 623.0.
+    let port = take("port").map(|port| {
+        port.split_once(['.', ','])
+            .filter(|(_, rest)| rest.chars().all(|c| c == '0'))
+            .map_or(&*port, |(whole, _)| whole)
+            .into()
+    });
+    let device = FoundDevice::new(driver, address, port).account(take("user"), password);
+    let list = |cell: String| {
+        List(cell.split([' ', ',', ';', '\n']).filter(|word| !word.is_empty()).map(Into::into).collect())
+    };
+    let segment =
+        take("segment").map(|segment| segment.parse()).transpose().map_err(|error| format!("segment: {error}"))?;
+    let host =
+        Host { name, segment, ping: take("ping").map(list), health: take("health").map(list), ..Host::default() };
+    Ok(Found { place, host, devices: vec![device] })
+}
+
+/// Refuses what a spreadsheet makes of a long number, such as 1.23457E+11: the digits are lost, and BMCs lock accounts.
+fn password(row: &mut Row) -> Result<Option<String>, String> {
+    let password = row.cells.remove(PASSWORD);
+    if password.as_ref().is_some_and(|text| text.contains("E+") && text.replace(',', ".").parse::<f64>().is_ok()) {
+        return Err(
+            "the spreadsheet has turned the password into a number; format the column as text and type it again".into(),
+        );
+    }
+    Ok(password)
+}
+
+/// Reads a table with the columns host and password, and optionally user.
+pub(super) fn passwords(text: &str) -> Result<Vec<Account>, String> {
+    let (mut accounts, mut rows) = (Vec::new(), std::collections::BTreeMap::new());
+    for mut row in table::read(text, &[HOST, USER, SECRET])?.rows {
+        let number = row.number;
+        let password = password(&mut row).map_err(|why| format!("row {number}: {why}"))?;
+        let (key, password) = row
+            .cells
+            .remove("host")
+            .zip(password)
+            .ok_or_else(|| format!("row {number} needs a host and a password"))?;
+        let key = key.to_ascii_lowercase();
+        if let Some(first) = rows.insert(key.clone(), number) {
+            return Err(format!("row {number} is for the same host as row {first}"));
+        }
+        accounts.push(Account { row: number, key, user: row.cells.remove("user"), password, is_used: false });
+    }
+    Ok(accounts)
+}
+
+/// Returns a device's account: by its address or, for a BMC, by its host or the row `*`.
+pub(super) fn account<'a>(accounts: &'a mut [Account], host: &Name, device: &Device) -> Option<&'a Account> {
+    let address = device.address.clone().unwrap_or_default().to_ascii_lowercase();
+    let bare = address.rsplit_once(':').filter(|_| !address.ends_with(']')).map_or(&*address, |(bare, _)| bare);
+    let keys = [&address, bare.trim_matches(['[', ']']), host.as_str(), "*"];
+    let keys = if device.driver() == Driver::Agent { &keys[..2] } else { &keys };
+    let at = keys.iter().find_map(|key| accounts.iter().position(|account| account.key == *key))?;
+    accounts[at].is_used = true;
+    Some(&accounts[at])
+}

@@ -1,0 +1,301 @@
+//! Compares a site file with the cluster. Whatever is wrong in the file is found here, before anything changes.
+
+mod hosts;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use quorumfence_machine::{self as machine, Change, IntegrationChange, PolicyChange, Rejected, Version};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::read;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, rpc};
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::foresee_request::Wish;
+use serde::Serialize;
+
+use crate::export::Current;
+use crate::file::{Name, Settings, Site};
+use crate::{Secrets, declaration, policy, refused};
+
+/// What is to happen to an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Action {
+    Add,
+    Change,
+    Remove,
+    /// It is not in the file, or has parts that are not, and stays.
+    Keep,
+    /// It cannot be applied yet.
+    Wait,
+}
+
+/// An object in which the cluster differs from the file.
+#[derive(Debug, Serialize)]
+pub struct Item {
+    /// `settings`, `location`, `segment`, `host` or `notification`.
+    pub kind: &'static str,
+    pub name: String,
+    pub action: Action,
+    /// What changes, or what is waited for.
+    pub changes: Vec<String>,
+    /// Its parts that stay although the file lacks them.
+    pub kept: Vec<String>,
+    /// Whether all of its changes were made.
+    pub applied: bool,
+    /// Why they were not.
+    pub error: Option<String>,
+    #[serde(skip)]
+    pub(crate) calls: Vec<Call>,
+}
+
+impl Printed for Item {
+    const KIND: &'static str = "SiteChange";
+}
+
+/// One call that changes the cluster.
+#[derive(Clone)]
+pub(crate) enum Call {
+    Change(Box<Change>),
+    Settings(Box<[machine::Settings; 2]>),
+    Host(Box<pb::SiteHost>),
+    Target(Box<pb::NotifySetRequest>),
+}
+
+impl fmt::Debug for Call {
+    /// Omits the requests, which hold secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Call")
+    }
+}
+
+impl From<Change> for Call {
+    fn from(change: Change) -> Self {
+        Self::Change(Box::new(change))
+    }
+}
+
+/// The differences between a file and the cluster, in the order in which they are applied.
+#[derive(Debug)]
+pub struct Plan {
+    pub items: Vec<Item>,
+    /// Whether nobody has armed or disarmed the cluster yet.
+    pub never_armed: bool,
+    pub(crate) prune: bool,
+}
+
+/// Collects the items of a plan, and what is wrong in the file.
+struct Planner<'a> {
+    site: &'a Site,
+    secrets: &'a Secrets,
+    current: &'a Current,
+    prune: bool,
+    items: Vec<Item>,
+    mistakes: Vec<String>,
+}
+
+impl Plan {
+    /// Changes nothing, and logs in to no device. `name` is what messages call the file.
+    pub async fn of(
+        client: &mut Client,
+        name: &str,
+        site: &Site,
+        secrets: &Secrets,
+        prune: bool,
+    ) -> Result<Self, Failure> {
+        let current = Current::read(client).await?;
+        if current.cluster.version < Version::GENERAL_DEVICES {
+            return Err(Failure::of(Exit::Held, &Rejected::NeedsVersion(Version::GENERAL_DEVICES)));
+        }
+        if let Some(other) = site.cluster.as_ref().filter(|cluster| **cluster != current.cluster.name) {
+            return Err(refused(
+                name,
+                vec![format!("it is for cluster {other}, and this is {}", current.cluster.name)],
+            ));
+        }
+        let mut planner = Planner { site, secrets, current: &current, prune, items: Vec::new(), mistakes: Vec::new() };
+        planner.check_names();
+        if planner.mistakes.is_empty() {
+            planner.policy();
+            planner.try_policy(client).await?;
+            planner.targets(client).await?;
+            planner.hosts(client).await?;
+            planner.undeclared_groups();
+        }
+        if !planner.mistakes.is_empty() {
+            return Err(refused(name, planner.mistakes));
+        }
+        Ok(Self { items: planner.items, never_armed: current.never_armed, prune })
+    }
+
+    /// Returns how many objects are to be changed.
+    pub fn pending(&self) -> usize {
+        self.items.iter().filter(|item| !item.calls.is_empty()).count()
+    }
+}
+
+impl Item {
+    fn new(
+        kind: &'static str,
+        name: &impl fmt::Display,
+        action: Action,
+        changes: Vec<String>,
+        calls: Vec<Call>,
+    ) -> Self {
+        Self { kind, name: name.to_string(), action, changes, kept: Vec::new(), applied: false, error: None, calls }
+    }
+}
+
+fn add_or_change(exists: bool) -> Action {
+    if exists { Action::Change } else { Action::Add }
+}
+
+impl Planner<'_> {
+    fn mistake(&mut self, kind: &str, name: &Name, why: &str) {
+        self.mistakes.push(format!("line {}: {kind} {name}: {why}", name.line));
+    }
+
+    /// Finds names that are declared twice, and references to segments and locations that will not exist.
+    fn check_names(&mut self) {
+        let (site, current) = (self.site, self.current);
+        let locations = Vec::from_iter(site.locations.iter().flatten().map(|one| &one.name));
+        let segments = Vec::from_iter(site.segments.iter().flatten().map(|one| &one.name));
+        let hosts = Vec::from_iter(site.hosts.iter().flatten().map(|one| &one.name));
+        let targets = Vec::from_iter(site.notifications.iter().flatten().map(|one| &one.name));
+        for (kind, names) in
+            [("location", &locations), ("segment", &segments), ("host", &hosts), ("notification", &targets)]
+        {
+            let mut lines = BTreeMap::new();
+            for name in names {
+                if let Some(first) = lines.insert(name.as_str(), name.line) {
+                    self.mistake(kind, name, &format!("it is also on line {first}"));
+                }
+            }
+        }
+        let default = site.defaults.as_ref().and_then(|defaults| defaults.segment.as_ref());
+        for name in site.hosts.iter().flatten().filter_map(|host| host.segment.as_ref()).chain(default) {
+            let stays =
+                !(self.prune && site.segments.is_some()) && current.segments.iter().any(|one| one.id == name.id());
+            if !stays && !segments.contains(&name) {
+                self.mistake("segment", name, "it is not declared; add it to 'segments'");
+            }
+        }
+        for name in site.segments.iter().flatten().filter_map(|segment| segment.location.as_ref()) {
+            let stays =
+                !(self.prune && site.locations.is_some()) && current.locations.iter().any(|one| one.id == name.id());
+            if !stays && !locations.contains(&name) {
+                self.mistake("location", name, "it is not declared; add it to 'locations'");
+            }
+        }
+        let bmc = site.defaults.as_ref().and_then(|defaults| defaults.bmc.as_ref());
+        if bmc.is_some_and(|bmc| bmc.address.is_some() || bmc.level.is_some() || bmc.agent.is_some()) {
+            self.mistakes.push("defaults: bmc: address, level and agent belong to a host's own device".into());
+        }
+    }
+
+    fn policy(&mut self) {
+        let (site, current) = (self.site, self.current);
+        if let Some(declared) = &site.settings {
+            let from = current.cluster.settings.clone();
+            let changes = policy::differences(Some(&Settings::of(from.clone())), declared);
+            if !changes.is_empty() {
+                let call = Call::Settings(Box::new([from.clone(), declared.over(from)]));
+                self.items.push(Item::new("settings", &current.cluster.name, Action::Change, changes, vec![call]));
+            }
+        }
+        let mut push = |kind, name: &Name, exists, (described, changes): (Vec<String>, Vec<Change>)| {
+            let calls = Vec::from_iter(changes.into_iter().map(Call::from));
+            self.items
+                .extend((!calls.is_empty()).then(|| Item::new(kind, name, add_or_change(exists), described, calls)));
+        };
+        for declared in site.locations.iter().flatten() {
+            let known = current.locations.iter().find(|known| known.id == declared.name.id());
+            push("location", &declared.name, known.is_some(), policy::location(declared, known));
+        }
+        for declared in site.segments.iter().flatten() {
+            let known = current.segments.iter().find(|known| known.id == declared.name.id());
+            push("segment", &declared.name, known.is_some(), policy::segment(declared, known));
+        }
+    }
+
+    /// Has the leader check the values so far. A change that rests on an earlier one cannot be tried alone.
+    async fn try_policy(&mut self, client: &mut Client) -> Result<(), Failure> {
+        let adds_location = self.items.iter().any(|item| item.kind == "location" && item.action == Action::Add);
+        for item in self.items.iter().filter(|item| !(adds_location && item.kind == "segment")) {
+            let change = match item.calls.first() {
+                Some(Call::Change(change)) => (**change).clone(),
+                Some(Call::Settings(settings)) => Change::SettingsSet { settings: settings[1].clone() },
+                Some(Call::Host(_) | Call::Target(_)) | None => continue,
+            };
+            match read::dry_run(client, Wish::Change(change.into())).await {
+                Err(failure) if matches!(failure.exit, Exit::Usage | Exit::Held | Exit::Conflict) => {
+                    self.mistakes.push(format!("{} {}: {}", item.kind, item.name, failure.message));
+                }
+                tried => drop(tried?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn targets(&mut self, client: &mut Client) -> Result<(), Failure> {
+        let Some(targets) = &self.site.notifications else { return Ok(()) };
+        let removal = |id| Change::Integration(IntegrationChange::TargetRemove(id));
+        let known = self.current.targets.iter().map(|known| known.id.clone());
+        self.undeclared("notification", targets.iter().map(|target| &target.name), known, removal);
+        for target in targets {
+            let request = match declaration::target(target, self.secrets) {
+                Ok(request) => request,
+                Err(why) => {
+                    self.mistake("notification", &target.name, &why);
+                    continue;
+                }
+            };
+            let asked = pb::SitePlanRequest { targets: vec![request.clone()], ..Default::default() };
+            let difference = rpc!(client.read, site_plan, asked)?.targets.pop().unwrap_or_default();
+            let action = add_or_change(self.current.targets.iter().any(|known| known.id == target.name.id()));
+            if let Some(why) = difference.refusal {
+                self.mistake("notification", &target.name, &why);
+            } else if !difference.changes.is_empty() {
+                let calls = vec![Call::Target(Box::new(request))];
+                self.items.push(Item::new("notification", &target.name, action, difference.changes, calls));
+            }
+        }
+        Ok(())
+    }
+
+    /// Segments and locations go last, when their members have left them.
+    fn undeclared_groups(&mut self) {
+        let (site, current) = (self.site, self.current);
+        if let Some(declared) = &site.segments {
+            let known = current.segments.iter().map(|known| known.id.clone());
+            self.undeclared("segment", declared.iter().map(|one| &one.name), known, |segment| Change::SegmentDelete {
+                segment,
+            });
+        }
+        if let Some(declared) = &site.locations {
+            let known = current.locations.iter().map(|known| known.id.clone());
+            let removal = |id| Change::Policy(PolicyChange::LocationDelete(id));
+            self.undeclared("location", declared.iter().map(|one| &one.name), known, removal);
+        }
+    }
+
+    /// Adds an item for each object that the file lacks.
+    fn undeclared<'a, Id: fmt::Display>(
+        &mut self,
+        kind: &'static str,
+        declared: impl Iterator<Item = &'a Name>,
+        known: impl Iterator<Item = Id>,
+        removal: impl Fn(Id) -> Change,
+    ) {
+        let declared = std::collections::BTreeSet::from_iter(declared.map(Name::as_str));
+        for id in known {
+            let name = id.to_string();
+            if !declared.contains(name.as_str()) {
+                let (action, calls) =
+                    if self.prune { (Action::Remove, vec![removal(id).into()]) } else { (Action::Keep, Vec::new()) };
+                self.items.push(Item::new(kind, &name, action, Vec::new(), calls));
+            }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The part of a plan that is about hosts. The leader compares them, because only controllers can open stored secrets.
+
+use prost::Message;
+use quorumfence_machine::{Change, HostStep, Reserve, ServiceStep};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::{Exit, Failure, rpc};
+use quorumfence_proto::pb::site_plan_reply::Difference;
+use quorumfence_proto::{CONTROL_MESSAGE_BYTES_MAX, pb};
+
+use super::{Action, Call, Item, Planner, add_or_change};
+use crate::declaration::{self, Obstacle};
+use crate::file::Host;
+
+/// Hosts in one comparison, unless they are too large for one message.
+const BATCH_HOSTS_MAX: usize = 200;
+
+impl Planner<'_> {
+    pub(super) async fn hosts(&mut self, client: &mut Client) -> Result<(), Failure> {
+        let Some(hosts) = &self.site.hosts else { return Ok(()) };
+        // Removals come first, and free their devices for other hosts.
+        let known = self.current.hosts.values().map(|known| known.id.clone());
+        let removal = |host| Change::Host { host, step: HostStep::Remove };
+        self.undeclared("host", hosts.iter().map(|host| &host.name), known, removal);
+        let requests = self.requests(hosts);
+        let placed = requests.iter().map(|(host, request)| (format!("line {}", host.name.line), request));
+        self.mistakes.extend(declaration::shared_devices(placed));
+        let largest = requests.iter().map(|(_, request)| request.encoded_len()).max().unwrap_or_default();
+        for batch in requests.chunks((CONTROL_MESSAGE_BYTES_MAX / 2 / (largest + 1)).clamp(1, BATCH_HOSTS_MAX)) {
+            let hosts = batch.iter().map(|(_, request)| request.clone()).collect();
+            let reply =
+                rpc!(client.read, site_plan, pb::SitePlanRequest { hosts, targets: Vec::new(), prune: self.prune })?;
+            if reply.hosts.len() != batch.len() {
+                return Err(Failure::new(
+                    Exit::Failed,
+                    "the controller did not compare every host; nothing was changed",
+                ));
+            }
+            for ((host, request), difference) in batch.iter().zip(reply.hosts) {
+                self.host(host, request, difference);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the hosts that have a request. The others become mistakes or items that wait.
+    fn requests<'h>(&mut self, hosts: &'h [Host]) -> Vec<(&'h Host, pb::SiteHost)> {
+        let (defaults, mut requests) = (self.site.defaults.clone().unwrap_or_default(), Vec::new());
+        for host in hosts {
+            let waits = |changes| Item::new("host", &host.name, Action::Wait, changes, Vec::new());
+            match declaration::host(host, &defaults, self.current.hosts.get(host.name.as_str()), self.secrets) {
+                Ok(request) => requests.push((host, request)),
+                Err(Obstacle::Invalid(why)) => self.mistake("host", &host.name, &why),
+                Err(Obstacle::NoAgent) => {
+                    let why = "its agent will report the BMC's address; apply the file again once it runs";
+                    self.items.push(waits(vec![why.into()]));
+                }
+                Err(Obstacle::NoAddress(why)) => {
+                    self.items.push(Item { error: Some(why), ..waits(vec!["its BMC's address is not known".into()]) });
+                }
+            }
+        }
+        requests
+    }
+
+    fn host(&mut self, host: &Host, request: &pb::SiteHost, Difference { mut changes, kept, refusal }: Difference) {
+        if let Some(why) = refusal {
+            return self.mistake("host", &host.name, &why);
+        }
+        let known = self.current.hosts.get(host.name.as_str());
+        let mut calls = Vec::from_iter((!changes.is_empty()).then(|| Call::Host(Box::new(request.clone()))));
+        // One that stands in for a dead host returns to the reserve by itself.
+        let is_reserved = known.is_some_and(|known| known.service.reserve != Reserve::No);
+        if host.reserved.is_some_and(|wanted| wanted != is_reserved) {
+            let step = if is_reserved { ServiceStep::Unreserve } else { ServiceStep::Reserve };
+            calls.push(Change::HostService { host: host.name.id(), step }.into());
+            changes.push(if is_reserved { "is no longer reserved" } else { "is reserved" }.into());
+        }
+        let is_enrolled = known.is_some_and(|known| known.enrolment.is_some());
+        if !is_enrolled && known.is_none_or(|known| !known.agent_joined) {
+            changes.push("its agent has not joined yet".into());
+        }
+        let action = if calls.is_empty() { Action::Keep } else { add_or_change(is_enrolled) };
+        if !calls.is_empty() || !kept.is_empty() {
+            self.items.push(Item { kept, ..Item::new("host", &host.name, action, changes, calls) });
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Three machines on one network, with libvirtd, shared storage and an `ipmi_sim` for each.
+//!
+//! The third carries the bridge and the BMCs. A BMC records its orders; only [`Fleet::crash`] ends a machine.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::Machine;
+
+pub(crate) const PASSWORD: &str = "s3cret";
+
+pub(crate) struct Fleet {
+    /// `host1` at 192.0.2.1 with its BMC at 192.0.2.101, and so on.
+    pub(crate) machines: [Machine; 3],
+    _shared: TempDir,
+}
+
+impl Fleet {
+    pub(crate) fn boot(package: &str) -> Self {
+        let shared = tempfile::tempdir().expect("a temporary directory");
+        std::fs::set_permissions(&shared, PermissionsExt::from_mode(0o777)).expect("it is ours");
+        let machines = [(); 3].map(|()| Machine::boot_sharing(package, Some(shared.path())));
+        let mut fleet = Self { machines, _shared: shared };
+        fleet
+            .host(3)
+            .must("ip link add lan address 02:00:00:00:00:03 up type bridge && ip address add 192.0.2.3/24 dev lan");
+        for number in 1..=3 {
+            fleet.prepare(number);
+            fleet.start_bmc(number);
+        }
+        fleet
+    }
+
+    pub(crate) fn host(&self, number: usize) -> &Machine {
+        &self.machines[number - 1]
+    }
+
+    fn prepare(&self, number: usize) {
+        let machine = self.host(number);
+        // Container images forbid packages to touch services; a hypervisor has no such policy.
+        machine.must(&format!(
+            "hostname host{number} && rm --force /usr/sbin/policy-rc.d && systemctl start libvirtd.service"
+        ));
+        // The firmware's own file belongs to the machine that runs this test.
+        machine.must(&format!(
+            "echo 33221100-5544-7766-8899-aabbccddeef{number} >/uuid && mkdir -p /etc/quorumfence/agent.d && \
+             echo 'system_uuid_file = \"/uuid\"' >/etc/quorumfence/agent.d/10-firmware.toml"
+        ));
+        if number < 3 {
+            let link = format!("ip link add up master lan type veth peer eth0 netns {}", machine.first);
+            let added = Command::new("nsenter")
+                .arg(format!("--net=/proc/{}/ns/net", self.host(3).first))
+                .args(link.split(' '))
+                .status();
+            assert!(added.expect("nsenter").success());
+            machine.must(&format!(
+                "ip link set eth0 address 02:00:00:00:00:0{number} up && ip address add 192.0.2.{number}/24 dev eth0"
+            ));
+        }
+    }
+
+    fn start_bmc(&mut self, number: usize) {
+        let (machine, here, address) = (&mut self.machines[2], format!("/bmc{number}"), format!("192.0.2.10{number}"));
+        machine.must(&format!("mkdir -p {here}/state && echo 1 >{here}/power && touch {here}/orders && ip address add {address}/24 dev lan"));
+        for name in ["chassis.sh", "lan.conf", "sim.emu"] {
+            let text = std::fs::read_to_string(format!("drivers/fixtures/ipmi_sim/{name}")).expect("a fixture");
+            let text = text.replace("@HERE@", &here).replace("127.0.0.1 @PORT@", &format!("{address} 623"));
+            let text = text.replace("ddeeff", &format!("ddeef{number}\n    lan_config_program \"{here}/lan.sh\""));
+            machine.must(&format!("cat >{here}/{name} <<'END'\n{text}END"));
+        }
+        machine.must(&format!("printf '#!/bin/sh\\necho ip_addr:{address}\\n' >{here}/lan.sh"));
+        machine.must(&format!(
+            "cd {here} && chmod +x *.sh && systemd-run --same-dir ipmi_sim -c lan.conf -f sim.emu -s state -n"
+        ));
+        machine.until_prints("ss --udp --listening --numeric", &format!("{address}:623"));
+    }
+
+    /// Lets a machine's ipmitool reach its BMC. The kernel here has no IPMI device, so it goes over the network.
+    pub(crate) fn wire_in_band(&self, number: usize) {
+        self.host(number).must(&format!(
+            "touch /dev/ipmi0 && echo {PASSWORD} >/in-band && cd /usr/local/bin && \
+             printf '#!/bin/sh\\nexec /usr/bin/ipmitool -I lanplus -C 3 -H 192.0.2.10{number} -U admin -f /in-band \"$@\"\\n' >ipmitool && \
+             chmod +x ipmitool"
+        ));
+    }
+
+    /// Starts the protected guest `web` on host1, with autostart and with its disk on the shared storage.
+    pub(crate) fn start_guest(&mut self) {
+        let xml = "<domain type='qemu'><name>web</name><memory unit='MiB'>24</memory><os><type machine='q35'>hvm</type></os>\
+                   <devices><disk><source file='/shared/web.img'/><target dev='vda'/></disk></devices>\
+                   <metadata><qf:vm xmlns:qf='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata></domain>";
+        self.host(1).must(&format!("truncate --size 1M /shared/web.img && echo \"{xml}\" | virsh define /dev/stdin"));
+        self.host(1).must("virsh start web && virsh autostart web");
+        self.machines[2].until_prints("quorumfence instance list | grep -w web | grep -w host1", "running");
+    }
+
+    /// Ends host1 as a kernel panic would, with its power still on, and waits until its guest runs elsewhere.
+    pub(crate) fn crash(&mut self, target: &str) {
+        assert_eq!(self.orders(), "", "nothing was fenced before");
+        let init = Pid::from_raw(self.host(1).first.parse().expect("a process id")).expect("it is not zero");
+        kill_process(init, Signal::KILL).expect("it was started here");
+        let listed = format!("quorumfence instance list | grep -w web | grep -wE '{target}'");
+        self.machines[2].until_prints(&listed, "running");
+        let copies = [2, 3].map(|number| self.host(number).must("virsh list --name"));
+        assert_eq!((copies.concat().trim(), self.orders().as_str()), ("web", "/bmc1/orders:off\n"));
+    }
+
+    /// Boots host1 after its crash, and waits until it is admitted.
+    pub(crate) fn repair(&mut self) {
+        self.host(3).must("echo 1 >/bmc1/power");
+        self.machines[0].start();
+        self.prepare(1);
+        self.host(1).must("systemctl start quorumfence-controller.service quorumfence-agent.service");
+        self.machines[2].until_prints("quorumfence host show host1 --output json", "\"state\": \"up\"");
+    }
+
+    /// Returns what the BMCs were ordered to do.
+    pub(crate) fn orders(&self) -> String {
+        self.host(3).must("grep . /bmc?/orders | uniq")
+    }
+}
