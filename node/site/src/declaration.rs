@@ -1,6 +1,6 @@
 //! Turns the hosts and targets of a site file into requests: applies defaults, resolves secrets and finds duplicates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -81,7 +81,12 @@ fn levels(
 }
 
 /// Returns an address in the one spelling that the cluster stores.
-pub(crate) fn stored_address(driver: Driver, address: &str) -> Result<String, String> {
+fn stored_address(driver: Driver, address: &str) -> Result<String, String> {
+    // The resolver would read 192.0.2.010 as 192.0.2.8.
+    let host = address.split(':').next().unwrap_or(address);
+    if host.contains('.') && host.chars().all(|c| c.is_ascii_digit() || c == '.') && host.parse::<IpAddr>().is_err() {
+        return Err(format!("{address:?} is not an address; write four numbers without leading zeros"));
+    }
     Registration::find(driver.name()).and_then(|driver| (driver.address)(address)).map_err(|error| error.to_string())
 }
 
@@ -179,7 +184,7 @@ fn contains((network, bits): (IpAddr, u32), address: IpAddr) -> bool {
 }
 
 /// Names what a device switches. One BMC has the same name over IPMI and over Redfish.
-fn switch(device: &pb::ClearDevice) -> String {
+pub(crate) fn switch(device: &pb::ClearDevice) -> String {
     let address = [":623", ":443"].iter().find_map(|port| device.address.strip_suffix(port)).unwrap_or(&device.address);
     let has_plug = device.options.iter().any(|option| option.name == "plug");
     let chooses = |name: &str| match device.driver_name.as_str() {
@@ -193,24 +198,38 @@ fn switch(device: &pb::ClearDevice) -> String {
         value.parse::<u64>().map_or_else(|_| last.unwrap_or(value).into(), |number| number.to_string())
     };
     let options = device.options.iter().filter(|option| chooses(&option.name));
-    let options: String = options.map(|option| format!(" {}={}", option.name, value(&option.value))).collect();
-    format!("{address}{options}").trim().into()
+    let options = BTreeSet::from_iter(options.map(|option| format!(" {}={}", option.name, value(&option.value))));
+    format!("{address}{}", String::from_iter(options)).trim().into()
 }
 
-/// Returns a sentence for each device that two hosts have.
+/// Returns a sentence for each device and each ping address that two hosts have. A dead host whose address another
+/// answers is never fenced.
 pub(crate) fn shared_devices<'a>(hosts: impl Iterator<Item = (String, &'a pb::SiteHost)>) -> Vec<String> {
     let (mut owners, mut shared) = (BTreeMap::new(), Vec::new());
     for (place, host) in hosts {
         let devices = host.fencing.iter().flat_map(|fencing| &fencing.levels).flat_map(|level| &level.devices);
-        for name in devices.map(switch) {
+        let pings =
+            host.pings.iter().flat_map(|pings| &pings.addresses).map(|address| format!("ping address {address}"));
+        for name in devices.map(|device| format!("device {}", switch(device))).chain(pings) {
             let (owner, first) = owners.entry(name.clone()).or_insert((&host.host, place.clone()));
             if **owner != host.host {
-                shared
-                    .push(format!("{place}: host {} has device {name}, and so has host {owner} ({first})", host.host));
+                shared.push(format!("{place}: host {} has {name}, and so has host {owner} ({first})", host.host));
             }
         }
     }
     shared
+}
+
+/// Returns what [`switch`] calls each device that a host has, with the name that the cluster shows.
+pub(crate) fn stored_switches(host: &machine::Host) -> impl Iterator<Item = (String, String)> {
+    host.devices().map(|device| {
+        let options = device.details.options.clone().into_iter().map(|(name, value)| pb::DeviceOption { name, value });
+        let (driver_name, address) = (device.driver_name().into(), device.address.clone());
+        (
+            switch(&pb::ClearDevice { driver_name, address, options: options.collect(), ..Default::default() }),
+            device.name(),
+        )
+    })
 }
 
 /// Returns the request for a notification target, without its id.

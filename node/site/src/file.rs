@@ -263,6 +263,7 @@ mod tests {
             ("hosts:\n  - name: a\n    Ping: [b]\n", 3, "unknown field `Ping`"),
             ("hosts:\n  - name: a b\n", 2, "a b"),
             ("hosts: []\nhosts: []\n", 2, "duplicate"),
+            ("segments:\n  - {name: a, minimum_healthy: 0.5}\n", 2, "not a whole number"),
             ("settings:\n  suspect_after: 4\n", 2, "not a duration"),
             ("segments:\n  - name: a\n    overcommit: 1,5\n", 3, "ratio"),
             ("hosts:\n  - name: a\n    fencing: [{driver: ilo}]\n", 3, "ipmi, redfish, agent"),

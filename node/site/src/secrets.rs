@@ -50,7 +50,9 @@ impl Secrets {
             Some(SecretRef::Env(name)) => (std::env::var(name).ok(), format!("the variable {name} is not set")),
             Some(SecretRef::Secret(name)) => (
                 self.named.get(name).cloned().flatten(),
-                format!("there is no secret {name}; add it to the file that secrets_file or --secrets names"),
+                format!(
+                    "the secret {name} is missing or empty; write it into the file that secrets_file or --secrets names"
+                ),
             ),
         };
         found.filter(|secret: &String| !secret.is_empty()).ok_or(missing)

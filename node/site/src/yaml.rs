@@ -5,7 +5,17 @@ use serde_saphyr::Error;
 
 /// Reads one document. The message names the line and the cause.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    read(text).map_err(|error| error.without_snippet().to_string())
+    read(text).map_err(|error| {
+        let (error, line) = (error.without_snippet(), error.location().map_or(0, |at| at.line()));
+        // This tag may be a password in the wrong place.
+        if matches!(error, Error::UnsupportedTag { .. }) {
+            return format!("line {line}: a value that begins with '!' needs quotes");
+        }
+        let message = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
+        ["invalid u8", "invalid u32"]
+            .iter()
+            .fold(message, |message, terse| message.replace(terse, "not a whole number in range"))
+    })
 }
 
 /// Reads a document that holds secrets. The parser's own message might quote one, so `expected` stands in for it.

@@ -22,13 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 24] = [
-    (
-        "agent release",
-        LIBVIRT,
-        "package/ansible",
-        "one_switch_deploys_a_cluster_that_recovers_a_guest_and_one_play_removes_it",
-    ),
+const ELSEWHERE: [(&str, &str, &str, &str); 23] = [
     (
         "site schema",
         "it is for an editor to read",

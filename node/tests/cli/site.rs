@@ -67,7 +67,7 @@ fn outlet(lab: &Lab, name: &str) -> String {
 fn a_file_is_applied_once_and_its_export_changes_nothing() {
     let (lab, [first, second]) = lab();
     let site = format!(
-        "{DEFAULTS}cluster: lab\nsettings: {{storm_fences_max: 5}}\nlocations: [{{name: dc1, failure_threshold: 4}}]\n\
+        "{DEFAULTS}cluster: lab\nsettings: {{storm_fences_max: 9}}\nlocations: [{{name: dc1, failure_threshold: 4}}]\n\
          segments:\n- {{name: default, check_interval: 10s, overcommit: 1.5, shared_storage: [/srv/b/, /srv/a], method: rh_priority}}\n\
          - {{name: north, instances: nova, location: dc1, evacuation: false, rules: {{restart_instances: true}}}}\n\
          notifications: [{{name: pager, protocol: webhook, url: 'http://{}/hook', secret: {{secret: key}}, topics: host.down}}]\n\
@@ -201,6 +201,7 @@ fn a_file_with_a_mistake_changes_nothing_and_names_the_line() {
 #[test]
 fn a_host_joins_after_its_enrolment_and_another_reports_its_bmc() {
     let (mut lab, [first, _]) = lab();
+    lab.must(&["--yes", "host", "remove", "host1"]);
     must_apply(
         &lab,
         &format!("{DEFAULTS}hosts: [{{name: early, fencing: [{{address: '{}'}}]}}]", first.address),
@@ -208,6 +209,8 @@ fn a_host_joins_after_its_enrolment_and_another_reports_its_bmc() {
     );
     let site = format!("{DEFAULTS}hosts: [{{name: early}}, {{name: late}}]");
     assert_eq!(must_apply(&lab, &site, &[]), ["wait host late"]);
+    assert!(lab.run(&["doctor"]).out.contains("the agent of host early has not joined"));
+    assert!(!lab.must(&["cert", "list"]).contains("early"));
 
     let controller = lab.items(&["member", "list"])[0]["address"].as_str().expect("an address").to_owned();
     write(&lab.path("token"), &lab.must(&["token", "create", "--role", "agent", "--uses", "2"]));
@@ -240,6 +243,11 @@ fn a_host_joins_after_its_enrolment_and_another_reports_its_bmc() {
     assert_eq!(apply(&lab, &within("192.0.2.0/24"), &[]), (1, vec!["wait host late failed".into()]));
     assert_eq!(must_apply(&lab, &within("127.0.0.0/8"), &[]), ["add host late"], "an enrolled address stays");
     assert!(lab.must(&["fence", "test", "late"]).contains(&reported));
+    // Its BMC was enrolled before the agent said in which byte order the machine has its UUID.
+    assert_eq!(
+        must_apply(&lab, &site.replace("name: early", "name: early, ping: 127.0.0.1"), &["--skip-probe-check"]),
+        ["change host early"]
+    );
 }
 
 #[test]
@@ -258,4 +266,18 @@ fn an_imported_spreadsheet_is_applied_as_it_is_written() {
     let site = std::fs::read_to_string(lab.path("site.yaml")).expect("it was written");
     assert!(mode & 0o777 == 0o600 && !site.contains("s3cret"), "{mode:o} {site}");
     assert_eq!(must_apply(&lab, &site, &[]), ["add host host1", "add host host2"]);
+}
+
+#[test]
+fn a_bmc_that_another_host_has_is_refused_under_any_name() {
+    let (lab, [first, _]) = lab();
+    let site =
+        |host: &str, address: &str| format!("{DEFAULTS}hosts: [{{name: {host}, fencing: [{{address: '{address}'}}]}}]");
+    must_apply(&lab, &site("host1", &first.address), &[]);
+    assert_eq!(apply(&lab, &site("twin", &first.address), &["--dry-run"]), (2, Vec::new()));
+    let alias = site("twin", &first.address.replace("127.0.0.1", "localhost"));
+    assert_eq!(apply(&lab, &alias, &[]), (1, vec!["keep host host1".into(), "add host twin failed".into()]));
+    assert!(lab.run(&["--yes", "site", "apply", "site.yaml"]).err.contains("reports the same UUID"));
+    assert_eq!(lab.must(&["-o", "name", "host", "list"]), "host1\n");
+    assert_eq!(must_apply(&lab, &alias, &["--prune"]), ["remove host host1", "add host twin"]);
 }

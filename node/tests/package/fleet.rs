@@ -71,7 +71,8 @@ impl Fleet {
             let text = text.replace("ddeeff", &format!("ddeef{number}\n    lan_config_program \"{here}/lan.sh\""));
             machine.must(&format!("cat >{here}/{name} <<'END'\n{text}END"));
         }
-        machine.must(&format!("printf '#!/bin/sh\\necho ip_addr:{address}\\n' >{here}/lan.sh"));
+        machine
+            .must(&format!("printf '#!/bin/sh\\necho ip_addr:{address}\\necho ip_addr_src:static\\n' >{here}/lan.sh"));
         machine.must(&format!(
             "cd {here} && chmod +x *.sh && systemd-run --same-dir ipmi_sim -c lan.conf -f sim.emu -s state -n"
         ));

@@ -124,6 +124,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::integrations::changes());
     changes.extend(super::devices::changes());
     changes.extend(super::masakari::changes());
+    changes.push(Change::Host { host: host(), step: quorumfence_machine::HostStep::Declare });
     named(changes, change_name)
 }
 

@@ -26,14 +26,7 @@ pub(super) fn changes() -> Vec<Change> {
         IntegrationChange::TargetRemove(id()),
         IntegrationChange::Delivered { target: id(), through: 4 },
     ];
-    let declare = Change::Host { host: "host1".parse().expect("a name"), step: quorumfence_machine::HostStep::Declare };
-    targets
-        .map(IntegrationChange::TargetSet)
-        .into_iter()
-        .chain(others)
-        .map(Change::Integration)
-        .chain([declare])
-        .collect()
+    targets.map(IntegrationChange::TargetSet).into_iter().chain(others).map(Change::Integration).collect()
 }
 
 pub(super) fn events() -> [Event; 4] {

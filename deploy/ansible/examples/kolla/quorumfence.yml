@@ -15,4 +15,5 @@ quorumfence_agent_config:
 
 # Hosts without quorumfence_bmc_address in the inventory find it by in-band IPMI.
 quorumfence_bmc_user: fence
+quorumfence_bmc_network: 192.0.2.0/24
 quorumfence_bmc_password: "{{ vault_bmc_password }}"

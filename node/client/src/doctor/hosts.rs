@@ -96,6 +96,13 @@ fn of_state(cluster: &ClusterView, host: &Host) -> Option<Finding> {
         return Some(finding.grouped_as("hosts joined and are not enrolled", id));
     }
     match host.state {
+        HostState::New if !host.agent_joined => {
+            let meaning = "It is never fenced, gets no guests, and its own guests are not recovered.";
+            let advice =
+                "Create a token with 'quorumfence token create --role agent', and join its agent under this name.";
+            let finding = Finding::warning(format!("the agent of host {id} has not joined"), meaning, advice);
+            Some(finding.grouped_as("hosts have no agent that has joined", id))
+        }
         HostState::New => {
             let meaning = "It is never fenced, gets no guests, and its own guests are not recovered.";
             let finding = Finding::warning(format!("host {id} was not admitted yet"), meaning, explain);

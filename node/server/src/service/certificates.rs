@@ -28,7 +28,11 @@ pub async fn list<E: Environment>(
         let people = people.filter(|row| row.joined || row.refused.is_some());
         let people = people.map(|row| (row.of.clone(), row.joined));
         let controllers = state.controllers().map(|row| (Actor::Controller(row.id), true));
-        let agents = state.hosts().map(|host| (Actor::Agent(host.id.clone()), host.agent_joined));
+        // A host that a site file declared has no certificate until its agent joins.
+        let had_one = |host: &&quorumfence_machine::Host| {
+            host.agent_joined || host.agent.is_some() || state.certificates_of(&Actor::Agent(host.id.clone())).is_some()
+        };
+        let agents = state.hosts().filter(had_one).map(|host| (Actor::Agent(host.id.clone()), host.agent_joined));
         people.chain(controllers).chain(agents).collect()
     });
     let revocations = Arc::clone(&node.revocations.records().borrow());

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorumfence_drivers::fencing::identity::same_machine;
 use quorumfence_drivers::fencing::with_port;
 use quorumfence_machine::{Change, Device, Enrolment, HostId, Label, Level, Rejected, RequestId, SegmentId};
 use quorumfence_node_core::environment::Environment;
@@ -85,7 +86,19 @@ fn current<E: Environment>(node: &Node<E>, host: &HostId) -> Option<Enrolment> {
 
 fn merged<E: Environment>(node: &Node<E>, edit: Edit) -> Result<Change, Error> {
     let enrolment = edit.applied_to(current(node, &edit.host).as_ref())?;
-    Ok(Change::HostEnrol { host: edit.host, enrolment })
+    Ok(enrol_change(node, edit.host, enrolment))
+}
+
+/// A device that was enrolled before the agent's first report has its UUID in the BMC's byte order, and the log accepts
+/// only the host's.
+fn enrol_change<E: Environment>(node: &Node<E>, host: HostId, mut enrolment: Enrolment) -> Change {
+    let machine = node.controller.replica().read(|state| state.machine(state.host(&host)?));
+    for device in enrolment.levels.iter_mut().flat_map(|level| &mut level.devices) {
+        if device.identity.zip(machine).is_some_and(|(named, machine)| same_machine(named, machine)) {
+            device.identity = machine;
+        }
+    }
+    Change::HostEnrol { host, enrolment }
 }
 
 /// Checks a request, sends its new probes and logs in to its devices. Also returns the label that names the host's

@@ -169,6 +169,8 @@ pub(crate) fn grouped(problems: &Problems) -> Vec<pb::HostProblemGroup> {
 }
 
 fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &HostHealth, now: Now) -> Vec<Problem> {
+    // A host that a site file declared is silent until its agent joins, which is no failure.
+    let condition = condition.filter(|_| host.agent_joined || host.agent.is_some());
     let Some(enrolment) = &host.enrolment else { return Vec::new() };
     let logged = condition.map(|condition| Problem {
         kind: ProblemKind::Condition(condition.kind),

@@ -64,10 +64,10 @@ pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, Stri
     for host in BTreeSet::from_iter(nodes.chain(targets).chain(topology.keys().cloned())) {
         let name: Name = host.parse().map_err(|error| format!("node {host:?}: {error}"))?;
         let own = resources.iter().filter(|(_, resource)| resource.devices.contains_key(&host)).map(|(id, _)| *id);
-        // Without levels, Pacemaker is content with any one device.
+
         let levels: Vec<Vec<&str>> = match topology.get(&host) {
             Some(levels) => levels.values().cloned().collect(),
-            None => own.clone().filter(|id| !by_pattern.contains(id)).map(|id| vec![id]).collect(),
+            None => without_topology(&resources, own.clone().filter(|id| !by_pattern.contains(id)), &name, remarks),
         };
         for unused in own.filter(|id| !levels.iter().flatten().any(|used| used == id)) {
             remarks.add(&name, format!("{unused} is in none of its levels, and is not imported"));
@@ -83,6 +83,28 @@ pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, Stri
     }
     remarks.add(&"all nodes", "remove those that are no hypervisors, and stop Pacemaker's fencing before you arm");
     Ok(found)
+}
+
+/// Without levels, Pacemaker is content with any one device. Outlets may be two power feeds, so here they share a level.
+fn without_topology<'a>(
+    resources: &BTreeMap<&str, Resource>,
+    ids: impl Iterator<Item = &'a str>,
+    host: &Name,
+    remarks: &mut Remarks,
+) -> Vec<Vec<&'a str>> {
+    let is_agent =
+        |id: &&str| resources[id].devices[host.as_str()].iter().any(|one| one.device.driver() == Driver::Agent);
+    let (agents, bmcs): (Vec<&str>, Vec<&str>) = ids.partition(is_agent);
+    if agents.len() > 1 {
+        remarks.add(
+            host,
+            format!(
+                "{} share a level, since they may be its power feeds; split it if each alone is enough",
+                agents.join(" and ")
+            ),
+        );
+    }
+    bmcs.into_iter().map(|id| vec![id]).chain([agents]).collect()
 }
 
 /// Returns a level's devices, or none if one is missing: the others may switch only one of two power feeds.

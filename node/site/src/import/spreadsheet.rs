@@ -5,8 +5,12 @@ use super::{Found, FoundDevice, PASSWORD, Remarks};
 use crate::file::{Device, Driver, Host, List, Name};
 
 const HOST: Column = ("host", &["host", "hostname", "name", "node", "nodename", "server", "servername", "hypervisor"]);
-const USER: Column = ("user", &["user", "username", "login", "bmcuser", "bmcusername", "ipmiuser", "ipmiusername"]);
-const SECRET: Column = (PASSWORD, &["password", "passwd", "pass", "bmcpassword", "ipmipassword"]);
+const USER: Column = (
+    "user",
+    &["user", "username", "login", "bmcuser", "bmcusername", "ipmiuser", "ipmiusername", "ilouser", "idracuser"],
+);
+const SECRET: Column =
+    (PASSWORD, &["password", "passwd", "pass", "bmcpassword", "ipmipassword", "ilopassword", "idracpassword"]);
 
 /// A column "IP" or "address" could be the host's or the BMC's, so it is neither.
 const COLUMNS: [Column; 9] = [
@@ -23,6 +27,12 @@ const COLUMNS: [Column; 9] = [
     ("ping", &["ping", "hostip", "hostaddress"]),
     ("health", &["health"]),
 ];
+
+/// What people write into a cell that they cannot fill in.
+const PLACEHOLDERS: [&str; 8] = ["-", "?", "n/a", "na", "none", "tba", "tbd", "unknown"];
+
+/// What a spreadsheet shows for a formula that failed, as a password that begins with `=` does.
+const FORMULA_ERRORS: [&str; 5] = ["#NAME?", "#VALUE!", "#REF!", "#N/A", "#DIV/0!"];
 
 /// A row of the table of passwords.
 pub(super) struct Account {
@@ -62,8 +72,8 @@ fn host(mut row: Row, place: String, remarks: &mut Remarks) -> Result<Found, Str
     if driver == Some(Driver::Agent) {
         return Err("a fence agent needs options; add it to the site file".into());
     }
-    let address = take("bmc");
-    let is_url = address.as_ref().is_some_and(|address| address.contains("://"));
+    let address = take("bmc").filter(|cell| !PLACEHOLDERS.contains(&cell.to_ascii_lowercase().as_str()));
+    let is_url = address.as_ref().is_some_and(|address| address.contains("://") && !address.starts_with("ipmi"));
     if address.is_none() {
         remarks.add(&name, "no BMC address, so the one that its agent reports will be used");
     } else if is_url && driver.is_none() {
@@ -90,7 +100,12 @@ fn host(mut row: Row, place: String, remarks: &mut Remarks) -> Result<Found, Str
 
 /// Refuses what a spreadsheet makes of a long number, such as 1.23457E+11: the digits are lost, and BMCs lock accounts.
 fn password(row: &mut Row) -> Result<Option<String>, String> {
-    let password = row.cells.remove(PASSWORD);
+    let password = row.cells.remove(PASSWORD).filter(|text| text.chars().any(|c| c != '*'));
+    if password.as_ref().is_some_and(|text| FORMULA_ERRORS.contains(&text.as_str())) {
+        return Err(
+            "the spreadsheet has taken the password for a formula; format the column as text and type it again".into(),
+        );
+    }
     if password.as_ref().is_some_and(|text| text.contains("E+") && text.replace(',', ".").parse::<f64>().is_ok()) {
         return Err(
             "the spreadsheet has turned the password into a number; format the column as text and type it again".into(),

@@ -57,6 +57,8 @@ fn a_wrong_row_is_named_with_its_cause_and_without_its_password() {
         ("a,b1,u,\"hunter2\nb,b2,u,p", "row 2: a quotation mark is not closed"),
         ("a,b1,u,1.23457E+11", "row 2: the spreadsheet has turned the password into a number"),
         ("a,b 1,u,hunter2", "row 2: host a: \"b 1\" is not an address"),
+        ("a,b1,u,#NAME?", "row 2: the spreadsheet has taken the password for a formula"),
+        ("a,192.0.2.010,u,hunter2", "row 2: host a: \"192.0.2.010\" is not an address"),
         (",b1,u,hunter2", "row 2: it names no host"),
         ("", "it has no host that can be imported"),
     ] {
@@ -82,4 +84,18 @@ fn an_inventory_that_is_not_whole_is_refused() {
         let why = import(source, text, "").unwrap_err().join("\n");
         assert!(why.starts_with(message), "{why}");
     }
+}
+
+#[test]
+fn outlets_that_a_cib_has_in_no_level_must_all_be_off() {
+    let pdu = |id: &str| {
+        format!(
+            "<primitive id='{id}' class='stonith' type='fence_apc'><instance_attributes><nvpair name='ip' value='{id}'/>\
+         <nvpair name='pcmk_host_map' value='n1:1'/></instance_attributes></primitive>"
+        )
+    };
+    let imported = import(Source::Pacemaker, &format!("<cib>{}{}</cib>", pdu("a"), pdu("b")), "").unwrap();
+    let devices = imported.site.hosts.unwrap().remove(0).fencing.unwrap();
+    assert_eq!(Vec::from_iter(devices.iter().map(|device| device.level)), [Some(1); 2]);
+    assert!(imported.remarks.iter().any(|remark| remark.starts_with("n1: a and b share a level")));
 }

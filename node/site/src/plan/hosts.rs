@@ -1,5 +1,7 @@
 //! The part of a plan that is about hosts. The leader compares them, because only controllers can open stored secrets.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use prost::Message;
 use quorumfence_machine::{Change, HostStep, Reserve, ServiceStep};
 use quorumfence_node_client::client::Client;
@@ -18,10 +20,9 @@ impl Planner<'_> {
     pub(super) async fn hosts(&mut self, client: &mut Client) -> Result<(), Failure> {
         let Some(hosts) = &self.site.hosts else { return Ok(()) };
         // Removals come first, and free their devices for other hosts.
-        let known = self.current.hosts.values().map(|known| known.id.clone());
-        let removal = |host| Change::Host { host, step: HostStep::Remove };
-        self.undeclared("host", hosts.iter().map(|host| &host.name), known, removal);
+        self.undeclared_hosts(hosts);
         let requests = self.requests(hosts);
+        self.check_owners(hosts, &requests);
         let placed = requests.iter().map(|(host, request)| (format!("line {}", host.name.line), request));
         self.mistakes.extend(declaration::shared_devices(placed));
         let largest = requests.iter().map(|(_, request)| request.encoded_len()).max().unwrap_or_default();
@@ -40,6 +41,45 @@ impl Planner<'_> {
             }
         }
         Ok(())
+    }
+
+    /// A host that has only joined is not part of the site yet, so it is shown and never removed.
+    fn undeclared_hosts(&mut self, hosts: &[Host]) {
+        let declared = BTreeSet::from_iter(hosts.iter().map(|host| host.name.as_str()));
+        for known in self.current.hosts.values().filter(|known| !declared.contains(known.id.as_str())) {
+            let (action, note, calls) = if known.enrolment.is_none() {
+                (Action::Keep, Some("its agent has joined, but it is not in the file"), Vec::new())
+            } else if self.prune {
+                let note =
+                    "it is no longer protected, and its agent is shut out until 'quorumfence agent join --again'";
+                let removal = Change::Host { host: known.id.clone(), step: HostStep::Remove };
+                (Action::Remove, known.agent_joined.then_some(note), vec![removal.into()])
+            } else {
+                (Action::Keep, None, Vec::new())
+            };
+            self.items.push(Item::new("host", &known.id, action, Vec::from_iter(note.map(String::from)), calls));
+        }
+    }
+
+    /// Finds devices that another host of the cluster has, unless this plan removes that host.
+    fn check_owners(&mut self, hosts: &[Host], requests: &[(&Host, pb::SiteHost)]) {
+        let declared = BTreeSet::from_iter(hosts.iter().map(|host| host.name.as_str()));
+        let staying = self.current.hosts.values().filter(|known| !self.prune || declared.contains(known.id.as_str()));
+        let owners =
+            BTreeMap::from_iter(staying.flat_map(|known| {
+                declaration::stored_switches(known).map(|(switch, name)| (switch, (&known.id, name)))
+            }));
+        for (host, request) in requests {
+            for device in request.fencing.iter().flat_map(|fencing| &fencing.levels).flat_map(|level| &level.devices) {
+                let owner = owners.get(&declaration::switch(device));
+                if let Some((owner, name)) = owner.filter(|(owner, _)| owner.as_str() != request.host) {
+                    let why = format!(
+                        "host {owner} has device {name} now; take it away first, with 'quorumfence host device remove {owner} DEVICE'"
+                    );
+                    self.mistake("host", &host.name, &why);
+                }
+            }
+        }
     }
 
     /// Returns the hosts that have a request. The others become mistakes or items that wait.

@@ -1,5 +1,6 @@
 ---
 # Set the cluster's variables for all machines, in group_vars/all.
+# The playbooks themselves read enable_instance_ha (default: false) and quorumfence_upgrade_batch (default: 1).
 
 # The .deb or .rpm on the machine that runs Ansible. If empty, the package comes from the machines' repositories.
 quorumfence_package_file: ""

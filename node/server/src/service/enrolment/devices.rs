@@ -5,8 +5,8 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::host_device_request::{self as request, Add, Set};
 use quorumfence_proto::{convert, pb};
 
-use super::first_reply;
 use super::verify::Draft;
+use super::{enrol_change, first_reply};
 use crate::service::mutation::{propose, request_id};
 use crate::service::{Caller, Error, Node, hosts};
 
@@ -116,7 +116,7 @@ impl Edit {
     fn change<E: Environment>(self, node: &Node<E>) -> Result<Change, Error> {
         let mut enrolment = enrolment(node, &self.host)?;
         self.apply(&mut enrolment.levels)?;
-        Ok(Change::HostEnrol { host: self.host, enrolment })
+        Ok(enrol_change(node, self.host, enrolment))
     }
 
     fn apply(&self, levels: &mut Vec<Level>) -> Result<(), Error> {

@@ -5,8 +5,9 @@ mod levels;
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
+use quorumfence_drivers::fencing::identity::same_machine;
 use quorumfence_machine::{
-    Added, Change, Enrolment, Host, HostId, HostStep, Level, PROBES_MAX, Rejected, SegmentId, Version,
+    Added, Change, Device, Enrolment, Host, HostId, HostStep, Level, PROBES_MAX, Rejected, SegmentId, State, Version,
 };
 use quorumfence_node_core::environment::{self, Environment};
 use quorumfence_proto::pb::site_host::Addresses;
@@ -15,7 +16,7 @@ use quorumfence_proto::{convert, pb};
 
 use self::levels::Slot;
 use super::edit::{HEALTH, PING};
-use super::{current, first_reply, try_probes};
+use super::{current, enrol_change, first_reply, try_probes};
 use crate::production::probes::{Probe, ProbeError};
 use crate::service::mutation::{propose, request_id};
 use crate::service::{Caller, Error, Node, compute_names, notify_targets};
@@ -76,6 +77,8 @@ pub async fn apply<E: Environment>(
     require_version(node)?;
     let declared = request.host.ok_or_else(|| Error::missing_field("host"))?;
     let compute_name = declared.compute_name.clone();
+    let mut devices = declared.fencing.iter().flat_map(|fencing| &fencing.levels).flat_map(|level| &level.devices);
+    let binds_identity = devices.any(|device| device.bind_identity);
     let Wanted { host, known, segment, pings, health_checks, new_probes, levels, .. } =
         Wanted::of(node, declared, request.prune)?;
     let replica = node.controller.replica();
@@ -96,7 +99,8 @@ pub async fn apply<E: Environment>(
     enrolment.set_probes(pings, health_checks);
 
     let before = known.as_ref().and_then(|known| known.enrolment.clone());
-    let _guard = if before.is_some() { Some(node.settings_lock.lock().await) } else { None };
+    let _guard = node.settings_lock.lock().await;
+    replica.read(|state| refuse_taken(state, &host, &enrolment, before.as_ref(), binds_identity))?;
     if current(node, &host).map(without_findings) != before.map(without_findings) {
         return Err(Error::Aborted(format!("host {host} was changed meanwhile; apply the file again")));
     }
@@ -104,11 +108,42 @@ pub async fn apply<E: Environment>(
         let declare = Change::Host { host: host.clone(), step: HostStep::Declare };
         replica.propose(by.clone(), Some(environment::request::<E>()), declare).await?;
     }
-    let reply = propose(node, by.clone(), mutation, Change::HostEnrol { host: host.clone(), enrolment }).await?;
+    let reply = propose(node, by.clone(), mutation, enrol_change(node, host.clone(), enrolment)).await?;
     if let Some(label) = label {
         compute_names::store(node, by, host, segment, label).await?;
     }
     Ok(reply)
+}
+
+/// Refuses a new device that another host has, under any address. Before their agents join, only the UUIDs that the BMCs
+/// report can show that.
+fn refuse_taken(
+    state: &State,
+    host: &HostId,
+    enrolment: &Enrolment,
+    before: Option<&Enrolment>,
+    binds_identity: bool,
+) -> Result<(), Error> {
+    let is_new = |device: &&Device| before.is_none_or(|before| before.devices().all(|old| !old.is_same(device)));
+    for device in enrolment.devices().filter(is_new) {
+        for other in state.hosts().filter(|other| other.id != *host) {
+            if other.devices().any(|its| its.is_same(device)) {
+                return Err(Rejected::DeviceTaken { address: device.name(), host: other.id.clone() }.into());
+            }
+            let is_twin =
+                |its: &&Device| device.identity.zip(its.identity).is_some_and(|(one, two)| same_machine(one, two));
+            if let Some(twin) = other.devices().find(is_twin).filter(|_| !binds_identity) {
+                return Err(Error::FailedPrecondition(format!(
+                    "the BMC at {} reports the same UUID as {} of host {}, so nothing was changed; check both addresses. \
+                     If they are two machines, set bind_identity",
+                    device.name(),
+                    twin.name(),
+                    other.id
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn require_version<E: Environment>(node: &Node<E>) -> Result<(), Error> {

@@ -70,7 +70,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         _ if globals.output == Format::Name => items.iter().map(|item| format!("{}\n", item.name)).collect(),
         (_, 0) => String::new(),
         (true, _) => "Nothing was changed.\n".into(),
-        (false, _) if plan.never_armed && causes.is_empty() => {
+        (false, _) if plan.never_armed && causes.is_empty() && items.iter().all(|item| item.action != Action::Wait) => {
             format!(
                 "Applied {applied} of {pending}. Check the cluster and switch fencing on:\n  quorumfence arm --reason \"site applied\"\n"
             )
@@ -93,7 +93,9 @@ fn text(plan: &Plan) -> String {
             Action::Add => ('+', ""),
             Action::Change => ('~', ""),
             Action::Remove => ('-', ""),
-            Action::Keep if kept.is_empty() => ('=', " is not in the file, and stays without --prune"),
+            Action::Keep if kept.is_empty() && changes.is_empty() => {
+                ('=', " is not in the file, and stays without --prune")
+            }
             Action::Keep => ('=', ""),
             Action::Wait => ('?', " waits"),
         };
@@ -104,6 +106,7 @@ fn text(plan: &Plan) -> String {
     let count = |action| plan.items.iter().filter(|item| item.action == action).count();
     text + &match (plan.items.len(), plan.pending()) {
         (0, _) => "The cluster matches the file.\n".into(),
+        (_, 0) if count(Action::Wait) > 0 => "Nothing can be applied yet.\n".into(),
         (_, 0) => "There is nothing to apply.\n".into(),
         (_, _) => format!(
             "Plan: {} to add, {} to change, {} to remove.\n",

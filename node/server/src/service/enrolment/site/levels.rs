@@ -116,8 +116,7 @@ fn slot<E: Environment>(
         clear.secrets.extract_if(.., |secret| secret.value.is_empty()).map(|secret| secret.name).collect();
     let new = Draft::new(host, clear.clone())?;
     let old = known.iter().find(|old| old.driver_name() == clear.driver_name && is_declared(old, new.config()));
-    let plug = new.config().options.get("plug").map(|plug| format!(" plug={plug}")).unwrap_or_default();
-    let name = old.map_or_else(|| format!("{}{plug}", new.config().address).trim().into(), |old| old.name());
+    let name = old.map_or_else(|| new_name(new.config()), |old| old.name());
     let (draft, changed) = match old {
         Some(old) => {
             clear.options.retain(|option| !has_option(old, &option.name, &option.value));
@@ -141,6 +140,13 @@ fn slot<E: Environment>(
     draft.check(node)?;
     changes.push(changed);
     Ok((name, Slot::Draft(Box::new(draft))))
+}
+
+/// Names a device before its driver has. One without an address is named by all of its options.
+fn new_name(config: &DeviceConfig) -> String {
+    let options = config.options.iter().filter(|(name, _)| config.address.is_empty() || *name == "plug");
+    let options: String = options.map(|(name, value)| format!(" {name}={value}")).collect();
+    format!("{}{options}", config.address).trim().into()
 }
 
 /// Returns whether a stored device is the declared one: the same address, and the same outlet or System.
