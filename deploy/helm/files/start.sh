@@ -45,6 +45,8 @@ join() {
     # This pod lost its volume. The old member can never return, and holds the address.
     old=$(own_member)
     if [ -n "$old" ]; then
+        # This may fail for a member without a vote. The removal refuses one that still has it.
+        quorumfence member demote "$old" --yes || true
         quorumfence member remove "$old" --yes --reason "pod $POD_NAME lost its volume"
     fi
     touch "$data/promote"

@@ -194,22 +194,22 @@ fn an_armed_cluster_of_release_0_1_0_is_upgraded_without_a_fence_and_then_recove
     for number in [1, 2] {
         let join = |role: &str, rest: String| {
             let token = admin(&format!("token create --role {role}"));
-            let join = format!(
-                "quorumfence {role} join --controller 192.0.2.3:7420 {rest} && systemctl start quorumfence-{role}"
-            );
+            let join = format!("quorumfence {role} join --controller 192.0.2.3:7420 {rest}");
             fleet.host(number).must(&format!("QUORUMFENCE_JOIN_TOKEN={token} {join}"));
         };
-        join("controller", format!("--advertise 192.0.2.{number}:7420"));
+        join("controller", format!("--advertise 192.0.2.{number}:7420 && systemctl start quorumfence-controller"));
         admin(&format!("member add controller-{} --promote --wait", number + 1));
         join("agent", format!("--host host{number}"));
         admin(&format!(
-            "host enrol host{number} --segment default --bmc 192.0.2.10{number} --user admin --password-file - --wait <<END\n{PASSWORD}\nEND"
+            "host enrol host{number} --segment default --bmc 192.0.2.10{number} --user admin --password-file - <<END\n{PASSWORD}\nEND"
         ));
+        fleet.host(number).must("systemctl start quorumfence-agent");
         // A restart now outlasts the segment's 3 s, so only the playbook keeps the host from being fenced.
         let slow = "printf '[Service]\\nExecStartPre=/bin/sleep 8\\n' >/etc/systemd/system/quorumfence-agent.service.d/slow.conf";
         fleet.host(number).must(slow);
     }
     fleet.start_guest();
+    fleet.machines[2].until_prints("quorumfence host list | grep -cw up", "2");
     fleet.host(3).must("quorumfence arm --reason tested");
     let qemu = fleet.host(1).must("cat /run/libvirt/qemu/web.pid");
 

@@ -100,7 +100,7 @@ class Pod:
         }
         hosts = "".join(f"192.0.2.{10 + other} qf-{other}.qf.ha.svc\n" for other in range(3))
         Path("hosts").write_text(hosts)
-        self.mounts = [*self.spec["volumeMounts"], {"name": "account", "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount"}]
+        self.mounts = [*self.spec["volumeMounts"], {"name": "account", "mountPath": "/run/secrets/kubernetes.io/serviceaccount"}]
 
     def command(self, *words):
         options = [f"--env={one['name']}={one.get('value', self.name)}" for one in self.spec["env"]]
@@ -137,6 +137,8 @@ class Pod:
 
 def until_voters(pods, newest):
     def vote():
+        for pod in pods:
+            assert pod.process.poll() is None, Path(f"{pod.name}.log").read_text()
         members = pods[1].ask("member", "list")
         return [(member["role"], member["answers"]) for member in members] == [("voter", True)] * 3 and members[-1]["id"] == newest
 
