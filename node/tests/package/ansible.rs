@@ -142,6 +142,13 @@ fn one_switch_deploys_a_cluster_that_recovers_a_guest_and_one_play_removes_it() 
     assert_eq!(fleet.host(2).must("quorumfence member list").matches(" voter ").count(), 3);
     fleet.start_guest();
 
+    let (has_succeeded, told) =
+        control.try_play(&fleet.machines, "deploy", &["-e", "{quorumfence_controller_config: {colour: red}}"]);
+    assert!(!has_succeeded && told.contains("unknown key 'colour'"), "{told}");
+    for machine in &fleet.machines {
+        machine.must("quorumfence config validate /var/lib/quorumfence/controller.toml");
+    }
+
     // A new host, and new configuration for the running nodes.
     control.describe(&package, "host1\nhost2");
     control.write(

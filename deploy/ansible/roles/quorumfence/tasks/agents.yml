@@ -9,7 +9,7 @@
   ansible.builtin.include_tasks: package.yml
 
 - name: Find the BMC's address by in-band IPMI
-  when: quorumfence_bmc_user is defined and quorumfence_bmc_address | default('', true) == ''
+  when: quorumfence_bmc_user | default('', true) != '' and quorumfence_bmc_address | default('', true) == ''
   block:
     - name: Install ipmitool
       ansible.builtin.package:

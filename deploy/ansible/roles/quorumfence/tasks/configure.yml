@@ -5,11 +5,11 @@
     content: "# Written by Ansible.\n{{ quorumfence_keys | quorumfence.ha.to_toml }}"
     dest: /etc/quorumfence/{{ quorumfence_node }}.d/50-ansible.toml
     mode: "0644"
-
-- name: Check the configuration of the {{ quorumfence_node }}
-  ansible.builtin.command:
-    argv: [quorumfence, config, validate, "{{ lookup('ansible.builtin.vars', 'quorumfence_' ~ quorumfence_node ~ '_file') }}"]
-  changed_when: false
+    # Checked in a copy of the configuration, before it is in place: a wrong file would keep the node from starting after a reboot.
+    validate: >-
+      sh -ec 'copy=$(mktemp -d); trap "rm -rf $copy" EXIT; cp -rL "$1" "/etc/quorumfence/$2.d" "$copy";
+      cp "$3" "$copy/$2.d/50-ansible.toml"; quorumfence config validate "$copy/$2.toml"'
+      sh {{ lookup('ansible.builtin.vars', 'quorumfence_' ~ quorumfence_node ~ '_file') }} {{ quorumfence_node }} %s
 
 - name: Start the {{ quorumfence_node }}
   ansible.builtin.systemd_service:

@@ -22,11 +22,15 @@
   failed_when: false
   register: quorumfence_running
 
-# A minority cannot fence. That is what an interrupted removal leaves.
+# An interrupted removal may leave a minority, which can neither be disarmed nor fence. Only then may this fail.
 - name: Disarm the cluster, so that no host is fenced when its agent stops  # noqa: run-once[task]
   ansible.builtin.command:
     argv: [quorumfence, disarm, --reason, removed by Ansible, --yes]
   delegate_to: "{{ quorumfence_admin }}"
   run_once: true
-  when: quorumfence_running.results | selectattr('rc', 'eq', 0) | length * 2 > quorumfence_running.results | length
-  changed_when: true
+  when: quorumfence_running.results | selectattr('rc', 'eq', 0) | length > 0
+  register: quorumfence_disarmed
+  changed_when: quorumfence_disarmed.rc == 0
+  failed_when:
+    - quorumfence_disarmed.rc != 0
+    - quorumfence_running.results | selectattr('rc', 'eq', 0) | length * 2 > quorumfence_running.results | length
