@@ -22,16 +22,8 @@ for argument in "$@"; do
     esac
     previous=$argument
 done
-ROCKSDB_LIB_DIR=$(./deploy/rocksdb.sh "$kind")
-export ROCKSDB_LIB_DIR
-unset ROCKSDB_STATIC CARGO_ENCODED_RUSTFLAGS
-if [ -e "$ROCKSDB_LIB_DIR/librocksdb.so" ]; then
-    # This replaces the flags of .cargo/config.toml. Unlike RUSTFLAGS it allows blanks in the path.
-    CARGO_ENCODED_RUSTFLAGS=$(printf -- '--cfg\037tokio_unstable\037-Clink-arg=-Wl,-rpath,%s' "$ROCKSDB_LIB_DIR")
-    export CARGO_ENCODED_RUSTFLAGS
-else
-    export ROCKSDB_STATIC=1
-fi
+library=$(./deploy/rocksdb.sh "$kind")
+link_rocksdb "$library"
 
 if [ "$kind" = any ]; then
     export RUSTC_WRAPPER="${RUSTC_WRAPPER:-$root/deploy/rustc.sh}"

@@ -1,6 +1,6 @@
-//! Release 0.1.0 is the baseline: programs written against it keep working, and what it stored opens whole.
+//! Compatibility with each release: programs written against it keep working, and what it stored opens whole.
 //!
-//! `released/0.1.0/` holds what that release stored and printed. The tests in this file need only those files. The ones
+//! `released/RELEASE/` holds what that release stored and printed. The tests in this file need only those files. The ones
 //! in `live.rs` run the release's own program, and one of them wrote the files.
 
 #[path = "../masakari/asking.rs"]
@@ -28,8 +28,10 @@ const OUTPUTS: &str = "outputs.json";
 /// The release's commands, flags and arguments.
 const COMMANDS: &str = "commands.json";
 
-fn baseline() -> PathBuf {
-    std::path::absolute("tests/cli/released/0.1.0").expect("tests run in their package")
+const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+
+fn baseline(release: &str) -> PathBuf {
+    std::path::absolute("tests/cli/released").expect("tests run in their package").join(release)
 }
 
 fn read(path: &Path) -> Value {
@@ -40,16 +42,20 @@ fn read(path: &Path) -> Value {
 fn check_outputs(recorded: &Path) {
     let now = outputs::of(Path::new(BINARY), &recorded.join(STORED));
     let breaks = compare::breaks(&read(&recorded.join(OUTPUTS)), &now);
-    assert!(breaks.is_empty(), "{} breaks:\n{}", breaks.len(), breaks.join("\n"));
+    assert!(breaks.is_empty(), "{} breaks:\n{}", recorded.display(), breaks.join("\n"));
 }
 
 #[test]
-fn what_the_release_stored_opens_whole_and_keeps_its_keys_and_metrics() {
-    check_outputs(&baseline());
+fn what_each_release_stored_opens_whole_and_keeps_its_keys_and_metrics() {
+    for release in RELEASES {
+        check_outputs(&baseline(release));
+    }
 }
 
 #[test]
-fn every_command_and_flag_of_the_release_is_accepted() {
-    let released = serde_json::from_value(read(&baseline().join(COMMANDS))).expect("commands");
-    assert_eq!(commands::breaks(&Lab::empty(), &released), Vec::<String>::new());
+fn every_command_and_flag_of_each_release_is_accepted() {
+    for release in RELEASES {
+        let released = serde_json::from_value(read(&baseline(release).join(COMMANDS))).expect("commands");
+        assert_eq!(commands::breaks(&Lab::empty(), &released), Vec::<String>::new(), "{release}");
+    }
 }

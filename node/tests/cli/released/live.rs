@@ -1,4 +1,4 @@
-//! Tests that run the program of release 0.1.0. `./deploy/test.sh upgrade` builds it and runs them.
+//! Tests that run the programs of earlier releases, which `./deploy/test.sh upgrade` builds.
 
 use std::path::{Path, PathBuf};
 
@@ -9,9 +9,30 @@ use super::{COMMANDS, OUTPUTS, STORED, baseline, check_outputs, commands, output
 use crate::lab::{BINARY, Lab, free_address, write};
 use crate::upgrading::{Load, replace_controller};
 
-fn released() -> PathBuf {
-    let program = std::env::var_os("QUORUMFENCE_TEST_RELEASED");
-    program.expect("deploy/released.sh builds release 0.1.0, and QUORUMFENCE_TEST_RELEASED names its program").into()
+fn released(release: &str) -> PathBuf {
+    let variable = format!("QUORUMFENCE_TEST_RELEASE_{}", release.replace('.', "_"));
+    let program = std::env::var_os(&variable);
+    program.unwrap_or_else(|| panic!("set {variable} to what 'deploy/released.sh {release} any' prints")).into()
+}
+
+#[test]
+fn release_0_1_0_matches_its_recorded_files() {
+    check_recording("0.1.0");
+}
+
+#[test]
+fn release_0_2_0_matches_its_recorded_files() {
+    check_recording("0.2.0");
+}
+
+#[test]
+fn controllers_of_0_1_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
+    rolling_upgrade("0.1.0");
+}
+
+#[test]
+fn controllers_of_0_2_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
+    rolling_upgrade("0.2.0");
 }
 
 fn write_json(path: &Path, value: &Value) {
@@ -19,16 +40,15 @@ fn write_json(path: &Path, value: &Value) {
 }
 
 /// With `QUORUMFENCE_BLESS=1` this replaces the recorded files, which is needed only to record more of the release.
-#[test]
-fn what_the_release_stores_today_opens_whole_and_its_commands_are_the_recorded_ones() {
+fn check_recording(release: &str) {
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let blesses = std::env::var_os("QUORUMFENCE_BLESS").is_some_and(|value| value == "1");
-    let place = if blesses { baseline() } else { scratch.path().into() };
-    site::store(&released(), &place.join(STORED));
-    write_json(&place.join(OUTPUTS), &outputs::of(&released(), &place.join(STORED)));
-    write_json(&place.join(COMMANDS), &json!(commands::of(&Lab::running(&released()))));
+    let place = if blesses { baseline(release) } else { scratch.path().into() };
+    site::store(&released(release), &place.join(STORED));
+    write_json(&place.join(OUTPUTS), &outputs::of(&released(release), &place.join(STORED)));
+    write_json(&place.join(COMMANDS), &json!(commands::of(&Lab::running(&released(release)))));
     check_outputs(&place);
-    assert!(read(&place.join(COMMANDS)) == read(&baseline().join(COMMANDS)), "{COMMANDS} is not the release's");
+    assert!(read(&place.join(COMMANDS)) == read(&baseline(release).join(COMMANDS)), "{COMMANDS} is not the release's");
 }
 
 /// Starts three voters of the program that the laboratory runs. Returns the first one's address and their processes.
@@ -48,13 +68,12 @@ fn three_controllers(lab: &mut Lab) -> (String, [u32; 3]) {
 }
 
 /// The agents, and the command line that sets the cluster up and watches it, stay those of the release throughout.
-#[test]
-fn controllers_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
+fn rolling_upgrade(release: &str) {
     let _addresses = site::reserve_addresses();
-    let (old, new) = (released(), PathBuf::from(BINARY));
+    let (old, new) = (released(release), PathBuf::from(BINARY));
     let mut lab = Lab::running(&old);
     let (known, mut controllers) = three_controllers(&mut lab);
-    lab.must(&words("segment create rack --minimum-healthy 0"));
+    lab.must(&words("segment create rack --minimum-healthy 0 --check-interval 1s"));
     let [_host1, (_bmc2, agent2), _host3] = [1, 2, 3].map(|number| site::add_host(&mut lab, &known, number));
     lab.must(&words("arm --reason tested"));
     // The BMC takes the off orders and carries out none yet.

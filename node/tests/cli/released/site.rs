@@ -103,7 +103,7 @@ pub(super) fn store(program: &Path, archive: &Path) {
     std::fs::remove_file(lab.path("operator.toml")).expect("init wrote it, with a certificate for a year");
     lab.must(&words(&format!("operator join --name ada --controller {CONTROLLER} --token {}", token.trim())));
 
-    lab.must(&words("segment create rack --minimum-healthy 0"));
+    lab.must(&words("segment create rack --minimum-healthy 0 --check-interval 1s"));
     let [(_bmc1, agent1), (_bmc2, agent2)] = [1, 2].map(|number| add_host(&mut lab, CONTROLLER, number));
     write(&lab.path("host1/agent.d/metrics.toml"), &format!("metrics_listen = \"{AGENT_METRICS}\"\n"));
     let api = Api::at(MASAKARI);
