@@ -5,7 +5,8 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 8] = [
+const FILES: [&str; 9] = [
+    "fencing/v1/store.proto",
     "fencing/v1/monitor.proto",
     "fencing/v1/types.proto",
     "fencing/v1/integration.proto",

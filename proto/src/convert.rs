@@ -29,6 +29,7 @@ mod restart;
 mod segment;
 mod service;
 mod settings;
+mod store;
 mod vote;
 
 use std::fmt;

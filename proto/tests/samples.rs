@@ -18,6 +18,7 @@ mod records;
 mod rejections;
 mod restarts;
 mod services;
+mod stores;
 mod tags;
 
 use std::collections::BTreeSet;

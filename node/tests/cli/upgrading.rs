@@ -178,12 +178,12 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     start(&mut lab, "c3", Release::Newest);
     let foreseen = lab.eventually(&dry_run, |ran| ran.code == 0).out;
     assert!(
-        foreseen.starts_with("Nothing was changed. It would do this:\n") && foreseen.contains("version 4"),
+        foreseen.starts_with("Nothing was changed. It would do this:\n") && foreseen.contains("version 5"),
         "{foreseen}"
     );
     let told = lab.eventually(&upgrade, |ran| ran.code == 0).out;
-    assert!(told.starts_with("cluster version 4 is in force (log #"), "{told}");
-    assert_eq!(lab.must(&upgrade), "cluster version 4 is in force, as before\n");
+    assert!(told.starts_with("cluster version 5 is in force (log #"), "{told}");
+    assert_eq!(lab.must(&upgrade), "cluster version 5 is in force, as before\n");
     assert_eq!(
         lab.items(&["status"])[0]["hosts"]["fencing"],
         json!(1),
@@ -198,11 +198,11 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
 #[test]
 fn an_older_release_does_not_come_back_behind_an_upgrade() {
     let (mut lab, known) = Lab::with_one_controller();
-    assert_eq!(lab.items(&["status"])[0]["clusterVersion"], json!(4), "a cluster begins with what its founder speaks");
+    assert_eq!(lab.items(&["status"])[0]["clusterVersion"], json!(5), "a cluster begins with what its founder speaks");
     let second = enter(&mut lab, &known, "2", Release::Older);
     lab.eventually(&["member", "add", "2"], |ran| {
         ran.err
-            == "error: controller-2 runs an older release, which speaks cluster version 1 at most, and version 4 is in force; \
+            == "error: controller-2 runs an older release, which speaks cluster version 1 at most, and version 5 is in force; \
                 install the release there that the others run\n"
     });
     lab.stop(second);
@@ -211,7 +211,7 @@ fn an_older_release_does_not_come_back_behind_an_upgrade() {
     lab.stop(second);
     let second = start(&mut lab, "c2", Release::Older);
     assert_eq!(lab.ended(second), Some(1));
-    let why = "this controller did not start: the state in the database needs cluster version 4, and this release speaks 1 at most, \
+    let why = "this controller did not start: the state in the database needs cluster version 5, and this release speaks 1 at most, \
                so nothing was changed; install the release that the other controllers run, since an upgraded cluster does not go \
                back\n";
     let log = std::fs::read_to_string(lab.path("c2-Older.log")).expect("it said why");

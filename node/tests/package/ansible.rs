@@ -225,7 +225,7 @@ fn an_armed_cluster_of_release_0_1_0_is_upgraded_without_a_fence_and_then_recove
     assert!(!has_succeeded && told.contains("Run quorumfence.ha.upgrade first"), "{told}");
     assert_eq!(control.play(&fleet.machines, "upgrade", &[]), ["host1", "host2", "host3"]);
     let status = fleet.host(3).must("quorumfence status --output json");
-    assert!(status.contains("\"clusterVersion\": 4") && status.contains("\"armed\": true"), "{status}");
+    assert!(status.contains("\"clusterVersion\": 5") && status.contains("\"armed\": true"), "{status}");
     for (number, node) in [(1, "agent"), (2, "agent"), (1, "controller"), (2, "controller"), (3, "controller")] {
         let version = fleet
             .host(number)

@@ -1,9 +1,9 @@
 //! Conversions of the guest ownership table that controllers send to an agent.
 
-use quorumfence_machine::{BootId, Custody, GuestRecord, InstanceId, Location, LogIndex, Ownership, Token};
+use quorumfence_machine::{Added, BootId, Custody, GuestRecord, InstanceId, Location, LogIndex, Ownership, Token};
 
 use super::guest::{ids, shared, unshared};
-use super::{Error, list, missing, name, number, plain_enum, required, uuid};
+use super::{Error, list, missing, name, number, optional, plain_enum, required, uuid};
 use crate::pb;
 
 plain_enum!(CustodyMode { Observe, AutostartOff, Guard });
@@ -68,6 +68,7 @@ impl From<Custody> for pb::Custody {
         Self {
             mode: pb::CustodyMode::from(custody.mode).into(),
             takes_details: custody.takes_details,
+            storage: unshared(custody.storage),
             guests: custody.guests.into_iter().map(Into::into).collect(),
             requests: custody.requests.into_iter().map(Into::into).collect(),
             definitions_wanted: custody.definitions_wanted.into_iter().map(|id| id.0.into()).collect(),
@@ -86,6 +87,7 @@ impl TryFrom<pb::Custody> for Custody {
         Ok(Self {
             mode: number::<pb::CustodyMode, _>(message.mode, "mode")?,
             takes_details: message.takes_details,
+            storage: shared(message.storage, "storage")?,
             guests: list(message.guests, "guests")?.into_iter().collect(),
             requests: list(message.requests, "requests")?,
             definitions_wanted: ids(message.definitions_wanted, "definitions_wanted")?,
@@ -103,6 +105,7 @@ impl From<GuestRecord> for pb::GuestRecord {
             details: unshared(record.details),
             requests: record.requests.into_iter().map(Into::into).collect(),
             definition: record.definition,
+            conditions: record.conditions.into_set().map(Into::into),
         }
     }
 }
@@ -117,6 +120,7 @@ impl TryFrom<pb::GuestRecord> for GuestRecord {
             details: shared(message.details, "details")?,
             requests: list(message.requests, "requests")?,
             definition: message.definition,
+            conditions: Added(optional(message.conditions, "conditions")?.unwrap_or_default()),
         })
     }
 }

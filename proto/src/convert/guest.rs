@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    ClusterTime, Crashes, GuestAction, GuestDetails, GuestEvent, GuestFile, GuestProblem, GuestRequest, HostDetails,
-    InstanceId, LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind, TagChange, Token,
-    Tracking,
+    Added, ClusterTime, Crashes, GuestAction, GuestDetails, GuestEvent, GuestFile, GuestProblem, GuestRequest,
+    HostDetails, InstanceId, LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind,
+    StoreIdentities, TagChange, Token, Tracking,
 };
 
 use super::instance::priority;
@@ -111,6 +111,7 @@ impl From<GuestDetails> for pb::GuestDetails {
             digest: details.digest,
             max_restarts: details.max_restarts,
             heartbeat: details.heartbeat,
+            network_disks: details.network_disks.0.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -130,6 +131,7 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
             digest: message.digest,
             max_restarts: message.max_restarts,
             heartbeat: message.heartbeat,
+            network_disks: Added(list(message.network_disks, "network_disks")?),
         })
     }
 }
@@ -172,6 +174,7 @@ impl From<HostDetails> for pb::HostDetails {
             unguarded: details.unguarded.into_iter().map(|id| id.0.into()).collect(),
             results: details.results.into_iter().map(Into::into).collect(),
             monitors: unless_empty(details.monitors),
+            storage: details.storage.0.map(Into::into),
             bmc_address: details.bmc_address.map(|address| address.to_string()),
         }
     }
@@ -186,8 +189,9 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             unguarded: ids(message.unguarded, "unguarded")?,
             results: list(message.results, "results")?,
             monitors: optional(message.monitors, "monitors")?.unwrap_or_default(),
+            storage: Added(optional(message.storage, "storage")?),
             // It is a hint, and no reason to refuse a report.
-            bmc_address: quorumfence_machine::Added(message.bmc_address.and_then(|address| address.parse().ok())),
+            bmc_address: Added(message.bmc_address.and_then(|address| address.parse().ok())),
         })
     }
 }
@@ -328,6 +332,7 @@ impl From<Tracking> for pb::Tracking {
             undefined: tracking.undefined,
             definition_outdated: tracking.definition_outdated,
             left_down: tracking.left_down,
+            stores: tracking.stores.0.0.into_iter().map(Into::into).collect(),
             crash_restarts: tracking.crashes.restarts,
             crashes_since_ms: tracking.crashes.since.0,
             keeps_crashing: tracking.crashes.is_parked,
@@ -348,6 +353,7 @@ impl TryFrom<pb::Tracking> for Tracking {
             undefined: message.undefined,
             definition_outdated: message.definition_outdated,
             left_down: message.left_down,
+            stores: Added(StoreIdentities(list(message.stores, "stores")?.into_iter().collect())),
             crashes: Crashes {
                 restarts: message.crash_restarts,
                 since: ClusterTime(message.crashes_since_ms),

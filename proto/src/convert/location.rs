@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    Inheritable, LocationPolicy, Millis, PolicyChange, PolicyEvent, PolicyField, SegmentPatch, SegmentPolicy,
+    Added, Inheritable, LocationPolicy, Millis, PolicyChange, PolicyEvent, PolicyField, SegmentPatch, SegmentPolicy,
 };
 
 use super::segment::platform;
@@ -22,13 +22,14 @@ fn fields(numbers: Vec<i32>, field: &str) -> Result<BTreeSet<PolicyField>, Error
 }
 
 impl From<SegmentPolicy> for pb::SegmentPolicy {
-    fn from(SegmentPolicy { enabled, location, own, power_on, stop_grace }: SegmentPolicy) -> Self {
+    fn from(SegmentPolicy { enabled, location, own, power_on, stop_grace, storage_heartbeat }: SegmentPolicy) -> Self {
         Self {
             disabled: !enabled,
             location: location.map(Into::into),
             own: numbers(own),
             power_on,
             stop_grace_ms: stop_grace.0,
+            storage_heartbeat: storage_heartbeat.into_set().map(Into::into),
         }
     }
 }
@@ -43,6 +44,7 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             own: fields(policy.own, "own")?,
             power_on: policy.power_on,
             stop_grace: Millis(policy.stop_grace_ms),
+            storage_heartbeat: Added(policy.storage_heartbeat.map(Into::into).unwrap_or_default()),
         })
     }
 }
@@ -85,6 +87,7 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             minimum_healthy_percent: patch.minimum_healthy_percent.map(Into::into),
             power_on: patch.power_on,
             stop_grace_ms: patch.stop_grace.map(|time| time.0),
+            storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             platform: patch.platform.map(|platform| pb::Platform::from(platform).into()),
         }
     }
@@ -104,6 +107,7 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             minimum_healthy_percent: percent.transpose()?,
             power_on: patch.power_on,
             stop_grace: patch.stop_grace_ms.map(Millis),
+            storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             platform: patch.platform.map(platform).transpose()?,
         })
     }

@@ -122,12 +122,15 @@ impl TryFrom<pb::MonitorState> for MonitorState {
 
 impl From<MonitorEvent> for pb::MonitorEvent {
     fn from(event: MonitorEvent) -> Self {
-        use pb::monitor_event::{Failed, Kind};
+        use pb::monitor_event::{Failed, IoErrors, Kind, StoreFailed};
         let kind = match event {
             MonitorEvent::Failed { what, reason } => Kind::Failed(Failed { what: Some(what.into()), reason }),
             MonitorEvent::UnitRestarted(name) => Kind::UnitRestarted(name),
             MonitorEvent::Degraded => Kind::Degraded(true),
             MonitorEvent::Recovered => Kind::Degraded(false),
+            MonitorEvent::StoreFailed { store, reason } => Kind::StoreFailed(StoreFailed { store, reason }),
+            MonitorEvent::StoreRecovered(store) => Kind::StoreRecovered(store),
+            MonitorEvent::IoErrors { guest, disk } => Kind::IoErrors(IoErrors { guest, disk }),
         };
         Self { kind: Some(kind) }
     }
@@ -136,12 +139,15 @@ impl From<MonitorEvent> for pb::MonitorEvent {
 impl TryFrom<pb::MonitorEvent> for MonitorEvent {
     type Error = Error;
     fn try_from(message: pb::MonitorEvent) -> Result<Self, Error> {
-        use pb::monitor_event::{Failed, Kind};
+        use pb::monitor_event::{Failed, IoErrors, Kind, StoreFailed};
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::Failed(Failed { what, reason }) => Self::Failed { what: required(what, "failed.what")?, reason },
             Kind::UnitRestarted(name) => Self::UnitRestarted(name),
             Kind::Degraded(true) => Self::Degraded,
             Kind::Degraded(false) => Self::Recovered,
+            Kind::StoreFailed(StoreFailed { store, reason }) => Self::StoreFailed { store, reason },
+            Kind::StoreRecovered(store) => Self::StoreRecovered(store),
+            Kind::IoErrors(IoErrors { guest, disk }) => Self::IoErrors { guest, disk },
         })
     }
 }

@@ -125,6 +125,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::devices::changes());
     changes.extend(super::masakari::changes());
     changes.push(Change::Host { host: host(), step: quorumfence_machine::HostStep::Declare });
+    changes.extend(super::stores::changes());
     named(changes, change_name)
 }
 

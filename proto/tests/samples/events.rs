@@ -103,6 +103,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::integrations::events());
     events.extend(super::devices::events());
     events.extend(super::crashes::events());
+    events.extend(super::stores::events());
     named(events, event_name)
 }
 

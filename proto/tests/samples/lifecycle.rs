@@ -42,6 +42,7 @@ fn segment() -> Segment {
         own,
         power_on: true,
         stop_grace: Millis(61_000),
+        storage_heartbeat: Default::default(),
     };
     Segment { id: segment_id(), policy: Added(policy), ..Segment::default() }
 }
@@ -67,6 +68,7 @@ pub(super) fn changes() -> Vec<Change> {
         minimum_healthy_percent: Some(0),
         power_on: Some(false),
         stop_grace: Some(Millis(9)),
+        storage_heartbeat: None,
         platform: Some(Platform::Libvirt),
     };
     let policies = [

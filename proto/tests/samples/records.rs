@@ -98,6 +98,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::devices::records(&records));
     records.extend(super::masakari::records(&records));
     records.extend(super::crashes::records(&records));
+    records.extend(super::stores::records(&records));
     named(records, record_name)
 }
 

@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
 pub use self::migration::Migration;
 pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange};
-use crate::{ClusterTime, HostId, InstanceId, MonitorReport, Token};
+use crate::{
+    Added, ClusterTime, HostId, InstanceId, MonitorReport, NetworkDisk, StorageReport, StoreIdentities, Token,
+};
 
 /// The highest recovery priority.
 pub const PRIORITY_MAX: u16 = 1000;
@@ -47,6 +49,9 @@ pub struct GuestDetails {
     /// Whether it is checked through its QEMU guest agent.
     #[serde(default)]
     pub heartbeat: bool,
+    /// Its disks on Ceph and on other servers.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub network_disks: Added<Vec<NetworkDisk>>,
 }
 
 /// A kind of state that may exist on one host only.
@@ -122,8 +127,11 @@ pub struct HostDetails {
     #[serde(default)]
     pub monitors: MonitorReport,
     /// The address of its BMC, as in-band IPMI gave it.
-    #[serde(default, skip_serializing_if = "crate::Added::is_unset")]
-    pub bmc_address: crate::Added<Option<core::net::IpAddr>>,
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub bmc_address: Added<Option<core::net::IpAddr>>,
+    /// What it has found out about storage; `None` from an agent that checks none.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub storage: Added<Option<StorageReport>>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.
@@ -145,6 +153,9 @@ pub struct Tracking {
     pub left_down: bool,
     /// Its recent restarts after crashes.
     pub crashes: Crashes,
+    /// The storage that it last ran on.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub stores: Added<StoreIdentities>,
 }
 
 /// How often a guest was restarted after a crash.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::state::definedness_changes;
 use crate::{
     AgentReport, BootId, Host, HostId, HostState, Instance, InstanceId, InstanceReport, InstanceState, LogIndex,
-    Millis, State, SystemUuid,
+    Millis, State, SystemUuid, Version,
 };
 
 /// Returns whether applying a report would change the state. It mirrors what the machine does with one.
@@ -74,7 +74,7 @@ fn row_differs(state: &State, host: &Host, report: &AgentReport, row: &InstanceR
         return is_running && known.is_located_by(report.as_of);
     }
     if known.owner == host.id {
-        return may_own && known.recovery.is_none() && !agrees(known, row, report.as_of);
+        return may_own && known.recovery.is_none() && !agrees(known, row, report.as_of, state.version());
     }
     let may_move = is_running && known.recovery.is_none() && host.up_boot() == Some(report.boot);
     let is_last = known.is_located_by(report.as_of) && state.is_last_to_list(host, known, report.as_of);
@@ -87,7 +87,7 @@ fn is_current(host: &Host, report: &AgentReport) -> bool {
     report.as_of.is_none_or(|as_of| heard_again.is_none_or(|since| since <= as_of))
 }
 
-fn agrees(known: &Instance, row: &InstanceReport, as_of: Option<LogIndex>) -> bool {
+fn agrees(known: &Instance, row: &InstanceReport, as_of: Option<LogIndex>, version: Version) -> bool {
     if known.is_newer_than(row, as_of) {
         return true;
     }
@@ -96,7 +96,7 @@ fn agrees(known: &Instance, row: &InstanceReport, as_of: Option<LogIndex>) -> bo
         && known.priority == row.priority
         && known.memory_mib == row.memory_mib
         && known.state == known.state_after(row.state, as_of)
-        && known.has_definition_of(row)
+        && known.has_definition_of(row, version)
 }
 
 fn answers_a_request(state: &State, host: &HostId, report: &AgentReport) -> bool {

@@ -23,6 +23,7 @@ mod policy;
 mod reply;
 mod segment;
 mod state;
+mod store;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -47,6 +48,7 @@ pub use policy::*;
 pub use reply::*;
 pub use segment::*;
 pub use state::*;
+pub use store::*;
 pub use time::*;
 pub use token::*;
 pub use version::*;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LocationId, Millis, Platform, Segment, SegmentId};
+use crate::{Added, HeartbeatSetting, LocationId, Millis, Platform, Segment, SegmentId};
 
 /// A value that a segment can inherit from its location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -31,12 +31,22 @@ pub struct SegmentPolicy {
     pub power_on: bool,
     /// How long a host may take to come back after it announced a stop or was powered on.
     pub stop_grace: Millis,
+    /// Where its hosts write storage heartbeats.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub storage_heartbeat: Added<HeartbeatSetting>,
 }
 
 impl Default for SegmentPolicy {
     fn default() -> Self {
         // libvirt-guests allows five minutes for shutting guests down, and a large server takes as long to boot.
-        Self { enabled: true, location: None, own: BTreeSet::new(), power_on: false, stop_grace: Millis(900_000) }
+        Self {
+            enabled: true,
+            location: None,
+            own: BTreeSet::new(),
+            power_on: false,
+            stop_grace: Millis(900_000),
+            storage_heartbeat: Added::default(),
+        }
     }
 }
 
@@ -85,6 +95,9 @@ pub struct SegmentPatch {
     pub stop_grace: Option<Millis>,
     /// Who runs its instances. Between libvirt and Nova only while it has no hosts.
     pub platform: Option<Platform>,
+    /// Where its hosts write storage heartbeats.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage_heartbeat: Option<HeartbeatSetting>,
 }
 
 /// A change of a segment or a location.
@@ -140,6 +153,9 @@ impl fmt::Display for PolicyEvent {
                     switch(policy.power_on),
                     policy.stop_grace,
                 )?;
+                if !policy.storage_heartbeat.is_unset() {
+                    write!(f, ", storage heartbeats in {}", *policy.storage_heartbeat)?;
+                }
                 policy.location.iter().try_for_each(|location| write!(f, ", location {location}"))
             }
             Self::Location(LocationPolicy { id, enabled, failure_threshold, evacuation_enabled }) => {

@@ -106,6 +106,12 @@ pub enum MonitorEvent {
     Degraded,
     /// It takes guests again.
     Recovered,
+    /// A store of guests does not answer, or refuses the host.
+    StoreFailed { store: String, reason: String },
+    /// It works again.
+    StoreRecovered(String),
+    /// A guest gets I/O errors from a disk.
+    IoErrors { guest: String, disk: String },
 }
 
 impl MonitorReport {
@@ -147,6 +153,9 @@ impl fmt::Display for MonitorEvent {
             Self::Failed { what: Failure::Guest(id, kind), .. } => write!(f, "reports that instance {id} {kind}"),
             Self::Failed { what: Failure::Unit(name), reason } => write!(f, "reports that {name} failed: {reason}"),
             Self::Failed { what: Failure::Directory(path), reason } => write!(f, "cannot write to {path}: {reason}"),
+            Self::StoreFailed { store, reason } => write!(f, "cannot use the {store}: {reason}"),
+            Self::StoreRecovered(store) => write!(f, "can use the {store} again"),
+            Self::IoErrors { guest, disk } => write!(f, "reports that {guest} gets I/O errors from its disk {disk}"),
             Self::UnitRestarted(name) => write!(f, "is ordered to restart {name}"),
             Self::Degraded => f.write_str("is degraded by a failed service or lost storage, and takes no guests"),
             Self::Recovered => f.write_str("is no longer degraded"),

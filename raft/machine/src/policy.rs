@@ -26,7 +26,7 @@ mod what_if;
 pub use capacity::{Capacity, LOSSES_MAX, Shortfall, capacity};
 pub use drain::{DrainStep, plan_drain};
 pub(crate) use drain::{copied_files, target_obstacle};
-pub use eligibility::{Obstacle, obstacle, pinned};
+pub use eligibility::{Obstacle, obstacle, pinned, storage_obstacle, store_needs};
 pub(crate) use liveness::silence_min;
 pub use liveness::{
     RECONNECT_TIME, VOTE_REFRESH, changed_votes, failure_timeout, judge, judge_changes, late_after, outage, suspects,

@@ -26,6 +26,7 @@
 //! | 4 | fencing devices: named drivers, options, time budgets, trust, drills; only a wrong password is final |
 //! | 4 | Nova: failures are shown as notifications and maintenance; aliases; restored states; longer intents |
 //! | 4 | API tokens; notification targets and their cursors |
+//! | 5 | storage: identities and checks of stores, I/O errors, a segment's heartbeats; a start can be cancelled |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -33,8 +34,8 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Event, Finding, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role,
-    Segment, Uncertainty, Verdict, Vote,
+    Change, Destination, Device, Driver, Event, Finding, HostEvent, Joiner, Label, MonitorEvent, Move, Outcome,
+    Parking, PolicyChange, RecoveryMethod, Role, Segment, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -45,7 +46,7 @@ impl Version {
     /// The version of a log that names none.
     pub const FIRST: Self = Self(1);
     /// The newest one that this release supports.
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
     /// From this one on definitions of instances are sealed in the log.
     pub const SEALS_DEFINITIONS: Self = Self(2);
     /// From this one on a vote says that its controller runs on the host.
@@ -67,6 +68,11 @@ impl Version {
     pub const HAS_MONITORS: Self = Self(4);
     /// From this one on the log has API tokens and notification targets.
     pub const HAS_INTEGRATIONS: Self = Self(4);
+
+    /// From this one on the log has what agents find out about guests' storage, and where a segment writes heartbeats.
+    pub const IDENTIFIES_STORAGE: Self = Self(5);
+    /// From this one on a guest can be stopped while its recovery starts it.
+    pub const CANCELS_STARTS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -93,6 +99,14 @@ impl Hash for Version {
 impl Event {
     /// Returns whether a released client that knows this cluster version can read the event. All of them know version 3.
     pub fn is_known_in(&self, version: Version) -> bool {
+        if let Self::HostChanged { what: HostEvent::Monitor(event), .. } = self
+            && matches!(
+                event,
+                MonitorEvent::StoreFailed { .. } | MonitorEvent::StoreRecovered(_) | MonitorEvent::IoErrors { .. }
+            )
+        {
+            return version >= Version::IDENTIFIES_STORAGE;
+        }
         let is_new = matches!(
             self,
             Self::InstanceChanged { .. }
@@ -132,6 +146,13 @@ impl Change {
             if vote.evidence.announcement.is_some() { Version::PROTECTS_HOSTS } else { vote.verdict.since() }
         };
         match self {
+            Self::AgentReport { report, .. } if report.has_storage() => Version::IDENTIFIES_STORAGE,
+            Self::SegmentCreate { segment } if !segment.policy.storage_heartbeat.is_unset() => {
+                Version::IDENTIFIES_STORAGE
+            }
+            Self::Policy(PolicyChange::Segment { patch, .. }) if patch.storage_heartbeat.is_some() => {
+                Version::IDENTIFIES_STORAGE
+            }
             Self::InstanceRequest { .. } | Self::InstanceForget { .. } | Self::SegmentPlacement { .. } => {
                 Version::GUARDS_GUESTS
             }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, GuestDetails, GuestRequest, HostId, InstanceId, LogIndex, Token};
+use crate::{
+    Added, BootId, GuestDetails, GuestRequest, HostId, InstanceId, LogIndex, SegmentStorage, StartConditions, Token,
+};
 
 /// How much an agent may change on its host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -38,6 +40,8 @@ pub struct Custody {
     pub definitions_wanted: BTreeSet<InstanceId>,
     /// The units to restart, each with the failure that it must still be in.
     pub unit_restarts: BTreeMap<String, u64>,
+    /// The storage of the host's segment; `None` until the cluster version has it.
+    pub storage: Option<Arc<SegmentStorage>>,
 }
 
 /// Where a guest belongs, seen from one host.
@@ -81,6 +85,9 @@ pub struct GuestRecord {
     pub requests: Vec<GuestRequest>,
     /// Its definition if one of those is a start or a migration, and empty otherwise.
     pub definition: String,
+    /// What to check and clear before a start.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub conditions: Added<StartConditions>,
 }
 
 /// What an agent keeps on disk for the start guard.

@@ -1,9 +1,12 @@
 //! Target eligibility: whether a host has what a guest needs. The planner, `doctor` and `instance show` share these
 //! checks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::{GuestFile, Host, Instance, Need, Placement, Reserve, Resource, Segment, State};
+use crate::{
+    GuestFile, Host, Instance, Need, Placement, Reserve, Resource, Segment, State, StateKind, Store, StoreNeed,
+};
 
 /// Why a guest cannot be recovered on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,6 +17,8 @@ pub enum Obstacle {
     DefinitionOutdated,
     /// The host does not offer this.
     Lacks(Need),
+    /// The host cannot use one of the guest's stores, or has other storage in its place.
+    Storage(String),
     /// The host has another guest of the same name.
     NameConflict,
     /// The host takes no guests, for this reason.
@@ -35,6 +40,42 @@ fn needed_files(guest: &Instance) -> impl Iterator<Item = &GuestFile> {
     guest.details.iter().flat_map(|details| details.files.iter().filter(|file| !details.may_lose.contains(&file.kind)))
 }
 
+/// Returns the stores that a guest needs wherever it starts, each with the identity that it had when the guest last
+/// ran. For a guest that has not run there, its owner's reading counts.
+///
+/// Local folders are left out: no other host is taken to have them, and their mounts are compared by name.
+pub fn store_needs(guest: &Instance, placement: &Placement, owner: Option<&Host>) -> Vec<StoreNeed> {
+    let mut written: BTreeMap<Store, bool> = BTreeMap::new();
+    for file in needed_files(guest) {
+        if let Some(store) = file.store().filter(|store| matches!(store, Store::Device(_)) || placement.is_shared(file))
+        {
+            *written.entry(store).or_default() |= file.kind != StateKind::Media;
+        }
+    }
+    for disk in guest.details.iter().flat_map(|details| details.network_disks.iter()) {
+        *written.entry(disk.store.clone()).or_default() |= disk.is_written;
+    }
+    let needs = written.into_iter().map(|(store, is_written)| {
+        let identity =
+            guest.tracking.stores.of(&store).or_else(|| Some(&owner?.storage()?.stores.get(&store)?.identity));
+        StoreNeed { identity: identity.cloned().unwrap_or_default(), store, is_written }
+    });
+    needs.collect()
+}
+
+/// Returns why a host cannot serve these needs. A store without a reading passes: the agent checks it before a start.
+pub fn storage_obstacle(needs: &[StoreNeed], host: &Host) -> Option<Obstacle> {
+    let readings = &host.storage()?.stores;
+    needs.iter().find_map(|need| need.objection(readings.get(&need.store)?)).map(Obstacle::Storage)
+}
+
+/// Like [`storage_obstacle`] for all that a guest needs. It applies to the guest's own host too.
+pub(super) fn storage_mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
+    host.storage()?;
+    let placement = &state.segment_of(&guest.owner)?.placement;
+    storage_obstacle(&store_needs(guest, placement, state.host(&guest.owner)), host)
+}
+
 /// Returns why a host cannot run a guest that is not pinned. Agents of release 0.1.0 report nothing to check.
 pub(super) fn mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
     mismatch_with(state, guest, host, needed_files(guest))
@@ -52,6 +93,9 @@ fn mismatch_with<'a>(
     let mut needs = mounts.chain(details.needs.iter().map(|need| (need.resource, &need.name)));
     if let Some((resource, name)) = needs.find(|(resource, name)| !offered.has(*resource, name)) {
         return Some(Obstacle::Lacks(Need { resource, name: name.clone() }));
+    }
+    if let Some(obstacle) = storage_mismatch(state, guest, host) {
+        return Some(obstacle);
     }
     let has_same_name =
         |other: &Instance| other.name == guest.name && other.id != guest.id && !other.tracking.undefined;
@@ -101,6 +145,7 @@ impl fmt::Display for Obstacle {
             }
             Self::DefinitionOutdated => f.write_str("its present definition has not reached the cluster"),
             Self::Lacks(need) => write!(f, "lacks the {need}"),
+            Self::Storage(why) => f.write_str(why),
             Self::NameConflict => f.write_str("has another guest of the same name"),
             Self::Unavailable(why) => f.write_str(why),
             Self::NoRoom => f.write_str("has too little free memory"),

@@ -25,7 +25,14 @@ impl Targets {
     /// Returns the targets in a segment. `healthy` must exclude hosts without heartbeats.
     pub(super) fn of(state: &State, segment: &Segment, healthy: impl Fn(&Host) -> bool) -> Self {
         let members = state.hosts().filter(|host| host.segment() == Some(&segment.id) && healthy(host));
-        Self::among(segment, members, state.instances())
+        let mut targets = Self::among(segment, members, state.instances());
+        // A lock can last for hours, and must not keep other guests from their starts.
+        for guest in state.instances_in_recovery().filter(|guest| state.waits_for_lock(guest)) {
+            if let Some(target) = guest.assignment().and_then(|order| targets.hosts.get_mut(&order.host)) {
+                target.starting -= 1;
+            }
+        }
+        targets
     }
 
     /// Returns the targets among these hosts.

@@ -7,7 +7,7 @@ mod rh_priority;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::eligibility::{mismatch, pinned};
+use super::eligibility::{mismatch, pinned, storage_mismatch};
 use super::placement::Targets;
 use super::report::{Decision, Reason};
 use crate::state::{awaited_inventories, listed_anywhere, may_run_on, runs_since};
@@ -177,9 +177,11 @@ fn destination(
     // A reserved host is kept for the guests of a dead host.
     let is_spared = |host: &Host| instance.is_relocated() && host.service.reserve == Reserve::Reserved;
     let is_eligible = |id: &HostId| {
-        *id == instance.owner
-            || (!is_pinned
-                && state.host(id).is_some_and(|host| !is_spared(host) && mismatch(state, instance, host).is_none()))
+        let Some(host) = state.host(id) else { return false };
+        if *id == instance.owner {
+            return storage_mismatch(state, instance, host).is_none();
+        }
+        !is_pinned && !is_spared(host) && mismatch(state, instance, host).is_none()
     };
     let targets = by_segment.entry(segment.id.clone()).or_insert_with(|| Targets::of(state, segment, healthy));
     let refusers = &instance.tracking.refused_by;

@@ -7,6 +7,7 @@ mod custody;
 mod migration;
 pub(super) mod request;
 mod status;
+pub(super) mod storage;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -38,6 +39,9 @@ impl State {
         if !self.guards_guests() && report.has_details() {
             report.to_mut().strip_details();
         }
+        if !self.identifies_storage() && report.has_storage() {
+            report.to_mut().strip_storage();
+        }
         report
     }
 }
@@ -46,6 +50,23 @@ impl AgentReport {
     /// Returns whether the report needs [`Version::GUARDS_GUESTS`].
     pub fn has_details(&self) -> bool {
         self.details.is_some() || self.instances.iter().any(|row| row.details.is_some())
+    }
+
+    /// Returns whether the report needs [`Version::IDENTIFIES_STORAGE`].
+    pub(crate) fn has_storage(&self) -> bool {
+        let mut guests = self.instances.iter().filter_map(|row| row.details.as_ref());
+        self.details.as_ref().is_some_and(|host| host.storage.is_some())
+            || guests.any(|guest| !guest.network_disks.is_empty())
+    }
+
+    fn strip_storage(&mut self) {
+        if let Some(host) = self.details.as_mut() {
+            *Arc::make_mut(host).storage = None;
+        }
+        let guests = self.instances.iter_mut().filter_map(|row| row.details.as_mut());
+        for guest in guests.filter(|guest| !guest.network_disks.is_empty()) {
+            Arc::make_mut(guest).network_disks.clear();
+        }
     }
 
     /// Reduces the report to what older cluster versions store. They cannot protect a guest whose definition was left
@@ -74,13 +95,13 @@ impl Instance {
     }
 
     /// Returns whether the definition and the details of a row are stored already.
-    pub(crate) fn has_definition_of(&self, row: &InstanceReport) -> bool {
+    pub(crate) fn has_definition_of(&self, row: &InstanceReport, version: Version) -> bool {
         let is_current = !self.tracking.definition_outdated && *self.definition == *row.definition;
-        self.details == row.details && (row.omits_definition() || is_current)
+        *self.details == self.details_after(row, version) && (row.omits_definition() || is_current)
     }
 
     /// Stores the definition and the details of its owner's row.
-    pub(super) fn take_definition(&mut self, row: &InstanceReport) {
+    pub(super) fn take_definition(&mut self, row: &InstanceReport, version: Version) {
         if row.omits_definition() {
             let [known, listed] = [&self.details, &row.details].map(|details| details.as_ref().map(|all| all.digest));
             self.tracking.definition_outdated |= known != listed;
@@ -90,14 +111,20 @@ impl Instance {
                 self.definition = Arc::clone(&row.definition);
             }
         }
-        if self.details != row.details {
-            self.details = row.details.clone();
+        let details = self.details_after(row, version);
+        if *self.details != details {
+            *self.details = details;
         }
     }
 
     /// Returns whether an open request wants it running or stopped.
     pub fn requested_power(&self) -> Option<bool> {
         self.tracking.requests.iter().find_map(|request| request.action.power())
+    }
+
+    /// Returns whether an operator has stopped it while a start order is in flight.
+    pub(crate) fn is_start_cancelled(&self) -> bool {
+        self.assignment().is_some() && self.requested_power() == Some(false)
     }
 
     /// Drops an open request about its power or its migration.
@@ -159,6 +186,7 @@ pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newl
 
 /// Takes what an owner's report says besides its rows.
 pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &AgentReport) -> Vec<Event> {
+    storage::record_identities(state, host);
     for id in definedness_changes(state, host, report) {
         let Some(row) = state.instances.get_mut(&id) else { continue };
         row.tracking.undefined = !row.tracking.undefined;

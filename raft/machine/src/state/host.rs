@@ -237,6 +237,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     }
     events.extend(instance::inventory(state, at, name, report, before.as_ref()));
     events.extend(monitor::reported(state, at, name, report, before.as_ref()));
+    events.extend(guest::storage::events(state, name, before.as_ref()));
     if before.is_some_and(|before| before.boot == report.boot && !before.is_current()) {
         events.extend(instance::settle(state, at, name));
     }

@@ -435,12 +435,13 @@ fn register(state: &mut State, at: LogIndex, host: &HostId, row: &InstanceReport
 }
 
 fn update(state: &mut State, row: &InstanceReport, as_of: Option<LogIndex>) {
+    let version = state.version();
     let Some(instance) = state.instances.get_mut(&row.id) else { return };
     instance.name.clone_from(&row.name);
     instance.ha_enabled = row.ha_enabled;
     instance.priority = row.priority;
     instance.memory_mib = row.memory_mib;
-    instance.take_definition(row);
+    instance.take_definition(row, version);
     instance.state = instance.state_after(row.state, as_of);
 }
 

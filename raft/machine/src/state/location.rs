@@ -105,6 +105,9 @@ fn change_segment(state: &mut State, id: &SegmentId, patch: &SegmentPatch) -> Re
     segment.minimum_healthy_percent = patch.minimum_healthy_percent.unwrap_or(segment.minimum_healthy_percent);
     segment.policy.power_on = patch.power_on.unwrap_or(segment.policy.power_on);
     segment.policy.stop_grace = patch.stop_grace.unwrap_or(segment.policy.stop_grace);
+    if let Some(setting) = &patch.storage_heartbeat {
+        *segment.policy.storage_heartbeat = setting.clone();
+    }
     segment.platform = patch.platform.unwrap_or(segment.platform);
     let segment = inherited(state, segment)?;
     segment::check(&segment)?;

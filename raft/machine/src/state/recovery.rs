@@ -37,7 +37,12 @@ pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, token: Token)
         })
         .map(|row| row.id)
         .collect();
-    touched.into_iter().for_each(|id| wait(state, id, token));
+    for id in touched {
+        match guest::request::end_cancelled_start(state, id) {
+            Some(ended) => events.extend(ended),
+            None => wait(state, id, token),
+        }
+    }
     let left = state.instances_of(host).filter(|row| row.recovery.is_none());
     let left = left.filter_map(|row| Some((row.id, runs_since(state, row)?.id.clone()))).collect();
     events.extend(instance::transfer(state, at, left));
@@ -262,7 +267,7 @@ pub(crate) fn listed_anywhere(state: &State) -> BTreeSet<InstanceId> {
 }
 
 /// Returns whether a boot of a host is proven over.
-fn is_over(state: &State, host: &Host, boot: BootId) -> bool {
+pub(super) fn is_over(state: &State, host: &Host, boot: BootId) -> bool {
     match host.state {
         HostState::Fenced { token } => {
             let is_over = host.agent.as_ref().is_some_and(|facts| facts.earlier.contains(&boot));
@@ -331,8 +336,13 @@ pub(super) fn started(state: &mut State, at: LogIndex, id: InstanceId, token: To
     let Some(assignment) = instance.assignment().filter(|assignment| assignment.token == token).cloned() else {
         return Vec::new();
     };
+    let with_stop = instance.is_start_cancelled().then(|| instance.tracking.requests.clone());
     let Some(recovery) = instance.recovery.take() else { return Vec::new() };
     instance.set_owner(assignment.host.clone(), token);
+    if let Some(requests) = with_stop {
+        // The stop came too late to prevent the start, so the new owner carries it out.
+        instance.tracking.requests = requests;
+    }
     instance.state = InstanceState::Running;
     instance.started_at = Some(at);
     if let Some(fence) = state.fences.get_mut(&recovery.fence) {
@@ -351,6 +361,9 @@ pub(super) fn refused(
     refusal: Refusal,
     reason: &str,
 ) -> Vec<Event> {
+    if let Some(events) = guest::request::end_cancelled_start(state, id) {
+        return events;
+    }
     let is_tracked = state.guards_guests();
     let settings = state.settings();
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);

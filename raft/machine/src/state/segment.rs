@@ -7,8 +7,8 @@ use super::apply::Effect;
 use super::openstack::evacuation;
 use super::{AgentFacts, Host, HostState, State, awaited_inventories, certificates, location, reserve};
 use crate::{
-    Added, Enrolment, Event, HostId, InstanceId, Label, LogIndex, Millis, Placement, PolicyField, RecoveryMethod,
-    Rejected, Reply, Rules, Segment, SegmentId, Stay,
+    Added, Enrolment, Event, HeartbeatSetting, HostId, InstanceId, Label, LogIndex, Millis, Placement, PolicyField,
+    RecoveryMethod, Rejected, Reply, Rules, Segment, SegmentId, Stay,
 };
 
 /// A page of text fits in; more is a wrong file.
@@ -51,6 +51,7 @@ pub(super) fn check(segment: &Segment) -> Result<(), Rejected> {
     if !STOP_GRACE.contains(&segment.policy.stop_grace) {
         return Err(Rejected::Invalid("the stop grace is a time from 10 s to 24 h".into()));
     }
+    segment.policy.storage_heartbeat.to_string().parse::<HeartbeatSetting>().map_err(Rejected::Invalid)?;
     if segment.minimum_healthy_percent > 100 {
         return Err(Rejected::Invalid("the minimum healthy share is a percentage from 0 to 100".into()));
     }

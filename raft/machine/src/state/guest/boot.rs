@@ -25,7 +25,9 @@ pub(crate) fn is_readmitted_in_place(state: &State, host: &Host) -> bool {
 /// Resolves the open requests of a host that was just fenced: a guest that was to start is recovered, one that was to
 /// stop is not.
 pub(in crate::state) fn owner_died(state: &mut State, host: &HostId) {
-    let open = state.instances_of(host).filter_map(|row| Some((row.id, row.requested_power()?)));
+    // A cancelled start is resolved by its target.
+    let own = state.instances_of(host).filter(|row| !row.is_start_cancelled());
+    let open = own.filter_map(|row| Some((row.id, row.requested_power()?)));
     for (id, is_to_run) in open.collect::<Vec<_>>() {
         let Some(row) = state.instances.get_mut(&id) else { continue };
         row.drop_power_request();

@@ -5,12 +5,13 @@ use std::cmp::Reverse;
 use super::{crash, is_in_service, migration};
 use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery};
 use crate::{
-    BootId, Custody, CustodyMode, GuestAction, GuestRecord, GuestRequest, HostId, InstanceId, InstanceState, Location,
-    Ownership,
+    Added, BootId, Custody, CustodyMode, GuestAction, GuestRecord, GuestRequest, HostId, InstanceId, InstanceState,
+    Location, Ownership,
 };
 
 impl State {
-    /// Returns what a controller sends to an agent that lists these guests. It looks at no other host.
+    /// Returns what a controller sends to an agent that lists these guests. It looks at no other host, and
+    /// so leaves out the [storage of the segment](Self::segment_storage).
     pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
         let Some(host) = self.host(name) else { return Custody::default() };
         let unit_restarts = monitor::ordered_restarts(self, host);
@@ -40,6 +41,7 @@ impl State {
             requests: due.into_iter().map(|(row, request)| (row.id, request.token)).collect(),
             definitions_wanted: outdated.map(|row| row.id).collect(),
             unit_restarts,
+            storage: None,
         }
     }
 
@@ -71,6 +73,9 @@ impl State {
             is_owner: row.is_some_and(|row| row.owner == *name),
             details: row.and_then(|row| row.details.0.clone()),
             requests,
+            conditions: Added(
+                row.filter(|_| self.identifies_storage()).map(|row| self.start_conditions(row)).unwrap_or_default(),
+            ),
             definition: current.map(|row| row.definition.to_string()).unwrap_or_default(),
         })
     }

@@ -7,7 +7,7 @@ use crate::state::apply::Effect;
 use crate::state::{HostState, Instance, State, may_run_on, recovery};
 use crate::{
     Crashes, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, PRIORITY_MAX,
-    RESTARTS_MAX, Rejected, Reply, RequestResult, TagChange, Token,
+    RESTARTS_MAX, Rejected, Reply, RequestResult, TagChange, Token, Version,
 };
 
 impl Instance {
@@ -33,6 +33,12 @@ impl Instance {
 
 pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction) -> Effect {
     check(action)?;
+    let may_cancel = action.power() == Some(false) && state.version() >= Version::CANCELS_STARTS;
+    if may_cancel && state.instance(&id).and_then(Instance::assignment).is_some() {
+        // Only the target knows whether the start takes effect, so the request waits for its answer.
+        let event = state.instances.get_mut(&id).map(|row| row.open_request(at, action.clone()));
+        return Ok((Reply::Done, event.into_iter().collect()));
+    }
     let row = unassigned(state, id)?;
     let owner = state.host(&row.owner).ok_or_else(|| Rejected::UnknownHost(row.owner.clone()))?;
     let (name, host) = (&row.name, &row.owner);
@@ -131,6 +137,19 @@ fn request_without_host(state: &mut State, at: LogIndex, id: InstanceId, action:
         events.extend(recovery::finished(state, fence));
     }
     Ok((Reply::Done, events))
+}
+
+/// Ends the recovery of a guest whose cancelled start is known to be over; `None` if the start was not cancelled.
+pub(in crate::state) fn end_cancelled_start(state: &mut State, id: InstanceId) -> Option<Vec<Event>> {
+    state.instance(&id).filter(|row| row.is_start_cancelled())?;
+    let row = state.instances.get_mut(&id)?;
+    let stop = row.tracking.requests.iter().find(|open| !open.action.is_tag())?.clone();
+    let fence = row.recovery.take()?.fence;
+    row.drop_power_request();
+    row.state = InstanceState::Stopped;
+    row.token = stop.token;
+    let done = row.event(GuestEvent::Done(stop.action));
+    Some(std::iter::once(done).chain(recovery::finished(state, fence)).collect())
 }
 
 /// Closes the request that a result is about. An automatic one that failed stays open, and so does a migration that its

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::state::{Host, HostState, Instance, RecoveryStage, State, recovery};
-use crate::{FaultKind, HostId, InstanceId, InstanceState, StopKind, Verdict, pinned};
+use crate::{
+    FaultKind, HostId, InstanceId, InstanceState, Obstacle, StopKind, StoreNeed, Verdict, pinned, storage_obstacle,
+    store_needs,
+};
 
 /// How far the stored state of a guest, which is its owner's last report, still holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +60,9 @@ impl ProblemKind {
     }
 }
 
+/// What keeps every other host from the stores of a host's guests. Most guests of a host have the same needs.
+type StorageVerdicts<'a> = BTreeMap<(&'a HostId, Vec<StoreNeed>), Option<(&'a HostId, Obstacle)>>;
+
 impl State {
     /// Returns how far the stored state of a guest still holds.
     pub fn presence(&self, row: &Instance) -> Presence {
@@ -88,6 +94,7 @@ impl State {
             }
         }
         let mut problems = Vec::new();
+        let mut verdicts = StorageVerdicts::new();
         for row in self.instances() {
             let hosts = copies.get(&row.id).map_or(&[][..], Vec::as_slice);
             let found = [
@@ -95,11 +102,17 @@ impl State {
                 (
                     ProblemKind::Down,
                     row.ha_enabled
-                        .then(|| if hosts.is_empty() { self.why_down(row) } else { self.why_stalled(row) })
+                        .then(|| {
+                            if hosts.is_empty() {
+                                self.why_down(row)
+                            } else {
+                                self.why_stalled(row).or_else(|| self.why_without_storage(row))
+                            }
+                        })
                         .flatten(),
                 ),
                 (ProblemKind::Misconfigured, misconfigured(row)),
-                (ProblemKind::Pinned, self.why_pinned(row)),
+                (ProblemKind::Pinned, self.why_pinned(row, &mut verdicts)),
             ];
             problems.extend(found.into_iter().filter_map(|(kind, text)| {
                 text.map(|text| GuestProblem { instance: row.id, name: row.name.clone(), kind, text })
@@ -120,6 +133,11 @@ impl State {
         let start = row.tracking.requests.iter().find(|request| request.action.power() == Some(true));
         let why = match (row.recovery.as_ref().map(|recovery| &recovery.stage), row.state) {
             (Some(RecoveryStage::Parked(why)), _) => format!("it is parked: {why}"),
+            (Some(RecoveryStage::Assigned(order)), _) if self.waits_for_lock(row) => format!(
+                "it waits for a lock on its disk, and starts on {} when that ends; a dead host's lock lasts about 90 s on \
+                 NFS 4, and on NFS 3 until that host boots",
+                order.host
+            ),
             (Some(RecoveryStage::Assigned(order)), _) => format!("it is being started on {}", order.host),
             (Some(RecoveryStage::Waiting | RecoveryStage::Refused { .. }), _) => "it is waiting for a target".into(),
             (None, _) if self.presence(row) == Presence::Down => format!("{host} is off or has rebooted"),
@@ -158,10 +176,40 @@ impl State {
         Some(format!("is down: it {kind} on {host}; {advice}"))
     }
 
-    fn why_pinned(&self, row: &Instance) -> Option<String> {
+    fn why_without_storage(&self, row: &Instance) -> Option<String> {
+        let owner = self.host(&row.owner).filter(|owner| owner.up_boot().is_some() && row.recovery.is_none())?;
+        if let Some(disk) = owner.storage()?.io_errors.get(&row.id) {
+            return Some(format!(
+                "gets I/O errors from its disk {disk} on {}; repair its storage, then check its file systems",
+                owner.id
+            ));
+        }
+        let mut needs = store_needs(row, &self.segment_of(&owner.id)?.placement, Some(owner));
+        needs.retain(|need| need.is_written);
+        Some(format!("may be stalled: {} {}", owner.id, storage_obstacle(&needs, owner)?))
+    }
+
+    fn why_pinned<'a>(&'a self, row: &'a Instance, verdicts: &mut StorageVerdicts<'a>) -> Option<String> {
         let owner = self.host(&row.owner).filter(|_| row.ha_enabled && !row.tracking.undefined)?;
-        let obstacle = pinned(row, &self.segment(owner.segment()?)?.placement)?;
-        Some(format!("stays on {}: {obstacle}", row.owner))
+        let placement = &self.segment(owner.segment()?)?.placement;
+        if let Some(obstacle) = pinned(row, placement) {
+            return Some(format!("stays on {}: {obstacle}", row.owner));
+        }
+        owner.storage()?;
+        let verdict = verdicts.entry((&owner.id, store_needs(row, placement, Some(owner))));
+        let (peer, obstacle) =
+            verdict.or_insert_with_key(|(_, needs)| self.obstacle_on_all_peers(owner, needs)).as_ref()?;
+        Some(format!("stays on {}: no other host can use its storage; {peer} {obstacle}", row.owner))
+    }
+
+    /// Returns the first host's obstacle if every other host of a segment that is up has one.
+    fn obstacle_on_all_peers(&self, owner: &Host, needs: &[StoreNeed]) -> Option<(&HostId, Obstacle)> {
+        let peers = self.hosts().filter(|host| host.id != owner.id && host.segment() == owner.segment());
+        let mut first = None;
+        for peer in peers.filter(|peer| peer.up_boot().is_some()) {
+            first.get_or_insert((&peer.id, storage_obstacle(needs, peer)?));
+        }
+        first
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod crash;
 mod drain;
+mod storage;
 
 use std::sync::Arc;
 

@@ -1,0 +1,257 @@
+//! Stores: the folders, block devices, Ceph pools and servers that hold guests' disks, and what hosts find there.
+//!
+//! A [`Store`] is an address, which may lead to different storage on each host. Its identity says what it really is
+//! (rule 52 in deploy/docs/safety.md).
+
+mod heartbeat;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::heartbeat::{HeartbeatSetting, HeartbeatStore};
+use crate::{GuestDetails, GuestFile, InstanceId};
+
+/// Most stores that one host checks in the background. Their readings must fit into its report.
+pub const STORES_MAX: usize = 1024;
+
+/// A place that holds disks, as a guest's definition names it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Store {
+    /// A Ceph pool.
+    Ceph(CephPool),
+    /// A server of other network disks, at any of these `HOST:PORT`.
+    Server { protocol: String, addresses: Vec<String> },
+    /// A folder, with the mount that must hold it, as in [`GuestFile::mount`].
+    Folder { path: String, mount: String },
+    /// A block device.
+    Device(String),
+}
+
+/// A Ceph pool and the way to log in to it. An empty field stands for Ceph's default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct CephPool {
+    /// The pool's name.
+    pub pool: String,
+    /// The namespace in the pool.
+    pub namespace: String,
+    /// The addresses of the monitors.
+    pub monitors: Vec<String>,
+    /// The path of the configuration file.
+    pub config: String,
+    /// The user, without `client.`.
+    pub user: String,
+    /// The UUID or the usage name of the libvirt secret that holds the key.
+    pub secret: String,
+}
+
+/// A disk that QEMU reaches over the network by itself.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct NetworkDisk {
+    /// Where it is.
+    pub store: Store,
+    /// The name of its RBD image; empty for other protocols.
+    pub image: String,
+    /// Whether the guest writes to it.
+    pub is_written: bool,
+}
+
+/// How far a host can use a store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum StoreStatus {
+    /// It answers.
+    Reached,
+    /// It answers, and this host may not write to it.
+    ReadOnly,
+    /// The agent cannot look at it, though QEMU may be able to use it.
+    Unchecked,
+    /// The host does not have it.
+    Missing,
+    /// It does not answer, or refuses this host.
+    Failed,
+}
+
+/// The result of one host's check of one store.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StoreReading {
+    /// How far the host can use it.
+    pub status: StoreStatus,
+    /// Equal on hosts that see the same storage; empty if it is not known.
+    pub identity: String,
+    /// What is wrong, or why there is no identity; empty if all is well.
+    pub problem: String,
+    /// The IP address by which Ceph knows this host; empty for other stores.
+    pub client_address: String,
+}
+
+/// What an agent reports about storage.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StorageReport {
+    /// The stores of the guests that the host runs or might get.
+    #[serde(with = "pairs")]
+    pub stores: BTreeMap<Store, StoreReading>,
+    /// The guests that were recently given an I/O error, each with the disk.
+    pub io_errors: BTreeMap<InstanceId, String>,
+    /// The guests whose start waits for another host's lock on a disk.
+    pub lock_waits: BTreeSet<InstanceId>,
+    /// The storage heartbeats that leave the host by the same link as its heartbeats to the controllers, with the link.
+    pub shared_links: BTreeMap<String, String>,
+}
+
+/// The identities that a guest's stores had when it last ran.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StoreIdentities(#[serde(with = "pairs")] pub BTreeMap<Store, String>);
+
+/// What a guest needs of one store.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct StoreNeed {
+    /// The store.
+    pub store: Store,
+    /// The identity that it must have; empty if none is known.
+    pub identity: String,
+    /// Whether the guest writes to it.
+    pub is_written: bool,
+}
+
+/// What the agents of one segment check and write.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct SegmentStorage {
+    /// The shared stores of its protected guests. One more than [`STORES_MAX`] tells agents that there are too many.
+    pub stores: BTreeSet<Store>,
+    /// Where its storage heartbeats go.
+    pub heartbeat: Option<HeartbeatStore>,
+}
+
+/// What an agent checks and clears right before it starts a guest.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StartConditions {
+    /// The stores that must be the guest's.
+    pub stores: Vec<StoreNeed>,
+    /// The Ceph client addresses of its former hosts that are proven off, whose locks are stale (rule 54).
+    pub dead_clients: BTreeSet<String>,
+    /// An operator has stopped the guest since its start was ordered.
+    pub is_cancelled: bool,
+}
+
+impl StoreReading {
+    /// Returns the reading of a store that works.
+    pub fn identified(identity: String) -> Self {
+        Self { identity, ..Self::with_problem(StoreStatus::Reached, "") }
+    }
+
+    /// Returns a reading without an identity.
+    pub fn with_problem(status: StoreStatus, problem: impl Into<String>) -> Self {
+        Self { status, identity: String::new(), problem: problem.into(), client_address: String::new() }
+    }
+}
+
+impl StoreIdentities {
+    pub(crate) fn of(&self, store: &Store) -> Option<&String> {
+        self.0.get(store)
+    }
+}
+
+impl StoreNeed {
+    /// Returns why a host with this reading must not start the guest, as the rest of a sentence about the host.
+    ///
+    /// The planner, `doctor` and the agent's last check before a start all decide by this.
+    pub fn objection(&self, reading: &StoreReading) -> Option<String> {
+        let Self { store, identity, is_written } = self;
+        let problem = &reading.problem;
+        match reading.status {
+            StoreStatus::Unchecked => None,
+            StoreStatus::Missing => Some(format!("lacks the {store}: {problem}")),
+            StoreStatus::Failed => Some(format!("cannot use the {store}: {problem}")),
+            StoreStatus::ReadOnly if *is_written => Some(format!("cannot write to the {store}: {problem}")),
+            StoreStatus::Reached | StoreStatus::ReadOnly => {
+                let found = if reading.identity.is_empty() { "one without an identity" } else { &reading.identity };
+                let differs = !identity.is_empty() && *identity != reading.identity;
+                differs.then(|| format!("does not see the same {store}: it has {found}, and the guest's is {identity}"))
+            }
+        }
+    }
+}
+
+impl StorageReport {
+    /// Returns the stores that do not answer or refuse the host, each with the cause.
+    pub fn failed(&self) -> impl Iterator<Item = (&Store, &String)> {
+        let failed = self.stores.iter().filter(|(_, reading)| reading.status == StoreStatus::Failed);
+        failed.map(|(store, reading)| (store, &reading.problem))
+    }
+}
+
+impl GuestFile {
+    /// Returns the store that holds it; `None` if it has no path.
+    pub fn store(&self) -> Option<Store> {
+        if self.path.starts_with("/dev/") {
+            return Some(Store::Device(self.path.clone()));
+        }
+        let (parent, _) = self.path.rsplit_once('/').filter(|_| self.path.starts_with('/'))?;
+        // The export and the mount point may both contain " on ".
+        let mut suffixes = self.mount.match_indices(" on ").map(|(at, on)| &self.mount[at + on.len()..]);
+        let mount_point = suffixes.find(|point| self.path.starts_with(point)).unwrap_or("/");
+        // An export is one store, however many folders its guests have.
+        let path = if self.is_remote || parent.len() < mount_point.len() { mount_point } else { parent };
+        Some(Store::Folder { path: path.into(), mount: self.mount.clone() })
+    }
+
+    /// Returns the earlier file of the same path, if that was on a mount on which this one is not.
+    pub fn lost_mount<'a>(&self, earlier: &'a [Self]) -> Option<&'a Self> {
+        earlier.iter().find(|file| file.path == self.path && !file.mount.is_empty() && file.mount != self.mount)
+    }
+
+    /// Returns whether one of the files that another host has resolved has the same path on the same mount.
+    pub fn is_among(&self, files: &[Self]) -> bool {
+        files.iter().any(|file| file.path == self.path && file.mount == self.mount)
+    }
+}
+
+impl GuestDetails {
+    /// Returns the store of each file and network disk, shared or not.
+    pub fn stores(&self) -> impl Iterator<Item = Store> {
+        let network = self.network_disks.iter().map(|disk| disk.store.clone());
+        self.files.iter().filter_map(GuestFile::store).chain(network)
+    }
+
+    /// Returns these details with each file on the mount that held it earlier; `None` if no file has lost its mount.
+    pub fn with_mounts_of(&self, earlier: &Self) -> Option<Self> {
+        let mut changed = None;
+        for (place, file) in self.files.iter().enumerate() {
+            if let Some(mounted) = file.lost_mount(&earlier.files) {
+                changed.get_or_insert_with(|| self.clone()).files[place] =
+                    GuestFile { kind: file.kind, ..mounted.clone() };
+            }
+        }
+        changed
+    }
+}
+
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Folder { path, .. } => write!(f, "folder {path}"),
+            Self::Device(path) => write!(f, "device {path}"),
+            Self::Ceph(ceph) if ceph.namespace.is_empty() => write!(f, "Ceph pool {}", ceph.pool),
+            Self::Ceph(ceph) => write!(f, "Ceph pool {}/{}", ceph.pool, ceph.namespace),
+            Self::Server { protocol, addresses } => write!(f, "{protocol} server {}", addresses.join(", ")),
+        }
+    }
+}
+
+/// Serializes a map as a list of pairs, because the keys of JSON are strings.
+mod pairs {
+    use serde::{Deserializer, Serializer};
+
+    use super::{BTreeMap, Deserialize, Serialize, Store};
+
+    pub(super) fn serialize<S: Serializer, V: Serialize>(map: &BTreeMap<Store, V>, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(map)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>, V: Deserialize<'de>>(
+        from: D,
+    ) -> Result<BTreeMap<Store, V>, D::Error> {
+        Vec::deserialize(from).map(BTreeMap::from_iter)
+    }
+}
