@@ -8,4 +8,7 @@ pub mod input;
 pub mod lab;
 pub mod monitor;
 pub mod order;
+mod route;
 pub mod secret;
+mod single_flight;
+pub mod store;

@@ -2,4 +2,5 @@
 
 pub mod heartbeat_files;
 pub mod services;
+pub(crate) mod stamps;
 pub mod systemd;

@@ -15,7 +15,7 @@ pub use self::evacuator::{
     CallOutcome, ComputeServices, Condition, Consent, Disks, EvacuationStatus, Evacuator, Restarter, SendDeadline,
 };
 pub use self::guests::{GuestControl, MigrationPlan, Operation, StartPlan};
-pub use self::monitors::{GuestProbe, HeartbeatDirectory, UnitControl, UnitGroup, UnitStatus};
+pub use self::monitors::{GuestProbe, HeartbeatDirectory, StorageAccess, UnitControl, UnitGroup, UnitStatus};
 use crate::secret::Secret;
 
 /// A device that can cut the power of one host.

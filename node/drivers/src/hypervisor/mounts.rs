@@ -1,12 +1,19 @@
 //! The host's mount table: which file system holds a path, and whether that is a file server's.
 
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Component, Path, PathBuf};
 
 use quorumfence_machine::{GuestFile, StateKind};
 
+use crate::route;
+
 /// File systems whose source names a server and an export, so that equal sources are the same storage.
 const REMOTE_TYPES: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "fuse.glusterfs", "lustre"];
+
+/// File systems that one machine mounts at a time.
+const LOCAL_TYPES: [&str; 11] =
+    ["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "overlay", "tmpfs", "devtmpfs"];
 
 /// File systems that hold no guest's disks. Containers and snaps bring hundreds of them.
 const IGNORED_TYPES: [&str; 5] = ["overlay", "nsfs", "autofs", "squashfs", "tmpfs"];
@@ -17,16 +24,28 @@ const IGNORED_POINTS: [&str; 5] = ["/proc", "/sys", "/dev", "/run", "/var/lib/ku
 /// The kernel follows no more symbolic links in one path.
 const LINKS_MAX: usize = 40;
 
-/// The mounts of a host, other than its root file system.
+/// The mounts of a host.
 #[derive(Debug, Clone, Default)]
 pub struct Mounts(Vec<Mount>);
 
+/// One line of the table.
 #[derive(Debug, Clone)]
-struct Mount {
+pub(crate) struct Mount {
     point: PathBuf,
     /// Equal on hosts that have the same storage at the same place.
     name: String,
     is_remote: bool,
+    /// Whether hosts compare it. The root file system and the system's own mounts are not.
+    is_offered: bool,
+    /// The number of its file system, and the directory of it that is mounted.
+    origin: (String, PathBuf),
+    /// The type of its file system.
+    pub(crate) kind: String,
+    /// The server and the path of a file server's mount.
+    pub(crate) export: Option<String>,
+    /// The address of that server.
+    pub(crate) server: Option<IpAddr>,
+    pub(crate) is_read_only: bool,
 }
 
 impl Mounts {
@@ -43,7 +62,7 @@ impl Mounts {
 
     /// Returns the names of all mounts.
     pub fn names(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|mount| mount.name.clone())
+        self.0.iter().filter(|mount| mount.is_offered).map(|mount| mount.name.clone())
     }
 
     /// Returns where a path leads.
@@ -59,9 +78,30 @@ impl Mounts {
         }
     }
 
+    /// Returns the name of the mount that holds a path, as in [`GuestFile::mount`].
+    pub(crate) fn name_at(&self, path: &Path) -> &str {
+        self.holding(path).map_or("", |mount| &mount.name)
+    }
+
     fn holding(&self, path: &Path) -> Option<&Mount> {
-        // Of two mounts on one directory the later hides the earlier, and `max_by_key` returns the last.
-        self.0.iter().filter(|mount| path.starts_with(&mount.point)).max_by_key(|mount| mount.point.as_os_str().len())
+        innermost(self.0.iter().filter(|mount| mount.is_offered), path)
+    }
+
+    /// Returns the mount that holds a path, whether or not hosts compare it.
+    pub(crate) fn file_system(&self, path: &Path) -> Option<&Mount> {
+        innermost(self.0.iter(), path)
+    }
+
+    /// Returns whether a path leads elsewhere for this process than in this table, because of its service's sandbox.
+    pub(crate) fn is_hidden(&self, path: &Path) -> bool {
+        let Ok(own) = std::fs::read("/proc/self/mountinfo") else { return false };
+        Self::parse(&String::from_utf8_lossy(&own)).origin(path) != self.origin(path)
+    }
+
+    fn origin(&self, path: &Path) -> Option<(&str, PathBuf)> {
+        let mount = self.file_system(path)?;
+        let (number, root) = &mount.origin;
+        Some((number, root.join(path.strip_prefix(&mount.point).ok()?)))
     }
 
     /// Follows symbolic links on local file systems only: a call into a file server that is down never returns.
@@ -76,7 +116,7 @@ impl Mounts {
                 Some(component) => resolved.push(component),
             }
             rest = components.as_path().into();
-            let may_look = links < LINKS_MAX && !self.holding(&resolved).is_some_and(|mount| mount.is_remote);
+            let may_look = links < LINKS_MAX && self.holding(&resolved).is_none_or(Mount::is_local);
             if may_look && let Ok(target) = resolved.read_link() {
                 resolved.pop();
                 (rest, links) = (target.join(rest), links + 1);
@@ -85,21 +125,56 @@ impl Mounts {
     }
 }
 
+fn innermost<'a>(mounts: impl Iterator<Item = &'a Mount>, path: &Path) -> Option<&'a Mount> {
+    // Of two mounts on one directory the later hides the earlier, and `max_by_key` returns the last.
+    mounts.filter(|mount| path.starts_with(&mount.point)).max_by_key(|mount| mount.point.as_os_str().len())
+}
+
 impl Mount {
     fn parse(line: &str) -> Option<Self> {
         let (front, back) = line.split_once(" - ")?;
-        let unescape = |field: &str| field.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\");
-        let (mut front, mut back) = (front.split(' ').skip(3).map(unescape), back.split(' ').map(unescape));
-        let (root, point, kind, source) = (front.next()?, front.next()?, back.next()?, back.next()?);
+        let mut front = front.split(' ').skip(2).map(unescape);
+        let number = front.next()?;
+        let root = front.next()?;
+        let point = front.next()?;
+        let mut back = back.split(' ').map(unescape);
+        let kind = back.next()?;
+        let source = back.next()?;
+        let options = [front.next(), back.next()].map(Option::unwrap_or_default).join(",");
+        let server = options.split(',').find_map(|option| option.strip_prefix("addr="));
+
         // A Gluster client may name any member of its pool, also its own host.
-        let is_remote = REMOTE_TYPES.contains(&kind.as_str()) && (kind == "fuse.glusterfs" || !is_loopback(&source));
+        let is_export = REMOTE_TYPES.contains(&kind.as_str()) && (kind == "fuse.glusterfs" || !is_loopback(&source));
+        let export = is_export.then(|| [source.trim_end_matches('/'), root.trim_end_matches('/')].concat());
         let is_systems = IGNORED_POINTS.iter().any(|ignored| Path::new(&point).starts_with(ignored));
-        if point == "/" || IGNORED_TYPES.contains(&kind.as_str()) || (is_systems && !is_remote) {
-            return None;
-        }
-        let what = if is_remote { [source.trim_end_matches('/'), root.trim_end_matches('/')].concat() } else { kind };
-        Some(Self { name: format!("{what} on {point}"), point: point.into(), is_remote })
+        Some(Self {
+            name: format!("{} on {point}", export.as_ref().unwrap_or(&kind)),
+            // What this host exports itself dies with it.
+            is_remote: is_export && !server.is_some_and(route::is_own),
+            is_offered: point != "/" && !IGNORED_TYPES.contains(&kind.as_str()) && (is_export || !is_systems),
+            is_read_only: options.split(',').any(|option| option == "ro"),
+            server: server.and_then(|address| address.parse().ok()).or_else(|| ceph_monitor(&source, &options)),
+            origin: (number, root.into()),
+            point: point.into(),
+            export,
+            kind,
+        })
     }
+
+    pub(crate) fn is_local(&self) -> bool {
+        LOCAL_TYPES.contains(&self.kind.as_str())
+    }
+}
+
+/// Returns the first monitor of a CephFS mount, which newer kernels list in an option and older ones in the source.
+fn ceph_monitor(source: &str, options: &str) -> Option<IpAddr> {
+    let monitors = options.split(',').find_map(|option| option.strip_prefix("mon_addr=")).unwrap_or(source);
+    let first = monitors.split([',', '/']).next()?.trim_end_matches(':');
+    first.parse().ok().or_else(|| Some(first.parse::<SocketAddr>().ok()?.ip()))
+}
+
+fn unescape(field: &str) -> String {
+    field.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\")
 }
 
 /// Returns whether a server's address means another machine on each host.

@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 use async_trait::async_trait;
@@ -16,7 +17,11 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use tokio::sync::oneshot;
 
+use super::stamps::{self, PeerReads};
+use crate::hypervisor::mounts::Mounts;
 use crate::order::HeartbeatDirectory;
+use crate::route::{self, LinkFinder};
+use crate::single_flight::lock;
 
 const BLOCK_BYTES: usize = 4096;
 
@@ -29,12 +34,14 @@ struct Block([u8; BLOCK_BYTES]);
 pub struct HeartbeatFiles {
     directory: String,
     host: HostId,
+    reads: Arc<Mutex<PeerReads>>,
+    links: LinkFinder,
 }
 
 impl HeartbeatFiles {
     /// Does not touch the directory.
     pub fn new(directory: String, host: HostId) -> Self {
-        Self { directory, host }
+        Self { directory, host, reads: Arc::default(), links: LinkFinder::default() }
     }
 }
 
@@ -45,15 +52,22 @@ impl HeartbeatDirectory for HeartbeatFiles {
     }
 
     async fn exchange(&self, own: Stamp, peers: Vec<HostId>) -> Result<BTreeMap<HostId, Stamp>, String> {
-        let (directory, host) = (PathBuf::from(&self.directory), self.host.clone());
+        let directory = PathBuf::from(&self.directory);
+        let own_file = directory.join(self.host.as_str());
+        let reads = Arc::clone(&self.reads);
         let (sender, receiver) = oneshot::channel();
         let exchange = move || {
-            let stamps =
-                peers.into_iter().filter_map(|peer| read(&directory.join(peer.as_str())).map(|stamp| (peer, stamp)));
-            drop(sender.send(write(&directory.join(host.as_str()), own).map(|()| stamps.collect())));
+            let written = write(&own_file, own);
+            let stamps = written.map(|()| lock(&reads).round(peers, move |peer| read(&directory.join(peer.as_str()))));
+            drop(sender.send(stamps));
         };
         thread::Builder::new().name("storage-beat".into()).spawn(exchange).map_err(|error| error.to_string())?;
         receiver.await.map_err(|error| error.to_string())?.map_err(|error| explain(&error))
+    }
+
+    async fn shared_link(&self, controllers: Vec<String>) -> Option<String> {
+        let server = Mounts::read().ok()?.file_system(Path::new(&self.directory))?.server?;
+        self.links.shared(route::source_address(server)?, controllers).await
     }
 }
 
@@ -70,7 +84,7 @@ fn open(path: &Path, access: OFlags) -> io::Result<File> {
 
 fn write(path: &Path, stamp: Stamp) -> io::Result<()> {
     let mut block = Block([b' '; BLOCK_BYTES]);
-    let line = format!("{} {}\n", stamp.boot, stamp.counter);
+    let line = stamps::format(stamp);
     block.0[..line.len()].copy_from_slice(line.as_bytes());
     let file = open(path, OFlags::WRONLY | OFlags::CREATE)?;
     // The agent's user may have another id on its peers.
@@ -85,8 +99,7 @@ fn write(path: &Path, stamp: Stamp) -> io::Result<()> {
 fn read(path: &Path) -> Option<Stamp> {
     let mut block = Block([0; BLOCK_BYTES]);
     let length = open(path, OFlags::RDONLY).ok()?.read_at(&mut block.0, 0).ok()?;
-    let (boot, counter) = std::str::from_utf8(&block.0[..length]).ok()?.trim_end().split_once(' ')?;
-    Some(Stamp { boot: boot.parse().ok()?, counter: counter.parse().ok()? })
+    stamps::parse(&block.0[..length])
 }
 
 fn explain(error: &io::Error) -> String {
@@ -96,7 +109,9 @@ fn explain(error: &io::Error) -> String {
             "it is read-only; check its mount, and add it to ReadWritePaths of the agent's unit".into()
         }
         Some(Errno::NOSPC | Errno::DQUOT) => "its file system is full; free some space".into(),
-        Some(Errno::ACCESS | Errno::PERM) => "permission denied; let the agent's user write to it".into(),
+        Some(Errno::ACCESS | Errno::PERM) => {
+            "permission denied; let the agent's user write to it, and check which users the server squashes".into()
+        }
         Some(_) | None => error.to_string(),
     }
 }

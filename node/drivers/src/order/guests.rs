@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorumfence_machine::{
-    GuardTable, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration, Outcome, TagChange,
+    GuardTable, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration, NetworkDisk, Outcome,
+    StartConditions, StoreNeed, TagChange,
 };
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +68,8 @@ pub struct MigrationPlan {
     pub definition: String,
     /// Its files as its owner resolved them.
     pub files: Vec<GuestFile>,
+    /// The stores that must be the same on the target.
+    pub stores: Vec<StoreNeed>,
     /// The target lists the guest already, so a job of the guest is this migration, begun before the agent restarted.
     pub has_begun: bool,
 }
@@ -76,6 +79,7 @@ impl MigrationPlan {
     pub fn of(migration: &Migration, record: &GuestRecord) -> Self {
         Self {
             migration: migration.clone(),
+            stores: record.conditions.stores.clone(),
             definition: record.definition.clone(),
             files: record.details.as_ref().map(|details| details.files.clone()).unwrap_or_default(),
             has_begun: record.ownership.location == Location::Elsewhere(migration.to.clone()),
@@ -99,6 +103,10 @@ pub struct StartPlan {
     pub resumes: bool,
     /// Its files as its owner resolved them, if the owner reported any. Each disk must resolve to one of them here.
     pub files: Vec<GuestFile>,
+    /// Its network disks, on which a dead host may have left locks.
+    pub network_disks: Vec<NetworkDisk>,
+    /// What to check and clear first.
+    pub conditions: StartConditions,
 }
 
 impl StartPlan {
@@ -110,6 +118,8 @@ impl StartPlan {
             // Without details there is no start guard either, and a definition that stayed behind could be started.
             persistent: details.is_some_and(|details| !details.transient),
             keeps_definition: record.is_owner,
+            network_disks: details.map(|details| details.network_disks.to_vec()).unwrap_or_default(),
+            conditions: record.conditions.0.clone(),
             resumes: !record.ownership.stale,
             files: checked.map(|details| details.files.clone()).unwrap_or_default(),
         }

@@ -2,11 +2,12 @@
 //!
 //! Errors are texts for operators; no decision depends on their wording.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorumfence_machine::{HostId, InstanceId, Pulse, Stamp, UnitFault};
+use quorumfence_machine::{HeartbeatStore, HostId, InstanceId, Pulse, Stamp, Store, StoreReading, UnitFault};
 
 /// Checks guests through their guest agents.
 #[async_trait]
@@ -49,14 +50,34 @@ pub struct UnitGroup {
     pub units: Vec<String>,
 }
 
-/// A directory on shared storage, with one heartbeat file for each host.
+/// This host's access to the storage of guests.
+#[async_trait]
+pub trait StorageAccess: Debug + Send + Sync {
+    /// Checks one store, and changes nothing in it. MUST return in bounded time, and a store that hangs MUST NOT delay
+    /// the others.
+    async fn check(&self, store: &Store) -> StoreReading;
+
+    /// Closes what is kept open for any other stores than these.
+    fn retain(&self, stores: &BTreeSet<Store>);
+
+    /// Returns the driver for a host's storage heartbeats. It does not touch the storage.
+    fn heartbeats(&self, place: &HeartbeatStore, host: &HostId) -> Result<Arc<dyn HeartbeatDirectory>, String>;
+}
+
+/// A directory on shared storage, or a Ceph pool, with one heartbeat file for each host.
 #[async_trait]
 pub trait HeartbeatDirectory: Debug + Send + Sync {
     /// Returns its path, which is the same on all hosts.
     fn path(&self) -> &str;
 
-    /// Writes this host's file, and reads those of some peers. A peer without a valid file is left out.
+    /// Writes this host's file, and reads those of some peers. A peer without a valid file is left out, and so is one
+    /// whose file is slow to read; a later call may return that reading.
     ///
     /// It may never return, but MUST NOT block the runtime. The caller makes one call at a time.
     async fn exchange(&self, own: Stamp, peers: Vec<HostId>) -> Result<BTreeMap<HostId, Stamp>, String>;
+
+    /// Returns the network link that leads both to this storage and to these controllers. MUST return in bounded time.
+    async fn shared_link(&self, _controllers: Vec<String>) -> Option<String> {
+        None
+    }
 }

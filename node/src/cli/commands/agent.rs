@@ -5,7 +5,7 @@ mod join;
 mod release;
 mod run;
 
-use quorumfence_node_client::Failure;
+use quorumfence_node_client::{Exit, Failure};
 
 use super::super::Globals;
 
@@ -21,6 +21,9 @@ pub enum Verb {
     /// Manage the libvirt hook that keeps protected guests from being started twice.
     #[command(subcommand)]
     Guard(guard::Verb),
+    /// Talk to Ceph for the agent, which starts this command itself.
+    #[command(hide = true)]
+    CephClient,
 }
 
 impl Verb {
@@ -30,6 +33,9 @@ impl Verb {
             Self::Join(args) => join::run(args, globals).await,
             Self::Release(args) => release::run(args, globals).await,
             Self::Guard(verb) => verb.run(globals),
+            Self::CephClient => {
+                quorumfence_drivers::store::ceph::serve().map_err(|error| Failure::of(Exit::Failed, &error))
+            }
         }
     }
 }

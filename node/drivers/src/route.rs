@@ -1,0 +1,108 @@
+//! Routes of this host: which addresses are its own, and by which physical link it reaches another.
+//!
+//! The agent's unit allows no netlink socket, so this reads `/proc` and `/sys`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
+use std::time::Duration;
+
+use crate::single_flight::SingleFlight;
+
+const DNS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The kernel stacks network devices no deeper.
+const DEPTH_MAX: u8 = 8;
+
+/// Returns the address from which this host would talk to another.
+pub(crate) fn source_address(destination: IpAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind(if destination.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect((destination, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// Returns whether an address or a host name is this host's. It does not ask DNS, which may hang.
+pub(crate) fn is_own(server: &str) -> bool {
+    if let Ok(address) = server.trim_matches(['[', ']']).parse() {
+        return source_address(address) == Some(address);
+    }
+    let own = rustix::system::uname().nodename().to_string_lossy().to_lowercase();
+    let server = server.to_lowercase();
+    server == own || server.starts_with(&format!("{own}.")) || own.starts_with(&format!("{server}."))
+}
+
+/// Compares network paths without waiting long for DNS.
+#[derive(Debug, Default)]
+pub(crate) struct LinkFinder(SingleFlight<(), Option<String>>);
+
+impl LinkFinder {
+    /// Returns the link of one of this host's addresses, if most controllers on other machines are reached over it too.
+    pub(crate) async fn shared(&self, own: IpAddr, controllers: Vec<String>) -> Option<String> {
+        self.0.run(&(), DNS_TIMEOUT, move || shared_link(own, &controllers)).await?
+    }
+}
+
+fn shared_link(own: IpAddr, controllers: &[String]) -> Option<String> {
+    let link = link_of(own);
+    let addresses = controllers.iter().filter_map(|name| Some(name.to_socket_addrs().ok()?.next()?.ip()));
+    let sources = Vec::from_iter(addresses.filter_map(|address| source_address(address).filter(|own| *own != address)));
+    let sharing = sources.iter().filter(|source| link_of(**source) == link).count();
+    (sharing * 2 > sources.len()).then_some(link)
+}
+
+/// Returns the physical interfaces below one of this host's addresses, or the address if they cannot be found.
+fn link_of(own: IpAddr) -> String {
+    let table = if own.is_ipv4() { "/proc/self/net/route" } else { "/proc/self/net/if_inet6" };
+    let table = fs::read_to_string(table).unwrap_or_default();
+    let Some(interface) = interface_of(own, &table) else { return own.to_string() };
+    let cards = physical(interface, DEPTH_MAX);
+    if cards.is_empty() { interface.into() } else { Vec::from_iter(cards).join("+") }
+}
+
+fn interface_of(own: IpAddr, table: &str) -> Option<&str> {
+    let mut rows = table.lines().map(|line| Vec::from_iter(line.split_whitespace()));
+    let address = match own {
+        IpAddr::V4(address) => u32::from_ne_bytes(address.octets()),
+        IpAddr::V6(address) => {
+            let digits = hex::encode(address.octets());
+            return rows.find(|row| row.first() == Some(&digits.as_str()))?.pop();
+        }
+    };
+    let subnets = rows.filter_map(|row| {
+        let network = u32::from_str_radix(row.get(1)?, 16).ok()?;
+        let mask = u32::from_str_radix(row.get(7)?, 16).ok()?;
+        (mask != 0 && address & mask == network).then_some((mask.count_ones(), row[0]))
+    });
+    Some(subnets.max()?.1)
+}
+
+/// Follows VLANs, bridges and bonds down to network cards. The ports of guests have no card.
+fn physical(interface: &str, depth: u8) -> BTreeSet<String> {
+    let mut cards = BTreeSet::new();
+    for entry in fs::read_dir(format!("/sys/class/net/{interface}")).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name == "device" {
+            cards.insert(interface.into());
+        } else if let Some(lower) = name.strip_prefix("lower_").filter(|_| depth > 0) {
+            cards.extend(physical(lower, depth - 1));
+        }
+    }
+    cards
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_belongs_to_the_interface_of_its_subnet() {
+        let table = "Iface Destination Gateway Flags RefCnt Use Metric Mask\n\
+                     eno1 00000000 010200C0 0003 0 0 0 00000000\n\
+                     eno1 000200C0 00000000 0001 0 0 0 00FFFFFF\n\
+                     bond0.7 800200C0 00000000 0001 0 0 0 80FFFFFF\n\
+                     20010db8000000000000000000000001 02 40 00 80 eno2";
+        let own = ["192.0.2.5", "192.0.2.200", "198.51.100.1", "2001:db8::1"];
+        let found = own.map(|address| interface_of(address.parse().unwrap(), table));
+        assert_eq!(found, [Some("eno1"), Some("bond0.7"), None, Some("eno2")]);
+    }
+}

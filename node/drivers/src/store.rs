@@ -1,0 +1,158 @@
+//! Store driver: finds out what a folder, a block device, a Ceph pool or a server is, and whether it answers.
+//!
+//! A check writes nothing and needs no privilege, so it also runs before the first `arm` (S11), on read-only and
+//! root-squashed exports, and in the agent's sandbox.
+
+pub mod ceph;
+mod device;
+mod folder;
+mod server;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::try_join_all;
+use quorumfence_machine::{HeartbeatStore, HostId, Store, StoreNeed, StoreReading, StoreStatus};
+
+use self::ceph::{Connection, Keys, PoolCheck, RadosHeartbeats};
+use crate::monitor::heartbeat_files::HeartbeatFiles;
+use crate::order::{HeartbeatDirectory, StartPlan, StorageAccess};
+use crate::single_flight::{SingleFlight, lock};
+
+/// A store that takes longer for one request does not answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A start waits this long for the removal of locks. Ceph breaks them by itself after 30 s.
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Most Ceph pools that are checked in the background. Each has a process.
+const POOLS_MAX: usize = 32;
+
+/// The stores that this host can see.
+#[derive(Debug)]
+pub struct Stores {
+    keys: Arc<dyn Keys>,
+    calls: SingleFlight<Store, StoreReading>,
+    pools: Mutex<BTreeMap<Store, Arc<PoolCheck>>>,
+}
+
+impl Stores {
+    pub(crate) fn new(keys: Arc<dyn Keys>) -> Self {
+        Self { keys, calls: SingleFlight::default(), pools: Mutex::default() }
+    }
+
+    /// Checks each store anew. Returns the connections to those that are Ceph pools, or why the guest must not run here.
+    pub(crate) async fn verify<'a>(&self, needs: &'a [StoreNeed]) -> Result<Vec<(&'a Store, Connection)>, String> {
+        let checks = needs.iter().map(|need| async move {
+            let (reading, connection) = if let Store::Ceph(pool) = &need.store {
+                // Only the monitors are asked: the dead host may have had OSDs, which take a while to be replaced.
+                match Connection::open(pool, &*self.keys).await {
+                    Ok(connection) => (connection.reading(), Some((&need.store, connection))),
+                    Err(reading) => (reading, None),
+                }
+            } else {
+                (self.check(&need.store).await, None)
+            };
+            need.objection(&reading).map_or(Ok(connection), Err)
+        });
+        Ok(try_join_all(checks).await?.into_iter().flatten().collect())
+    }
+
+    /// Verifies the stores of a guest, and then removes dead hosts' locks from its RBD images. A lock that stays only
+    /// delays the guest's first write, so that is no error.
+    pub(crate) async fn prepare(&self, plan: &StartPlan) -> Result<(), String> {
+        let connections = self.verify(&plan.conditions.stores).await?;
+        let dead = &plan.conditions.dead_clients;
+        let unlock = async {
+            for (store, mut connection) in connections {
+                for disk in plan.network_disks.iter().filter(|disk| disk.store == *store && disk.is_written) {
+                    match connection.unlock(&disk.image, dead).await {
+                        Ok(locks) => tracing::info!(%store, image = disk.image, locks, "removed a dead host's locks"),
+                        Err(why) => {
+                            tracing::warn!(%store, image = disk.image, why, "cannot remove a dead host's locks")
+                        }
+                    }
+                }
+            }
+        };
+        if !dead.is_empty() && tokio::time::timeout(UNLOCK_TIMEOUT, unlock).await.is_err() {
+            tracing::warn!("Ceph did not remove a dead host's locks in time; the guest starts anyway");
+        }
+        Ok(())
+    }
+
+    /// Returns the objection to a Ceph pool whose last background check failed, without waiting for it again.
+    pub(crate) fn known_failure(&self, needs: &[StoreNeed]) -> Option<String> {
+        let pools = lock(&self.pools);
+        needs.iter().find_map(|need| need.objection(&pools.get(&need.store)?.last_failure()?))
+    }
+
+    fn pool_check(&self, store: &Store) -> Option<Arc<PoolCheck>> {
+        let mut pools = lock(&self.pools);
+        let has_room = pools.len() < POOLS_MAX || pools.contains_key(store);
+        has_room.then(|| Arc::clone(pools.entry(store.clone()).or_default()))
+    }
+
+    async fn call(&self, store: &Store, check: impl FnOnce() -> StoreReading + Send + 'static) -> StoreReading {
+        let reading = self.calls.run(store, ANSWER_TIMEOUT, check).await;
+        reading.unwrap_or_else(|| failed("it does not answer; check its server and the network"))
+    }
+}
+
+#[async_trait]
+impl StorageAccess for Stores {
+    async fn check(&self, store: &Store) -> StoreReading {
+        match store.clone() {
+            Store::Folder { path, mount } => self.call(store, move || folder::check(Path::new(&path), &mount)).await,
+            Store::Device(path) => self.call(store, move || device::check(Path::new(&path))).await,
+            Store::Server { protocol, addresses } => {
+                self.call(store, move || server::check(&protocol, &addresses)).await
+            }
+            Store::Ceph(pool) => match self.pool_check(store) {
+                Some(check) => check.run(&pool, &*self.keys).await,
+                None => unchecked(format!("an agent checks at most {POOLS_MAX} Ceph pools and logins")),
+            },
+        }
+    }
+
+    fn retain(&self, stores: &BTreeSet<Store>) {
+        lock(&self.pools).retain(|store, _| stores.contains(store));
+    }
+
+    fn heartbeats(&self, place: &HeartbeatStore, host: &HostId) -> Result<Arc<dyn HeartbeatDirectory>, String> {
+        match place.clone() {
+            HeartbeatStore::Directory(path) => Ok(Arc::new(HeartbeatFiles::new(path, host.clone()))),
+            HeartbeatStore::Rados(pool) => {
+                Ok(Arc::new(RadosHeartbeats::new(pool, host.clone(), Arc::clone(&self.keys))))
+            }
+            HeartbeatStore::Unusable(why) => Err(why),
+        }
+    }
+}
+
+fn failed(problem: impl Into<String>) -> StoreReading {
+    StoreReading::with_problem(StoreStatus::Failed, problem)
+}
+
+pub(crate) fn unchecked(problem: impl Into<String>) -> StoreReading {
+    StoreReading::with_problem(StoreStatus::Unchecked, problem)
+}
+
+fn hidden() -> StoreReading {
+    unchecked("the agent's sandbox hides it; see PrivateDevices, PrivateTmp and ProtectHome in the agent's unit")
+}
+
+/// Returns what an error means for a path. QEMU runs as another user, so a denial says nothing about the guest.
+fn of_error(error: &io::Error) -> StoreReading {
+    if error.kind() == io::ErrorKind::PermissionDenied {
+        unchecked("permission denied; let the agent's user search the folders that lead to it")
+    } else if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
+        StoreReading::with_problem(StoreStatus::Missing, "it does not exist")
+    } else {
+        failed(error.to_string())
+    }
+}

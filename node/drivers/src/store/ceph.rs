@@ -1,0 +1,169 @@
+//! Ceph driver: checks of pools, removal of locks, and heartbeats on RADOS.
+//!
+//! ```text
+//! agent ──▶ Connection ──lines of JSON──▶ quorumfence agent ceph-client ──▶ librbd, loaded at run time ──▶ Ceph
+//! ```
+//!
+//! The library runs in a child process, so it can be killed when it hangs and takes nothing along when it crashes. Keys
+//! reach it through its standard input.
+
+mod client;
+mod connection;
+mod library;
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorumfence_machine::{CephPool, HostId, Stamp, StoreReading, StoreStatus};
+use tokio::time::Instant;
+
+pub use self::client::serve;
+pub(crate) use self::connection::Connection;
+use crate::order::HeartbeatDirectory;
+use crate::route::LinkFinder;
+use crate::secret::Secret;
+use crate::single_flight::lock;
+
+/// A session keeps the capabilities of its login, so a check logs in again this often. Ceph's audit log notes each time.
+const LOGIN_LIFE: Duration = Duration::from_secs(300);
+
+/// The same while there is only a warning, which an operator may be resolving or may live with.
+const LOGIN_REVIEW: Duration = Duration::from_secs(60);
+
+/// The same while the pool cannot be used.
+const LOGIN_RETRY: Duration = Duration::from_secs(10);
+
+/// The source of Ceph keys.
+#[async_trait]
+pub(crate) trait Keys: Debug + Send + Sync {
+    /// Returns the value of a libvirt secret, or what its lack means for a pool. MUST return in bounded time.
+    async fn key(&self, secret: &str) -> Result<Secret, StoreReading>;
+}
+
+/// The periodic check of one pool.
+#[derive(Debug, Default)]
+pub(super) struct PoolCheck(Mutex<Option<LastCheck>>);
+
+#[derive(Debug, Clone)]
+struct LastCheck {
+    logged_in: Instant,
+    reading: StoreReading,
+    connection: Option<Arc<tokio::sync::Mutex<Connection>>>,
+}
+
+impl PoolCheck {
+    pub(super) async fn run(&self, pool: &CephPool, keys: &dyn Keys) -> StoreReading {
+        let last = lock(&self.0).clone();
+        let repeated = match last {
+            Some(last) => last.repeat(pool, keys).await,
+            None => None,
+        };
+        let check = match repeated {
+            Some(check) => check,
+            None => LastCheck::log_in(pool, keys).await,
+        };
+        lock(&self.0).insert(check).reading.clone()
+    }
+
+    pub(super) fn last_failure(&self) -> Option<StoreReading> {
+        lock(&self.0).as_ref().map(|last| last.reading.clone()).filter(|reading| reading.status == StoreStatus::Failed)
+    }
+}
+
+impl LastCheck {
+    async fn log_in(pool: &CephPool, keys: &dyn Keys) -> Self {
+        let logged_in = Instant::now();
+        let examined = async {
+            // The agent might get in with a keyring, but libvirt starts no guest without its secret.
+            if !pool.secret.is_empty()
+                && let Err(reading) = keys.key(&pool.secret).await
+                && reading.status == StoreStatus::Missing
+            {
+                return Err(reading);
+            }
+            let mut connection = Connection::open(pool, keys).await?;
+            Ok((connection.examine().await?, connection))
+        };
+        match examined.await {
+            Ok((reading, connection)) => Self { logged_in, reading, connection: Some(Arc::new(connection.into())) },
+            Err(reading) => Self { logged_in, reading, connection: None },
+        }
+    }
+
+    /// Checks again within the same session; `None` if a new login is due.
+    async fn repeat(self, pool: &CephPool, keys: &dyn Keys) -> Option<Self> {
+        let life = match self.reading.status {
+            StoreStatus::Reached if self.reading.problem.is_empty() => LOGIN_LIFE,
+            StoreStatus::Reached | StoreStatus::ReadOnly | StoreStatus::Unchecked => LOGIN_REVIEW,
+            StoreStatus::Missing | StoreStatus::Failed => LOGIN_RETRY,
+        };
+        if self.logged_in.elapsed() >= life {
+            return None;
+        }
+        if let Some(connection) = &self.connection {
+            let mut connection = connection.lock().await;
+            if connection.has_other_key(pool, keys).await || connection.ping().await.is_err() {
+                return None;
+            }
+        }
+        Some(self)
+    }
+}
+
+/// The heartbeat objects in one pool.
+#[derive(Debug)]
+pub(super) struct RadosHeartbeats {
+    name: String,
+    pool: CephPool,
+    host: HostId,
+    keys: Arc<dyn Keys>,
+    connection: Mutex<Option<Connection>>,
+    address: Mutex<Option<IpAddr>>,
+    links: LinkFinder,
+}
+
+impl RadosHeartbeats {
+    pub(super) fn new(pool: CephPool, host: HostId, keys: Arc<dyn Keys>) -> Self {
+        // Hosts witness for each other only if this name is the same.
+        let name = format!("rados:{}/{}", pool.pool, pool.namespace).trim_end_matches('/').to_string();
+        Self {
+            name,
+            pool,
+            host,
+            keys,
+            connection: Mutex::default(),
+            address: Mutex::default(),
+            links: LinkFinder::default(),
+        }
+    }
+}
+
+#[async_trait]
+impl HeartbeatDirectory for RadosHeartbeats {
+    fn path(&self) -> &str {
+        &self.name
+    }
+
+    async fn exchange(&self, own: Stamp, peers: Vec<HostId>) -> Result<BTreeMap<HostId, Stamp>, String> {
+        // A connection that fails is not put back. There is no pause before the next login: a silent host that comes
+        // back to Ceph later than its witnesses would be fenced.
+        let kept = lock(&self.connection).take();
+        let mut connection = match kept {
+            Some(connection) => connection,
+            None => Connection::open(&self.pool, &*self.keys).await.map_err(|reading| reading.problem)?,
+        };
+        let stamps = connection.exchange(&self.host, own, peers).await.map_err(|reading| reading.problem)?;
+        *lock(&self.address) = connection.reading().client_address.parse().ok();
+        *lock(&self.connection) = Some(connection);
+        Ok(stamps)
+    }
+
+    async fn shared_link(&self, controllers: Vec<String>) -> Option<String> {
+        let own = (*lock(&self.address))?;
+        self.links.shared(own, controllers).await
+    }
+}
