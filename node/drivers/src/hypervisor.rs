@@ -13,4 +13,5 @@ pub mod libvirt;
 pub mod metadata;
 pub mod mounts;
 pub mod needs;
+mod network_disk;
 pub mod nova;

@@ -104,6 +104,7 @@ async fn the_migration_of_a_missing_guest_is_refused_unless_it_had_begun() {
     let hypervisor = Libvirt::new("test:///default");
     for (has_begun, outcome) in [(false, Outcome::Refused(Refusal::Hypervisor)), (true, Outcome::Observed(()))] {
         let plan = MigrationPlan {
+            stores: Vec::new(),
             migration: migration.clone(),
             definition: subject().definition,
             files: Vec::new(),

@@ -59,7 +59,9 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         let changed = (text != persistent).then(|| document_of_any_length(&text)).transpose()?;
         let mut needs = Needs::of(changed.as_ref().unwrap_or(&document).root_element(), &guest, host);
         live.into_iter().for_each(|live| needs.backing_files(live));
-        (details.files, details.needs) = (Vec::from_iter(needs.files), Vec::from_iter(needs.resources));
+        details.files = Vec::from_iter(needs.files);
+        details.needs = Vec::from_iter(needs.resources);
+        *details.network_disks = Vec::from_iter(needs.network_disks);
     }
     Ok(Domain {
         instance: guest.instance,

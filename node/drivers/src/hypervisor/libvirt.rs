@@ -14,18 +14,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Outcome, Refusal};
+use quorumfence_machine::{Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Outcome, Refusal, StorageReport};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::describe::one_line;
 use super::guard::GuardFiles;
 use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
+use crate::single_flight::lock;
+use crate::store::Stores;
 
+mod attempts;
 mod events;
 mod guest_agents;
 mod host;
@@ -34,14 +37,19 @@ mod inventory;
 mod memory;
 mod migration;
 mod operations;
+mod pools;
+mod secrets;
 mod session;
 mod stamp;
 mod start;
 mod state;
 
+use attempts::Attempts;
 use events::EventState;
 pub use guest_agents::GuestAgents;
 use memory::InventoryCache;
+use pools::PoolLister;
+use secrets::Secrets;
 use session::{Call, ConnectionManager, Session};
 use stamp::DirectoryTimes;
 use start::Start;
@@ -65,6 +73,8 @@ pub struct Libvirt {
     starting: Starts,
     event_state: Arc<EventState>,
     memory: InventoryCache,
+    pools: PoolLister,
+    stores: Arc<Stores>,
     /// `None` where libvirt is not this machine's QEMU driver, or no agent owns the connection.
     files: Option<GuardFiles>,
     seen: Arc<Mutex<DriverState>>,
@@ -77,6 +87,7 @@ struct DriverState {
     /// From before the last inventory.
     stamp: DirectoryTimes,
     table: GuardTable,
+    attempts: Attempts,
     failures: BTreeMap<InstanceId, String>,
     /// The guests whose autostart could not be switched off.
     autostarts: BTreeSet<InstanceId>,
@@ -93,14 +104,12 @@ impl Starts {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Libvirt {
     /// Returns the hypervisor behind `uri`, such as `qemu:///system`. Connects with the first order.
     pub fn new(uri: &str) -> Self {
         let event_state = Arc::<EventState>::default();
+        // Calls about storage may hang, so they have a connection of their own.
+        let storage_link = Arc::new(ConnectionManager::new(uri, Arc::default()));
         Self {
             link: Arc::new(ConnectionManager::new(uri, Arc::clone(&event_state))),
             slots: Arc::new(Semaphore::new(CALLS_MAX)),
@@ -108,6 +117,8 @@ impl Libvirt {
             starting: Starts::default(),
             event_state,
             memory: InventoryCache::default(),
+            pools: PoolLister::new(Arc::clone(&storage_link)),
+            stores: Arc::new(Stores::new(Arc::new(Secrets::new(storage_link)))),
             files: None,
             seen: Arc::default(),
         }
@@ -122,6 +133,11 @@ impl Libvirt {
     /// Returns the starts that this driver has under way, which the start guard lets through.
     pub fn starts(&self) -> Starts {
         self.starting.clone()
+    }
+
+    /// Returns the driver of the stores that this libvirt's guests use.
+    pub fn stores(&self) -> Arc<Stores> {
+        Arc::clone(&self.stores)
     }
 
     /// Makes a call that changes a guest, and remembers why it failed.
@@ -149,26 +165,8 @@ impl Libvirt {
         }
     }
 
-    async fn start_guest(
-        &self,
-        instance: InstanceId,
-        definition: String,
-        plan: StartPlan,
-        deadline: Duration,
-        send_within: Duration,
-    ) -> Outcome<InstanceState> {
-        // An abandoned start may still take effect. Until that call returns, the failure of a second start proves
-        // nothing.
-        let Some(in_flight) = StartInFlight::take(&self.starting, instance, plan.resumes) else {
-            return Outcome::Unknown(Doubt::Busy);
-        };
-        let start = Start { instance, definition, plan, files: self.files.clone() };
-        self.change(instance, deadline, send_within, move |session| {
-            let started = start.run(session);
-            drop(in_flight);
-            started
-        })
-        .await
+    fn start_of(&self, instance: InstanceId, definition: String, plan: StartPlan) -> Start {
+        Start { instance, definition, plan, files: self.files.clone(), obstacle: None }
     }
 
     /// Runs `order` on its own thread and waits until the deadline. A change is sent within `send_within` or not at
@@ -217,9 +215,12 @@ impl Libvirt {
 impl Hypervisor for Libvirt {
     async fn inventory(&self, deadline: Duration) -> Outcome<Vec<Domain>> {
         lock(&self.seen).stamp = DirectoryTimes::read();
+        let began = Instant::now();
+        let pools = self.pools.list(deadline / 3).await;
+        let deadline = deadline.saturating_sub(began.elapsed());
         let files = self.files.clone();
         let list = move |session: &Session| {
-            let mut host = host::view(session.connect(), session.cpus());
+            let mut host = host::view(session.connect(), session.cpus(), &pools);
             let mut domains = inventory::list(session.connect(), &host)?;
             host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
             if let Some(files) = files {
@@ -233,9 +234,15 @@ impl Hypervisor for Libvirt {
         self.call(Call::Read, deadline, deadline, list).await.map(|(domains, host)| {
             let mut seen = lock(&self.seen);
             seen.host = host;
+            *seen.host.storage = Some(StorageReport {
+                io_errors: self.event_state.io_errors(),
+                lock_waits: seen.attempts.lock_waits(),
+                ..StorageReport::default()
+            });
             seen.autostarts.retain(|id| {
                 domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
             });
+            let domains = self.memory.with_mounts_in_use(domains);
             // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
             let domains = self.memory.with_crashed(domains, &self.event_state.crashed());
             self.memory.with_migrated(domains, &self.event_state.migrated())
@@ -243,7 +250,8 @@ impl Hypervisor for Libvirt {
     }
 
     async fn start(&self, order: StartOrder, deadline: Duration) -> Outcome<InstanceState> {
-        self.start_guest(order.instance, order.definition, order.plan, deadline, order.send_within).await
+        let start = self.start_of(order.instance, order.definition, order.plan);
+        self.start_guest(start, Some(order.token), deadline, order.send_within).await
     }
 
     async fn stop(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
@@ -281,12 +289,17 @@ impl GuestControl for Libvirt {
         }
         let order: Order = match operation {
             Operation::Start { definition, plan } => {
-                let started = self.start_guest(instance, definition, plan, deadline, REQUEST_LIFE).await;
+                let started =
+                    self.start_guest(self.start_of(instance, definition, plan), None, deadline, REQUEST_LIFE).await;
                 let has_crashed = started == Outcome::Observed(InstanceState::Crashed);
                 return if has_crashed { Outcome::Refused(Refusal::Hypervisor) } else { started.map(drop) };
             }
             Operation::Migrate(plan) => return self.migrate(instance, *plan, deadline).await,
             Operation::PrepareMigration(plan) => {
+                if let Err(objection) = self.stores.verify(&plan.stores).await {
+                    self.failure_recorder(instance)(&Failure::Refused(format!("{} {objection}", plan.migration.to)));
+                    return Outcome::Refused(Refusal::Hypervisor);
+                }
                 let files = self.files.clone();
                 Box::new(move |session, instance| incoming::prepare(session.connect(), instance, &plan, files.as_ref()))
             }

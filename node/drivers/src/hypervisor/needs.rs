@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{GuestFile, HostDetails, Need, Resource, StateKind};
+use quorumfence_machine::{GuestFile, HostDetails, Need, NetworkDisk, Resource, StateKind};
 use roxmltree::Node;
 
 use super::definition::{self, Definition, child, devices};
-use super::mounts::{Mounts, is_loopback};
+use super::mounts::Mounts;
+use super::network_disk::{self, is_served_locally};
 
 /// Where libvirt keeps the state of emulated TPMs, by UUID.
 const TPM_DIRECTORY: &str = "/var/lib/libvirt/swtpm";
@@ -19,7 +20,7 @@ const NVRAM_DIRECTORY: &str = "/var/lib/libvirt/qemu/nvram";
 pub struct HostView {
     /// Its mounts.
     pub mounts: Mounts,
-    /// Its active storage pools, by name.
+    /// Its storage pools, by name.
     pub pools: BTreeMap<String, Pool>,
     /// What it offers.
     pub details: HostDetails,
@@ -56,23 +57,20 @@ impl Pool {
     }
 }
 
-fn is_served_locally(source: Node<'_, '_>) -> bool {
-    let mut servers = source.children().filter(|node| node.has_tag_name("host"));
-    servers.any(|server| server.has_attribute("socket") || server.attribute("name").is_some_and(is_loopback))
-}
-
 /// The needs of one guest, as they are collected.
 #[derive(Debug)]
 pub(super) struct Needs<'a> {
     host: &'a HostView,
     pub(super) files: BTreeSet<GuestFile>,
     pub(super) resources: BTreeSet<Need>,
+    pub(super) network_disks: BTreeSet<NetworkDisk>,
 }
 
 impl<'a> Needs<'a> {
     /// Collects the needs of a definition.
     pub(super) fn of(domain: Node<'_, '_>, guest: &Definition, host: &'a HostView) -> Self {
-        let mut needs = Self { host, files: BTreeSet::new(), resources: BTreeSet::new() };
+        let mut needs =
+            Self { host, files: BTreeSet::new(), resources: BTreeSet::new(), network_disks: BTreeSet::new() };
         devices(domain).for_each(|device| needs.device(device, guest));
         child(domain, "os").into_iter().for_each(|os| needs.firmware(os, guest));
         needs.cpu(domain);
@@ -91,6 +89,10 @@ impl<'a> Needs<'a> {
         let source = child(device, "source");
         let named = |attribute| source.and_then(|source| source.attribute(attribute));
         match (device.tag_name().name(), device.attribute("type")) {
+            // libvirt leaves such a drive empty where the image is missing.
+            ("disk", _)
+                if named("startupPolicy") == Some("optional")
+                    && matches!(device.attribute("device"), Some("cdrom" | "floppy")) => {}
             ("disk" | "filesystem", _) => {
                 let is_media = child(device, "readonly").is_some() || device.attribute("device") == Some("cdrom");
                 let kind = if is_media { StateKind::Media } else { StateKind::Disk };
@@ -131,6 +133,8 @@ impl<'a> Needs<'a> {
         } else if let Some(protocol) = source.attribute("protocol") {
             if is_served_locally(source) {
                 self.local(kind, format!("served by its own host over {protocol}"));
+            } else {
+                self.network_disks.insert(network_disk::read(source, protocol, kind != StateKind::Media));
             }
         } else if let Some(path) = ["file", "dev", "dir", "path", "socket"].iter().find_map(|at| source.attribute(*at))
         {
@@ -199,11 +203,19 @@ pub(super) fn copyable_disks(xml: &str, host: &HostView) -> Result<BTreeMap<Stri
         is_image && child(*disk, "shareable").is_none()
     };
     let entry = |disk: Node<'_, '_>| {
-        let mut needs = Needs { host, files: BTreeSet::new(), resources: BTreeSet::new() };
+        let mut needs =
+            Needs { host, files: BTreeSet::new(), resources: BTreeSet::new(), network_disks: BTreeSet::new() };
         needs.source(StateKind::Disk, child(disk, "source")?);
         Some((needs.files.pop_first()?.path, child(disk, "target")?.attribute("dev")?.to_string()))
     };
     Ok(devices(document.root_element()).filter(is_copyable).filter_map(entry).collect())
+}
+
+/// Returns the pool and the name of each storage volume in a definition.
+pub(super) fn volumes(xml: &str) -> BTreeSet<(String, String)> {
+    let Ok(document) = definition::document_of_any_length(xml) else { return BTreeSet::new() };
+    let sources = document.descendants().filter(|node| node.has_tag_name("source"));
+    sources.filter_map(|source| Some((source.attribute("pool")?.into(), source.attribute("volume")?.into()))).collect()
 }
 
 fn has_nvram(os: Node<'_, '_>) -> bool {

@@ -4,20 +4,25 @@
 //! It needs unsafe code: `virt` does not wrap event registration. A callback runs on the event loop's thread and
 //! touches only [`EventState`], whose lock is held briefly, so it can neither block nor panic.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::ffi::{c_char, c_int, c_uchar, c_void};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ffi::{CStr, c_char, c_int, c_uchar, c_void};
 use std::ptr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
+use std::time::Duration;
 
 use quorumfence_machine::{HostDetails, InstanceId};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use virt::connect::Connect;
 use virt::error::Error;
 use virt::sys;
 
 /// Most migrated domains to remember, and most crashed ones. Older ones have long been reported.
 const MIGRATED_MAX: usize = 1024;
+
+/// How long an I/O error is reported. A guest that has made its file system read-only causes no further ones.
+const IO_ERROR_LIFE: Duration = Duration::from_secs(900);
 
 /// State that the event callbacks update.
 #[derive(Debug, Default)]
@@ -26,6 +31,8 @@ pub(super) struct EventState {
     pub(super) change: Notify,
     migrated: Mutex<VecDeque<Migrated>>,
     crashed: Mutex<VecDeque<InstanceId>>,
+    /// The first disk that failed, and the time of the last error.
+    io_errors: Mutex<BTreeMap<InstanceId, (String, Instant)>>,
 }
 
 /// A domain that a live migration took away.
@@ -45,6 +52,21 @@ impl EventState {
     /// Returns the domains that crashed, and were neither started nor stopped since.
     pub(super) fn crashed(&self) -> BTreeSet<InstanceId> {
         super::lock(&self.crashed).iter().copied().collect()
+    }
+
+    /// Returns the running domains that were recently given an I/O error, each with the disk.
+    pub(super) fn io_errors(&self) -> BTreeMap<InstanceId, String> {
+        let mut errors = super::lock(&self.io_errors);
+        errors.retain(|_, (_, last)| last.elapsed() < IO_ERROR_LIFE);
+        errors.iter().map(|(instance, (disk, _))| (*instance, disk.clone())).collect()
+    }
+
+    fn note_io_error(&self, instance: InstanceId, disk: String) {
+        let now = Instant::now();
+        super::lock(&self.io_errors).entry(instance).and_modify(|(_, last)| *last = now).or_insert_with(|| {
+            self.change.notify_one();
+            (disk, now)
+        });
     }
 
     pub(super) fn forget_crash(&self, instance: InstanceId) {
@@ -73,6 +95,9 @@ impl EventState {
     fn lifecycle(&self, instance: InstanceId, event: c_int, detail: c_int) {
         self.note_crash(instance, event.cast_unsigned(), detail.cast_unsigned());
         let is = |number: u32, of: c_int| c_int::try_from(number) == Ok(of);
+        if is(sys::VIR_DOMAIN_EVENT_STOPPED, event) {
+            super::lock(&self.io_errors).remove(&instance);
+        }
         let mut migrated = self.lock();
         let known = migrated.iter().position(|row| row.instance == instance);
         if is(sys::VIR_DOMAIN_EVENT_STOPPED, event) && is(sys::VIR_DOMAIN_EVENT_STOPPED_MIGRATED, detail) {
@@ -136,7 +161,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Subscribes to lifecycle, metadata, device, block job and connection close events.
+    /// Subscribes to lifecycle, metadata, device, block job, I/O error and connection close events.
     pub(super) fn register(connect: Connect, event_state: &Arc<EventState>) -> Result<Self, Error> {
         let mut watch = Self { connect, callbacks: Vec::new(), cpus: OnceLock::new() };
         watch.add(sys::VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic_lifecycle(), event_state)?;
@@ -144,6 +169,7 @@ impl Connection {
         watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_ADDED, generic_device(), event_state)?;
         watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_REMOVED, generic_device(), event_state)?;
         watch.add(sys::VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2, generic_block_job(), event_state)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_IO_ERROR, generic_io_error(), event_state)?;
         watch.add_close(event_state)?;
         Ok(watch)
     }
@@ -264,6 +290,43 @@ fn generic_block_job() -> sys::virConnectDomainEventGenericCallback {
     Some(unsafe { std::mem::transmute::<BlockJob, GenericCallback>(on_block_job) })
 }
 
+#[expect(unsafe_code, reason = "libvirt takes every callback as a generic one")]
+fn generic_io_error() -> sys::virConnectDomainEventGenericCallback {
+    type IoError =
+        unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, *const c_char, *const c_char, c_int, *mut c_void);
+    unsafe extern "C" fn on_io_error(
+        _: sys::virConnectPtr,
+        domain: sys::virDomainPtr,
+        _: *const c_char,
+        alias: *const c_char,
+        action: c_int,
+        opaque: *mut c_void,
+    ) {
+        // The inventory shows a guest that the error has paused.
+        if action.cast_unsigned() == sys::VIR_DOMAIN_EVENT_IO_ERROR_PAUSE || alias.is_null() {
+            return;
+        }
+        // SAFETY: the domain and the alias live as long as the call; `opaque` is the Arc<EventState> of the
+        // registration, alive until `release`.
+        unsafe {
+            if let Some(instance) = instance_of(domain) {
+                event_state(opaque).note_io_error(instance, CStr::from_ptr(alias).to_string_lossy().into_owned());
+            }
+        }
+    }
+    // SAFETY: libvirt casts it back to this type before it calls it for VIR_DOMAIN_EVENT_ID_IO_ERROR.
+    Some(unsafe { std::mem::transmute::<IoError, GenericCallback>(on_io_error) })
+}
+
+#[expect(unsafe_code, reason = "reads the domain that libvirt passes to a callback")]
+unsafe fn instance_of(domain: sys::virDomainPtr) -> Option<InstanceId> {
+    let mut uuid = InstanceId([0; 16]);
+    // SAFETY: the caller guarantees a live domain. libvirt writes VIR_UUID_BUFLEN bytes, which are 16. It reads them from
+    // the local handle, without a remote call.
+    let code = unsafe { sys::virDomainGetUUID(domain, uuid.0.as_mut_ptr().cast::<c_uchar>()) };
+    (code == 0).then_some(uuid)
+}
+
 type GenericCallback = unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, *mut c_void);
 
 #[expect(unsafe_code, reason = "called by libvirt")]
@@ -274,13 +337,10 @@ unsafe extern "C" fn on_lifecycle(
     detail: c_int,
     opaque: *mut c_void,
 ) -> c_int {
-    let mut uuid = InstanceId([0; 16]);
-    // SAFETY: libvirt passes a domain that lives as long as the call, and writes VIR_UUID_BUFLEN bytes, which are 16. It
-    // reads them from the local handle, without a remote call.
-    let is_known = unsafe { sys::virDomainGetUUID(domain, uuid.0.as_mut_ptr().cast::<c_uchar>()) } == 0;
     // SAFETY: `opaque` is the Arc<EventState> of the registration, alive until `release`.
     let event_state = unsafe { event_state(opaque) };
-    if is_known {
+    // SAFETY: libvirt passes a domain that lives as long as the call.
+    if let Some(uuid) = unsafe { instance_of(domain) } {
         event_state.lifecycle(uuid, event, detail);
     }
     event_state.change.notify_one();

@@ -2,41 +2,43 @@
 //!
 //! libvirt's storage, network and secret drivers are optional. A host on which one of them fails offers nothing of that kind.
 
-use std::collections::BTreeMap;
-
 use quorumfence_machine::{HostDetails, Resource};
 use roxmltree::Document;
 use virt::connect::Connect;
 use virt::sys;
 
+use super::pools::{self, Pools};
+use super::secrets;
 use crate::hypervisor::definition::child;
 use crate::hypervisor::mounts::Mounts;
-use crate::hypervisor::needs::{HostView, Pool};
+use crate::hypervisor::needs::HostView;
 
 /// Interfaces that come and go with guests and containers.
 const GUEST_INTERFACES: [&str; 4] = ["vnet", "macvtap", "tap", "veth"];
 
-/// Reads the host's mounts and pools.
-pub(super) fn storage(connect: &Connect) -> HostView {
+/// Reads the host's mounts, and the pools that a definition names.
+pub(super) fn storage(connect: &Connect, definition: &str) -> HostView {
+    with_pools(&pools::named_in(connect, definition))
+}
+
+fn with_pools(pools: &Pools) -> HostView {
     let mounts = Mounts::read().unwrap_or_else(|error| {
         tracing::warn!(%error, "the mount table cannot be read, so no file server is recognised");
         Mounts::default()
     });
-    let active = connect.list_all_storage_pools(sys::VIR_CONNECT_LIST_STORAGE_POOLS_ACTIVE).unwrap_or_default();
-    let pools: BTreeMap<String, Pool> = active.iter().filter_map(|pool| Pool::parse(&pool.xml_desc(0).ok()?)).collect();
+    let pools = pools.iter().map(|(name, listed)| (name.clone(), listed.pool.clone())).collect();
     HostView { mounts, pools, details: HostDetails::default() }
 }
 
-/// Reads everything but the CPUs, which are passed in.
-pub(super) fn view(connect: &Connect, cpus: HostDetails) -> HostView {
-    let mut host = HostView { details: cpus, ..storage(connect) };
+/// Reads everything but the CPUs and the pools, which are passed in.
+pub(super) fn view(connect: &Connect, cpus: HostDetails, pools: &Pools) -> HostView {
+    let mut host = HostView { details: cpus, ..with_pools(pools) };
     host.details.offer(Resource::Mount, host.mounts.names());
-    host.details.offer(Resource::Pool, host.pools.values().map(|pool| pool.identity.clone()));
+    let usable = pools.values().filter(|listed| listed.is_usable);
+    host.details.offer(Resource::Pool, usable.map(|listed| listed.pool.identity.clone()));
     let networks = connect.list_all_networks(sys::VIR_CONNECT_LIST_NETWORKS_ACTIVE).unwrap_or_default();
     host.details.offer(Resource::Network, networks.iter().flat_map(|network| network.name()));
-    let secrets = connect.list_all_secrets(0).unwrap_or_default();
-    let secrets = secrets.iter().flat_map(|secret| [secret.uuid_string(), secret.usage_id()]);
-    host.details.offer(Resource::Secret, secrets.flatten());
+    host.details.offer(Resource::Secret, secrets::names(connect));
     let interfaces = std::fs::read_to_string("/proc/self/net/dev").unwrap_or_default();
     let interfaces = interfaces.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
     let is_bridge = |name: &str| std::path::Path::new("/sys/class/net").join(name).join("bridge").exists();

@@ -10,7 +10,7 @@ use virt::storage_pool::StoragePool;
 
 use super::inventory::inactive_definition;
 use super::state::{find, runs};
-use super::{Failure, host};
+use super::{Failure, host, pools};
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::needs;
 use crate::order::MigrationPlan;
@@ -22,7 +22,9 @@ pub(super) fn prepare(
     plan: &MigrationPlan,
     guard: Option<&GuardFiles>,
 ) -> Result<(), Failure> {
-    let (to, host) = (&plan.migration.to, host::storage(connect));
+    let to = &plan.migration.to;
+    let host = host::storage(connect, &plan.definition);
+    pools::discover_volumes(connect, &plan.definition);
     let present = find(connect, instance)?;
     if present.as_ref().map(runs).transpose()? == Some(true) {
         return Err(Failure::Refused(format!("a copy of it is running on {to}")));
@@ -33,7 +35,7 @@ pub(super) fn prepare(
     let is_own_state = |file: &GuestFile| file.kind != StateKind::Disk && old_files.contains(file);
     for file in needs::files(&plan.definition, &host)?.iter().filter(|file| file.kind != StateKind::Media) {
         let is_copied = plan.migration.copy_files.contains(&file.path);
-        if !is_copied && !plan.files.contains(file) {
+        if !is_copied && !file.is_among(&plan.files) {
             return Err(Failure::Refused(format!("its {file} is on other storage on {to} than on its own host")));
         }
         if is_copied && !is_own_state(file) && exists(connect, instance, &file.path)? {

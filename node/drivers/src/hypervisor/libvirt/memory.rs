@@ -23,6 +23,20 @@ struct CachedDomain {
 }
 
 impl InventoryCache {
+    /// Returns the inventory with the mounts on which running guests opened their files. After `umount -l` a guest goes
+    /// on writing there, while its paths lead to what lies below the mount point.
+    pub(super) fn with_mounts_in_use(&self, mut listed: Vec<Domain>) -> Vec<Domain> {
+        let last = super::lock(&self.0);
+        for domain in listed.iter_mut().filter(|domain| domain.state == InstanceState::Running) {
+            let ran =
+                last.get(&domain.instance).filter(|row| row.lists == 0 && row.domain.state == InstanceState::Running);
+            if let Some(details) = ran.and_then(|row| domain.details.with_mounts_of(&row.domain.details)) {
+                domain.details = details;
+            }
+        }
+        listed
+    }
+
     /// Returns the inventory with the protected transient domains that vanished when they crashed.
     pub(super) fn with_crashed(&self, mut listed: Vec<Domain>, crashed: &BTreeSet<InstanceId>) -> Vec<Domain> {
         let last = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -122,6 +122,13 @@ impl ConnectionManager {
         }
     }
 
+    /// Makes a read whose errors are the caller's to judge; `None` if libvirt is not reachable.
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Connect) -> T) -> Option<T> {
+        let connection = self.connection().ok()?;
+        let result = read(connection.connect());
+        connection.connect().is_alive().ok()?.then_some(result)
+    }
+
     /// Gives the current connection up; the next order opens another.
     ///
     /// Closing a connection can hang too, so it runs on a detached thread, which ends with the keepalive at the latest.

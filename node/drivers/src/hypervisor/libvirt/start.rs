@@ -11,7 +11,7 @@ use virt::sys;
 use super::inventory::inactive_definition;
 use super::session::{Fault, Session};
 use super::state::{ProcessState, find, process_state, runs, state};
-use super::{Failure, host, operations};
+use super::{Failure, host, operations, pools};
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::{definition, needs};
@@ -27,6 +27,8 @@ pub(super) struct Start {
     pub(super) definition: String,
     pub(super) plan: StartPlan,
     pub(super) files: Option<GuardFiles>,
+    /// Why it is refused unless the guest runs already.
+    pub(super) obstacle: Option<String>,
 }
 
 /// How to take back the definition of a start that was refused.
@@ -89,11 +91,18 @@ impl Start {
 
     /// Nothing is validated against libvirt's schema, which refuses definitions that libvirt itself wrote and runs.
     fn send(&self, session: &Session, undo: &mut Undo) -> Result<(), Failure> {
+        if let Some(reason) = &self.obstacle {
+            return Err(Failure::Refused(reason.clone()));
+        }
         let present = find(session.connect(), self.instance)?;
         if let Some(guest) = present.as_ref().filter(|_| self.plan.keeps_definition) {
+            let own = inactive_definition(guest)?;
+            self.check_mounts(session.connect(), &own)?;
+            pools::discover_volumes(session.connect(), &own);
             return self.boot(session, guest);
         }
         self.check(session.connect())?;
+        pools::discover_volumes(session.connect(), &self.definition);
         let before = match &present {
             None if !self.plan.persistent && !needs::has_managed_state(&self.definition) => {
                 return Ok(session.before_deadline()?.create_domain_xml(&self.definition, 0).map(drop)?);
@@ -129,11 +138,22 @@ impl Start {
         if self.plan.files.is_empty() {
             return Ok(());
         }
-        let here = describe(&self.definition, None, &host::storage(connect)).map_err(refused)?.details.files;
-        match here.iter().find(|file| file.kind == StateKind::Disk && !self.plan.files.contains(file)) {
+        let here =
+            describe(&self.definition, None, &host::storage(connect, &self.definition)).map_err(refused)?.details.files;
+        match here.iter().find(|file| file.kind == StateKind::Disk && !file.is_among(&self.plan.files)) {
             Some(file) => Err(Failure::Refused(format!("its {file} is on other storage here than on its former host"))),
             None => Ok(()),
         }
+    }
+
+    /// Refuses a start on the guest's own host if a file's mount is missing: an old copy may lie below the mount point.
+    fn check_mounts(&self, connect: &Connect, definition: &str) -> Result<(), Failure> {
+        for file in needs::files(definition, &host::storage(connect, definition))? {
+            if let Some(earlier) = file.lost_mount(&self.plan.files) {
+                return Err(Failure::Refused(format!("its {file} was on '{}', which is not mounted", earlier.mount)));
+            }
+        }
+        Ok(())
     }
 
     fn boot(&self, session: &Session, guest: &Guest) -> Result<(), Failure> {

@@ -1,0 +1,142 @@
+//! Attempts at a start. A start whose outcome is unknown is ordered again, and each attempt goes on where the last ended.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_machine::{Doubt, InstanceId, InstanceState, Outcome, Token};
+use tokio::time::{Instant, timeout};
+
+use super::start::Start;
+use super::{Failure, Libvirt, StartInFlight, lock};
+use crate::order::StartPlan;
+
+/// How long a check of storage, or the result of a request, counts for the next attempt. That comes within seconds.
+const FRESH: Duration = Duration::from_secs(5);
+
+/// Pause between two attempts at a guest whose disk is locked. Each runs QEMU: the agent may not open the disk, and on
+/// NFS 3 asking about a lock gives wrong answers.
+const LOCK_RETRY: Duration = Duration::from_secs(2);
+
+/// An attempt that no other follows for this long was the last of its order.
+const FORGET_AFTER: Duration = Duration::from_secs(600);
+
+/// What earlier attempts have left for the next, by guest.
+#[derive(Debug, Default)]
+pub(super) struct Attempts(BTreeMap<InstanceId, Attempt>);
+
+#[derive(Debug, Clone)]
+struct Attempt {
+    /// The recovery order; `None` for a request on the guest's own host.
+    token: Option<Token>,
+    updated: Instant,
+    /// When its storage passed the check. That may take so long that the order must be confirmed again.
+    prepared: Option<Instant>,
+    /// Why libvirt failed it, perhaps long after its caller had stopped waiting.
+    refusal: Option<String>,
+    is_locked: bool,
+}
+
+impl Attempts {
+    /// Returns the guests whose last attempt met a lock.
+    pub(super) fn lock_waits(&self) -> BTreeSet<InstanceId> {
+        let waiting = self.0.iter().filter(|(_, last)| last.is_locked && last.updated.elapsed() < FORGET_AFTER);
+        waiting.map(|(instance, _)| *instance).collect()
+    }
+
+    fn resume(&mut self, instance: InstanceId, token: Option<Token>) -> Attempt {
+        self.0.retain(|_, last| last.updated.elapsed() < if last.token.is_some() { FORGET_AFTER } else { FRESH });
+        let last = self.0.get(&instance).filter(|last| last.token == token).cloned();
+        last.unwrap_or(Attempt { token, updated: Instant::now(), prepared: None, refusal: None, is_locked: false })
+    }
+}
+
+impl Attempt {
+    /// Notes libvirt's result, and returns the one to give.
+    fn finish(&mut self, result: Result<InstanceState, Failure>, may_wait: bool) -> Result<InstanceState, Failure> {
+        self.updated = Instant::now();
+        match &result {
+            // Every other host would meet the same lock, so the recovery waits here.
+            Err(Failure::Refused(reason)) if may_wait && is_lock_conflict(reason) => {
+                self.is_locked = true;
+                return Err(Failure::Ambiguous);
+            }
+            Err(Failure::Refused(reason)) => self.refusal = Some(reason.clone()),
+            Ok(InstanceState::Crashed) => self.refusal = Some("it ended right after its start".into()),
+            Ok(_) => self.is_locked = false,
+            Err(_) => {}
+        }
+        result
+    }
+}
+
+/// Recognises the messages of QEMU's image locks and of virtlockd, for which libvirt has no common error code.
+fn is_lock_conflict(reason: &str) -> bool {
+    (reason.contains("Failed to get ") && reason.contains("\" lock"))
+        || (reason.contains("Lockspace resource") && reason.contains("is locked"))
+}
+
+impl Libvirt {
+    /// Makes one attempt. `token` is that of a recovery order.
+    pub(super) async fn start_guest(
+        &self,
+        mut start: Start,
+        token: Option<Token>,
+        deadline: Duration,
+        send_within: Duration,
+    ) -> Outcome<InstanceState> {
+        let began = Instant::now();
+        let instance = start.instance;
+        // An abandoned start may still take effect. Until that call returns, the failure of a second start proves
+        // nothing.
+        let Some(in_flight) = StartInFlight::take(&self.starting, instance, start.plan.resumes) else {
+            return Outcome::Unknown(Doubt::Busy);
+        };
+        let mut attempt = lock(&self.seen).attempts.resume(instance, token);
+        if attempt.is_locked && attempt.updated.elapsed() < LOCK_RETRY {
+            return Outcome::Unknown(Doubt::Busy);
+        }
+        let Ok(obstacle) = timeout(deadline, self.obstacle(&start.plan, &mut attempt)).await else {
+            return Outcome::Unknown(Doubt::Timeout);
+        };
+        start.obstacle = obstacle;
+        // Older cluster versions name no stores, and could neither show a wait for a lock nor end it.
+        let may_wait = token.is_some() && !start.plan.conditions.stores.is_empty();
+        let seen = Arc::clone(&self.seen);
+        let spent = began.elapsed();
+        let call =
+            self.change(instance, deadline.saturating_sub(spent), send_within.saturating_sub(spent), move |session| {
+                let result = attempt.finish(start.run(session), may_wait);
+                // Noted first, so that the next attempt finds it.
+                lock(&seen).attempts.0.insert(instance, attempt);
+                drop(in_flight);
+                result
+            });
+        let outcome = call.await;
+        if !matches!(outcome, Outcome::Unknown(_)) {
+            lock(&self.seen).attempts.0.remove(&instance);
+        }
+        let seen = lock(&self.seen);
+        if seen.host.storage.as_ref().is_some_and(|listed| listed.lock_waits != seen.attempts.lock_waits()) {
+            self.event_state.change.notify_one();
+        }
+        outcome
+    }
+
+    /// Prepares the guest's storage, or returns why the guest is not to be started.
+    async fn obstacle(&self, plan: &StartPlan, attempt: &mut Attempt) -> Option<String> {
+        if plan.conditions.is_cancelled {
+            return Some("an operator has stopped it".into());
+        }
+        if attempt.refusal.is_some() || attempt.prepared.is_some_and(|at| at.elapsed() < FRESH) {
+            return attempt.refusal.clone();
+        }
+        // Requests are carried out one after another, so none may wait for a store that is known to be down.
+        let prepared = match self.stores.known_failure(&plan.conditions.stores).filter(|_| attempt.token.is_none()) {
+            Some(objection) => Err(objection),
+            None => self.stores.prepare(plan).await,
+        };
+        attempt.prepared = prepared.is_ok().then(Instant::now);
+        prepared.err().map(|objection| format!("the host {objection}"))
+    }
+}
