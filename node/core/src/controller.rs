@@ -22,6 +22,7 @@ mod leader;
 mod local_state;
 mod phases;
 mod probes;
+mod segment_storage;
 mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,6 +97,8 @@ pub struct HostHealth {
     pub hypervisor_down: bool,
     /// For how long it has said so.
     pub hypervisor_down_for: Option<Millis>,
+    /// Whether it says so because its agent keeps dying.
+    pub crash_looping: bool,
     /// The last result of each probe, by address.
     pub probes: Vec<(String, Outcome<bool>)>,
     /// Age of the last answer to a ping.
@@ -321,6 +324,7 @@ impl LocalState {
             autostarts: session.map_or(0, |session| session.autostarts),
             hypervisor_down: self.view.hypervisors_down.contains(host),
             hypervisor_down_for: self.hypervisor_down_since.get(host).map(|since| now - *since),
+            crash_looping: self.crash_looping.contains(host),
             probes: self.probes.get(host).cloned().unwrap_or_default(),
             ping_age: observation.and_then(|observation| observation.ping).map(|at| now - at),
             health_age: observation.and_then(|observation| observation.health).map(|at| now - at),

@@ -39,6 +39,8 @@ pub struct Beat {
     pub autostarts: u32,
     /// The hypervisor did not list its guests when it was asked last.
     pub hypervisor_down: bool,
+    /// The agent has died several times in a row, each time soon after its start.
+    pub crash_looping: bool,
     /// The agent is about to stop.
     pub stop: Option<StopKind>,
 }

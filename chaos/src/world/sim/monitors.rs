@@ -26,7 +26,7 @@ impl Sim {
             }),
             services: Some((drivers.clone(), vec![UnitGroup { name: SERVICE.into(), units: vec![SERVICE.into()] }])),
             directories: vec![drivers],
-            errors: Vec::new(),
+            ..Monitors::default()
         }
     }
 

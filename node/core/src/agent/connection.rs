@@ -187,16 +187,31 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
         let Shared { boot, laboratory, .. } = **self.shared;
         let next_within = self.interval;
         let (sequence, autostarts) = (self.sequence, self.shared.hypervisor.autostarts());
-        let hypervisor_down = self.shared.activity().hypervisor_down;
-        let beat =
-            Beat { sequence, boot, sent: now, lease_left, laboratory, next_within, autostarts, hypervisor_down, stop };
+        let crash_looping = self.shared.monitors.crash_looping_until.is_some_and(|until| now < until);
+        // Controllers of every release keep guests away from a host that says this.
+        let hypervisor_down = self.shared.activity().hypervisor_down || crash_looping;
+        let beat = Beat {
+            sequence,
+            boot,
+            sent: now,
+            lease_left,
+            laboratory,
+            next_within,
+            autostarts,
+            hypervisor_down,
+            crash_looping,
+            stop,
+        };
         self.messages.try_send(AgentMessage::Beat(beat)).is_ok()
     }
 
     fn take_custody(&mut self, ack: Ack) {
         let guests = &self.shared.guests;
         if let Some(custody) = ack.custody {
-            if custody.takes_details && self.custody.as_ref().is_some_and(|last| !last.takes_details) {
+            let takes_more = self.custody.as_ref().is_some_and(|last| {
+                (custody.takes_details && !last.takes_details) || (custody.storage.is_some() && last.storage.is_none())
+            });
+            if takes_more {
                 // This controller has compared the last report without its details.
                 guests.report_again();
             }

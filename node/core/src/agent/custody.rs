@@ -24,6 +24,8 @@ pub(crate) struct Guests {
     local: watch::Sender<Option<BTreeMap<InstanceId, LocalGuest>>>,
     /// Wakes the inventory loop.
     pub(crate) relist: Notify,
+    /// Wakes the store monitor.
+    pub(crate) stores_changed: Notify,
     /// The next report is sent even if it is unchanged: the log may take more of it now.
     pub(crate) must_report: AtomicBool,
 }
@@ -42,6 +44,7 @@ impl Guests {
             custody: watch::Sender::new((as_of, Arc::default())),
             local: watch::Sender::new(None),
             relist: Notify::new(),
+            stores_changed: Notify::new(),
             must_report: AtomicBool::new(false),
         }
     }

@@ -99,6 +99,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     shared.guests.listed(&domains, shared.hypervisor.guard_table().enforced);
     monitors::guests::listed(shared, &domains);
     let mut details = host_details(shared, &domains, results);
+    monitors::stores::listed(shared, &domains).await;
     let must_report = shared.guests.must_report.swap(false, Ordering::SeqCst);
     let mut instances: Vec<InstanceReport> = domains.into_iter().map(row).collect();
     instances.sort_by_key(|row| row.id);
@@ -107,6 +108,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     shared.handle(Input::Inventory(Inventory { as_of, running, moving }));
     shared.report.send_if_modified(|last| {
         details.monitors = shared.monitor_report();
+        *details.storage = shared.storage_report(details.storage.take());
         let report = AgentReport {
             boot: shared.boot,
             system_uuid: shared.system_uuid,

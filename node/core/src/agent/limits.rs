@@ -53,13 +53,16 @@ pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap
 
 fn refuse(domain: &mut Domain, why: String) {
     domain.ha_enabled = false;
+    domain.details.network_disks.clear();
     (domain.details.problem, domain.details.files, domain.details.needs) = (why, Vec::new(), Vec::new());
 }
 
 fn size(domain: &Domain) -> usize {
     let files = domain.details.files.iter().map(|file| file.path.len() + file.mount.len() + ITEM_BYTES);
     let needs = domain.details.needs.iter().map(|need| need.name.len() + ITEM_BYTES);
-    ROW_BYTES + domain.name.len() + domain.details.problem.len() + files.chain(needs).sum::<usize>()
+    // The debug form holds every text of a disk, and is longer than its encoding.
+    let disks = domain.details.network_disks.iter().map(|disk| format!("{disk:?}").len());
+    ROW_BYTES + domain.name.len() + domain.details.problem.len() + files.chain(needs).chain(disks).sum::<usize>()
 }
 
 #[cfg(test)]

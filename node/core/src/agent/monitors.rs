@@ -5,14 +5,15 @@
 pub(super) mod guests;
 mod services;
 pub(super) mod storage;
+pub(super) mod stores;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorumfence_drivers::order::{GuestProbe, HeartbeatDirectory, UnitControl, UnitGroup};
-use quorumfence_machine::{AgentReport, Millis, MonitorReport, UnitFault};
+use quorumfence_drivers::order::{GuestProbe, HeartbeatDirectory, StorageAccess, UnitControl, UnitGroup};
+use quorumfence_machine::{AgentReport, Millis, MonitorReport, StorageReport, UnitFault};
 
 use super::Shared;
 use crate::environment::AgentEnvironment;
@@ -26,6 +27,10 @@ pub struct Monitors {
     pub services: Option<(Arc<dyn UnitControl>, Vec<UnitGroup>)>,
     /// The directories for storage heartbeats.
     pub directories: Vec<Arc<dyn HeartbeatDirectory>>,
+    /// The stores of guests, and the storage heartbeats of the host's segment.
+    pub storage: Option<Arc<dyn StorageAccess>>,
+    /// The agent has died several times in a row, and says so until this time.
+    pub crash_looping_until: Option<Millis>,
     /// What is wrong with the configuration of these.
     pub errors: Vec<String>,
 }
@@ -48,13 +53,14 @@ pub struct GuestChecks {
 pub(super) struct Findings {
     guests: guests::Findings,
     storage: storage::Findings,
+    stores: stores::Findings,
     units: BTreeMap<String, UnitFault>,
     unit_errors: Vec<String>,
 }
 
 impl Monitors {
     pub(super) fn has_work(&self) -> bool {
-        self.guests.is_some() || self.services.is_some() || !self.directories.is_empty()
+        self.guests.is_some() || self.services.is_some() || !self.directories.is_empty() || self.storage.is_some()
     }
 }
 
@@ -64,6 +70,11 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     let mut loops = Vec::from_iter(directories.iter().map(|directory| storage::run(&shared, &**directory).boxed()));
     loops.extend(guests.iter().map(|checks| guests::run(&shared, checks).boxed()));
     loops.extend(services.iter().map(|(control, groups)| services::run(&shared, &**control, groups).boxed()));
+    if let Some(access) = &shared.monitors.storage {
+        loops.push(stores::run(&shared, &**access).boxed());
+        loops.push(storage::follow_segment(&shared, &**access).boxed());
+        loops.extend(directories.iter().map(|directory| storage::watch_link(&shared, &**directory).boxed()));
+    }
     tokio::select! {
         biased;
         () = stop.stopped() => {}
@@ -84,8 +95,19 @@ impl<E: AgentEnvironment> Shared<E> {
             guests: found.guests.faults.clone(),
             units: found.units.clone(),
             directories: found.storage.directories.clone(),
-            errors: errors.cloned().collect(),
+            errors: errors.chain(&found.stores.error).cloned().collect(),
         }
+    }
+
+    /// Completes what the hypervisor has said about storage; `None` if this agent checks none.
+    pub(super) fn storage_report(&self, of_hypervisor: Option<StorageReport>) -> Option<StorageReport> {
+        self.monitors.storage.as_ref()?;
+        let found = self.findings();
+        Some(StorageReport {
+            stores: found.stores.readings.clone(),
+            shared_links: found.storage.shared_links.clone(),
+            ..of_hypervisor.unwrap_or_default()
+        })
     }
 
     /// Updates services and storage in the last report. A new inventory would wait for libvirt, which may be what has
@@ -95,12 +117,16 @@ impl<E: AgentEnvironment> Shared<E> {
             let Some(report) = last else { return false };
             let Some(details) = report.details.as_ref() else { return false };
             let monitors = MonitorReport { guests: details.monitors.guests.clone(), ..self.monitor_report() };
-            if monitors == details.monitors {
+            let storage = self.storage_report(details.storage.0.clone());
+            if monitors == details.monitors && storage == *details.storage {
                 return false;
             }
             // The later time keeps a delayed copy of the earlier report from replacing this one in the log.
             let mut amended = AgentReport { listed: report.listed + Millis(1), ..AgentReport::clone(report) };
-            amended.details.iter_mut().for_each(|details| Arc::make_mut(details).monitors = monitors.clone());
+            if let Some(details) = amended.details.as_mut().map(Arc::make_mut) {
+                details.monitors = monitors;
+                *details.storage = storage;
+            }
             *report = Arc::new(amended);
             true
         });

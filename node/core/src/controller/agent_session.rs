@@ -151,6 +151,11 @@ impl<E: Environment> AgentSession<E> {
                 local.view.hypervisors_down.remove(&self.host);
                 local.hypervisor_down_since.remove(&self.host);
             }
+            if beat.crash_looping {
+                local.crash_looping.insert(self.host.clone());
+            } else {
+                local.crash_looping.remove(&self.host);
+            }
             if let Some(session) = local.sessions.get_mut(&self.host)
                 && session.session_id == self.session_id
             {
@@ -203,10 +208,15 @@ impl<E: Environment> AgentSession<E> {
 
     /// Returns the host's custody, unless the agent has it already.
     fn changed_custody(&mut self, boot: BootId, applied: LogIndex) -> Option<Arc<Custody>> {
-        if self.custody_at.replace(applied) == Some(applied) {
+        if self.custody_at == Some(applied) {
             return None;
         }
-        let custody = self.shared.replica.read(|state| state.custody(&self.host, boot, &self.listed));
+        let now = self.shared.clock.now();
+        let (custody, as_of) = self.shared.replica.read(|state| {
+            let (storage, as_of) = self.shared.local().segment_storage.of_host(state, &self.host, applied, now);
+            (Custody { storage, ..state.custody(&self.host, boot, &self.listed) }, as_of)
+        });
+        self.custody_at = Some(as_of);
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&custody);
         (self.custody_hash.replace(hash) != Some(hash)).then(|| Arc::new(custody))
     }

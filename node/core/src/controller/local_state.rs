@@ -1,9 +1,10 @@
 //! Local state: a controller's unreplicated data, behind one briefly held lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::segment_storage::SegmentStorageCache;
 use quorumfence_machine::{
     AgentReport, Answer, Event, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Millis, Order, Outcome, State,
     Token, View,
@@ -44,6 +45,9 @@ pub struct LocalState {
     pub(crate) probes: BTreeMap<HostId, Vec<(String, Outcome<bool>)>>,
     /// Since when each host's heartbeats say that its hypervisor does not answer.
     pub(crate) hypervisor_down_since: BTreeMap<HostId, Millis>,
+    /// The hosts whose last heartbeat said that their agent keeps dying.
+    pub(crate) crash_looping: BTreeSet<HostId>,
+    pub(crate) segment_storage: SegmentStorageCache,
     /// When this controller last offered the leadership because its own host was lost, and the pause before it does so
     /// again.
     pub(crate) handover: Option<(Millis, Millis)>,
@@ -261,6 +265,7 @@ impl LocalState {
             self.view.hosts.remove(host);
             self.view.hypervisors_down.remove(host);
             self.hypervisor_down_since.remove(host);
+            self.crash_looping.remove(host);
             self.readiness.remove(host);
             self.addresses.remove(host);
             self.probes.remove(host);

@@ -24,6 +24,7 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
             next_within_ms: beat.next_within.0,
             autostarts: beat.autostarts,
             hypervisor_down: beat.hypervisor_down,
+            crash_looping: beat.crash_looping,
             stop: beat.stop.map(|stop| pb::StopKind::from(stop).into()),
         }),
         AgentMessage::Report(report) => FromAgent::Report(Arc::unwrap_or_clone(report).into()),
@@ -47,6 +48,7 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
             next_within: Millis(beat.next_within_ms),
             autostarts: beat.autostarts,
             hypervisor_down: beat.hypervisor_down,
+            crash_looping: beat.crash_looping,
             stop: beat.stop.map(|stop| convert::number::<pb::StopKind, _>(stop, "heartbeat.stop")).transpose()?,
         })),
         Some(FromAgent::Report(report)) => Some(AgentMessage::Report(Arc::new(report.try_into()?))),
@@ -126,6 +128,7 @@ mod tests {
             next_within: Millis(1000),
             autostarts: 2,
             hypervisor_down: true,
+            crash_looping: true,
             stop: None,
         };
         let answer = Answer {
@@ -156,6 +159,10 @@ mod tests {
             applied: LogIndex(9),
             renew: Some(LogIndex(6)),
             custody: Some(Arc::new(Custody {
+                storage: Some(Arc::new(quorumfence_machine::SegmentStorage {
+                    stores: [quorumfence_machine::Store::Device("/dev/a".into())].into(),
+                    heartbeat: Some(quorumfence_machine::HeartbeatStore::Directory("/s".into())),
+                })),
                 mode: CustodyMode::Guard,
                 takes_details: true,
                 guests: [(

@@ -1,5 +1,6 @@
 //! Agent daemon: connects the data directory and the hypervisor to the agent's loops.
 
+mod crash_loop;
 mod guard;
 mod monitors;
 mod shutdown;
@@ -23,6 +24,7 @@ use quorumfence_raft::{Peer, SystemClock};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
+use self::crash_loop::StartCounter;
 use super::systemd::{DaemonEvent, ServiceManager};
 use super::{renewal, systemd};
 use crate::agent_protocol::client::TlsLink;
@@ -146,6 +148,8 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     let (link, remembered) = (TlsLink::new(identity.clone()), directory.clone());
     let hypervisor = hypervisor(config)?;
     let guard = guard_socket(config, &hypervisor);
+    let start_counter = StartCounter::new(&config.data_dir);
+    let monitors = monitors::configured(config, &hypervisor, start_counter.count(boot));
     let agent = Agent::start(Setup {
         host: config.host.clone(),
         boot,
@@ -164,7 +168,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
         refusals,
         save_refusals: Box::new(move |refusals| keep(&journal, refusals)),
         laboratory: config.laboratory,
-        monitors: monitors::configured(config),
+        monitors,
     });
     let node = Arc::new(AgentNode { agent, identity });
     let monitoring = monitor(&node, monitored, None);
@@ -172,6 +176,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     if let Some((listener, starts)) = guard {
         tasks.spawn(guard::serve(listener, node.agent.clone(), starts));
     }
+    tasks.spawn(start_counter.reset_when_stable());
     tasks.spawn(renewal::run_agent(Arc::clone(&node), link, directory));
     Ok(Running { node, _tasks: tasks, config: config.clone(), monitoring, _lock: lock })
 }
@@ -206,6 +211,7 @@ impl Running {
         tracing::info!("agent stops");
         // A failure is no planned stop, and gets no grace.
         if ended.is_ok() {
+            StartCounter::new(&self.config.data_dir).reset();
             announce_stop(&self.node.agent).await;
         }
         self.node.agent.shutdown().await;

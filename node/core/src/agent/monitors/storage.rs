@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_drivers::order::HeartbeatDirectory;
-use quorumfence_machine::{HostId, Millis, PeerReading, PeerWatch, STORAGE_INTERVAL, Stamp, WATCHED_MAX};
+use quorumfence_drivers::order::{HeartbeatDirectory, StorageAccess};
+use quorumfence_machine::{
+    HeartbeatStore, HostId, Millis, PeerReading, PeerWatch, STORAGE_INTERVAL, Stamp, WATCHED_MAX,
+};
 use quorumfence_raft::{Clock, Runtime};
 
 use super::Shared;
@@ -16,13 +18,29 @@ const LOST_AFTER: Millis = Millis(10_000);
 /// A peer is read for this long after a controller last asked about it.
 const WANTED_FOR: Millis = Millis(10_000);
 
+/// How often the network path to a directory is compared with that to the controllers.
+const LINK_INTERVAL: Millis = Millis(15_000);
+
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     /// The directories that have worked, each with why it is lost.
     pub(super) directories: BTreeMap<String, String>,
     /// Why the others have not.
     pub(super) errors: BTreeMap<String, String>,
+    /// The directories that are reached over the same link as the controllers.
+    pub(super) shared_links: BTreeMap<String, String>,
     peers: BTreeMap<HostId, Peer>,
+}
+
+impl Findings {
+    fn forget(&mut self, path: &str) {
+        self.directories.remove(path);
+        self.errors.remove(path);
+        self.shared_links.remove(path);
+        for peer in self.peers.values_mut() {
+            peer.watches.remove(path);
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -34,7 +52,7 @@ struct Peer {
 
 /// Notes that a controller asks about these hosts, and returns what is known about them.
 pub(in crate::agent) fn readings<E: AgentEnvironment>(shared: &Shared<E>, hosts: &[HostId]) -> Vec<PeerReading> {
-    if shared.monitors.directories.is_empty() {
+    if hosts.is_empty() {
         return Vec::new();
     }
     let (now, peers) = (shared.clock.now(), &mut shared.findings().storage.peers);
@@ -44,6 +62,56 @@ pub(in crate::agent) fn readings<E: AgentEnvironment>(shared: &Shared<E>, hosts:
         PeerWatch::reading(host, peer.watches.values(), now)
     };
     hosts.iter().take(WATCHED_MAX).filter_map(reading).collect()
+}
+
+/// Serves the place that the host's segment names, whichever that is. Never returns.
+pub(super) async fn follow_segment<E: AgentEnvironment>(shared: &Shared<E>, access: &dyn StorageAccess) {
+    loop {
+        let place = place_of_segment(shared);
+        let changed = async {
+            while place_of_segment(shared) == place {
+                E::Runtime::sleep(STORAGE_INTERVAL.into()).await;
+            }
+        };
+        match place.as_ref().map(|place| access.heartbeats(place, &shared.host)) {
+            Some(Ok(directory)) if shared.monitors.directories.iter().all(|own| own.path() != directory.path()) => {
+                tokio::select! {
+                    biased;
+                    () = changed => {}
+                    () = run(shared, &*directory) => {}
+                    () = watch_link(shared, &*directory) => {}
+                }
+                shared.findings().storage.forget(directory.path());
+            }
+            Some(Err(why)) => {
+                shared.findings().storage.errors.insert(why.clone(), why.clone());
+                shared.amend_report();
+                changed.await;
+                shared.findings().storage.forget(&why);
+            }
+            // Heartbeats are off, or the agent's own configuration names the same directory.
+            Some(Ok(_)) | None => changed.await,
+        }
+        shared.amend_report();
+    }
+}
+
+fn place_of_segment<E: AgentEnvironment>(shared: &Shared<E>) -> Option<HeartbeatStore> {
+    shared.guests.custody().storage.as_ref()?.heartbeat.clone()
+}
+
+/// Notes whether one link's failure would stop both kinds of heartbeat. The next write reports it. Never returns.
+pub(super) async fn watch_link<E: AgentEnvironment>(shared: &Shared<E>, directory: &dyn HeartbeatDirectory) {
+    // The path to Ceph is known only after a write.
+    E::Runtime::sleep(STORAGE_INTERVAL.into()).await;
+    loop {
+        let controllers = shared.controllers.borrow().peers.iter().map(|peer| peer.address.clone()).collect();
+        match directory.shared_link(controllers).await {
+            Some(link) => shared.findings().storage.shared_links.insert(directory.path().into(), link),
+            None => shared.findings().storage.shared_links.remove(directory.path()),
+        };
+        E::Runtime::sleep(LINK_INTERVAL.into()).await;
+    }
 }
 
 /// Serves one directory. Never returns.
@@ -61,7 +129,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, directory: &dyn
         let result = match result {
             Some(result) => result,
             None => {
-                set_status(shared, path, Some("its storage does not answer; check the mount"), true);
+                set_status(shared, path, Some("its storage does not answer; check its server and the network"), true);
                 exchange.await
             }
         };
@@ -70,10 +138,10 @@ pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, directory: &dyn
             Ok(stamps) => {
                 failing_since = None;
                 for (host, peer) in &mut shared.findings().storage.peers {
-                    let before = peer.watches.remove(path);
-                    peer.watches.extend(
-                        stamps.get(host).map(|stamp| (path.into(), PeerWatch::after(before, *stamp, began, ended))),
-                    );
+                    // A read that is late leaves the watch as it is, so that its result can still show a write.
+                    let Some(stamp) = stamps.get(host) else { continue };
+                    let before = peer.watches.get(path).copied();
+                    peer.watches.insert(path.into(), PeerWatch::after(before, *stamp, began, ended));
                 }
                 set_status(shared, path, None, false);
             }

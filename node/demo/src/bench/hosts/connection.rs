@@ -260,6 +260,7 @@ impl Connection {
             next_within,
             autostarts: 0,
             hypervisor_down: false,
+            crash_looping: false,
             stop: None,
         }
     }

@@ -10,14 +10,17 @@ use quorumfence_drivers::monitor::services;
 use quorumfence_drivers::monitor::systemd::Systemd;
 use quorumfence_machine::Millis;
 use quorumfence_node_core::agent::{GuestChecks, Monitors};
+use quorumfence_raft::{Clock, SystemClock};
 
+use super::crash_loop::STABLE_AFTER;
 use crate::config;
+use crate::production::HostHypervisor;
 
 const CHECK_SECONDS: u32 = 30;
 const CHECK_THRESHOLD: u32 = 3;
 
 /// A bad process list is reported and does not stop the agent: without its heartbeats the host would be fenced.
-pub(super) fn configured(config: &config::Agent) -> Monitors {
+pub(super) fn configured(config: &config::Agent, hypervisor: &HostHypervisor, is_crash_looping: bool) -> Monitors {
     let (mut groups, errors) = config.process_list.as_deref().map(services::process_list).unwrap_or_default();
     errors.iter().for_each(|error| tracing::error!("{error}"));
     groups.extend(config.services.iter().flat_map(|name| services::group(name)));
@@ -34,6 +37,11 @@ pub(super) fn configured(config: &config::Agent) -> Monitors {
         }),
         services: (!groups.is_empty()).then(|| (Arc::new(Systemd::default()) as _, groups)),
         directories: paths.into_iter().map(files).collect(),
+        storage: match hypervisor {
+            HostHypervisor::Libvirt(libvirt) => Some(libvirt.stores()),
+            HostHypervisor::Laboratory(_) => None,
+        },
+        crash_looping_until: is_crash_looping.then(|| SystemClock.now() + STABLE_AFTER),
         errors,
     }
 }

@@ -60,6 +60,7 @@ fn beat(sequence: u64) -> AgentMessage {
         autostarts: 0,
         stop: None,
         hypervisor_down: Default::default(),
+        crash_looping: false,
     })
 }
 

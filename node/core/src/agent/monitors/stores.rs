@@ -1,0 +1,178 @@
+//! Store monitor: checks the stores of the guests that this host runs or might get.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorumfence_drivers::order::{Domain, StorageAccess};
+use quorumfence_machine::{HeartbeatStore, Millis, STORES_MAX, SegmentStorage, Store, StoreReading, StoreStatus};
+use quorumfence_raft::{Clock, Runtime};
+
+use super::Shared;
+use crate::environment::AgentEnvironment;
+
+/// Time between two checks of a store.
+const INTERVAL: Millis = Millis(5000);
+
+/// How often new stores of the segment are picked up, and changed readings are reported together.
+const TICK: Millis = Millis(500);
+
+/// Longest time for which an inventory waits for the first readings of its new stores.
+const FIRST_READING_WAIT: Millis = Millis(1000);
+const FIRST_READING_POLL: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The stores of the guests that are defined here.
+    own: BTreeSet<Store>,
+    pub(super) readings: BTreeMap<Store, StoreReading>,
+    /// The stores whose last check failed.
+    failing: BTreeSet<Store>,
+    /// Says that there are too many stores.
+    pub(super) error: Option<String>,
+}
+
+impl Findings {
+    /// Returns whether a guest here may be waiting for its storage.
+    pub(super) fn is_own_store_failing(&self) -> bool {
+        !self.failing.is_disjoint(&self.own)
+    }
+
+    /// Takes the result of a check, and returns whether the report changes.
+    fn record(&mut self, store: Store, mut reading: StoreReading) -> bool {
+        let last = self.readings.get(&store);
+        if reading.status != StoreStatus::Failed {
+            self.failing.remove(&store);
+        } else if self.failing.insert(store.clone()) && last.is_some() {
+            // One failure may be a server's failover, and is not worth an alert.
+            return false;
+        }
+        // A host that has lost Ceph may still hold locks there.
+        if let Some(last) = last.filter(|_| reading.client_address.is_empty()) {
+            reading.client_address.clone_from(&last.client_address);
+        }
+        let has_changed = last != Some(&reading);
+        self.readings.insert(store, reading);
+        has_changed
+    }
+
+    /// Returns the stores to check, and forgets all others.
+    fn choose(&mut self, of_segment: &BTreeSet<Store>) -> BTreeSet<Store> {
+        let mut all = self.own.iter().chain(of_segment.difference(&self.own));
+        let chosen: BTreeSet<Store> = all.by_ref().take(STORES_MAX).cloned().collect();
+        self.error = all.next().map(|_| {
+            format!(
+                "guests use more than {STORES_MAX} stores, and the rest are checked only at a start; split the segment"
+            )
+        });
+        self.readings.retain(|store, _| chosen.contains(store));
+        self.failing.retain(|store| chosen.contains(store));
+        chosen
+    }
+}
+
+/// Takes an inventory. It waits briefly for new stores, so that the log learns of a guest and of the identity of its
+/// storage in one entry: the host may die before the next.
+pub(in crate::agent) async fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains: &[Domain]) {
+    if shared.monitors.storage.is_none() {
+        return;
+    }
+    let own: BTreeSet<Store> = domains.iter().flat_map(|domain| domain.details.stores()).collect();
+    let before = std::mem::replace(&mut shared.findings().stores.own, own.clone());
+    if own != before {
+        shared.guests.stores_changed.notify_one();
+    }
+    let until = shared.clock.now() + FIRST_READING_WAIT;
+    for store in own.difference(&before) {
+        while !shared.findings().stores.readings.contains_key(store) && shared.clock.now() < until {
+            E::Runtime::sleep(FIRST_READING_POLL).await;
+        }
+    }
+}
+
+/// The directory for heartbeats is checked too: hosts that each have their own would never see each other's.
+fn stores_of(segment: &SegmentStorage) -> BTreeSet<Store> {
+    let mut stores = segment.stores.clone();
+    if let Some(HeartbeatStore::Directory(path)) = &segment.heartbeat {
+        stores.insert(Store::Folder { path: path.clone(), mount: String::new() });
+    }
+    stores
+}
+
+/// Checks each store once in every interval. Never returns.
+pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, access: &dyn StorageAccess) {
+    // When each store is checked next; `None` while its check is under way.
+    let mut schedule: BTreeMap<Store, Option<Millis>> = BTreeMap::new();
+    let mut checks = FuturesUnordered::new();
+    let mut segment = None;
+    let mut has_other_stores = false;
+    let mut has_news = false;
+    loop {
+        let newest = shared.guests.custody().storage.clone();
+        if std::mem::take(&mut has_other_stores) || newest != segment {
+            segment = newest;
+            let chosen = shared.findings().stores.choose(&segment.as_deref().map(stores_of).unwrap_or_default());
+            access.retain(&chosen);
+            schedule.retain(|store, _| chosen.contains(store));
+            for store in chosen {
+                schedule.entry(store).or_insert(Some(Millis::ZERO));
+            }
+            has_news = true;
+        }
+        let now = shared.clock.now();
+        for (store, next) in &mut schedule {
+            if next.take_if(|due| *due <= now).is_some() {
+                let store = store.clone();
+                checks.push(async move { (access.check(&store).await, store) });
+            }
+        }
+        let mut tick = std::pin::pin!(E::Runtime::sleep(TICK.into()));
+        loop {
+            tokio::select! {
+                biased;
+                Some((reading, store)) = checks.next(), if !checks.is_empty() => {
+                    if let Some(next) = schedule.get_mut(&store) {
+                        *next = Some(shared.clock.now() + INTERVAL);
+                        has_news |= shared.findings().stores.record(store, reading);
+                    }
+                }
+                () = shared.guests.stores_changed.notified() => {
+                    has_other_stores = true;
+                    break;
+                }
+                () = &mut tick => break,
+            }
+        }
+        if std::mem::take(&mut has_news) {
+            shared.amend_report();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn device(number: usize) -> Store {
+        Store::Device(format!("/dev/vg/{number}"))
+    }
+
+    #[test]
+    fn only_a_change_or_a_second_failure_in_a_row_is_reported() {
+        let works = StoreReading::identified("a".into());
+        let fails = StoreReading::with_problem(StoreStatus::Failed, "why");
+        let mut findings = Findings::default();
+        let readings = [&works, &works, &fails, &works, &fails, &fails, &fails, &works];
+        let reported = readings.map(|reading| findings.record(device(1), reading.clone()));
+        assert_eq!(reported, [true, false, false, false, false, true, false, true]);
+    }
+
+    #[test]
+    fn past_the_limit_a_host_checks_its_own_stores_first_and_says_so() {
+        let mut findings = Findings { own: [device(99_999)].into(), ..Findings::default() };
+        let chosen = findings.choose(&(0..STORES_MAX).map(device).collect());
+        assert_eq!(chosen.len(), STORES_MAX);
+        assert!(chosen.contains(&device(99_999)) && findings.error.is_some());
+    }
+}
