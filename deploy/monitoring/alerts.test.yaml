@@ -284,6 +284,8 @@ tests:
         values: 1x300
       - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="service_failed"}
         values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="agent_crashing"}
+        values: 1x300
       - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="storage_lost"}
         values: 1x300
       - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="monitor_error"}
@@ -324,6 +326,8 @@ tests:
           - labels: '{alertname="QuorumfenceHostWithoutFencingDevice", host="host8"}'
             value: 1
           - labels: '{alertname="QuorumfenceHostServiceFailed", host="host9"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceAgentCrashing", host="host9"}'
             value: 1
           - labels: '{alertname="QuorumfenceHostStorageLost", host="host9"}'
             value: 1

@@ -100,6 +100,16 @@ groups:
           summary: "The hypervisor of host {{ $labels.host }} does not answer, so no guest is recovered there."
           action: "Run 'virsh list' there, and restart libvirtd if that fails."
 
+      - alert: QuorumfenceAgentCrashing
+        expr: max by (job, host) (quorumfence_host_needs_person{problem="agent_crashing"})
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceagentcrashing
+          summary: "The agent of host {{ $labels.host }} keeps crashing, so no guest is recovered there."
+          action: "Read 'journalctl --unit quorumfence-agent' there."
+
       - alert: QuorumfenceHostServiceFailed
         expr: max by (job, host) (quorumfence_host_needs_person{problem="service_failed"})
         for: 1m
@@ -117,8 +127,8 @@ groups:
           severity: critical
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehoststoragelost
-          summary: "Host {{ $labels.host }} cannot write to its shared storage; its guests may be stalled."
-          action: "Run 'quorumfence doctor' for the directory and the cause, and repair the storage."
+          summary: "Host {{ $labels.host }} cannot use its shared storage; its guests may be stalled."
+          action: "Run 'quorumfence doctor' for the store and the cause, and repair the storage."
 
       - alert: QuorumfenceMonitorError
         expr: max by (job, host) (quorumfence_host_needs_person{problem="monitor_error"})

@@ -15,6 +15,7 @@ mod hosts;
 mod probes;
 #[cfg(test)]
 mod sample;
+mod storage;
 mod times;
 
 use std::collections::BTreeMap;
@@ -253,6 +254,7 @@ impl Diagnosis {
             probes::check(cluster),
         ];
         checks.extend(cloud::check(cluster));
+        checks.extend(storage::check(cluster));
         let is_safe = checks.iter().flat_map(|check| &check.findings).all(|finding| finding.grade < Severity::Stop);
         let ids: Vec<ControllerId> = cluster.members.iter().map(|member| member.id).collect();
         let controllers = ids.iter().map(|from| {

@@ -11,7 +11,8 @@ use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 
 use crate::file::{
-    Device, Driver, Host, List, Location, Name, Ratio, Rules, Scalar, SecretRef, Segment, Settings, Site, Target, Time,
+    Device, Driver, HeartbeatPlace, Host, List, Location, Name, Ratio, Rules, Scalar, SecretRef, Segment, Settings,
+    Site, Target, Time,
 };
 
 /// What the cluster has of the things that a site file describes.
@@ -84,6 +85,7 @@ pub(crate) fn segment(segment: &machine::Segment) -> Segment {
         minimum_healthy: Some(segment.minimum_healthy_percent),
         power_on: Some(policy.power_on),
         stop_grace: Some(Time(policy.stop_grace)),
+        storage_heartbeat: Some(HeartbeatPlace(policy.storage_heartbeat.0.clone())),
         overcommit: Some(Ratio(segment.placement.overcommit_percent)),
         shared_storage: Some(List(Vec::from_iter(segment.placement.shared_storage.clone()))),
         method: Some(segment.method.into()),

@@ -10,7 +10,9 @@ use quorumfence_node_client::{Failure, output};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::values::{Driver, List, Method, Name, Platform, Protocol, Ratio, Scalar, SecretRef, Time};
+pub use self::values::{
+    Driver, HeartbeatPlace, List, Method, Name, Platform, Protocol, Ratio, Scalar, SecretRef, Time,
+};
 use crate::{FILE_BYTES_MAX, refused, yaml};
 
 /// Defines a mapping whose keys are all optional, apart from its name.
@@ -110,6 +112,8 @@ mapping! {
         power_on: bool,
         /// How long a host may take to come back after it announced a stop.
         stop_grace: Time,
+        /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or off.
+        storage_heartbeat: HeartbeatPlace,
         /// Guests may be given this multiple of a host's memory.
         overcommit: Ratio,
         /// Paths below which all of its hosts see the same storage.

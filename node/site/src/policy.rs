@@ -71,6 +71,7 @@ pub(crate) fn segment(declared: &Segment, known: Option<&machine::Segment>) -> (
     let policy = Segment { overcommit: None, shared_storage: None, method: None, rules: None, ..declared.clone() };
     if !differences(current.as_ref(), &policy).is_empty() {
         let mut patch = patch(declared);
+        patch.storage_heartbeat.take_if(|setting| *setting == *known.policy.storage_heartbeat);
         patch.location = patch.location.filter(|location| Some(location) != known.policy.location.as_ref());
         changes.push(Change::Policy(PolicyChange::Segment { segment: id.clone(), patch }));
     }
@@ -99,6 +100,7 @@ fn patch(segment: &Segment) -> SegmentPatch {
         minimum_healthy_percent: segment.minimum_healthy,
         power_on: segment.power_on,
         stop_grace: segment.stop_grace.map(Into::into),
+        storage_heartbeat: segment.storage_heartbeat.clone().map(|place| place.0),
         platform: segment.instances.map(Into::into),
         ..SegmentPatch::default()
     }

@@ -193,6 +193,7 @@ fn segments_are_printed_as_a_table_and_as_a_document() {
       "haEnabled": true,
       "powerOn": false,
       "stopGraceMs": 900000,
+      "storageHeartbeat": "off",
       "location": null,
       "inherited": []
     }

@@ -130,13 +130,18 @@ fn problems(cluster: &ClusterView, kind: ProblemKind, protected: &[&Instance]) -
     };
     let found: Vec<&GuestProblem> = cluster.guest_problems.iter().filter(|found| found.kind == kind).collect();
     let findings = found.iter().map(|guest| {
-        let finding = problem(guest, protected);
+        let finding = problem(cluster, guest, protected);
         if found.len() > PROBLEMS_SHOWN { finding.grouped_as(plural, &guest.name) } else { finding }
     });
     findings.collect()
 }
 
-fn problem(problem: &GuestProblem, protected: &[&Instance]) -> Finding {
+/// Returns whether nothing but the hosts' readings of its storage keeps a guest from moving.
+fn is_declared_shared(cluster: &ClusterView, problem: &GuestProblem) -> bool {
+    cluster.targets.iter().any(|guest| guest.name == problem.name && guest.pinned.is_none())
+}
+
+fn problem(cluster: &ClusterView, problem: &GuestProblem, protected: &[&Instance]) -> Finding {
     let what = format!("{} {}", problem.name, problem.text);
     match problem.kind {
         ProblemKind::RunsTwice if protected.iter().all(|row| row.id != problem.instance) => Finding::warning(
@@ -158,6 +163,11 @@ fn problem(problem: &GuestProblem, protected: &[&Instance]) -> Finding {
             what,
             "It may not be recovered as its owner intends.",
             "Correct its definition; 'quorumfence instance set GUEST --protection on' (or off) rewrites both of its tags.",
+        ),
+        ProblemKind::Pinned if is_declared_shared(cluster, problem) => Finding::warning(
+            what,
+            "If its host dies, it stays down until a host can use its storage.",
+            "The findings about storage say what to do on each host.",
         ),
         ProblemKind::Pinned => Finding::warning(
             what,
@@ -301,7 +311,7 @@ mod tests {
             text: String::new(),
         };
         assert_eq!(
-            [problem(&twice, &[&guest]).grade, problem(&twice, &[]).grade],
+            [problem(&cluster(), &twice, &[&guest]).grade, problem(&cluster(), &twice, &[]).grade],
             [super::super::Severity::Stop, super::super::Severity::Warning]
         );
     }

@@ -65,12 +65,13 @@ fn of_problem(host: &Host, problem: &HostProblemView) -> Option<Finding> {
             (Severity::Warning, "It is not powered off during the stop grace of its segment.")
         }
         "quarantined" => (Severity::Warning, "It may fail again, and is not powered on automatically."),
-        "hypervisor_down" => {
+        "hypervisor_down" | "agent_crashing" => {
             (Severity::Warning, "No guest is recovered there, and changes of its guests are not seen.")
         }
-        "service_failed" | "storage_lost" => {
-            (Severity::Warning, "If this lasts, it takes no guests. Its own stay where they are.")
+        "storage_lost" => {
+            (Severity::Warning, "Its guests on that storage may be stalled, and it gets no others that need it.")
         }
+        "service_failed" => (Severity::Warning, "If this lasts, it takes no guests. Its own stay where they are."),
         "monitor_error" => (Severity::Warning, "Failures that this monitor would find are not noticed."),
         "fenced" => (Severity::Warning, "Its segment has one host fewer."),
         // The checks of fencing devices and of probes report the rest, from the view of every controller.

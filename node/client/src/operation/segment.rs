@@ -25,6 +25,7 @@ pub fn new_segment(id: SegmentId, given: SegmentPatch, placement: Placement) -> 
         location: given.location,
         power_on: given.power_on.unwrap_or(usual.policy.power_on),
         stop_grace: given.stop_grace.unwrap_or(usual.policy.stop_grace),
+        storage_heartbeat: Added(given.storage_heartbeat.unwrap_or_default()),
     };
     Segment {
         id,

@@ -198,7 +198,12 @@ pub fn status_of(event: &Event) -> EventStatus {
             what:
                 HostEvent::Quarantined
                 | HostEvent::DeviceDistrusted { .. }
-                | HostEvent::Monitor(MonitorEvent::Failed { .. } | MonitorEvent::Degraded),
+                | HostEvent::Monitor(
+                    MonitorEvent::Failed { .. }
+                    | MonitorEvent::Degraded
+                    | MonitorEvent::StoreFailed { .. }
+                    | MonitorEvent::IoErrors { .. },
+                ),
             ..
         } => EventStatus::Warning,
         _ => EventStatus::Ok,

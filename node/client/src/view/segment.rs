@@ -35,6 +35,7 @@ pub struct SegmentView {
     pub ha_enabled: bool,
     pub power_on: bool,
     pub stop_grace_ms: u64,
+    pub storage_heartbeat: String,
     #[schema(value_type = Option<String>)]
     pub location: Option<LocationId>,
     /// The values that come from the location.
@@ -55,6 +56,7 @@ impl From<Segment> for SegmentView {
             ha_enabled: policy.enabled,
             power_on: policy.power_on,
             stop_grace_ms: policy.stop_grace.0,
+            storage_heartbeat: policy.storage_heartbeat.to_string(),
             location: policy.location,
             name: segment.id,
             failure_threshold: segment.failure_threshold,
@@ -91,6 +93,7 @@ impl Listed for SegmentView {
         Column::wide("SHARED STORAGE", |segment| {
             dash(Some(segment.shared_storage.join(", ")).filter(|paths| !paths.is_empty()))
         }),
+        Column::wide("STORAGE HEARTBEAT", |segment| segment.storage_heartbeat.clone()),
     ];
     const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";
 }

@@ -4,8 +4,8 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, NotifyTarget, RestartEnding, State, Stay,
-    WallMillis,
+    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, MonitorEvent, NotifyTarget, RestartEnding, State,
+    Stay, WallMillis,
 };
 use serde::Serialize;
 
@@ -100,6 +100,7 @@ fn topic(state: &State, event: &Event, of_outage: impl Fn() -> Option<&'static s
     Some(match event {
         Event::HostLost { .. } | Event::HostRegained { .. } | Event::HostAdmitted { .. } => of_outage()?,
         Event::HostFenced { .. } => HOST_FENCED,
+        Event::HostChanged { what: HostEvent::Monitor(MonitorEvent::IoErrors { .. }), .. } => PERSON_NEEDED,
         Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. } => EVACUATED,
         Event::InstanceChanged { what: GuestEvent::Done(action), .. } if action.is_remedy() => RESTARTED,
         Event::RecoveryPlanned { to: Destination::Parked(_), .. }

@@ -20,6 +20,9 @@ use super::Node;
 /// Hosts that a group names. `host list` has all.
 const HOSTS_NAMED: usize = 5;
 
+/// Failed stores that a problem names. `doctor -o json` has all.
+const STORES_NAMED: usize = 5;
+
 /// A restart of libvirtd, as in a package upgrade, is over within this time.
 const HYPERVISOR_RESTART: Millis = Millis(30_000);
 
@@ -31,6 +34,7 @@ const CONFIRM_DEAD: &str = "No fencing level has proven it off. Repair the devic
 pub(crate) enum ProblemKind {
     Condition(ConditionKind),
     Fenced,
+    AgentCrashing,
     HypervisorDown,
     Unfenceable,
     DeviceDistrusted,
@@ -47,6 +51,7 @@ impl ProblemKind {
         match self {
             Self::Condition(kind) => kind.name(),
             Self::Fenced => "fenced",
+            Self::AgentCrashing => "agent_crashing",
             Self::HypervisorDown => "hypervisor_down",
             Self::Unfenceable => "unfenceable",
             Self::DeviceDistrusted => "device_distrusted",
@@ -69,6 +74,7 @@ impl ProblemKind {
             Self::Condition(ConditionKind::AgentStopped) => "without an agent (planned stop)",
             Self::Condition(ConditionKind::Quarantined) => "quarantined (lost three times in an hour)",
             Self::Fenced => "fenced",
+            Self::AgentCrashing => "degraded (the agent keeps crashing)",
             Self::HypervisorDown => "degraded (the hypervisor does not answer)",
             Self::Unfenceable => "unfenceable (no fencing level answers)",
             Self::DeviceDistrusted => "enrolled with a distrusted fencing device (it read off while the host ran)",
@@ -193,7 +199,10 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
     };
     // Without heartbeats, the last reported hypervisor status is stale.
     let has_heartbeats = host.up_boot().is_some() && kind.is_none_or(|kind| kind == ConditionKind::Quarantined);
-    if let Some(lasted) = health.hypervisor_down_for.filter(|_| has_heartbeats) {
+    if health.crash_looping {
+        let advice = "Read 'journalctl --unit quorumfence-agent' on {host}.";
+        add(ProblemKind::AgentCrashing, health.hypervisor_down_for, true, advice);
+    } else if let Some(lasted) = health.hypervisor_down_for.filter(|_| has_heartbeats) {
         let advice = "Run 'virsh list' on {host}, and restart libvirtd if that fails.";
         add(ProblemKind::HypervisorDown, Some(lasted), lasted > HYPERVISOR_RESTART, advice);
     }
@@ -223,6 +232,8 @@ fn of_monitors(host: &Host, is_planned: bool) -> Vec<Problem> {
     let id = &host.id;
     let units = report.units.iter().map(|(name, unit)| format!(" On {id}, {name} has failed with {}.", unit.reason));
     let lost = report.lost_directories().map(|(path, why)| format!(" On {id}, {path} cannot be written: {why}."));
+    let stores = host.storage().into_iter().flat_map(|storage| storage.failed()).take(STORES_NAMED);
+    let lost = lost.chain(stores.map(|(store, why)| format!(" On {id}, the {store} cannot be used: {why}.")));
     let errors = report.errors.iter().map(|error| format!(" On {id}, {error}."));
     let found: [(_, _, _, String); 3] = [
         (

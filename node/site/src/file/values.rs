@@ -110,6 +110,28 @@ pub struct Scalar(pub String);
 
 schema!(Scalar, { "type": ["string", "number", "boolean"] });
 
+/// Where storage heartbeats go.
+#[derive(Debug, Clone, PartialEq)]
+pub struct HeartbeatPlace(pub machine::HeartbeatSetting);
+
+schema!(HeartbeatPlace, { "type": "string", "pattern": "^(off$|rados:.|/.)" });
+from_text!(HeartbeatPlace);
+
+impl FromStr for HeartbeatPlace {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        // Tools that read YAML 1.1, such as Ansible, turn a bare `off` into `false`.
+        let text = if text.eq_ignore_ascii_case("false") { "off" } else { text };
+        text.parse().map(Self)
+    }
+}
+
+impl Serialize for HeartbeatPlace {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
 /// A list of texts. A single one needs no brackets.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(transparent)]

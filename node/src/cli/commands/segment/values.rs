@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{LocationId, Millis, Platform, Segment, SegmentId, SegmentPatch, Settings};
+use quorumfence_machine::{
+    HeartbeatSetting, LocationId, Millis, Platform, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch, Settings,
+};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::duration;
 use quorumfence_node_client::duration::written;
@@ -30,6 +32,10 @@ pub(super) struct ValueArgs {
     /// How long a host may take to come back after it announced a stop or was powered on. Initially 15m.
     #[arg(long, value_name = "TIME", value_parser = duration::millis)]
     stop_grace: Option<Millis>,
+    /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or off. A silent host
+    /// that stops writing them is fenced after 15s. Initially off.
+    #[arg(long, value_name = "PLACE")]
+    storage_heartbeat: Option<HeartbeatSetting>,
     /// The location from which it inherits --ha, --failure-threshold and --evacuation, unless it sets them itself.
     #[arg(long, value_name = "LOCATION")]
     location: Option<LocationId>,
@@ -49,6 +55,7 @@ impl ValueArgs {
             minimum_healthy_percent: self.minimum_healthy,
             power_on: self.power_on.map(Switch::is_on),
             stop_grace: self.stop_grace,
+            storage_heartbeat: self.storage_heartbeat.clone(),
             platform: self.instances.map(Into::into),
             ..SegmentPatch::default()
         }
@@ -87,7 +94,12 @@ pub(in super::super) fn wait(segment: &Segment, settings: &Settings) -> String {
     } else {
         format!("{} x {}", segment.failure_threshold, written(segment.check_interval.0))
     };
-    format!("a silent host is fenced after {} ({why})", written(limit.0))
+    let sooner = if segment.policy.storage_heartbeat.is_unset() || limit != Segment::default().silence_limit(settings) {
+        String::new()
+    } else {
+        format!(", or after {} if its storage heartbeat stops too", written(STORAGE_SILENCE.0))
+    };
+    format!("a silent host is fenced after {} ({why}){sooner}", written(limit.0))
 }
 
 /// Says what is in force for a segment that was just changed, as the end of a sentence. Empty if it cannot be read.

@@ -10,7 +10,7 @@ use crate::api::web::actions::segments::{self, PLATFORMS};
 
 const BACK: &str = "/segments";
 
-fn policy(segment: &Segment) -> [Field; 7] {
+fn policy(segment: &Segment) -> [Field; 8] {
     [
         Field::switch("haEnabled", "High availability", segment.policy.enabled)
             .help("While it is off, no host is fenced."),
@@ -28,6 +28,11 @@ fn policy(segment: &Segment) -> [Field; 7] {
             .value(segment.minimum_healthy_percent)
             .help("In percent of its hosts. Below it, fences wait for a person."),
         Field::switch("powerOn", "Power on after a fence", segment.policy.power_on),
+        Field::new("storageHeartbeat", "Storage heartbeats", Kind::Text)
+            .value(&*segment.policy.storage_heartbeat)
+            .help(
+                "off, rados:POOL or a shared directory. A silent host that stops writing there is fenced after 15 s.",
+            ),
     ]
 }
 

@@ -37,6 +37,8 @@ pub(crate) struct SegmentRequest {
     minimum_healthy_percent: Option<u8>,
     power_on: Option<bool>,
     stop_grace_ms: Option<u64>,
+    /// rados:POOL, rados:USER@POOL, a shared directory, or off.
+    storage_heartbeat: Option<String>,
     /// libvirt, nova or nova-shared-disks.
     instances: Option<String>,
     /// auto, reserved_host, auto_priority or rh_priority.
@@ -76,6 +78,11 @@ impl SegmentRequest {
             minimum_healthy_percent: self.minimum_healthy_percent,
             power_on: self.power_on,
             stop_grace: self.stop_grace_ms.map(Millis),
+            storage_heartbeat: self
+                .storage_heartbeat
+                .as_ref()
+                .map(|place| parse("storageHeartbeat", place))
+                .transpose()?,
             platform: self.instances.as_ref().map(|name| named("instances", &PLATFORMS, name)).transpose()?,
         })
     }
@@ -116,7 +123,11 @@ pub(crate) async fn set(mut call: Call, given: SegmentRequest) -> Result<Done, F
     }
     let known = read::segments(&mut call.client, false).await?.into_iter().find(|row| row.id == id);
     let known = known.ok_or_else(|| Failure::of(Exit::NotFound, &Rejected::UnknownSegment(id.clone())))?;
-    let (patch, method, rules) = (given.patch()?, given.method()?, given.rules(&known.rules)?);
+    let mut patch = given.patch()?;
+    // Repeating the value must work at every cluster version.
+    patch.storage_heartbeat.take_if(|setting| *setting == *known.policy.storage_heartbeat);
+    let method = given.method()?;
+    let rules = given.rules(&known.rules)?;
     let overcommit_percent = given.overcommit_percent;
     let shared_storage = given.shared_storage.map(BTreeSet::from_iter);
     let mut changes = Vec::new();
