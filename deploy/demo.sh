@@ -20,6 +20,7 @@ if [ "$embedded" = yes ]; then
     "$root/deploy/packages.sh" build
 else
     "$root/deploy/packages.sh" demo
+    case " $* " in *" --storage ceph "* | *" --storage=ceph "*) "$root/deploy/packages.sh" ceph ;; esac
 fi
 . "$root/deploy/target.sh"
 # With the whole workspace the dependencies have the features that they have in the tests, so both share one build.

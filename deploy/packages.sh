@@ -5,6 +5,8 @@
 #   deploy/packages.sh test         compile it and run its tests
 #   deploy/packages.sh lint         run deploy/lint.sh
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
+#   deploy/packages.sh ceph         run that demo on Ceph
+#   deploy/packages.sh storage      test and measure it on Ceph, NFS and iSCSI
 #   deploy/packages.sh package      compile it and make its Debian package
 #   deploy/packages.sh image        make its OCI image
 #   deploy/packages.sh deploy       test the RPM, the image, the Helm chart and the Ansible collection
@@ -15,12 +17,14 @@ set -eu
 build_packages="ca-certificates clang g++ libclang-dev libvirt-dev make pkg-config"
 host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-clients libvirt-daemon-system nftables openipmi qemu-system-x86 util-linux"
 test_packages="chromium dbus fence-agents fonts-dejavu-core openssl ovmf polkitd python3 python3-aiosmtpd python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
+ceph_packages="ceph-common ceph-mon ceph-osd qemu-block-extra"
+storage_packages="binutils ceph-fuse ceph-mds lvm2 nfs-kernel-server tgt valgrind"
 lint_packages="git python3 python3-venv shellcheck"
 image_packages="buildah mmdebstrap netavark"
 guest_kernel_package="linux-image-cloud-amd64"
 
 usage() {
-    echo "usage: $0 build|test|lint|demo|package|image|deploy|etcd|masakari" >&2
+    echo "usage: $0 build|test|lint|demo|ceph|storage|package|image|deploy|etcd|masakari" >&2
     exit 2
 }
 
@@ -142,6 +146,7 @@ build)
     ;;
 test)
     install_packages $build_packages $host_packages $test_packages
+    install_packages $ceph_packages
     install_guest_kernel
     command -v npm >/dev/null 2>&1 || install_packages nodejs npm
     install_nextest
@@ -156,6 +161,12 @@ demo)
     install_packages $build_packages $host_packages
     install_guest_kernel
     take_program qemu-ga qemu-guest-agent sbin
+    ;;
+ceph)
+    install_packages $ceph_packages
+    ;;
+storage)
+    install_packages $ceph_packages $storage_packages
     ;;
 package)
     install_packages $build_packages dpkg-dev lintian

@@ -24,6 +24,12 @@ fn with_the_default_timing_a_host_that_is_cut_off_is_fenced_and_recovered() {
     run::partition("real", "default", GUESTS);
 }
 
+/// In the gate too.
+#[test]
+fn with_the_default_timing_guests_on_ceph_write_again_after_a_power_cut() {
+    run::Run::on_storage("ceph", "real", "default", "power-cut").assert_one_start_each(GUESTS);
+}
+
 #[test]
 fn nothing_moves_while_no_bmc_answers_until_a_person_vouches() {
     run::bmc_dead("real", GUESTS);

@@ -16,6 +16,9 @@ pub struct Args {
     /// Simulate the hosts inside this process instead of in namespaces. It needs no root.
     #[arg(long)]
     pub(super) embedded: bool,
+    /// Where the guests of real hosts have their disks.
+    #[arg(long, value_enum, default_value_t = Storage::Folder)]
+    pub(super) storage: Storage,
     /// Timing of consensus, heartbeats and checks.
     #[arg(long, value_enum, default_value_t = Profile::Fast)]
     pub(super) profile: Profile,
@@ -26,6 +29,15 @@ pub struct Args {
     /// Print the timeline and the verdict as JSON; all other output goes to standard error.
     #[arg(long)]
     pub(super) json: bool,
+}
+
+/// The storage of the guests' disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Storage {
+    /// Files in a folder that all hosts see.
+    Folder,
+    /// RBD images in a real Ceph cluster of one node, with cephx and a libvirt secret.
+    Ceph,
 }
 
 /// What goes wrong in a run.

@@ -32,9 +32,11 @@ use std::process::{Child, Stdio};
 use quorumfence_drivers::secret::Secret;
 
 pub mod bmc;
+pub mod ceph;
 pub mod guests;
 pub mod host;
 mod image;
+mod objects;
 pub mod overlap;
 mod run;
 
@@ -250,14 +252,23 @@ impl Rig {
         guest.definition(&self.directory.join("shared"), Some(&self.log(guest)))
     }
 
+    /// Returns the definition of a guest that writes its log to this `<disk>`.
+    pub fn guest_definition_with_disk(&self, guest: &GuestSpec, disk: &str) -> String {
+        guest.definition_with_disk(&self.directory.join("shared"), disk)
+    }
+
     /// Like [`Rig::guest_definition_with_log`], for a guest that also runs QEMU's guest agent.
     pub fn guest_definition_with_agent(&self, guest: &GuestSpec) -> Result<String, Error> {
+        self.add_guest_agent(&self.guest_definition_with_log(guest))
+    }
+
+    /// Returns the definition of one of this rig's guests with QEMU's guest agent added.
+    pub(crate) fn add_guest_agent(&self, plain: &str) -> Result<String, Error> {
         let shared = self.directory.join("shared");
         if !shared.join("initrd-agent").exists() {
             image::build_with_guest_agent(&shared)?;
         }
         let channel = "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel></devices>";
-        let plain = self.guest_definition_with_log(guest);
         Ok(plain
             .replace("/initrd<", "/initrd-agent<")
             .replace(">96</memory>", ">160</memory>")

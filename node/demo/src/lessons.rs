@@ -70,6 +70,10 @@ pub(super) async fn play<S: Testbed>(demo: &mut Demo<S>, lesson: Lesson) -> Resu
         Some(guest) => restarted(demo, guest).await?,
         None => recovered(demo, &record).await?,
     }
+    until("the first write of every guest", STEP_TIMEOUT, async || {
+        Ok(demo.testbed.guests().iter().all(|guest| demo.testbed.has_tried_its_disk(guest)))
+    })
+    .await?;
     if lesson == Lesson::HostReturns {
         host_returns(demo, &mut record).await?;
     }

@@ -43,6 +43,7 @@ use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_server::telemetry;
 use serde::Serialize;
 
+use self::args::Storage;
 pub use self::args::{Args, Lesson};
 use self::cloud::Cloud;
 use self::console::Console;
@@ -109,6 +110,12 @@ enum Mode {
 
 /// Chooses the mode, and refuses real mode where something is missing for it.
 fn mode(args: &Args, console: Console) -> Result<Mode, Failure> {
+    if args.storage == Storage::Ceph && (args.embedded || !rustix::process::geteuid().is_root()) {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--storage ceph needs real hosts; run it as root and without --embedded",
+        ));
+    }
     if args.embedded {
         return Ok(Mode::Embedded);
     }
@@ -137,7 +144,10 @@ async fn build_and_run(mode: Mode, args: &Args, console: Console, directory: &Pa
                 directory,
                 [description, "the BMCs (ipmi_sim), the power and the cables of the hosts"],
             )?;
-            let testbed = Real::create(directory, console, args.lesson == Lesson::GuestHang)?;
+            let mut testbed = Real::create(directory, console, args.lesson == Lesson::GuestHang)?;
+            if args.storage == Storage::Ceph {
+                testbed.start_ceph()?;
+            }
             run_on(args, console, directory, testbed, mode).await
         }
         Mode::Embedded => {

@@ -14,6 +14,7 @@ use tokio::task::block_in_place;
 
 use super::console::Console;
 use super::daemon::SETPRIV;
+use super::hosts::ceph::Ceph;
 use super::hosts::{self, GuestRun, GuestSpec, Host, Options, Rig};
 use super::processes::Processes;
 use super::remote::until;
@@ -39,7 +40,7 @@ const LINES_MIN: usize = 5;
 const GUEST_BOOT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Records on the disk of a guest of the demo: it writes five a second, and stops when the disk is full.
-const RECORDS: u32 = 1024;
+const RECORDS: u32 = 2048;
 
 const LIBVIRT_GUESTS: &str = "/usr/lib/libvirt/libvirt-guests.sh";
 
@@ -48,6 +49,7 @@ const LIBVIRT_GUESTS: &str = "/usr/lib/libvirt/libvirt-guests.sh";
 pub(super) struct Real {
     controllers: Processes,
     rig: Rig,
+    ceph: Option<Ceph>,
     guests: Vec<(Guest, GuestSpec)>,
     plain: Vec<Guest>,
     console: Console,
@@ -102,12 +104,20 @@ impl Real {
         Ok(Self {
             controllers: Processes::of(directory),
             rig,
+            ceph: None,
             guests,
             plain,
             console,
             has_guest_agents: false,
             observer_socket: None,
         })
+    }
+
+    /// Starts Ceph, on which the guests then get their disks.
+    pub(super) fn start_ceph(&mut self) -> Result<(), Failure> {
+        self.console.print("\nCeph starts: one monitor, one OSD, cephx, and the pool 'vms' for the guests' disks.")?;
+        self.ceph = Some(block_in_place(|| Ceph::start(&self.rig)).map_err(|error| failed(&error))?);
+        Ok(())
     }
 
     /// Returns the hosts, their BMCs and what the guests write.
@@ -135,14 +145,19 @@ impl Real {
         self.rig.hosts().iter().find(|host| host.id() == id).expect("lessons name hosts of this rig")
     }
 
+    /// Puts a guest's disk in place, and returns its definition.
+    fn provision(&self, spec: &GuestSpec) -> Result<String, hosts::Error> {
+        let plain = match &self.ceph {
+            Some(ceph) => self.rig.guest_definition_with_disk(spec, &ceph.import(&self.rig.log(spec), &spec.name)?),
+            None => self.rig.guest_definition_with_log(spec),
+        };
+        if self.has_guest_agents { self.rig.add_guest_agent(&plain) } else { Ok(plain) }
+    }
+
     fn start_guest(&self, guest: &Guest, spec: &GuestSpec) -> Result<(), Failure> {
         let host = self.host(&guest.home);
         let file = host.directory().join(format!("{}.xml", guest.name));
-        let definition = if self.has_guest_agents {
-            self.rig.guest_definition_with_agent(spec).map_err(|error| failed(&error))?
-        } else {
-            self.rig.guest_definition_with_log(spec)
-        };
+        let definition = self.provision(spec).map_err(|error| failed(&error))?;
         fs::write(&file, definition).map_err(|error| failed(&error))?;
         self.console.print(&format!("  {}$ virsh define {1}.xml && virsh start {1}", guest.home, guest.name))?;
         let mut virsh = host.inside("virsh").map_err(|error| failed(&error))?;
@@ -262,6 +277,12 @@ impl Testbed for Real {
     }
 
     async fn start_guests(&mut self) -> Result<(), Failure> {
+        if let Some(ceph) = &self.ceph {
+            for host in self.rig.hosts() {
+                self.console.print(&format!("  {}$ virsh secret-set-value UUID --file libvirt.key", host.id()))?;
+                block_in_place(|| ceph.give_key(host, "libvirt")).map_err(|error| failed(&error))?;
+            }
+        }
         block_in_place(|| self.guests.iter().try_for_each(|(guest, spec)| self.start_guest(guest, spec)))?;
         until("the first lines of every guest", GUEST_BOOT_TIMEOUT, async || {
             let runs = self.rig.guests();
@@ -324,6 +345,21 @@ impl Testbed for Real {
 
     fn runs(&self) -> BTreeMap<InstanceId, Vec<GuestRun>> {
         self.plain.iter().map(|guest| (guest.instance, self.rig.guests().runs(guest.instance))).collect()
+    }
+
+    fn disk(&self, guest: &Guest) -> Result<Option<String>, Failure> {
+        let text = match &self.ceph {
+            Some(ceph) => block_in_place(|| ceph.export(&guest.name)).map_err(|error| failed(&error))?,
+            None => fs::read_to_string(self.log(guest.instance).unwrap_or_default()).map_err(|error| failed(&error))?,
+        };
+        Ok(Some(text))
+    }
+
+    fn has_tried_its_disk(&self, guest: &Guest) -> bool {
+        // A guest writes a record between any two lines.
+        let last_run = self.rig.guests().runs(guest.instance).pop();
+        let last_line = self.rig.guests().lines(guest.instance).pop();
+        last_run.zip(last_line).is_some_and(|(run, line)| line.run == run.run && line.counter > 0)
     }
 
     fn off_at(&self, host: &HostId) -> Result<Option<WallMillis>, Failure> {

@@ -97,6 +97,14 @@ pub(super) trait Testbed: ControllerLauncher {
     fn first_line(&self) -> &'static str;
     /// Returns every run of every guest so far.
     fn runs(&self) -> BTreeMap<InstanceId, Vec<GuestRun>>;
+    /// Returns the content of a guest's disk, read from the storage itself; `None` if guests have no disks.
+    fn disk(&self, _guest: &Guest) -> Result<Option<String>, Failure> {
+        Ok(None)
+    }
+    /// Returns whether the first write of a guest's last run has ended, well or not.
+    fn has_tried_its_disk(&self, _guest: &Guest) -> bool {
+        true
+    }
     /// Returns when a host's power went off; `None` while it is on.
     fn off_at(&self, host: &HostId) -> Result<Option<WallMillis>, Failure>;
 

@@ -322,12 +322,17 @@ impl Figures {
         let first = |step| entries.iter().find(|entry| entry.step == step).map(|entry| entry.wall_ms);
         let timeline = demo.remote.timeline(record.fault);
         let mut vote_to_order: Option<Millis> = None;
-        let mut proof_to_start: Option<Millis> = None;
+        // A follower repeats the order of a slow start, which adds no delay.
+        let mut first_orders: BTreeMap<InstanceId, Millis> = BTreeMap::new();
         for (_, event) in timeline.iter().filter(|(_, event)| event.host == demo.victim) {
             match &event.kind {
                 TimelineKind::OffSent { since_lost, .. } => vote_to_order = vote_to_order.or(*since_lost),
-                TimelineKind::StartOrdered { since_proof, .. } => proof_to_start = proof_to_start.max(*since_proof),
-                TimelineKind::LastHeartbeat
+                TimelineKind::StartOrdered { instance, since_proof: Some(time), .. } => {
+                    let first = first_orders.entry(*instance).or_insert(*time);
+                    *first = (*first).min(*time);
+                }
+                TimelineKind::StartOrdered { .. }
+                | TimelineKind::LastHeartbeat
                 | TimelineKind::BmcAsked
                 | TimelineKind::BmcRead(_)
                 | TimelineKind::Voted(_)
@@ -338,6 +343,7 @@ impl Figures {
                 | TimelineKind::StartAnswered { .. } => {}
             }
         }
+        let proof_to_start = first_orders.into_values().max();
         let vote_to_permit = match (first(Step::HostLost), first(Step::Permit)) {
             (Some(lost), Some(permit)) => permit.checked_sub(lost),
             (None, _) | (_, None) => None,

@@ -98,8 +98,31 @@ pub(super) fn judge<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result
         Some(failed) => of_restart(&guests, failed, fences),
         None => of_recovery(&guests, &demo.victim, demo.testbed.off_at(&demo.victim)?, record, fences),
     });
+    checks.extend(of_disks(&demo.testbed, &guests)?);
     let rows = guests.iter().flat_map(|history| history.runs.iter().map(|run| history.row(run, record.fault)));
     Ok(Judgement { checks, runs: rows.collect() })
+}
+
+fn of_disks(testbed: &impl Testbed, guests: &[GuestHistory<'_>]) -> Result<Option<Check>, Failure> {
+    let mut broken = Vec::new();
+    for history in guests {
+        let Some(disk) = testbed.disk(history.guest)? else { return Ok(None) };
+        let runs = Vec::from_iter(history.runs.iter().map(|run| run.run.as_str()));
+        broken.extend(disk_fault(&disk, &runs).map(|fault| format!("the disk of {} {fault}", history.guest.name)));
+    }
+    let promise = "each run of each guest wrote to its disk, after the last record of the run before";
+    Ok(Some(check("disk", promise, broken.into_iter())))
+}
+
+/// Returns what is wrong with a disk, which must hold the records of these runs, one run after the other.
+fn disk_fault(disk: &str, runs: &[&str]) -> Option<String> {
+    let records = disk.lines().filter_map(|line| line.strip_prefix("quorumfence-log "));
+    let mut writers = Vec::from_iter(records.filter_map(|record| record.split(' ').nth(1)));
+    writers.dedup();
+    match runs.iter().position(|run| !writers.contains(run)) {
+        Some(place) => Some(format!("has no record of run {}", place + 1)),
+        None => (writers != runs).then(|| "has records of several runs in turn".into()),
+    }
 }
 
 fn of_restart(guests: &[GuestHistory<'_>], failed: &Guest, fences: usize) -> Vec<Check> {
@@ -275,5 +298,17 @@ mod tests {
         let starts = [("host2", 0, 10), ("host1", 12, 20), ("host3", 21, 30)];
         check(&starts, restarted, &["db was started 2 times"]);
         check(&starts, |history, _| Vec::from_iter(history.disturbed()), &["db ran 3 times"]);
+    }
+
+    #[test]
+    fn a_run_that_wrote_nothing_or_beside_another_breaks_the_promise_about_disks() {
+        for (writers, fault) in [
+            ("aabb", None),
+            ("aa", Some("has no record of run 2")),
+            ("abab", Some("has records of several runs in turn")),
+        ] {
+            let disk = String::from_iter(writers.chars().map(|run| format!("quorumfence-log id {run} 0 \n")));
+            assert_eq!(disk_fault(&disk, &["a", "b"]).as_deref(), fault);
+        }
     }
 }

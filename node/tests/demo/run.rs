@@ -14,11 +14,16 @@ pub(crate) struct Run {
 impl Run {
     /// Plays a lesson to its end; fails with everything that the demo said.
     pub(crate) fn of(mode: &str, profile: &str, lesson: &str) -> Self {
+        Self::on_storage("folder", mode, profile, lesson)
+    }
+
+    pub(crate) fn on_storage(storage: &str, mode: &str, profile: &str, lesson: &str) -> Self {
         // Two runs at once would share the cores, and a guest's boot takes all of them.
         let lock = File::create(std::env::temp_dir().join("quorumfence-demo-tests.lock")).unwrap();
         lock.lock().unwrap();
         let mut demo = Command::new(env!("CARGO_BIN_EXE_quorumfence"));
-        demo.args(["demo", "--json", "--profile", profile, "--lesson", lesson]).stdin(Stdio::null());
+        demo.args(["demo", "--json", "--profile", profile, "--lesson", lesson, "--storage", storage])
+            .stdin(Stdio::null());
         if mode == "embedded" {
             demo.arg("--embedded");
         }
@@ -29,6 +34,8 @@ impl Run {
         let run = Self { document: document["items"][0].clone() };
         assert_eq!(run.document["mode"], mode, "real mode needs root on Linux; the demo ran in another mode:\n{said}");
         assert_eq!(run.document["held"], true, "{said}");
+        let checks = run.document["verdict"]["checks"].as_array().unwrap();
+        assert_eq!(checks.iter().any(|check| check["id"] == "disk"), mode == "real", "{said}");
         run
     }
 

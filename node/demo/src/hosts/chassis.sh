@@ -29,13 +29,23 @@ note() {
     echo "$(date +%s%3N) $1" >>"$host_directory/record"
 }
 
+# A killed process waits for its NFS server while it closes its files, and the cable is out. It has given up its memory, and
+# with it its command line, by then.
+only_waits_for_nfs() {
+    [ "${nfs_mounts:-0}" != 0 ] || return 1
+    living=$(ip netns pids "$NETNS" | sed 's|.*|/proc/&/cmdline|' | xargs -r grep -las .)
+    # The one that remains is init's parent, which is not part of the host.
+    [ "$(echo "$living" | wc -w)" -le 1 ]
+}
+
 # A real power cut sends no FIN: the cable goes first, then everything dies at once.
 end_boot() {
     ip link set "$VETH" down 2>/dev/null
     if init_lives; then
+        nfs_mounts=$(grep -c ' - nfs4\? ' "/proc/$init/mountinfo")
         kill -KILL "$init"
         tries=0
-        while init_lives; do
+        while init_lives && ! only_waits_for_nfs; do
             tries=$((tries + 1))
             [ "$tries" -lt 500 ] || return 1
             sleep 0.01

@@ -47,10 +47,14 @@ pub struct GuestSpec {
 
 impl GuestSpec {
     pub(super) fn definition(&self, shared: &Path, log: Option<&Path>) -> String {
-        let Self { instance, name, priority } = self;
         let disk = log.map(|file| DISK.replace("@FILE@", &file.display().to_string()));
+        self.definition_with_disk(shared, &disk.unwrap_or_default())
+    }
+
+    pub(super) fn definition_with_disk(&self, shared: &Path, disk: &str) -> String {
+        let Self { instance, name, priority } = self;
         DOMAIN
-            .replace("@DISK@", &disk.unwrap_or_default())
+            .replace("@DISK@", disk)
             .replace("@NAME@", name)
             .replace("@UUID@", &instance.to_string())
             .replace("@PRIORITY@", &priority.to_string())

@@ -81,6 +81,7 @@ impl Host {
         )?;
         write(&directory.join("etc/qemu.conf"), QEMU_CONF)?;
         write(&directory.join("etc/libvirt-guests"), "ON_BOOT=start\nON_SHUTDOWN=suspend\n")?;
+        super::objects::define(&directory)?;
         let chassis = rig.join("chassis.sh");
         let bmc_address = Ipv4Addr::new(198, 18, *subnet, 1);
         let bmc = Bmc::create(&directory, &chassis, bmc_address, number, system_uuid, options)?;
