@@ -3,6 +3,8 @@
 #
 #   ./deploy/bench.sh            5 runs of each lesson on real hosts, as root
 #   ./deploy/bench.sh 9 --embedded
+#   ./deploy/bench.sh 3 storage  from a failure to the guest's first write, on each kind of storage, and the cost of checks
+#   ./deploy/bench.sh 5 storage rbd power-cut       one cell of that table
 #
 # The figures compare runs on one machine; another machine gives others.
 set -eu
@@ -13,6 +15,12 @@ case "${1:-}" in
 esac
 
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
+if [ "${1:-}" = storage ]; then
+    shift
+    "$root/deploy/packages.sh" demo >&2
+    "$root/deploy/packages.sh" storage >&2
+    exec "$root/deploy/cargo.sh" test --locked --workspace --bench storage -- "$runs" "$@"
+fi
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT INT TERM
 

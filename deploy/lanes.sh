@@ -4,7 +4,7 @@
 # The gate runs every test that no lane names. A test belongs in a lane if it is slow, waits for a real timeout, assumes
 # that a real timeout does not fire (an election's, a BMC's), or draws fresh seeds. CONTRIBUTING.md says when to run which.
 
-unoptimised_lanes="consensus fencing cli web hosts openstack processes security soak"
+unoptimised_lanes="consensus fencing cli web hosts storage openstack processes security soak"
 lanes="$unoptimised_lanes upgrade install package deploy"
 
 # Prints a filter for the tests of a binary whose names begin with one of the words.
@@ -54,6 +54,9 @@ lane_filter() {
         binaries drivers::libvirt node::rig chaos::hosts
         all_but node::guests upgrade::
         all_but node::demo_real with_the_default_timing
+        ;;
+    storage)
+        binaries node::storage
         ;;
     openstack)
         tests_of drivers hypervisor::nova::tests::sharing::

@@ -80,7 +80,14 @@ run_lanes() {
     [ -z "$filter" ] || step "tests of$names" nextest "${filter# | }"
 }
 
-build_release() {
+build_releases() {
+    QUORUMFENCE_TEST_RELEASE_0_1_0=$(./deploy/released.sh 0.1.0 any) &&
+        QUORUMFENCE_TEST_RELEASE_0_2_0=$(./deploy/released.sh 0.2.0 any) &&
+        export QUORUMFENCE_TEST_RELEASE_0_1_0 QUORUMFENCE_TEST_RELEASE_0_2_0
+}
+
+# A package needs RocksDB linked statically.
+build_packaged_release() {
     QUORUMFENCE_TEST_RELEASED=$(./deploy/released.sh) && export QUORUMFENCE_TEST_RELEASED
 }
 
@@ -106,6 +113,9 @@ with_a_fresh_seed() (
 ./deploy/packages.sh test
 if runs gate; then
     ./deploy/packages.sh lint
+fi
+if runs storage; then
+    ./deploy/packages.sh storage
 fi
 if runs fencing; then
     prepare pyghmi ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh
@@ -143,8 +153,11 @@ if runs soak; then
 fi
 
 # These come last: with an empty cache their optimised builds take most of an hour, which no other result should wait for.
-if runs upgrade deploy; then
-    step "release 0.1.0" build_release
+if runs upgrade; then
+    step "earlier releases" build_releases
+fi
+if runs deploy; then
+    step "release 0.1.0 for its package" build_packaged_release
 fi
 if runs install package deploy; then
     export QUORUMFENCE_TEST_INSTALLED="$cache/installed/bin/quorumfence"

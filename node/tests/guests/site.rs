@@ -34,7 +34,12 @@ pub(crate) fn disk(path: &str) -> String {
 /// Waits until `read` returns something that `holds`.
 #[track_caller]
 pub(crate) fn until<T: Debug>(read: impl Fn() -> T, holds: impl Fn(&T) -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
+    until_within(TIMEOUT, read, holds);
+}
+
+#[track_caller]
+pub(crate) fn until_within<T: Debug>(limit: Duration, read: impl Fn() -> T, holds: impl Fn(&T) -> bool) {
+    let deadline = Instant::now() + limit;
     loop {
         let seen = read();
         if holds(&seen) {
@@ -112,6 +117,12 @@ impl Site {
     #[track_caller]
     pub(crate) fn says(&self, line: &str, words: &str) {
         until(|| self.attempt(line).1, |said| said.contains(words));
+    }
+
+    /// Waits until `doctor` prints these words, however it wraps its lines.
+    #[track_caller]
+    pub(crate) fn doctor_says(&self, words: &str) {
+        until(|| Vec::from_iter(self.attempt("doctor").1.split_whitespace()).join(" "), |said| said.contains(words));
     }
 
     pub(crate) fn items(&self, line: &str) -> Value {

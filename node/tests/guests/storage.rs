@@ -47,6 +47,6 @@ fn a_directory_or_a_process_list_that_is_wrong_is_named_by_doctor() {
         &format!("storage_heartbeat_dirs = ['{missing}', '{full}', '{fixed}']\nprocess_list = '{list}'"),
     );
     for words in ["does not exist", "is full", "read-only", "not valid YAML"] {
-        until(|| Vec::from_iter(site.attempt("doctor").1.split_whitespace()).join(" "), |said| said.contains(words));
+        site.doctor_says(words);
     }
 }

@@ -57,20 +57,18 @@ fn a_host_whose_libvirtd_is_down_is_shown_and_is_no_target() {
 fn a_refusal_has_libvirt_s_reason_leaves_nothing_behind_and_the_next_host_is_tried() {
     let site = Site::armed();
     site.set("max_restart_attempts", "1");
-    site.run(&format!("segment set demo --shared-storage /run/san/ --shared-storage {}", site.shared("")));
+    // The folder is shared, and host2 alone cannot open the file in it.
+    let hidden = site.shared("a");
+    site.sh(2, &format!("qemu-img create -f qcow2 {hidden} 8M; mount --bind /dev/null {hidden}"));
     for host in [1, 3] {
-        site.sh(
-            host,
-            &format!("mkdir /run/san; qemu-img create -f qcow2 /run/san/a 8M; ln -s {} /run/link", site.shared("")),
-        );
+        site.sh(host, &format!("ln -s {} /run/link", site.shared("")));
     }
     site.sh(2, "mkdir /run/link; echo 'stdio_handler = \"logd\"' >>/etc/libvirt/qemu.conf; sed -i '/\"file\"/d' /etc/libvirt/qemu.conf");
     site.stop_libvirtd(2);
     site.start_libvirtd(2);
     (1..=2).for_each(|host| drop(site.sh(host, "qemu-img create -f qcow2 /run/link/b 8M")));
     site.start(3, "ballast", &guest("ballast", "").replace(">24<", ">256<"));
-    for (name, devices) in [("missing", disk("/run/san/a")), ("linked", disk("/run/link/b")), ("logged", String::new())]
-    {
+    for (name, devices) in [("missing", disk(&hidden)), ("linked", disk("/run/link/b")), ("logged", String::new())] {
         site.start(1, name, &guest(name, &devices));
     }
     site.says("instance show logged", "host2, host3");

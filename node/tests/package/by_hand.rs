@@ -15,9 +15,8 @@ fn ten_commands_take_three_hosts_from_the_package_to_a_recovered_guest() {
     let readme = std::fs::read_to_string("../README.md").expect("it is there");
     let site =
         readme.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).expect("it shows a site file");
-    let site = site
-        .replace("/var/lib/libvirt/images", "/shared")
-        .replace("name: default", "name: default, check_interval: 2s");
+    // The machines share a bind mount, which unlike NFS must be declared.
+    let site = site.replace("name: default", "name: default, check_interval: 2s, shared_storage: /shared");
     for machine in &fleet.machines {
         machine.must("dpkg --install /quorumfence.deb");
     }

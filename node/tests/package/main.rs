@@ -12,6 +12,7 @@ mod monitors;
 mod probes;
 mod site;
 mod stops;
+mod storage;
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -1,0 +1,157 @@
+//! Measures the time from a failure to the guest's next write, on each kind of storage, with default settings; and
+//! what the checks of storage cost. Needs root and `deploy/packages.sh storage`.
+//!
+//! Arguments: the number of runs, then any names of rows and columns, or `cost`. Without names it measures all.
+#![expect(clippy::unwrap_used, reason = "a benchmark that cannot go on should stop")]
+#![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
+#![expect(clippy::print_stdout, reason = "the figures are its output")]
+#![expect(dead_code, reason = "the tests use the rest of their modules")]
+
+#[path = "../tests/storage/servers.rs"]
+mod servers;
+#[path = "../tests/guests/site.rs"]
+mod site;
+#[path = "../tests/storage/writer.rs"]
+mod writer;
+
+use std::any::Any;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use quorumfence_node_demo::cluster::Cluster;
+use quorumfence_node_server::config::Profile;
+
+use self::servers::{IMAGES, emulate, is_emulated};
+use self::site::{PROGRAM, Site};
+use self::writer::{file_disk, raw_disk, writer};
+
+const STORAGES: [&str; 5] = ["rbd", "iscsi", "cephfs", "nfs4", "folder"];
+const FAILURES: [&str; 4] = ["power-cut", "hang-with-heartbeats", "hang", "guest-crash"];
+
+const RECOVERY_LIMIT: Duration = Duration::from_secs(400);
+const GUESTS: usize = 200;
+const WINDOW: Duration = Duration::from_secs(60);
+
+fn main() {
+    let arguments = Vec::from_iter(std::env::args().skip(1).filter(|word| word != "--bench"));
+    let runs: usize = arguments.first().map_or(3, |runs| runs.parse().expect("the number of runs comes first"));
+    let names = Vec::from_iter(arguments.iter().skip(1).map(String::as_str));
+    for name in &names {
+        assert!(
+            STORAGES.contains(name) || FAILURES.contains(name) || *name == "cost",
+            "choose from {STORAGES:?}, {FAILURES:?} and cost"
+        );
+    }
+    if is_emulated() {
+        return println!("seconds {}", recover(names[0], names[1]));
+    }
+    if names.is_empty() || names.contains(&"cost") {
+        cost();
+    }
+    for storage in chosen(&STORAGES, &names).into_iter().filter(|_| names != ["cost"]) {
+        // A LUN has no place for heartbeats.
+        for failure in
+            chosen(&FAILURES, &names).into_iter().filter(|failure| (storage, *failure) != ("iscsi", FAILURES[1]))
+        {
+            let mut times = Vec::from_iter((0..runs).map(|_| measure(storage, failure)));
+            times.sort_by(f64::total_cmp);
+            println!("{storage:<7} {failure:<21} median {:.1} s of {times:.1?}", times[runs / 2]);
+        }
+    }
+}
+
+fn chosen(all: &[&'static str], names: &[&str]) -> Vec<&'static str> {
+    let named = Vec::from_iter(all.iter().copied().filter(|name| names.contains(name)));
+    if named.is_empty() { all.into() } else { named }
+}
+
+fn measure(storage: &str, failure: &str) -> f64 {
+    if storage != "nfs4" {
+        return recover(storage, failure);
+    }
+    let said = emulate(&format!("1 {storage} {failure}"), &[]);
+    said.lines().find_map(|line| line.strip_prefix("seconds ")).unwrap().trim().parse().unwrap()
+}
+
+/// Returns the server, a disk on it, and the place for heartbeats.
+fn provide(site: &Site, storage: &str) -> (Box<dyn Any>, String, String) {
+    let file = file_disk(&format!("{IMAGES}/vms/db"));
+    let beats = format!("{IMAGES}/beats");
+    match storage {
+        "rbd" => {
+            let ceph = site.ceph();
+            let disk = site.rbd_disk(&ceph, "db");
+            (Box::new(ceph), disk, "rados:vms".into())
+        }
+        "iscsi" => {
+            let (target, disk) = site.iscsi();
+            (Box::new(target), disk, "off".into())
+        }
+        "cephfs" => (Box::new(site.cephfs()), file, beats),
+        "nfs4" => {
+            site.nfs("4.2");
+            (Box::new(()), file, beats)
+        }
+        _ => (Box::new(()), file_disk(&site.image("vms/db")), site.shared("vms")),
+    }
+}
+
+fn recover(storage: &str, failure: &str) -> f64 {
+    let site = Site(Cluster::open_unarmed(PROGRAM.as_ref(), Profile::Default).unwrap());
+    site.arm();
+    let (_server, disk, heartbeats) = provide(&site, storage);
+    site.start_writer("db", &disk);
+    if failure == "hang-with-heartbeats" {
+        site.run(&format!("segment set demo --storage-heartbeat {heartbeats}"));
+    }
+    sleep(Duration::from_secs(8));
+    let began = Instant::now();
+    match failure {
+        "power-cut" => site.host(2).power_off().unwrap(),
+        "guest-crash" => drop(site.sh(2, "kill -KILL $(cat /run/libvirt/qemu/db.pid)")),
+        // To all others, a host without its cable is one whose kernel hangs.
+        _ => site.host(2).isolate().unwrap(),
+    }
+    while !(1..=3).any(|host| site.output(host, "db").contains('2')) {
+        assert!(began.elapsed() < RECOVERY_LIMIT, "the guest does not write again");
+        sleep(Duration::from_millis(20));
+    }
+    began.elapsed().as_secs_f64()
+}
+
+/// host3 checks the same stores as the guests' own host, and has nothing else to do.
+fn cost() {
+    let site = Site::armed();
+    let ceph = site.ceph();
+    let idle = load(&site);
+    site.declare("/dev/san");
+    for host in 1..=3 {
+        site.sh(host, &format!("mkdir /dev/san; for number in $(seq {GUESTS}); do mknod /dev/san/$number b 7 0; done"));
+    }
+    let rbd = site.rbd_disk(&ceph, "db");
+    for number in 1..=GUESTS {
+        let lun = raw_disk("block", &format!("dev='/dev/san/{number}'>")).replace("vda", "vdb");
+        site.define(2, &writer(&format!("vm{number}"), &(lun + &rbd.replace("vms/db", &format!("vms/{number}")))));
+    }
+    site.doctor_says(&format!("{} shared store", GUESTS + 1));
+    sleep(Duration::from_secs(15));
+    let applied = site.items("status")[0]["applied"].as_u64().unwrap();
+    println!("checks for {GUESTS} guests with an RBD image and a LUN each: {:.2} % of a core", load(&site) - idle);
+    println!("log entries meanwhile: {}", site.items("status")[0]["applied"].as_u64().unwrap() - applied);
+}
+
+/// Returns the percentage of a core that host3's agent and its children take.
+fn load(site: &Site) -> f64 {
+    let before = ticks(site);
+    sleep(WINDOW);
+    // A tick is a hundredth of a second.
+    f64::from(ticks(site) - before) / WINDOW.as_secs_f64()
+}
+
+fn ticks(site: &Site) -> u32 {
+    let agent = std::fs::read_to_string(site.host(3).directory().join("command.pid")).unwrap();
+    let processes = site.sh(3, "cat /proc/[0-9]*/stat || true");
+    let rows = processes.lines().map(|line| Vec::from_iter(line.split(' ')));
+    let ours = rows.filter(|row| [row[0], row[3]].contains(&agent.trim()));
+    ours.map(|row| row[13..17].iter().map(|time| time.parse::<u32>().unwrap()).sum::<u32>()).sum()
+}

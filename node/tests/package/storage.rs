@@ -1,0 +1,84 @@
+//! Storage checks, RADOS heartbeats and the removal of locks under the shipped unit, as the agent's own user.
+
+use crate::fleet::{Fleet, PASSWORD};
+use crate::{Machine, package};
+
+const CEPH: &str = "export CEPH_CONF=/ceph/ceph.conf";
+const DOCTOR: &str = "quorumfence doctor | tr -s '\\n ' ' '";
+
+fn define(machine: &Machine, name: &str, disk: &str) {
+    let xml = format!(
+        "<domain type='qemu'><name>{name}</name><memory unit='MiB'>24</memory><os><type machine='q35'>hvm</type></os>\
+         <devices>{disk}<target dev='vda'/></disk></devices>\
+         <metadata><qf:vm xmlns:qf='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata></domain>"
+    );
+    machine.must(&format!("echo \"{xml}\" | virsh define /dev/stdin"));
+}
+
+/// Returns an armed fleet whose third machine has the controller and Ceph, with the writing guest's image `web`.
+fn fleet_on_ceph() -> Fleet {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let mut fleet = Fleet::boot(&package(built.path()));
+    for (name, text) in
+        [("ceph.sh", include_str!("../../demo/src/hosts/ceph.sh")), ("writer.s", include_str!("../storage/writer.s"))]
+    {
+        fleet.host(3).must(&format!("cat >/{name} <<'FILE'\n{text}FILE"));
+    }
+    fleet.host(3).must("mkdir /ceph && systemd-run sh -c 'sleep 900 | sh /ceph.sh /ceph 192.0.2.3 >/ready'");
+    fleet.machines[2].until_prints("cat /ready", "ready");
+    let third = fleet.host(3);
+    third.must("as --32 /writer.s -o /web && objcopy -O binary -j .text /web && truncate -s 4M /web");
+    third.must(&format!("{CEPH}; rbd import /web vms/web && ceph auth get-key client.libvirt >/shared/key"));
+    for machine in &fleet.machines {
+        machine.must("dpkg --install /quorumfence.deb");
+        machine.must(
+            "echo \"<secret><usage type='ceph'><name>key</name></usage></secret>\" | virsh secret-define /dev/stdin",
+        );
+        machine.must("virsh secret-set-value $(virsh --quiet secret-list | cut -d' ' -f2) --file /shared/key");
+    }
+    third.must(
+        "quorumfence cluster init --name lab --advertise 192.0.2.3:7420 && systemctl start quorumfence-controller",
+    );
+    third.must(
+        "quorumfence segment create default --shared-storage /dev/san --shared-storage /shared --shared-storage /tmp",
+    );
+    for number in 1..=3 {
+        fleet.host(number).start_agent(&format!("host{number}"), third, "192.0.2.3", "qemu:///system");
+        third.must(&format!(
+            "echo {PASSWORD} | quorumfence host enrol host{number} --segment default --bmc 192.0.2.10{number} --user admin \
+             --password-file - --wait"
+        ));
+    }
+    third.must("quorumfence arm --reason tested --despite 'the controller runs on a host'");
+    fleet
+}
+
+#[test]
+fn the_packaged_agent_checks_each_kind_of_store_and_recovers_a_guest_on_ceph() {
+    let mut fleet = fleet_on_ceph();
+    let first = fleet.host(1);
+    let rbd = "<disk type='network'><driver type='raw' cache='none'/><auth username='libvirt'><secret type='ceph' usage='key'/></auth>\
+               <source protocol='rbd' name='vms/web'><host name='192.0.2.3'/></source>";
+    define(first, "web", rbd);
+    define(first, "lun", "<disk type='block'><source dev='/dev/san/a'/>");
+    define(first, "private", "<disk><source file='/shared/closed/a'/>");
+    define(first, "hidden", "<disk><source file='/tmp/a'/>");
+    first.must("mkdir -m 700 /shared/closed && mkdir /dev/san && mknod /dev/san/a b 7 250 && virsh start web");
+
+    let third = &mut fleet.machines[2];
+    third.must("quorumfence segment set default --storage-heartbeat rados:vms");
+    third.until_prints(DOCTOR, "2 hosts send network and storage heartbeats over one link");
+    third.until_prints(DOCTOR, "host1 cannot check the device /dev/san/a: it has no WWID");
+    third.until_prints(DOCTOR, "host2 lacks the device /dev/san/a");
+    third.until_prints(DOCTOR, "cannot check the folder /tmp: the agent's sandbox hides it");
+    third.until("Ceph and the closed folder pass", |machine| {
+        let said = machine.must(DOCTOR);
+        !said.contains("Ceph pool") && !said.contains("/shared/closed")
+    });
+    let boots = format!("{CEPH}; rbd export --no-progress vms/web - | od --address-radix n --format u1 -j 512 -N 1");
+    third.until_prints(&boots, "1");
+
+    fleet.crash("host2");
+    fleet.machines[2].until_prints(&boots, "2");
+    fleet.machines[1].until_prints("journalctl --unit quorumfence-agent", "locks=1");
+}
