@@ -123,6 +123,11 @@ pub(super) fn store(program: &Path, archive: &Path) {
     write(&lab.path("policy.toml"), &lab.must(&words("settings export")));
     lab.stop(controller);
     lab.stop(agent1);
+    // From 0.2.0 on `data_dir` is absolute, and whoever moves a directory corrects it.
+    for file in ["c1/controller.toml", "host1/agent.toml", "host2/agent.toml"] {
+        let text = std::fs::read_to_string(lab.path(file)).expect("the program wrote it");
+        write(&lab.path(file), &text.replace(&lab.path("").display().to_string(), ""));
+    }
     let stored = words("c1 host1 host2 operator.toml cluster.backup audit.jsonl policy.toml");
     tar(&lab, "--create", archive, &stored);
 }
