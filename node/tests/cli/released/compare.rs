@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use serde_json::{Value, json};
 
 /// Keys whose values may change: wording, the build's version, and what depends on the moment. They keep their shape.
-const VOLATILE: [&str; 12] = [
+const VOLATILE: [&str; 13] = [
     "message",
     "reasons",
     "version",
@@ -14,6 +14,7 @@ const VOLATILE: [&str; 12] = [
     "readiness",
     "votes",
     "leftMs",
+    "problems",
     "leaseLeftMs",
     "heartbeatAgeMs",
     "connected",
@@ -23,7 +24,7 @@ const VOLATILE: [&str; 12] = [
 /// The same for the outputs whose name begins so.
 const VOLATILE_IN: [(&str, &[&str]); 7] = [
     ("config show", &["from"]),
-    ("status", &["term", "applied", "matched", "behind", "digest"]),
+    ("status", &["term", "applied", "matched", "behind", "digest", "hostProblems", "needsPerson"]),
     ("cluster status", &["term", "applied", "behind", "health"]),
     ("member list", &["matched", "behind"]),
     ("audit verify audit.jsonl", &["last", "until", "link", "finding"]),
