@@ -102,6 +102,8 @@ fn rolling_upgrade(release: &str) {
     let events = lab.must(&words("event list"));
     let count = |words: &str| events.matches(words).count();
     assert_eq!((count(" decided, token "), count(&format!("host host2 fenced, token #{token}"))), (1, 1), "{events}");
-    assert_eq!(count("start vm2 ordered") + count(&format!("start {} ordered", guest(2))), 1, "{events}");
+    // 0.1.0 prints the UUID of a guest, and later releases its name too.
+    let orders = count(&format!("start {} ordered", guest(2))) + count(&format!("start vm2 ({}) ordered", guest(2)));
+    assert_eq!(orders, 1, "{events}");
     load.check(&lab);
 }
