@@ -8,6 +8,9 @@ pub const STORAGE_INTERVAL: Millis = Millis(2000);
 /// A longer gap between two readings means that the witness's own storage stalled, which says nothing about the peer.
 const GAP_MAX: Millis = STORAGE_INTERVAL.times(2);
 
+/// After an outage, a peer may be back this much later than its witness: a login to Ceph can take 10 s to fail.
+const RECONNECT: Millis = Millis(10_000);
+
 /// The content of a heartbeat file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stamp {
@@ -53,6 +56,12 @@ impl PeerWatch {
         }
     }
 
+    /// Returns the watch of a witness whose own storage had failed, and has worked again since `back`.
+    #[must_use]
+    pub fn after_outage(self, back: Millis) -> Self {
+        Self { unchanged_since: self.unchanged_since.max(back + RECONNECT), ..self }
+    }
+
     /// Combines the watches of a peer in all directories: a write to any of them counts.
     pub fn reading<'a>(host: &HostId, watches: impl Iterator<Item = &'a Self>, now: Millis) -> Option<PeerReading> {
         let watches: Vec<&Self> = watches.collect();
@@ -81,6 +90,18 @@ mod tests {
         });
         let reading = PeerWatch::reading(&"a".parse().unwrap(), watch.iter(), Millis(now * 1000)).unwrap();
         (reading.wrote_within.map(|age| age.0 / 1000), reading.stopped_for.0 / 1000)
+    }
+
+    #[test]
+    fn after_an_outage_a_peer_gets_time_to_log_in_again() {
+        let stamp = Stamp { boot: BootId([1; 16]), counter: 1 };
+        let mut watch = None;
+        let stopped = [30, 34, 38, 42].map(|second| {
+            let at = Millis(second * 1000);
+            watch = Some(PeerWatch::after(watch, stamp, at, at).after_outage(Millis(30_000)));
+            PeerWatch::reading(&"a".parse().unwrap(), watch.iter(), at).unwrap().stopped_for.0
+        });
+        assert_eq!(stopped, [0, 0, 0, 2000]);
     }
 
     #[test]

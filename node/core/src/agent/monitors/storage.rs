@@ -116,7 +116,9 @@ pub(super) async fn watch_link<E: AgentEnvironment>(shared: &Shared<E>, director
 
 /// Serves one directory. Never returns.
 pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, directory: &dyn HeartbeatDirectory) {
-    let (path, mut failing_since) = (directory.path(), None);
+    let path = directory.path();
+    let mut failing_since = None;
+    let mut back_since = None;
     loop {
         let began = shared.clock.now();
         let wanted = {
@@ -136,12 +138,15 @@ pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, directory: &dyn
         let ended = shared.clock.now();
         match result {
             Ok(stamps) => {
-                failing_since = None;
+                if failing_since.take().is_some() {
+                    back_since = Some(ended);
+                }
                 for (host, peer) in &mut shared.findings().storage.peers {
                     // A read that is late leaves the watch as it is, so that its result can still show a write.
                     let Some(stamp) = stamps.get(host) else { continue };
                     let before = peer.watches.get(path).copied();
-                    peer.watches.insert(path.into(), PeerWatch::after(before, *stamp, began, ended));
+                    let watch = PeerWatch::after(before, *stamp, began, ended);
+                    peer.watches.insert(path.into(), back_since.map_or(watch, |back| watch.after_outage(back)));
                 }
                 set_status(shared, path, None, false);
             }
