@@ -34,9 +34,6 @@ const LOGIN_LIFE: Duration = Duration::from_secs(300);
 /// The same while there is only a warning, which an operator may be resolving or may live with.
 const LOGIN_REVIEW: Duration = Duration::from_secs(60);
 
-/// The same while the pool cannot be used.
-const LOGIN_RETRY: Duration = Duration::from_secs(10);
-
 /// The source of Ceph keys.
 #[async_trait]
 pub(crate) trait Keys: Debug + Send + Sync {
@@ -99,7 +96,8 @@ impl LastCheck {
         let life = match self.reading.status {
             StoreStatus::Reached if self.reading.problem.is_empty() => LOGIN_LIFE,
             StoreStatus::Reached | StoreStatus::ReadOnly | StoreStatus::Unchecked => LOGIN_REVIEW,
-            StoreStatus::Missing | StoreStatus::Failed => LOGIN_RETRY,
+            // Two failures in a row raise an alert, so each must be a check of its own.
+            StoreStatus::Missing | StoreStatus::Failed => return None,
         };
         if self.logged_in.elapsed() >= life {
             return None;
