@@ -93,14 +93,14 @@ struct DriverState {
     autostarts: BTreeSet<InstanceId>,
 }
 
-/// The starts that are under way, each with whether it may resume a saved image.
+/// The starts that are under way, each with whether it may resume a saved image; `None` until its storage has passed.
 #[derive(Debug, Clone, Default)]
-pub struct Starts(Arc<Mutex<BTreeMap<InstanceId, bool>>>);
+pub struct Starts(Arc<Mutex<BTreeMap<InstanceId, Option<bool>>>>);
 
 impl Starts {
     /// Returns whether the driver's own start of a guest may resume a saved image; `None` if it is not starting the guest.
     pub fn resumes(&self, instance: InstanceId) -> Option<bool> {
-        lock(&self.0).get(&instance).copied()
+        lock(&self.0).get(&instance).copied().flatten()
     }
 }
 
@@ -166,7 +166,7 @@ impl Libvirt {
     }
 
     fn start_of(&self, instance: InstanceId, definition: String, plan: StartPlan) -> Start {
-        Start { instance, definition, plan, files: self.files.clone(), obstacle: None }
+        Start { instance, definition, plan, files: self.files.clone(), obstacle: None, refreshes_pools: true }
     }
 
     /// Runs `order` on its own thread and waits until the deadline. A change is sent within `send_within` or not at
@@ -349,12 +349,17 @@ struct StartInFlight {
 
 impl StartInFlight {
     /// Returns `None` while another start of the instance is under way.
-    fn take(starting: &Starts, instance: InstanceId, resumes: bool) -> Option<Self> {
+    fn take(starting: &Starts, instance: InstanceId) -> Option<Self> {
         let mut under_way = lock(&starting.0);
         (!under_way.contains_key(&instance)).then(|| {
-            under_way.insert(instance, resumes);
+            under_way.insert(instance, None);
             Self { starting: starting.clone(), instance }
         })
+    }
+
+    /// Lets the start guard pass the instance. The guard cannot tell whose start it sees, so this comes last.
+    fn open_guard(&self, resumes: bool) {
+        lock(&self.starting.0).insert(self.instance, Some(resumes));
     }
 }
 

@@ -35,6 +35,8 @@ struct Attempt {
     /// Why libvirt failed it, perhaps long after its caller had stopped waiting.
     refusal: Option<String>,
     is_locked: bool,
+    /// Its order ran out before it was sent.
+    was_late: bool,
 }
 
 impl Attempts {
@@ -47,7 +49,14 @@ impl Attempts {
     fn resume(&mut self, instance: InstanceId, token: Option<Token>) -> Attempt {
         self.0.retain(|_, last| last.updated.elapsed() < if last.token.is_some() { FORGET_AFTER } else { FRESH });
         let last = self.0.get(&instance).filter(|last| last.token == token).cloned();
-        last.unwrap_or(Attempt { token, updated: Instant::now(), prepared: None, refusal: None, is_locked: false })
+        last.unwrap_or(Attempt {
+            token,
+            updated: Instant::now(),
+            prepared: None,
+            refusal: None,
+            is_locked: false,
+            was_late: false,
+        })
     }
 }
 
@@ -55,6 +64,7 @@ impl Attempt {
     /// Notes libvirt's result, and returns the one to give.
     fn finish(&mut self, result: Result<InstanceState, Failure>, may_wait: bool) -> Result<InstanceState, Failure> {
         self.updated = Instant::now();
+        self.was_late = matches!(result, Err(Failure::Late));
         match &result {
             // Every other host would meet the same lock, so the recovery waits here.
             Err(Failure::Refused(reason)) if may_wait && is_lock_conflict(reason) => {
@@ -89,7 +99,7 @@ impl Libvirt {
         let instance = start.instance;
         // An abandoned start may still take effect. Until that call returns, the failure of a second start proves
         // nothing.
-        let Some(in_flight) = StartInFlight::take(&self.starting, instance, start.plan.resumes) else {
+        let Some(in_flight) = StartInFlight::take(&self.starting, instance) else {
             return Outcome::Unknown(Doubt::Busy);
         };
         let mut attempt = lock(&self.seen).attempts.resume(instance, token);
@@ -100,12 +110,17 @@ impl Libvirt {
             return Outcome::Unknown(Doubt::Timeout);
         };
         start.obstacle = obstacle;
+        // A slow refresh that does not find the volume would make every attempt late.
+        start.refreshes_pools = !attempt.was_late;
         // Older cluster versions name no stores, and could neither show a wait for a lock nor end it.
         let may_wait = token.is_some() && !start.plan.conditions.stores.is_empty();
         let seen = Arc::clone(&self.seen);
         let spent = began.elapsed();
         let call =
             self.change(instance, deadline.saturating_sub(spent), send_within.saturating_sub(spent), move |session| {
+                if start.obstacle.is_none() {
+                    in_flight.open_guard(start.plan.resumes);
+                }
                 let result = attempt.finish(start.run(session), may_wait);
                 // Noted first, so that the next attempt finds it.
                 lock(&seen).attempts.0.insert(instance, attempt);
@@ -138,5 +153,22 @@ impl Libvirt {
         };
         attempt.prepared = prepared.is_ok().then(Instant::now);
         prepared.err().map(|objection| format!("the host {objection}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Starts;
+    use super::*;
+
+    #[test]
+    fn a_start_that_still_checks_its_storage_excludes_others_and_keeps_the_guard_closed() {
+        let starts = Starts::default();
+        let guest = InstanceId([1; 16]);
+        let first = StartInFlight::take(&starts, guest).unwrap();
+        assert!(StartInFlight::take(&starts, guest).is_none());
+        assert_eq!(starts.resumes(guest), None);
+        first.open_guard(false);
+        assert_eq!(starts.resumes(guest), Some(false));
     }
 }

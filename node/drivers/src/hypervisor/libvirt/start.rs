@@ -29,6 +29,7 @@ pub(super) struct Start {
     pub(super) files: Option<GuardFiles>,
     /// Why it is refused unless the guest runs already.
     pub(super) obstacle: Option<String>,
+    pub(super) refreshes_pools: bool,
 }
 
 /// How to take back the definition of a start that was refused.
@@ -98,11 +99,11 @@ impl Start {
         if let Some(guest) = present.as_ref().filter(|_| self.plan.keeps_definition) {
             let own = inactive_definition(guest)?;
             self.check_mounts(session.connect(), &own)?;
-            pools::discover_volumes(session.connect(), &own);
+            self.discover_volumes(session.connect(), &own);
             return self.boot(session, guest);
         }
         self.check(session.connect())?;
-        pools::discover_volumes(session.connect(), &self.definition);
+        self.discover_volumes(session.connect(), &self.definition);
         let before = match &present {
             None if !self.plan.persistent && !needs::has_managed_state(&self.definition) => {
                 return Ok(session.before_deadline()?.create_domain_xml(&self.definition, 0).map(drop)?);
@@ -123,6 +124,12 @@ impl Start {
         let guest = session.before_deadline()?.define_domain_xml(&self.definition)?;
         *undo = before;
         self.boot(session, &guest)
+    }
+
+    fn discover_volumes(&self, connect: &Connect, definition: &str) {
+        if self.refreshes_pools {
+            pools::discover_volumes(connect, definition);
+        }
     }
 
     /// Refuses a definition that is not this guest's, or whose disks would be other files here than on its owner.
