@@ -38,6 +38,9 @@ fn another_lun_of_the_same_name_and_a_missing_one_are_named_and_never_used() {
     site.start_writer("db", &raw_disk("block", &format!("dev='{path}'>")));
     site.doctor_says("host1 does not see the same device /dev/mapper/mpatha");
     site.doctor_says("host3 lacks the device /dev/mapper/mpatha");
+    // The guest still has its own LUN open.
+    other.present(&site, 2, path);
+    site.says("status", "host2 does not see the same device");
     site.kill(2);
     site.says("event list", "0 started, 1 parked");
     own.present(&site, 3, path);
@@ -48,6 +51,11 @@ fn another_lun_of_the_same_name_and_a_missing_one_are_named_and_never_used() {
     site.run("instance stop db --force");
     other.present(&site, 3, path);
     has(&site.attempt("instance start db").1, "does not see the same device");
+
+    // A start by hand says that the change was meant.
+    site.sh(3, "virsh start db");
+    site.writes(3, "db", '1');
+    site.says("instance show db", "host1");
 }
 
 #[test]

@@ -186,7 +186,6 @@ pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newl
 
 /// Takes what an owner's report says besides its rows.
 pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &AgentReport) -> Vec<Event> {
-    storage::record_identities(state, host);
     for id in definedness_changes(state, host, report) {
         let Some(row) = state.instances.get_mut(&id) else { continue };
         row.tracking.undefined = !row.tracking.undefined;

@@ -257,6 +257,7 @@ pub(super) fn inventory(
     if may_own {
         events.extend(follow_migrations(state, at, host, report, &running_before));
         end_missing(state, host, report, &running_before);
+        guest::storage::record_identities(state, host, before);
         events.extend(guest::reported(state, at, host, report));
     }
     events

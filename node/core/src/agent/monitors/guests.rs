@@ -72,7 +72,7 @@ async fn check<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks, id
     let mut found = shared.findings();
     // A guest that waits for lost storage would not start again.
     let is_storage_lost =
-        found.storage.directories.values().any(|lost| !lost.is_empty()) || found.stores.is_own_store_failing();
+        found.storage.directories.values().any(|lost| !lost.is_empty()) || found.stores.is_failing_for(id);
     if let Some(watch) = found.guests.watches.get_mut(&id) {
         let was_hung = watch.is_hung(checks.threshold);
         watch.observe(if is_storage_lost && matches!(pulse, Pulse::Silent { .. }) { Pulse::Skipped } else { pulse });

@@ -4,9 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use quorumfence_drivers::order::{Domain, StorageAccess};
-use quorumfence_machine::{HeartbeatStore, Millis, STORES_MAX, SegmentStorage, Store, StoreReading, StoreStatus};
+use quorumfence_machine::{
+    GuestFile, HeartbeatStore, InstanceId, InstanceState, Millis, STORES_MAX, SegmentStorage, Store, StoreReading,
+    StoreStatus,
+};
 use quorumfence_raft::{Clock, Runtime};
 
 use super::Shared;
@@ -26,6 +30,8 @@ const FIRST_READING_POLL: Duration = Duration::from_millis(10);
 pub(super) struct Findings {
     /// The stores of the guests that are defined here.
     own: BTreeSet<Store>,
+    /// The stores of each guest that runs here.
+    in_use: BTreeMap<InstanceId, BTreeSet<Store>>,
     pub(super) readings: BTreeMap<Store, StoreReading>,
     /// The stores whose last check failed.
     failing: BTreeSet<Store>,
@@ -34,9 +40,22 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// Returns whether a guest here may be waiting for its storage.
-    pub(super) fn is_own_store_failing(&self) -> bool {
-        !self.failing.is_disjoint(&self.own)
+    /// Returns whether a guest may be waiting for its storage.
+    pub(super) fn is_failing_for(&self, guest: InstanceId) -> bool {
+        self.in_use.get(&guest).is_some_and(|stores| !stores.is_disjoint(&self.failing))
+    }
+
+    /// Notes which guests run, and returns the folders and devices of those that did not before.
+    fn newly_opened(&mut self, domains: &[Domain]) -> BTreeSet<Store> {
+        let before = std::mem::take(&mut self.in_use);
+        let mut opened = BTreeSet::new();
+        for domain in domains.iter().filter(|domain| domain.state == InstanceState::Running) {
+            self.in_use.insert(domain.instance, domain.details.stores().collect());
+            if !before.contains_key(&domain.instance) {
+                opened.extend(domain.details.files.iter().filter_map(GuestFile::store));
+            }
+        }
+        opened
     }
 
     /// Takes the result of a check, and returns whether the report changes.
@@ -75,19 +94,29 @@ impl Findings {
 /// Takes an inventory. It waits briefly for new stores, so that the log learns of a guest and of the identity of its
 /// storage in one entry: the host may die before the next.
 pub(in crate::agent) async fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains: &[Domain]) {
-    if shared.monitors.storage.is_none() {
-        return;
-    }
+    let Some(access) = &shared.monitors.storage else { return };
     let own: BTreeSet<Store> = domains.iter().flat_map(|domain| domain.details.stores()).collect();
     let before = std::mem::replace(&mut shared.findings().stores.own, own.clone());
     if own != before {
         shared.guests.stores_changed.notify_one();
     }
     let until = shared.clock.now() + FIRST_READING_WAIT;
+    let opened = shared.findings().stores.newly_opened(domains);
+    let checks = opened.intersection(&before).map(|store| check_again(shared, &**access, store));
+    // A store that does not answer keeps its last reading.
+    let _ = E::Runtime::timeout(FIRST_READING_WAIT.into(), join_all(checks)).await;
     for store in own.difference(&before) {
         while !shared.findings().stores.readings.contains_key(store) && shared.clock.now() < until {
             E::Runtime::sleep(FIRST_READING_POLL).await;
         }
+    }
+}
+
+/// A guest is bound to the identities that are reported with its start, and a path may have changed just before.
+async fn check_again<E: AgentEnvironment>(shared: &Shared<E>, access: &dyn StorageAccess, store: &Store) {
+    let reading = access.check(store).await;
+    if reading.status != StoreStatus::Failed {
+        shared.findings().stores.record(store.clone(), reading);
     }
 }
 
@@ -166,6 +195,15 @@ mod tests {
         let readings = [&works, &works, &fails, &works, &fails, &fails, &fails, &works];
         let reported = readings.map(|reading| findings.record(device(1), reading.clone()));
         assert_eq!(reported, [true, false, false, false, false, true, false, true]);
+    }
+
+    #[test]
+    fn a_failing_store_excuses_only_the_guests_that_use_it() {
+        let guests = [InstanceId([1; 16]), InstanceId([2; 16])];
+        let in_use = [(guests[0], [device(1)].into()), (guests[1], [device(2)].into())].into();
+        let mut findings = Findings { in_use, ..Findings::default() };
+        findings.record(device(1), StoreReading::with_problem(StoreStatus::Failed, "why"));
+        assert_eq!(guests.map(|guest| findings.is_failing_for(guest)), [true, false]);
     }
 
     #[test]

@@ -103,14 +103,20 @@ impl State {
     }
 }
 
-/// Records the identities of the stores on which a host runs its guests.
-pub(super) fn record_identities(state: &mut State, host: &HostId) {
+/// Records the identities of the stores on which a host has started its guests.
+///
+/// They hold until the guest's next start: QEMU keeps a disk open even if its path comes to lead elsewhere.
+pub(in crate::state) fn record_identities(state: &mut State, host: &HostId, before: Option<&AgentFacts>) {
     let Some(facts) = state.host(host).and_then(|host| host.agent.as_ref()) else { return };
     let mut changed = Vec::new();
     for guest in state.instances_of(host).filter(|guest| guest.recovery.is_none() && facts.runs(&guest.id)) {
         let Some((details, report)) = guest.details.as_ref().zip(facts.storage()) else { continue };
         let known = &*guest.tracking.stores;
+        let was_running = before.is_some_and(|before| before.boot == facts.boot && before.runs(&guest.id));
         let identities = details.stores().filter_map(|store| {
+            if let Some(identity) = known.of(&store).filter(|_| was_running) {
+                return Some((store, identity.clone()));
+            }
             // A store that does not answer is still the same store.
             let reading = report
                 .stores

@@ -86,10 +86,11 @@ fn a_guest_goes_only_where_its_storage_is_the_same_or_cannot_be_checked() {
 }
 
 #[test]
-fn only_a_running_guest_takes_a_new_identity() {
+fn a_guest_takes_a_new_identity_only_when_it_starts() {
     let mut rig = site_with([reading("a", ""), reading("a", ""), reading("a", "")]);
     for (state, found, expected) in [
         (InstanceState::Running, StoreReading::with_problem(StoreStatus::Failed, "why"), "a"),
+        (InstanceState::Running, reading("b", ""), "a"),
         (InstanceState::Stopped, reading("b", ""), "a"),
         (InstanceState::Running, reading("b", ""), "b"),
     ] {
