@@ -104,7 +104,7 @@ pub(in crate::agent) async fn listed<E: AgentEnvironment>(shared: &Shared<E>, do
     let opened = shared.findings().stores.newly_opened(domains);
     let checks = opened.intersection(&before).map(|store| check_again(shared, &**access, store));
     // A store that does not answer keeps its last reading.
-    let _ = E::Runtime::timeout(FIRST_READING_WAIT.into(), join_all(checks)).await;
+    drop(E::Runtime::timeout(FIRST_READING_WAIT.into(), join_all(checks)).await);
     for store in own.difference(&before) {
         while !shared.findings().stores.readings.contains_key(store) && shared.clock.now() < until {
             E::Runtime::sleep(FIRST_READING_POLL).await;
