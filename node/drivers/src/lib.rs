@@ -12,3 +12,5 @@ mod route;
 pub mod secret;
 mod single_flight;
 pub mod store;
+pub mod tls;
+mod yaml;

@@ -3,14 +3,14 @@
 //! The first connection is unverified and only fetches the server's chain. If a CA in it has the token's hash, a
 //! second connection trusts that CA alone.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use quorumfence_drivers::tls::{CertificateCheck, Presented, client_with};
 use quorumfence_machine::ControllerId;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::RootCertStore;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::ClientTlsConfig;
@@ -105,14 +105,7 @@ pub async fn fetch_authority(address: &str, expected: Fingerprint, limit: Durati
 }
 
 async fn fetch_chain(address: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let recorder = Arc::new(ChainRecorder { seen: Mutex::default(), provider: provider.clone() });
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("the provider has cipher suites for both versions of TLS")
-        .dangerous()
-        .with_custom_certificate_verifier(recorder.clone())
-        .with_no_client_auth();
+    let mut config = client_with(Arc::new(AnyChain)).with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
 
     let unreachable = |source| Error::Unreachable { address: address.into(), source };
@@ -120,9 +113,8 @@ async fn fetch_chain(address: &str) -> Result<Vec<CertificateDer<'static>>, Erro
     let socket = TcpStream::connect(address).await.map_err(unreachable)?;
     // The name is not verified; only the chain matters.
     let any_name = ServerName::try_from("controller").expect("it is a DNS name");
-    TlsConnector::from(Arc::new(config)).connect(any_name, socket).await.map_err(handshake)?;
-    let seen = recorder.seen.lock().unwrap_or_else(PoisonError::into_inner);
-    Ok(seen.clone())
+    let stream = TlsConnector::from(Arc::new(config)).connect(any_name, socket).await.map_err(handshake)?;
+    Ok(stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec())
 }
 
 fn compare(address: &str, chain: &[CertificateDer<'static>], expected: Fingerprint) -> Result<Pinned, Error> {
@@ -142,46 +134,12 @@ fn compare(address: &str, chain: &[CertificateDer<'static>], expected: Fingerpri
     Ok(Pinned { authority: expected, controller, anchor })
 }
 
-/// Accepts and records every chain. MUST NOT be used for a connection that sends data.
+/// Accepts every chain. MUST NOT be used for a connection that sends data.
 #[derive(Debug)]
-struct ChainRecorder {
-    seen: Mutex<Vec<CertificateDer<'static>>>,
-    provider: Arc<CryptoProvider>,
-}
+struct AnyChain;
 
-impl ServerCertVerifier for ChainRecorder {
-    fn verify_server_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let chain = std::iter::once(leaf).chain(others).map(|certificate| certificate.clone().into_owned());
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = chain.collect();
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+impl CertificateCheck for AnyChain {
+    fn check(&self, _: Presented<'_>) -> Result<(), rustls::Error> {
+        Ok(())
     }
 }

@@ -3,42 +3,66 @@
 use std::fmt::Write;
 
 use serde::Serialize;
-use yaml_rust2::{Yaml, YamlEmitter, YamlLoader};
+use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle};
+
+/// Words that some parsers read as something else than text, in lower case.
+const KEYWORDS: [&str; 12] = ["true", "false", "null", "y", "n", "yes", "no", "on", "off", "nan", "inf", "infinity"];
+
+/// A value as it is written.
+enum Block {
+    /// It follows its key on the same line.
+    Inline(String),
+    Lines(String),
+}
 
 /// Returns `value` as one YAML document, without a `---` marker.
 pub fn to_string(value: &impl Serialize) -> String {
-    // JSON is valid YAML. Loading its text keeps the order of keys, which `serde_json::Value` would sort.
+    // JSON is valid YAML. Parsing its text keeps the order of keys, which `serde_json::Value` would sort.
     let json = to_json(value);
-    let Some(document) = YamlLoader::load_from_str(&json).ok().and_then(|mut documents| documents.pop()) else {
-        // The loader rejects duplicate keys, which `#[serde(flatten)]` can produce.
-        return json + "\n";
-    };
-    let mut text = String::new();
-    YamlEmitter::new(&mut text).dump(&portable(document)).expect("writing to a string cannot fail");
-    format!("{}\n", text.strip_prefix("---\n").unwrap_or(&text))
-}
-
-/// Fixes the spelling of scalars on which parsers disagree. The emitter writes a [`Yaml::Real`] verbatim.
-fn portable(node: Yaml) -> Yaml {
-    match node {
-        Yaml::Array(items) => Yaml::Array(items.into_iter().map(portable).collect()),
-        Yaml::Hash(map) => Yaml::Hash(map.into_iter().map(|(key, value)| (portable(key), portable(value))).collect()),
-        // The emitter quotes keywords such as `off`, but not `0o7`, `1_000`, dates or some control characters.
-        Yaml::String(text) if !is_identifier(&text) => Yaml::Real(to_json(&text)),
-        Yaml::Real(number) => Yaml::Real(portable_number(&number)),
-        Yaml::Null => Yaml::Real("null".into()),
-        Yaml::String(_) | Yaml::Integer(_) | Yaml::Boolean(_) | Yaml::Alias(_) | Yaml::BadValue => node,
+    let events: Result<Vec<_>, _> = Parser::new_from_str(&json).map(|parsed| parsed.map(|(event, _)| event)).collect();
+    match events.ok().and_then(|events| block(&mut events.iter().skip_while(|event| !event.is_node()))) {
+        Some(Block::Inline(text) | Block::Lines(text)) => text + "\n",
+        None => json + "\n",
     }
 }
 
-fn is_identifier(text: &str) -> bool {
-    text.starts_with(|first: char| first.is_ascii_alphabetic())
+/// Writes the next value; `None` at the end of a list or a mapping.
+fn block<'a>(events: &mut impl Iterator<Item = &'a Event<'a>>) -> Option<Block> {
+    let first = events.next().filter(|event| event.is_node())?;
+    if let Some((text, style)) = first.scalar() {
+        return Some(Block::Inline(if matches!(style, ScalarStyle::Plain { .. }) {
+            portable_number(text)
+        } else {
+            portable_text(text)
+        }));
+    }
+    let is_list = matches!(first, Event::SequenceStart { .. });
+    let mut entries = Vec::new();
+    while let Some(Block::Inline(item) | Block::Lines(item)) = block(events) {
+        let entry = match if is_list { None } else { block(events) } {
+            None => format!("- {item}"),
+            Some(Block::Inline(value)) => format!("{item}: {value}"),
+            Some(Block::Lines(value)) => format!("{item}:\n{value}"),
+        };
+        entries.push(entry.replace('\n', "\n  "));
+    }
+    let empty = if is_list { "[]" } else { "{}" };
+    Some(if entries.is_empty() { Block::Inline(empty.into()) } else { Block::Lines(entries.join("\n")) })
+}
+
+/// Quotes all text on which parsers might disagree.
+fn portable_text(text: &str) -> String {
+    let is_plain = text.starts_with(|first: char| first.is_ascii_alphabetic())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte))
+        && !KEYWORDS.iter().any(|word| word.eq_ignore_ascii_case(text));
+    if is_plain { text.into() } else { to_json(&text) }
 }
 
 /// YAML 1.1 reads scientific notation as a number only with a decimal point and a signed exponent.
 fn portable_number(number: &str) -> String {
-    let Some((mantissa, exponent)) = number.split_once('e') else { return number.into() };
+    let Some((mantissa, exponent)) = number.split_once('e').filter(|_| number.parse::<f64>().is_ok()) else {
+        return number.into();
+    };
     let point = if mantissa.contains('.') { "" } else { ".0" };
     let sign = if exponent.starts_with(['+', '-']) { "" } else { "+" };
     format!("{mantissa}{point}e{sign}{exponent}")

@@ -2,12 +2,10 @@
 
 use std::path::Path;
 
-use yaml_rust2::parser::{Event, Parser};
-use yaml_rust2::{Yaml, YamlLoader};
-
 use crate::hypervisor::describe::one_line;
 use crate::input;
 use crate::order::UnitGroup;
+use crate::yaml::Node;
 
 /// Most services in the configuration, and in a process list.
 pub const SERVICES_MAX: usize = 64;
@@ -65,23 +63,11 @@ pub fn process_list(path: &Path) -> (Vec<UnitGroup>, Vec<String>) {
 }
 
 fn entries(text: &str) -> Result<Vec<Result<String, String>>, String> {
-    let invalid = |error| format!("it is not valid YAML: {error}; correct it, and restart the agent");
-    let (mut parser, mut depth) = (Parser::new_from_str(text), 0_u32);
-    loop {
-        // The loader expands aliases and recurses without a limit.
-        match parser.next_token().map_err(invalid)?.0 {
-            Event::StreamEnd => break,
-            Event::SequenceStart(..) | Event::MappingStart(..) if depth < 8 => depth += 1,
-            Event::SequenceEnd | Event::MappingEnd => depth -= 1,
-            Event::Alias(_) | Event::SequenceStart(..) | Event::MappingStart(..) => {
-                return Err("it has aliases or more than 8 levels; write a plain list of entries".into());
-            }
-            Event::Nothing | Event::StreamStart | Event::DocumentStart | Event::DocumentEnd | Event::Scalar(..) => {}
-        }
-    }
-    let mut documents = YamlLoader::load_from_str(text).map_err(invalid)?;
-    documents.retain(|document| !matches!(document, Yaml::Null | Yaml::BadValue));
-    let [Yaml::Array(entries)] = documents.as_slice() else {
+    let documents: Result<Vec<Node>, _> = Node::documents(text).collect();
+    let mut documents =
+        documents.map_err(|why| format!("it is not valid YAML: {why}; correct it, and restart the agent"))?;
+    documents.retain(|document| *document != Node::Null);
+    let [Node::List(entries)] = documents.as_slice() else {
         return Err("it is not one list; begin each entry with '- process_name:'".into());
     };
     if entries.len() > SERVICES_MAX {
@@ -92,9 +78,9 @@ fn entries(text: &str) -> Result<Vec<Result<String, String>>, String> {
 }
 
 /// Returns the unit that an entry's commands start. No command is ever run.
-fn unit_of(entry: &Yaml) -> Result<String, String> {
+fn unit_of(entry: &Node) -> Result<String, String> {
     let named = ["restart_command", "start_command"].into_iter().find_map(|key| {
-        let words = shlex::split(entry[key].as_str()?)?;
+        let words = shlex::split(entry.get(key)?.text()?)?;
         let words = words.iter().map(String::as_str).filter(|word| !word.starts_with('-'));
         let words: Vec<&str> =
             words.map(|word| word.rsplit('/').next().unwrap_or(word)).skip_while(|word| *word == "sudo").collect();
@@ -139,8 +125,8 @@ mod tests {
             (&b"- a: [\n"[..], "not valid YAML"),
             (b"process_name: a\n", "not one list"),
             (b"", "not one list"),
-            (b"- &a [x]\n- *a\n", "aliases"),
-            (deep.as_bytes(), "8 levels"),
+            (b"- &a [*a]\n", "alias"),
+            (deep.as_bytes(), "32 levels"),
             (long.as_bytes(), "more than 64 entries"),
             (b"\xff\xfe-\0", "UTF-16"),
         ] {

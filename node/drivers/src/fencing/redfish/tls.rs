@@ -2,14 +2,12 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::{CertificateError, ClientConfig};
 use sha2::{Digest, Sha256};
 
 use crate::fencing::ConfigError;
 use crate::http;
+use crate::tls::{CertificateCheck, Presented, client_with};
 
 /// SHA-256 of a certificate.
 type Fingerprint = [u8; 32];
@@ -57,10 +55,8 @@ impl Trust {
                 return Ok((http::tls_builder().with_root_certificates(roots).with_no_client_auth(), None));
             }
         };
-        let algorithms = ring::default_provider().signature_verification_algorithms;
-        let pin = Arc::new(Pin { fingerprints: Mutex::new((trusted, None)), algorithms });
-        let builder = http::tls_builder().dangerous().with_custom_certificate_verifier(pin.clone());
-        Ok((builder.with_no_client_auth(), Some(pin)))
+        let pin = Arc::new(Pin { fingerprints: Mutex::new((trusted, None)) });
+        Ok((client_with(pin.clone()).with_no_client_auth(), Some(pin)))
     }
 }
 
@@ -69,7 +65,6 @@ impl Trust {
 pub(super) struct Pin {
     /// The trusted one, and the one that was seen last.
     fingerprints: Mutex<(Option<Fingerprint>, Option<Fingerprint>)>,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Pin {
@@ -79,44 +74,15 @@ impl Pin {
     }
 }
 
-impl ServerCertVerifier for Pin {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let fingerprint: Fingerprint = Sha256::digest(certificate).into();
+impl CertificateCheck for Pin {
+    fn check(&self, presented: Presented<'_>) -> Result<(), rustls::Error> {
+        let fingerprint: Fingerprint = Sha256::digest(presented.certificate).into();
         let (trusted, seen) = &mut *self.fingerprints.lock().unwrap_or_else(PoisonError::into_inner);
         *seen = Some(fingerprint);
         if *trusted.get_or_insert(fingerprint) == fingerprint {
-            Ok(ServerCertVerified::assertion())
+            Ok(())
         } else {
             Err(CertificateError::ApplicationVerificationFailure.into())
         }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
     }
 }

@@ -2,15 +2,14 @@
 
 mod entry;
 mod openrc;
-mod tree;
 
 use std::io;
 
 use self::entry::Entry;
-use self::tree::Node;
 use super::credential::Credential;
 pub use super::tls::Tls;
 use crate::secret::Secret;
+use crate::yaml::Node;
 
 /// How to reach one cloud.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -173,11 +172,11 @@ impl Cloud {
 
     /// Reads one cloud. The name may be empty where there is only one.
     pub fn read(files: Files<'_>, cloud: &str) -> Result<Self, Error> {
-        let main = Node::parse(files.clouds);
+        let main = Node::parse(files.clouds).map_err(Error::Yaml);
         if openrc::is_openrc(files.clouds) && !main.as_ref().is_ok_and(|main| main.get("clouds").is_some()) {
             return Entry::combined("openrc", &[&openrc::parse(files.clouds)?], None)?.cloud();
         }
-        let beside = |name, text| Node::parse(text).map_err(|error| Error::Beside(name, Box::new(error)));
+        let beside = |name, text| Node::parse(text).map_err(|error| Error::Beside(name, Box::new(Error::Yaml(error))));
         let (documents, public) =
             ([main?, beside("secure.yaml", files.secure)?], beside("clouds-public.yaml", files.public)?);
         let all: Vec<_> = documents.iter().filter_map(|document| document.get("clouds")?.map()).collect();

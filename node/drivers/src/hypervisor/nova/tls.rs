@@ -4,16 +4,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, RootCertStore};
 
 use crate::http::{self, CA_FILE_BYTES_MAX, HttpClient};
 use crate::input;
+use crate::tls::{CertificateCheck, Presented, client_with};
 
 /// A page of a thousand servers is a few megabytes.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -41,9 +40,7 @@ impl Tls {
             }
             None => (Some(http::system_roots()?), Vec::new()),
         };
-        let verifier =
-            Verifier { roots, listed, algorithms: ring::default_provider().signature_verification_algorithms };
-        let builder = http::tls_builder().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let builder = client_with(Arc::new(Authorities { roots, listed }));
         let Some(certificate) = &self.certificate else {
             return Ok(HttpClient::with_tls(builder.with_no_client_auth(), BODY_BYTES_MAX));
         };
@@ -65,52 +62,23 @@ fn read<T>(key: &str, file: &Path, parse: impl FnOnce(&[u8]) -> io::Result<T>) -
 
 /// Verifies as OpenSSL does: a server may present the very certificate that the CA file lists.
 #[derive(Debug)]
-struct Verifier {
+struct Authorities {
     /// `None` accepts every certificate.
     roots: Option<RootCertStore>,
     listed: Vec<CertificateDer<'static>>,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(roots) = &self.roots else { return Ok(ServerCertVerified::assertion()) };
+impl CertificateCheck for Authorities {
+    fn check(&self, presented: Presented<'_>) -> Result<(), rustls::Error> {
+        let Some(roots) = &self.roots else { return Ok(()) };
+        let Presented { certificate, intermediates, name, now, algorithms } = presented;
         let parsed = ParsedCertificate::try_from(certificate)?;
-        match verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all) {
+        match verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms.all) {
             // `openssl req -x509` marks it as a CA. Its dates have been checked by then.
             Err(rustls::Error::InvalidCertificate(CertificateError::Other(_))) if self.listed.contains(certificate) => {
             }
             verified => verified?,
         }
-        verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        verify_server_name(&parsed, name)
     }
 }

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use super::tree::{Map, Node};
 use super::{Cloud, Error, Login, Named, Selector, Tls};
 use crate::secret::Secret;
+use crate::yaml::{Map, Node};
 
 const PASSWORD_TYPES: [&str; 2] = ["password", "v3password"];
 const CREDENTIAL_TYPE: &str = "v3applicationcredential";

@@ -1,7 +1,7 @@
 //! Parser for openrc files: shell scripts that set `OS_*` variables. Nothing is executed.
 
 use super::Error;
-use super::tree::{Map, Node};
+use crate::yaml::{Map, Node};
 
 /// Returns whether a text is such a script.
 pub(super) fn is_openrc(text: &str) -> bool {

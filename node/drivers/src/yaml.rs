@@ -6,20 +6,17 @@
 
 use std::collections::BTreeMap;
 
-use yaml_rust2::parser::{Event, Parser};
-use yaml_rust2::scanner::TScalarStyle;
-
-use super::Error;
+use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StrInput};
 
 const DEPTH_MAX: usize = 32;
 
 /// Counts each use of an alias, so that a small file cannot expand without bound.
 const NODES_MAX: usize = 100_000;
 
-pub(super) type Map = BTreeMap<String, Node>;
+pub(crate) type Map = BTreeMap<String, Node>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Node {
+pub(crate) enum Node {
     Null,
     Text(String),
     List(Vec<Node>),
@@ -28,33 +25,35 @@ pub(super) enum Node {
 
 impl Node {
     /// Reads the first document of a file.
-    pub(super) fn parse(text: &str) -> Result<Self, Error> {
-        let parser = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
-        let mut reader = Reader { parser, anchors: BTreeMap::new(), nodes: 0 };
-        loop {
-            match reader.next()? {
-                Event::StreamStart | Event::DocumentStart => {}
-                Event::StreamEnd => return Ok(Self::Null),
-                first => return reader.node(first, 0),
-            }
-        }
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        Self::documents(text).next().unwrap_or(Ok(Self::Null))
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&Self> {
+    /// Reads one document after another.
+    pub(crate) fn documents(text: &str) -> impl Iterator<Item = Result<Self, String>> {
+        let parser = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
+        let mut reader = Reader { parser, anchors: BTreeMap::new(), nodes: 0 };
+        std::iter::from_fn(move || match reader.next() {
+            Ok(Event::StreamEnd { .. }) => None,
+            first => Some(first.and_then(|first| reader.node(first, 0))),
+        })
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&Self> {
         self.map()?.get(key)
     }
 
-    pub(super) fn map(&self) -> Option<&Map> {
+    pub(crate) fn map(&self) -> Option<&Map> {
         if let Self::Map(map) = self { Some(map) } else { None }
     }
 
     /// Returns a scalar, unless it is empty.
-    pub(super) fn text(&self) -> Option<&str> {
+    pub(crate) fn text(&self) -> Option<&str> {
         if let Self::Text(text) = self { Some(text.as_str()).filter(|text| !text.is_empty()) } else { None }
     }
 
     /// Returns whether one of these keys has a value, at any depth.
-    pub(super) fn has_any(&self, keys: &[&str]) -> bool {
+    pub(crate) fn has_any(&self, keys: &[&str]) -> bool {
         match self {
             Self::Null | Self::Text(_) => false,
             Self::List(items) => items.iter().any(|item| item.has_any(keys)),
@@ -66,66 +65,74 @@ impl Node {
 }
 
 struct Reader<'a> {
-    parser: Parser<std::str::Chars<'a>>,
+    parser: Parser<'a, StrInput<'a>>,
     /// Each with its number of nodes.
     anchors: BTreeMap<usize, (Node, usize)>,
     nodes: usize,
 }
 
-impl Reader<'_> {
-    fn next(&mut self) -> Result<Event, Error> {
-        // What the parser quotes may be a password.
-        self.parser.next_token().map(|(event, _)| event).map_err(|error| {
-            let at = error.marker();
-            Error::Yaml(format!("line {}, column {}", at.line(), at.col() + 1))
-        })
+impl<'a> Reader<'a> {
+    /// Returns the next event that begins or ends something, and skips comments and the marks of documents.
+    fn next(&mut self) -> Result<Event<'a>, String> {
+        for parsed in &mut self.parser {
+            // What the parser quotes may be a password.
+            let (event, _) = parsed
+                .map_err(|error| format!("line {}, column {}", error.marker().line(), error.marker().col() + 1))?;
+            if event.is_node()
+                || matches!(event, Event::SequenceEnd { .. } | Event::MappingEnd { .. } | Event::StreamEnd { .. })
+            {
+                return Ok(event);
+            }
+        }
+        Err("a value is missing".into())
     }
 
-    fn node(&mut self, event: Event, depth: usize) -> Result<Node, Error> {
+    fn node(&mut self, event: Event<'_>, depth: usize) -> Result<Node, String> {
         let before = self.nodes;
         self.nodes += 1;
         if depth > DEPTH_MAX || self.nodes > NODES_MAX {
-            return Err(Error::Yaml(format!("it has more than {DEPTH_MAX} levels or {NODES_MAX} values")));
+            return Err(format!("it has more than {DEPTH_MAX} levels or {NODES_MAX} values"));
         }
-        let (node, anchor) = match event {
-            Event::Scalar(text, TScalarStyle::Plain, anchor, None)
-                if ["", "~", "null", "Null", "NULL"].contains(&&*text) =>
+        let anchor = event.anchor_id();
+        let node = match event {
+            Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. }
+                if ["", "~", "null", "Null", "NULL"].contains(&&*value) =>
             {
-                (Node::Null, anchor)
+                Node::Null
             }
-            Event::Scalar(text, _, anchor, _) => (Node::Text(text), anchor),
-            Event::SequenceStart(anchor, _) => (self.list(depth)?, anchor),
-            Event::MappingStart(anchor, _) => (self.map(depth)?, anchor),
-            Event::Alias(anchor) => {
+            Event::Scalar { value, .. } => Node::Text(value.into()),
+            Event::SequenceStart { .. } => self.list(depth)?,
+            Event::MappingStart { .. } => self.map(depth)?,
+            Event::Alias { anchor_id: anchor, .. } => {
                 let known = self.anchors.get(&anchor).cloned();
-                let (node, nodes) = known.ok_or_else(|| Error::Yaml("an alias refers to itself".into()))?;
+                let (node, nodes) = known.ok_or("an alias refers to itself")?;
                 self.nodes += nodes;
                 return Ok(node);
             }
-            _ => return Err(Error::Yaml("a value is missing".into())),
+            _ => return Err("a value is missing".into()),
         };
-        if anchor > 0 {
+        if let Some(anchor) = anchor {
             self.anchors.insert(anchor, (node.clone(), self.nodes - before));
         }
         Ok(node)
     }
 
-    fn list(&mut self, depth: usize) -> Result<Node, Error> {
+    fn list(&mut self, depth: usize) -> Result<Node, String> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                Event::SequenceEnd => return Ok(Node::List(items)),
+                Event::SequenceEnd { .. } => return Ok(Node::List(items)),
                 event => items.push(self.node(event, depth + 1)?),
             }
         }
     }
 
     /// A mapping's own keys win over merged ones, and an earlier merged mapping over a later one.
-    fn map(&mut self, depth: usize) -> Result<Node, Error> {
+    fn map(&mut self, depth: usize) -> Result<Node, String> {
         let (mut map, mut merged) = (Map::new(), Vec::new());
         loop {
             let key = match self.next()? {
-                Event::MappingEnd => break,
+                Event::MappingEnd { .. } => break,
                 event => self.node(event, depth + 1)?,
             };
             let value = self.next().and_then(|event| self.node(event, depth + 1))?;
@@ -137,7 +144,7 @@ impl Reader<'_> {
         }
         for other in merged {
             let Node::Map(other) = other else {
-                return Err(Error::Yaml("'<<' merges something that is no mapping".into()));
+                return Err("'<<' merges something that is no mapping".into());
             };
             for (key, value) in other {
                 map.entry(key).or_insert(value);
