@@ -3,16 +3,12 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::{Method, Request, StatusCode, Uri, header};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use prost::Message;
 use quorumfence_machine::{ClusterId, ControllerId};
 use quorumfence_node_core::controller::Controller;
 use quorumfence_node_core::environment::Environment;
-use tokio::time::{sleep, timeout};
+use reqwest::{Client, StatusCode, header, redirect};
+use tokio::time::sleep;
 
 use super::trace::Tracer;
 use super::trace::otlp::{ExportRequest, KeyValue, Resource, ResourceSpans, ScopeSpans, Span};
@@ -32,8 +28,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Client of an OTLP collector.
 #[derive(Debug)]
 pub(crate) struct Collector {
-    client: Client<HttpConnector, Body>,
-    endpoint: Uri,
+    client: Client,
+    endpoint: String,
     resource: Resource,
 }
 
@@ -41,9 +37,7 @@ pub(crate) struct Collector {
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error("it does not answer")]
-    Unreachable(#[source] hyper_util::client::legacy::Error),
-    #[error("it does not answer in time")]
-    TimedOut,
+    Unreachable(#[from] reqwest::Error),
     #[error("it cannot take them now: {0}")]
     Busy(StatusCode),
     #[error("it refuses them: {0}")]
@@ -60,9 +54,11 @@ impl Collector {
             KeyValue::text("service.instance.id", controller),
             KeyValue::text("service.version", env!("CARGO_PKG_VERSION")),
         ];
+        quorumfence_node_pki::install_crypto();
+        let client = Client::builder().no_proxy().redirect(redirect::Policy::none()).timeout(EXPORT_TIMEOUT);
         Self {
-            client: Client::builder(TokioExecutor::new()).build_http(),
-            endpoint: endpoint.parse().expect("the configuration was checked"),
+            client: client.tls_certs_only([]).build().expect("it reads no certificates"),
+            endpoint,
             resource: Resource { attributes },
         }
     }
@@ -110,14 +106,8 @@ impl Collector {
         }
         let scope_spans = vec![ScopeSpans { spans: spans.to_vec() }];
         let resource_spans = vec![ResourceSpans { resource: Some(self.resource.clone()), scope_spans }];
-        let request = Request::builder()
-            .method(Method::POST)
-            .uri(&self.endpoint)
-            .header(header::CONTENT_TYPE, "application/x-protobuf")
-            .body(Body::from(ExportRequest { resource_spans }.encode_to_vec()))
-            .expect("every part of it is well formed");
-        let answer = timeout(EXPORT_TIMEOUT, self.client.request(request)).await.map_err(|_| Error::TimedOut)?;
-        let status = answer.map_err(Error::Unreachable)?.status();
+        let request = self.client.post(&self.endpoint).header(header::CONTENT_TYPE, "application/x-protobuf");
+        let status = request.body(ExportRequest { resource_spans }.encode_to_vec()).send().await?.status();
         match status {
             _ if status.is_success() => Ok(()),
             // The statuses that OTLP defines as retryable.
