@@ -43,36 +43,53 @@ pub(super) fn create(state: &mut State, segment: &Segment) -> Effect {
 }
 
 pub(super) fn check(segment: &Segment) -> Result<(), Rejected> {
-    if segment.failure_threshold == 0 || segment.check_interval.0 < 50 {
-        return Err(Rejected::Invalid(
-            "a segment needs a failure threshold of at least 1 and a check interval of at least 50 ms".into(),
-        ));
-    }
-    if !STOP_GRACE.contains(&segment.policy.stop_grace) {
-        return Err(Rejected::Invalid("the stop grace is a time from 10 s to 24 h".into()));
-    }
-    segment.policy.storage_heartbeat.to_string().parse::<HeartbeatSetting>().map_err(Rejected::Invalid)?;
-    if segment.minimum_healthy_percent > 100 {
-        return Err(Rejected::Invalid("the minimum healthy share is a percentage from 0 to 100".into()));
-    }
-    if !segment.platform.is_nova() && segment.rules != Rules::default() {
-        let why = format!("these rules are for Nova, and the instances of segment {} are libvirt's", segment.id);
-        return Err(Rejected::Invalid(why));
-    }
-    if segment.rules.max_restart_attempts > RESTART_ATTEMPTS_MAX {
-        return Err(Rejected::Invalid(format!("max_restart_attempts is a number from 0 to {RESTART_ATTEMPTS_MAX}")));
-    }
-    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_:. ".contains(letter);
-    let is_key = |key: &str| (1..=KEY_BYTES_MAX).contains(&key.len()) && key.chars().all(is_allowed);
-    if !is_key(&segment.rules.metadata_key) || !is_key(&segment.rules.restart_metadata_key) {
-        let why = format!("no server can have this key: Nova takes 1 to {KEY_BYTES_MAX} letters, digits and '-_:. '");
-        return Err(Rejected::Invalid(why));
-    }
-    check_placement(segment)?;
+    refuse(segment.invalid_value())?;
     check_label(&segment.label)
 }
 
-fn check_placement(segment: &Segment) -> Result<(), Rejected> {
+/// The name of a value, and why it is refused.
+type InvalidValue = (&'static str, String);
+
+fn refuse(invalid: Option<InvalidValue>) -> Result<(), Rejected> {
+    invalid.map_or(Ok(()), |(_, why)| Err(Rejected::Invalid(why)))
+}
+
+impl Segment {
+    /// Returns the first value that breaks a rule, by its key in JSON, and why it is refused.
+    pub fn invalid_value(&self) -> Option<InvalidValue> {
+        invalid_policy(self).or_else(|| Some(("rules", invalid_rules(self)?))).or_else(|| invalid_placement(self))
+    }
+}
+
+fn invalid_policy(segment: &Segment) -> Option<InvalidValue> {
+    if segment.failure_threshold == 0 || segment.check_interval.0 < 50 {
+        let why = "a segment needs a failure threshold of at least 1 and a check interval of at least 50 ms";
+        return Some((if segment.failure_threshold == 0 { "failureThreshold" } else { "checkIntervalMs" }, why.into()));
+    }
+    if !STOP_GRACE.contains(&segment.policy.stop_grace) {
+        return Some(("stopGraceMs", "the stop grace is a time from 10 s to 24 h".into()));
+    }
+    if let Err(why) = segment.policy.storage_heartbeat.to_string().parse::<HeartbeatSetting>() {
+        return Some(("storageHeartbeat", why));
+    }
+    (segment.minimum_healthy_percent > 100)
+        .then(|| ("minimumHealthyPercent", "the minimum healthy share is a percentage from 0 to 100".into()))
+}
+
+fn invalid_rules(segment: &Segment) -> Option<String> {
+    if !segment.platform.is_nova() && segment.rules != Rules::default() {
+        return Some(format!("these rules are for Nova, and the instances of segment {} are libvirt's", segment.id));
+    }
+    if segment.rules.max_restart_attempts > RESTART_ATTEMPTS_MAX {
+        return Some(format!("max_restart_attempts is a number from 0 to {RESTART_ATTEMPTS_MAX}"));
+    }
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_:. ".contains(letter);
+    let is_key = |key: &str| (1..=KEY_BYTES_MAX).contains(&key.len()) && key.chars().all(is_allowed);
+    (!is_key(&segment.rules.metadata_key) || !is_key(&segment.rules.restart_metadata_key))
+        .then(|| format!("no server can have this key: Nova takes 1 to {KEY_BYTES_MAX} letters, digits and '-_:. '"))
+}
+
+fn invalid_placement(segment: &Segment) -> Option<InvalidValue> {
     let placement = &segment.placement;
     let is_plain = |path: &str| {
         let has_plain_parts = |rest: &str| rest.split('/').all(|part| !matches!(part, "" | "." | ".."));
@@ -82,15 +99,15 @@ fn check_placement(segment: &Segment) -> Result<(), Rejected> {
     let why = if segment.platform.is_nova() && !placement.is_unset() {
         format!("Nova places the instances of segment {}; overcommit and shared storage are for libvirt", segment.id)
     } else if !OVERCOMMIT_PERCENT.contains(&placement.overcommit_percent) {
-        "the overcommit ratio is a number from 0.1 to 10".into()
+        return Some(("overcommitPercent", "the overcommit ratio is a number from 0.1 to 10".into()));
     } else if paths.len() > SHARED_PATHS_MAX || paths.iter().any(|path| path.len() > PATH_BYTES_MAX) {
         format!("a segment has at most {SHARED_PATHS_MAX} shared paths of {PATH_BYTES_MAX} bytes; name a common parent")
     } else if let Some(path) = paths.iter().find(|path| !is_plain(path)) {
         format!("{path:?} cannot be shared storage; give an absolute path below '/' without '..', such as /srv/vm")
     } else {
-        return Ok(());
+        return None;
     };
-    Err(Rejected::Invalid(why))
+    Some((if paths.is_empty() { "overcommitPercent" } else { "sharedStorage" }, why))
 }
 
 pub(super) fn change_placement(
@@ -105,7 +122,7 @@ pub(super) fn change_placement(
         shared_storage: shared_storage.unwrap_or(&segment.placement.shared_storage).clone(),
     };
     *segment.placement = placement.clone();
-    check_placement(&segment)?;
+    refuse(invalid_placement(&segment))?;
     state.segments.insert(id.clone(), segment);
     Ok((Reply::Done, vec![Event::PlacementChanged { segment: id.clone(), placement }]))
 }

@@ -85,68 +85,85 @@ impl Settings {
 
     /// Checks that the settings do not contradict each other.
     pub fn check(&self) -> Result<(), Rejected> {
+        self.invalid_value().map_or(Ok(()), |(_, why)| Err(Rejected::Invalid(why)))
+    }
+
+    /// Returns the first setting that breaks a rule, and why it is refused.
+    #[expect(clippy::too_many_lines, reason = "it is one table")]
+    pub fn invalid_value(&self) -> Option<(&'static str, String)> {
         let within = |value: Millis, least: u64, most: u64| (least..=most).contains(&value.0);
         let rules = [
             (
                 within(self.heartbeat_interval, 50, HEARTBEAT_INTERVAL_MAX.0),
-                "heartbeat_interval is not from 50 ms to 1 min: agents would do nothing else, or a dead host be silent for \
+                "heartbeat_interval",
+                "is not from 50 ms to 1 min: agents would do nothing else, or a dead host be silent for \
                  minutes before anybody doubts it",
             ),
             (
                 self.suspect_after.0 <= 600_000,
-                "suspect_after is above 10 min: nobody would look after a dead host for that long",
+                "suspect_after",
+                "is above 10 min: nobody would look after a dead host for that long",
             ),
             (
                 self.suspect_after > self.heartbeat_interval,
-                "suspect_after is not above heartbeat_interval: every host would be suspected all the time",
+                "suspect_after",
+                "is not above heartbeat_interval: every host would be suspected all the time",
             ),
             (
                 self.permit_life.0 >= self.device_deadline.times(4).0,
-                "permit_life is below four times device_deadline: a permit would end before off can be read twice",
+                "permit_life",
+                "is below four times device_deadline: a permit would end before off can be read twice",
             ),
             (
                 within(self.device_deadline, 100, 60_000),
-                "device_deadline is not from 100 ms to 1 min: no BMC answers faster, and nobody waits longer for one",
+                "device_deadline",
+                "is not from 100 ms to 1 min: no BMC answers faster, and nobody waits longer for one",
             ),
             (
                 self.permit_life.0 <= 600_000,
-                "permit_life is above 10 min: what an executor that died may still do holds everything up for that long",
+                "permit_life",
+                "is above 10 min: what an executor that died may still do holds everything up for that long",
             ),
             (
                 (1..=20).contains(&self.attempts_per_level),
-                "attempts_per_level is not from 1 to 20: nothing would ever be fenced, or the next level never tried",
+                "attempts_per_level",
+                "is not from 1 to 20: nothing would ever be fenced, or the next level never tried",
             ),
             (
                 self.retry_pause.0 <= 60_000,
-                "retry_pause is above 1 min: it doubles with each attempt, and the next level would hardly ever be tried",
+                "retry_pause",
+                "is above 1 min: it doubles with each attempt, and the next level would hardly ever be tried",
             ),
             (
                 within(self.human_retry_pause, 1000, 86_400_000),
-                "human_retry_pause is not from 1 s to 24 h: levels are tried again while a person is awaited",
+                "human_retry_pause",
+                "is not from 1 s to 24 h: levels are tried again while a person is awaited",
             ),
             (
                 within(self.late_delivery, 1000, 3_600_000),
-                "late_delivery is not from 1 s to 1 h: a late order could hit the host that is back, or it would never \
+                "late_delivery",
+                "is not from 1 s to 1 h: a late order could hit the host that is back, or it would never \
                  be let in",
             ),
-            (self.fences_in_flight_max >= 1, "fences_in_flight_max is zero: use 'quorumfence disarm' instead"),
+            (self.fences_in_flight_max >= 1, "fences_in_flight_max", "is zero: use 'quorumfence disarm' instead"),
             (
                 (1..=1000).contains(&self.storm_fences_max),
-                "storm_fences_max is not from 1 to 1000: use 'quorumfence disarm' instead of none; more is no brake",
+                "storm_fences_max",
+                "is not from 1 to 1000: use 'quorumfence disarm' instead of none; more is no brake",
             ),
             (
                 within(self.storm_window, 60_000, STORM_WINDOW_MAX.0),
-                "storm_window is not from 1 min to 24 h: the storm brake would not close, or count for ever",
+                "storm_window",
+                "is not from 1 min to 24 h: the storm brake would not close, or count for ever",
             ),
-            (self.starts_per_host_max >= 1, "starts_per_host_max is zero: nothing would ever start"),
+            (self.starts_per_host_max >= 1, "starts_per_host_max", "is zero: nothing would ever start"),
             (
                 self.proofs.contains(&ProofClass::PowerOffVerified) || self.proofs.contains(&ProofClass::Human),
-                "proofs has neither PowerOffVerified nor Human: a host that stays dead could never be proven off",
+                "proofs",
+                "has neither PowerOffVerified nor Human: a host that stays dead could never be proven off",
             ),
         ];
-        match rules.iter().find(|(holds, _)| !holds) {
-            Some((_, broken)) => Err(Rejected::Invalid(format!("{broken}. {SETTINGS_FORMAT_HELP}."))),
-            None => Ok(()),
-        }
+        let (_, name, broken) = rules.into_iter().find(|(holds, ..)| !holds)?;
+        Some((name, format!("{name} {broken}. {SETTINGS_FORMAT_HELP}.")))
     }
 }
