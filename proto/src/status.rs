@@ -47,6 +47,20 @@ pub fn detail(status: &Status) -> Option<Detail> {
     })
 }
 
+/// The metadata key that names the field of a request which a status is about.
+const FIELD_KEY: &str = "quorumfence-field";
+
+/// Adds the field that a status is about, by its key in JSON.
+pub fn with_field(mut status: Status, field: &'static str) -> Status {
+    status.metadata_mut().insert(FIELD_KEY, tonic::metadata::MetadataValue::from_static(field));
+    status
+}
+
+/// Returns the field that a status is about.
+pub fn field(status: &Status) -> Option<&str> {
+    status.metadata().get(FIELD_KEY)?.to_str().ok()
+}
+
 fn with_detail(code: Code, words: String, kind: Kind) -> Status {
     let detail = pb::ErrorDetail { kind: Some(kind) };
     Status::with_details(code, words, detail.encode_to_vec().into())

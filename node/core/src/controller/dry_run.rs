@@ -34,7 +34,15 @@ impl<E: Environment> Controller<E> {
     /// Only the leader has the full view for deciding, so a follower may predict fewer effects. Copying the state
     /// blocks the caller and the apply loop, some milliseconds for ten thousand instances.
     pub fn dry_run(&self, by: Actor, change: Change) -> Result<DryRunResult, Rejected> {
+        self.dry_run_after(by, Vec::new(), change)
+    }
+
+    /// Like [`Self::dry_run`], for a change that follows others.
+    pub fn dry_run_after(&self, by: Actor, earlier: Vec<Change>, change: Change) -> Result<DryRunResult, Rejected> {
         self.project(|projection| {
+            for change in earlier {
+                projection.apply(by.clone(), change).reply?;
+            }
             let applied = projection.apply(by, change);
             applied.reply.map(|_| applied.events)
         })
