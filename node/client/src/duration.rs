@@ -1,8 +1,12 @@
 //! Duration parsing and formatting, such as `30s` or `5m`.
 
+use std::str::FromStr;
 use std::time::Duration;
 
 use quorumfence_machine::Millis;
+use serde::Serialize;
+
+use crate::{from_text, schema};
 
 /// Longest accepted duration.
 const DAYS_MAX: u64 = 3650;
@@ -35,6 +39,46 @@ pub fn written(millis: u64) -> String {
     let whole = UNITS.iter().rev().find(|(_, unit)| millis.is_multiple_of(*unit));
     let (name, unit) = whole.expect("every number is a number of milliseconds");
     format!("{}{name}", millis / unit)
+}
+
+/// A time such as `2500ms` or `10m`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(into = "String")]
+pub struct Time(pub Millis);
+
+schema!(Time, { "type": "string", "pattern": "^[0-9]+(ms|s|m|h|d)$" });
+from_text!(Time);
+
+impl FromStr for Time {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        // Zero is a valid pause, although the parser for options such as --timeout refuses it.
+        if matches!(text, "0ms" | "0s" | "0m" | "0h" | "0d") { Ok(Self(Millis::ZERO)) } else { millis(text).map(Self) }
+    }
+}
+
+impl From<Time> for String {
+    fn from(time: Time) -> Self {
+        written(time.0.0)
+    }
+}
+
+impl From<Millis> for Time {
+    fn from(millis: Millis) -> Self {
+        Self(millis)
+    }
+}
+
+impl From<Time> for Millis {
+    fn from(time: Time) -> Self {
+        time.0
+    }
+}
+
+impl From<u64> for Time {
+    fn from(millis: u64) -> Self {
+        Self(Millis(millis))
+    }
 }
 
 #[cfg(test)]

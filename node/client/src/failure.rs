@@ -37,12 +37,20 @@ pub struct Failure {
     pub message: String,
     /// The causes, nearest first.
     pub causes: Vec<String>,
+    /// The field of the request that is wrong, by its key in JSON.
+    pub field: Option<String>,
 }
 
 impl Failure {
     /// Creates a failure without a deeper cause.
     pub fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into(), causes: Vec::new() }
+        Self { exit, message: message.into(), causes: Vec::new(), field: None }
+    }
+
+    /// Names the field that is wrong.
+    #[must_use]
+    pub fn at(self, field: impl Into<String>) -> Self {
+        Self { field: Some(field.into()), ..self }
     }
 
     /// Creates a failure from an error and its sources.
@@ -82,8 +90,9 @@ impl fmt::Display for Failure {
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
+        let field = status::field(&status).map(String::from);
         if let Some(Detail::Rejected(rejected)) = status::detail(&status) {
-            return Self::new(exit_of(&rejected), rejected.to_string());
+            return Self { field, ..rejected.into() };
         }
         if status.code() == Code::Unimplemented {
             let message =
@@ -108,7 +117,13 @@ impl From<Status> for Failure {
             | Code::DataLoss
             | Code::Unauthenticated => Exit::Failed,
         };
-        Self::new(exit, status.message()).because(status.source())
+        Self { field, ..Self::new(exit, status.message()).because(status.source()) }
+    }
+}
+
+impl From<Rejected> for Failure {
+    fn from(rejected: Rejected) -> Self {
+        Self::new(exit_of(&rejected), rejected.to_string())
     }
 }
 

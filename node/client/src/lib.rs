@@ -9,6 +9,7 @@ pub mod join;
 pub mod operation;
 pub mod output;
 pub mod renewal;
+mod scalar;
 pub mod view;
 
 pub use self::failure::{Exit, Failure};

@@ -1,17 +1,31 @@
-//! Operations of several calls, which the command line, the console and the REST API share.
+//! Operations. Each has one request type, whose `run` checks it, asks for confirmation and commits it.
+//!
+//! The command line, REST, the console and site files only convert their input to a request and a [`Context`].
 
+pub mod access;
 pub mod arm;
 pub mod commit;
+mod context;
 pub mod drain;
+pub mod enrolment;
 pub mod fence;
 pub mod guest;
+pub mod host;
+pub mod location;
+pub mod masakari_import;
+pub mod member;
 pub mod read;
+mod request_id;
 pub mod segment;
+pub mod settings;
+
+pub use self::context::{Context, Outcome};
+pub use self::request_id::{RequestIds, canonical_text};
 
 /// Makes one call with retries: `rpc!(client.read, host_list, request)` or `rpc!(client.change, arm, request)`.
 #[macro_export]
 macro_rules! rpc {
-    ($client:ident.$purpose:ident, $method:ident, $request:expr) => {
-        $client.$purpose($request, |mut stub, request| async move { stub.$method(request).await }).await
+    ($($call:ident).+, $method:ident, $request:expr) => {
+        $($call).+($request, |mut stub, request| async move { stub.$method(request).await }).await
     };
 }

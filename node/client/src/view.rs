@@ -9,6 +9,7 @@ pub mod certificate;
 pub mod controller;
 pub mod device;
 pub mod dry_run;
+pub mod enrolment;
 pub mod event;
 pub mod event_filter;
 pub mod explanation;

@@ -191,6 +191,17 @@ fn an_operator_ends_the_quarantine_of_a_host_that_flapped() {
 }
 
 #[tokio::test]
+async fn the_leader_itself_refuses_to_power_off_a_host_with_a_guest() {
+    let site = Site::start(Some(""));
+    let members = site.lab.items(&words("member list"));
+    let mut client = operator(&site.lab, 1, members[0]["address"].as_str().expect("an address")).await;
+    let step = Some(HostStep::Fence { reason: "test".into(), boot: None, force: true }.into());
+    let request = pb::HostActRequest { mutation: Some(named(1)), host: "host1".into(), step, only_if_empty: true };
+    let status = client.host_act(request).await.expect_err("it is not empty");
+    assert!(status.message().contains("was not powered off"), "{status}");
+}
+
+#[tokio::test]
 async fn the_api_refuses_the_steps_of_controllers() {
     let (lab, known) = Lab::with_one_controller();
     let mut client = operator(&lab, 1, &known).await;
@@ -201,7 +212,12 @@ async fn the_api_refuses_the_steps_of_controllers() {
         HostStep::DrillAdvance { after: LogIndex(1) },
         HostStep::DeviceRead { device: "192.0.2.1:623".into(), power: Power::On, as_of: LogIndex(1) },
     ] {
-        let request = pb::HostActRequest { mutation: Some(named(1)), host: "host1".into(), step: Some(step.into()) };
+        let request = pb::HostActRequest {
+            mutation: Some(named(1)),
+            host: "host1".into(),
+            step: Some(step.into()),
+            only_if_empty: false,
+        };
         let status = client.host_act(request).await.expect_err("it is no operator's step");
         assert_eq!(status.message(), "field 'step': only controllers take this step");
     }

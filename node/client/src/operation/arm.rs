@@ -1,17 +1,17 @@
-//! What comes before arming: the doctor's verdict, and a preview of what follows.
+//! Arming and disarming, with the doctor's verdict and a preview of what follows.
 
 use std::time::Duration;
 
-use quorumfence_machine::Change;
+use quorumfence_machine::{Change, Millis, Version};
 use quorumfence_proto::pb::foresee_request::Wish;
 use tokio::time::timeout;
 
-use super::read;
+use super::{Context, Outcome, read};
 use crate::client::Client;
 use crate::doctor::{self, Devices};
 use crate::view::arming::Preview;
 use crate::view::dry_run::DryRunReport;
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, duration, rpc};
 
 /// How long a cluster that was armed before waits for the doctor: guests may be down meanwhile.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,4 +64,67 @@ fn objection(stops: &[String]) -> Failure {
     let message = "this would arm the cluster for the first time, and the doctor objects, so nothing was done. \
                    'quorumfence doctor' says what to do; --despite REASON arms it anyway";
     Failure { causes: stops.into(), ..Failure::new(Exit::Held, message) }
+}
+
+/// Lets the cluster fence, or resets its storm limit.
+#[derive(Debug, Clone)]
+pub struct Arm {
+    /// Why to arm for the first time although the doctor objects.
+    pub despite: Option<String>,
+}
+
+impl Arm {
+    /// Only the first arming is refused for the doctor's objections: later, a storm limit may have to be reset while
+    /// much is broken. It never asks, because scripts run on terminals too. `show` gets the preview before the change.
+    pub async fn run(self, context: &mut Context, show: impl Fn(&Preview)) -> Result<(Outcome, Preview), Failure> {
+        let is_first = read::status(&mut context.client, false).await?.never_armed;
+        let mut preview = consult_doctor(&mut context.client, is_first).await;
+        // The findings may differ on a retry, so they are not part of the request id.
+        context.identify(&Change::Arm { reason: context.reason.clone() });
+        if is_first {
+            context.reason = first_reason(&context.reason, self.despite.as_deref(), &preview.objections)?;
+        }
+        let report = preview_effects(&mut context.client, &context.reason, &mut preview).await;
+        if context.is_dry_run() {
+            return Ok((Outcome::DryRun(report?), preview));
+        }
+        let mutation = context.mutation("arm").await?;
+        // A dry run that fails does not stop the operation. If the change is refused too, that is the only error.
+        if report.is_ok() {
+            show(&preview);
+        }
+        context.at = rpc!(context.client.change, arm, mutation)?.at;
+        if report.is_err() {
+            show(&preview);
+        }
+        Ok((context.done("the cluster may fence")?, preview))
+    }
+}
+
+/// Stops the cluster from fencing.
+#[derive(Debug, Clone)]
+pub struct Disarm {
+    /// After this long it arms itself again.
+    pub lasts: Option<Millis>,
+}
+
+impl Disarm {
+    pub async fn run(self, context: &mut Context) -> Result<Outcome, Failure> {
+        let reason = context.reason.clone();
+        let change = match self.lasts {
+            Some(lasts) => Change::DisarmFor { reason, lasts },
+            None => Change::Disarm { reason },
+        };
+        context.commit(change).await?;
+        let lasts = self.lasts.map_or_else(String::new, |lasts| format!(" for {}", duration::written(lasts.0)));
+        // Asked afterwards, so that nothing delays the disarm or makes it look failed.
+        let decided = match read::cluster(&mut context.client).await {
+            Ok(cluster) if cluster.version >= Version::PROTECTS_HOSTS => {
+                "are paused, but a power-off already sent may still arrive"
+            }
+            Ok(_) => "are carried out, because pausing them needs cluster version 4",
+            Err(_) => "are paused from cluster version 4 on; check with 'quorumfence fence status'",
+        };
+        context.done(format!("the cluster starts no new fence{lasts}; those that are decided {decided}"))
+    }
 }

@@ -1,6 +1,6 @@
 //! Sends a change through the call that carries it. The same description serves its dry run.
 
-use quorumfence_machine::{Change, HostId, IntegrationChange, ServiceStep};
+use quorumfence_machine::{AuthorityStep, Change, HostId, IntegrationChange, ServiceStep};
 use quorumfence_proto::pb::member_wish;
 use quorumfence_proto::{convert, pb};
 
@@ -35,6 +35,11 @@ pub async fn change(client: &mut Client, change: Change, mutation: pb::Mutation)
             let (segment, shared_storage) = (segment.into(), shared_storage.map(Into::into));
             send!(segment_place, SegmentPlaceRequest { mutation: given, segment, overcommit_percent, shared_storage })
         }
+        Change::SegmentSwitch { segment, evacuation_enabled } => {
+            let evacuation_enabled = Some(evacuation_enabled);
+            send!(segment_set, SegmentSetRequest { mutation: given, segment: segment.into(), evacuation_enabled })
+        }
+        Change::Authority(AuthorityStep::Retire) => rpc!(client.change, authority_retire, mutation)?.at,
         Change::SegmentDelete { segment } => {
             send!(segment_delete, SegmentDeleteRequest { mutation: given, segment: segment.into() })
         }
@@ -72,7 +77,7 @@ async fn of_host(client: &mut Client, change: Change, mutation: pb::Mutation) ->
     #[expect(clippy::wildcard_enum_match_arm, reason = "operators propose few kinds of change")]
     Ok(match change {
         Change::Host { host, step } => {
-            send!(host_act, host, HostActRequest { mutation: given, step: Some(step.into()) })
+            send!(host_act, host, HostActRequest { mutation: given, step: Some(step.into()), only_if_empty: false })
         }
         Change::HostMaintenance { host, reason } => {
             let (start, mutation) = (reason.is_some(), reason.map_or(given, because));

@@ -43,6 +43,20 @@ pub struct Drain {
     pub reason: String,
 }
 
+impl Drain {
+    /// Checks the parameters, and returns what would happen to each guest.
+    pub async fn plan(&self, client: &mut Client) -> Result<Vec<Row>, Failure> {
+        if !(Millis(1)..=Migration::TIMEOUT_MAX).contains(&self.migration_timeout) {
+            return Err(Failure::new(Exit::Usage, "give a migration timeout of 1ms to 24h").at("migrationTimeoutMs"));
+        }
+        if self.to.contains(&self.host) {
+            return Err(Failure::new(Exit::Usage, "the drained host cannot be a target").at("to"));
+        }
+        template(&self.uri).map_err(|why| Failure::new(Exit::Usage, why).at("uri"))?;
+        plan::read(client, &self.host, &self.to).await
+    }
+}
+
 /// Receives each step.
 pub type Progress<'a> = &'a (dyn Fn(&Row) -> Result<(), Failure> + Sync);
 
@@ -90,7 +104,7 @@ pub fn names<'a>(rows: impl Iterator<Item = &'a Row>) -> Option<String> {
 async fn move_all(client: &mut Client, args: &Drain, progress: Progress<'_>) -> Result<Option<String>, Failure> {
     let mut tried = BTreeSet::new();
     loop {
-        let mut rows = plan::read(client, &args.host, &args.to).await?;
+        let mut rows = args.plan(client).await?;
         rows.sort_by_key(|row| !matches!(row.status, Status::Migrating { .. }));
         let mut untried = rows.iter_mut().filter(|row| !tried.contains(&row.instance));
         let Some((to, row)) = untried.find_map(|row| Some((row.target()?.clone(), row))) else {

@@ -1,10 +1,11 @@
-//! Guest argument: a name or a UUID.
+//! Operations on guests, which are given by name or by UUID.
 
 use std::str::FromStr;
 
-use crate::Failure;
+use super::{Context, Outcome};
 use crate::client::{Client, from_proto};
-use quorumfence_machine::{Instance, InstanceId};
+use crate::{Exit, Failure};
+use quorumfence_machine::{Change, GuestAction, Instance, InstanceId};
 use quorumfence_proto::pb;
 
 /// A guest's name is part of a file's name.
@@ -49,5 +50,41 @@ impl Guest {
             Self::Id(id) => Ok(*id),
             Self::Name(_) => Ok(self.find(client).await?.id),
         }
+    }
+}
+
+/// Asks a guest's agent to start it, stop it or change its policy. The agent does so afterwards.
+#[derive(Debug, Clone)]
+pub struct GuestRequest<'a> {
+    pub guest: &'a Instance,
+    pub action: GuestAction,
+}
+
+impl GuestRequest<'_> {
+    pub async fn run(self, context: &mut Context) -> Result<Outcome, Failure> {
+        let Self { guest, action } = self;
+        let message = format!("requested {action} for {}", guest.name);
+        context.commit(Change::InstanceRequest { instance: guest.id, action }).await?;
+        context.done(message)
+    }
+}
+
+/// Deletes the cluster's record of a guest.
+#[derive(Debug, Clone)]
+pub struct Forget(pub Guest);
+
+impl Forget {
+    pub async fn run(self, context: &mut Context) -> Result<Outcome, Failure> {
+        let instance = self.0.id(&mut context.client).await?;
+        let change = Change::InstanceForget { instance };
+        let name = match self.0.find(&mut context.client).await {
+            Err(failure) if failure.exit == Exit::NotFound && context.is_replay(&change).await? => instance.to_string(),
+            found => found?.name,
+        };
+        let consequences =
+            format!("The cluster deletes its copy of the definition of {name}, which 'instance export' prints.");
+        context.confirm(&name, &consequences)?;
+        context.commit(change).await?;
+        context.done(format!("{name} is forgotten; nothing was changed on any host"))
     }
 }

@@ -1,6 +1,6 @@
 //! Reads that several operations need.
 
-use quorumfence_machine::{Cluster, Host, HostId, Segment, Version};
+use quorumfence_machine::{Cluster, Host, HostId, LocationPolicy, Rejected, Segment, SegmentId, Version};
 use quorumfence_proto::pb::foresee_request::Wish;
 use quorumfence_proto::{convert, pb};
 
@@ -50,6 +50,23 @@ pub async fn segments(client: &mut Client, local: bool) -> Result<Vec<Segment>, 
     let request = pb::ReadRequest { local };
     let reply = client.read(request, |mut client, request| async move { client.segment_list(request).await }).await?;
     convert::list(reply.segments, "segments").map_err(|error| Failure::of(Exit::Failed, &error))
+}
+
+/// Returns a segment, or that it is not found.
+pub async fn segment(client: &mut Client, id: &SegmentId) -> Result<Segment, Failure> {
+    let found = segments(client, false).await?.into_iter().find(|segment| segment.id == *id);
+    found.ok_or_else(|| Rejected::UnknownSegment(id.clone()).into())
+}
+
+/// Returns every location.
+pub async fn locations(client: &mut Client, local: bool) -> Result<Vec<LocationPolicy>, Failure> {
+    rpc!(client.read, location_list, pb::ReadRequest { local })?.locations.into_iter().map(from_proto).collect()
+}
+
+/// Returns every host's record.
+pub async fn hosts(client: &mut Client) -> Result<Vec<Host>, Failure> {
+    let reports = rpc!(client.read, host_list, pb::ReadRequest { local: false })?.hosts;
+    reports.into_iter().map(|report| from_proto(required_field(report.host)?)).collect()
 }
 
 /// Returns what the leader knows of a host.
@@ -119,6 +136,6 @@ pub async fn fences(client: &mut Client, request: pb::FenceStatusRequest) -> Res
 
 /// Returns what a request would do at this moment, or fails as it would. For arming, also what it would set off.
 pub async fn dry_run(client: &mut Client, wish: Wish) -> Result<(DryRunReport, Vec<pb::ArmEffect>), Failure> {
-    let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0 };
+    let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0, after: Vec::new() };
     DryRunReport::of(rpc!(client.read, foresee, request)?)
 }

@@ -1,10 +1,22 @@
-//! New segments.
+//! Operations on segments.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorumfence_machine::{
-    Added, Inheritable, Placement, PolicyField, Segment, SegmentId, SegmentPatch, SegmentPolicy,
+    Added, Change, HeartbeatSetting, HostId, Inheritable, Placement, PolicyChange, PolicyField, RecoveryMethod,
+    Rejected, Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch, SegmentPolicy, ServiceStep, Settings,
+    Version,
 };
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::host::HostOperation;
+use super::{Context, Outcome, RequestIds, canonical_text, location, read};
+use crate::client::Client;
+use crate::duration::written;
+use crate::{Exit, Failure};
 
 /// Returns which of the values are given.
 pub fn fields(values: Inheritable) -> BTreeSet<PolicyField> {
@@ -18,7 +30,11 @@ pub fn fields(values: Inheritable) -> BTreeSet<PolicyField> {
 
 /// Returns a segment with the given values, and the defaults for the rest.
 pub fn new_segment(id: SegmentId, given: SegmentPatch, placement: Placement) -> Segment {
-    let usual = Segment::default();
+    patched(Segment { id, placement: Added(placement), ..Segment::default() }, given)
+}
+
+/// Puts the given values in place. It does not look up what the segment inherits.
+fn patched(usual: Segment, given: SegmentPatch) -> Segment {
     let policy = SegmentPolicy {
         enabled: given.own.enabled.unwrap_or(usual.policy.enabled),
         own: given.location.as_ref().map(|_| fields(given.own)).unwrap_or_default(),
@@ -28,14 +44,249 @@ pub fn new_segment(id: SegmentId, given: SegmentPatch, placement: Placement) -> 
         storage_heartbeat: Added(given.storage_heartbeat.unwrap_or_default()),
     };
     Segment {
-        id,
         failure_threshold: given.own.failure_threshold.unwrap_or(usual.failure_threshold),
         check_interval: given.check_interval.unwrap_or(usual.check_interval),
         evacuation_enabled: given.own.evacuation_enabled.unwrap_or(usual.evacuation_enabled),
         minimum_healthy_percent: given.minimum_healthy_percent.unwrap_or(usual.minimum_healthy_percent),
         platform: given.platform.unwrap_or(usual.platform),
-        placement: Added(placement),
         policy: Added(policy),
         ..usual
     }
+}
+
+/// An operation that has made its change does not wait longer than this to describe the result.
+const READ_BACK_LIMIT: Duration = Duration::from_secs(2);
+
+/// Some of the rules of a Nova segment, by name.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct RulesPatch(pub BTreeMap<String, Value>);
+
+impl RulesPatch {
+    /// Takes the fields of a struct that are not `None`.
+    pub fn of(given: &impl Serialize) -> Self {
+        let mut rules: BTreeMap<String, Value> = serde_json::from_value(json!(given)).expect("it is a struct");
+        rules.retain(|_, value| !value.is_null());
+        Self(rules)
+    }
+
+    /// Returns the rules with the given ones in their place.
+    pub fn over(&self, known: &Rules) -> Result<Rules, Failure> {
+        let mut rules = known.clone();
+        for (name, value) in &self.0 {
+            let mut all = json!(rules);
+            all[name] = value.clone();
+            rules = serde_json::from_value(all)
+                .map_err(|why| Failure::new(Exit::Usage, format!("rule {name}: {why}")).at("rules"))?;
+        }
+        Ok(rules)
+    }
+}
+
+/// The values of a segment. What is left out has the default, or stays.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct SegmentValues {
+    pub policy: SegmentPatch,
+    pub overcommit_percent: Option<u32>,
+    pub shared_storage: Option<Vec<String>>,
+    pub method: Option<RecoveryMethod>,
+    pub rules: RulesPatch,
+    /// All its reserved hosts.
+    pub reserved_hosts: Option<BTreeSet<HostId>>,
+}
+
+/// Returns paths as they are stored: without doubled or final slashes.
+pub fn plain_paths(paths: &[String]) -> BTreeSet<String> {
+    paths.iter().map(|path| Path::new(path).components().collect::<PathBuf>().display().to_string()).collect()
+}
+
+impl SegmentValues {
+    /// Returns the segment that results, if it is valid as a whole.
+    async fn checked(&self, context: &mut Context, base: Segment) -> Result<Segment, Failure> {
+        let mut segment = patched(base, self.policy.clone());
+        segment.method = self.method.unwrap_or(segment.method);
+        segment.rules = self.rules.over(&segment.rules)?;
+        segment.placement.overcommit_percent = self.overcommit_percent.unwrap_or(segment.placement.overcommit_percent);
+        if let Some(paths) = &self.shared_storage {
+            segment.placement.shared_storage = plain_paths(paths);
+        }
+        if let Some((field, why)) = segment.invalid_value() {
+            return Err(Failure::from(Rejected::Invalid(why)).at(field));
+        }
+        if let Some(id) = &self.policy.location {
+            location::find(context, id).await?;
+        }
+        Ok(segment)
+    }
+
+    /// Returns the entries that lead to `result`, in an order in which each leaves a valid segment.
+    fn changes(self, result: &Segment) -> Vec<Change> {
+        let segment = &result.id;
+        let mut rest = self.policy.clone();
+        let evacuation = rest.own.evacuation_enabled.take();
+        let policy = if rest == SegmentPatch::default() {
+            // Every cluster version can switch evacuation alone.
+            evacuation.map(|evacuation_enabled| Change::SegmentSwitch { segment: segment.clone(), evacuation_enabled })
+        } else {
+            Some(Change::Policy(PolicyChange::Segment { segment: segment.clone(), patch: self.policy }))
+        };
+        let Self { overcommit_percent, method, .. } = self;
+        let shared_storage = self.shared_storage.as_deref().map(plain_paths);
+        let placement = (overcommit_percent.is_some() || shared_storage.is_some()).then(|| Change::SegmentPlacement {
+            segment: segment.clone(),
+            overcommit_percent,
+            shared_storage,
+        });
+        let rules = (!self.rules.0.is_empty()).then(|| result.rules.clone());
+        let recovery = (method.is_some() || rules.is_some()).then(|| Change::SegmentRecovery {
+            segment: segment.clone(),
+            method,
+            rules,
+        });
+        // Placement is for libvirt and rules are for Nova, so the old platform's are reset before the platform changes.
+        let ordered =
+            if result.platform.is_nova() { [placement, policy, recovery] } else { [recovery, policy, placement] };
+        ordered.into_iter().flatten().collect()
+    }
+}
+
+/// An operation on one segment.
+#[derive(Debug, Clone)]
+pub enum SegmentOperation {
+    Create(SegmentValues),
+    Set(SegmentValues),
+    Delete,
+}
+
+impl SegmentOperation {
+    pub async fn run(self, context: &mut Context, id: &SegmentId) -> Result<Outcome, Failure> {
+        match self {
+            Self::Create(values) => create(context, id, values).await,
+            Self::Set(values) => set(context, id, values).await,
+            Self::Delete => {
+                context.confirm(id, &format!("Segment {id} and its policy are forgotten."))?;
+                context.commit(Change::SegmentDelete { segment: id.clone() }).await?;
+                context.done(format!("segment {id} deleted"))
+            }
+        }
+    }
+}
+
+async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) -> Result<Outcome, Failure> {
+    if values.reserved_hosts.as_ref().is_some_and(|hosts| !hosts.is_empty()) {
+        return Err(Failure::new(Exit::Usage, "a new segment has no hosts to reserve").at("reservedHosts"));
+    }
+    let segment = values.checked(context, Segment { id: id.clone(), ..Segment::default() }).await?;
+    let change = Change::SegmentCreate { segment };
+    require_version(&mut context.client, &change).await?;
+    context.commit(change).await?;
+    let in_force = in_force(context.client.clone(), id).await;
+    context.done(format!("segment {id} created{in_force}"))
+}
+
+async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -> Result<Outcome, Failure> {
+    let known = read::segment(&mut context.client, id).await?;
+    // Repeating that heartbeats are off must work at every cluster version.
+    if values.policy.storage_heartbeat == Some(HeartbeatSetting::default())
+        && read::cluster(&mut context.client).await?.version < Version::IDENTIFIES_STORAGE
+    {
+        values.policy.storage_heartbeat = None;
+    }
+    let result = values.checked(context, known).await?;
+    let mut changes = values.clone().changes(&result);
+    for change in &changes {
+        require_version(&mut context.client, change).await?;
+    }
+    if let Some(wanted) = values.reserved_hosts {
+        changes.extend(reservations(&mut context.client, id, wanted).await?);
+    }
+    if let Some(effect) = location::lost_protection(values.policy.own) {
+        context.confirm(id, &format!("When a host of segment {id} dies, {effect}."))?;
+    }
+    if changes.len() > 1 && matches!(context.ids, RequestIds::Once(_)) {
+        context.identity = Some(canonical_text("segment set", &changes).into());
+    }
+    context.commit_all(changes.clone()).await?;
+    let mut sentences = Vec::new();
+    for change in &changes {
+        sentences.push(describe(&context.client, change, &result).await);
+    }
+    context.done(if sentences.is_empty() { format!("segment {id} is as before") } else { sentences.join("; ") })
+}
+
+/// An older controller would drop the values that it does not know instead of refusing them.
+async fn require_version(client: &mut Client, change: &Change) -> Result<(), Failure> {
+    let needed = change.since();
+    if needed >= Version::PROTECTS_HOSTS && read::cluster(client).await?.version < needed {
+        return Err(Rejected::NeedsVersion(needed).into());
+    }
+    Ok(())
+}
+
+/// Returns the changes after which exactly these hosts of a segment are reserved.
+async fn reservations(
+    client: &mut Client,
+    id: &SegmentId,
+    mut wanted: BTreeSet<HostId>,
+) -> Result<Vec<Change>, Failure> {
+    let mut changes = Vec::new();
+    for host in read::hosts(client).await?.into_iter().filter(|host| host.segment() == Some(id)) {
+        let is_wanted = wanted.remove(&host.id);
+        if is_wanted != (host.service.reserve == Reserve::Reserved) {
+            changes.push(HostOperation::Reserve(is_wanted).change(host.id, String::new()));
+        }
+    }
+    match wanted.first() {
+        Some(host) => Err(Failure::new(Exit::Usage, format!("{host} is not in segment {id}")).at("reservedHosts")),
+        None => Ok(changes),
+    }
+}
+
+async fn describe(client: &Client, change: &Change, result: &Segment) -> String {
+    let Segment { id, method, rules, .. } = result;
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few kinds of change concern a segment")]
+    match change {
+        Change::SegmentSwitch { evacuation_enabled, .. } => {
+            let effect = if *evacuation_enabled { "are moved" } else { "stay down" };
+            format!("instances of segment {id} {effect} after a fence")
+        }
+        Change::SegmentPlacement { overcommit_percent, shared_storage, .. } => {
+            let now = Placement::describe(*overcommit_percent, shared_storage.as_ref());
+            format!("segment {id} has {now}; 'quorumfence doctor' shows where its guests could run")
+        }
+        Change::SegmentRecovery { .. } => format!("segment {id} recovers by method {method}, with {rules}"),
+        Change::HostService { host, step: ServiceStep::Reserve } => format!("host {host} is reserved"),
+        Change::HostService { host, .. } => format!("host {host} is not reserved"),
+        _ => format!("segment {id} changed{}", in_force(client.clone(), id).await),
+    }
+}
+
+/// Says how long a segment waits for a host that is only silent.
+pub fn wait(segment: &Segment, settings: &Settings) -> String {
+    if !segment.policy.enabled {
+        return "HA is off, so no host is fenced".into();
+    }
+    let limit = segment.silence_limit(settings);
+    let why = if limit > segment.check_interval.times(u64::from(segment.failure_threshold)) {
+        "the least that the heartbeat settings allow".into()
+    } else {
+        format!("{} x {}", segment.failure_threshold, written(segment.check_interval.0))
+    };
+    let sooner = if segment.policy.storage_heartbeat.is_unset() || limit != Segment::default().silence_limit(settings) {
+        String::new()
+    } else {
+        format!(", or after {} if its storage heartbeat stops too", written(STORAGE_SILENCE.0))
+    };
+    format!("a silent host is fenced after {} ({why}){sooner}", written(limit.0))
+}
+
+/// Says what is in force for a segment that was just changed, as the end of a sentence. Empty if it cannot be read.
+async fn in_force(mut client: Client, id: &SegmentId) -> String {
+    client.set_limit(client.limit().min(READ_BACK_LIMIT));
+    let read = async {
+        let segment = read::segment(&mut client, id).await.ok()?;
+        let settings = read::cluster(&mut client).await.ok()?.settings;
+        let evacuation = if segment.evacuation_enabled { "" } else { "; evacuation is off" };
+        Some(format!("; {}{evacuation}", wait(&segment, &settings)))
+    };
+    read.await.unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use crate::output::{Format, Printed};
 use crate::{Exit, Failure, output};
 
 /// What a change would do.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DryRunReport {
     /// What it would change.

@@ -10,6 +10,9 @@ use quorumfence_raft::Runtime;
 use super::mutation::checked_reason;
 use super::{Caller, Error, Node, authority, enrolment, lifecycle, members, upgrade};
 
+/// The longest operation has four changes that depend on each other.
+const EARLIER_MAX: usize = 16;
+
 /// Returns what a change would do, without making it.
 pub async fn run<E: Environment>(
     node: &Node<E>,
@@ -19,7 +22,10 @@ pub async fn run<E: Environment>(
     let by = caller.authorize_change()?;
     node.leader_read_barrier(false).await?;
     let known = Version(request.known_version);
-    let mut reply = dispatch(node, by, request.wish).await?;
+    if request.after.len() > EARLIER_MAX {
+        return Err(Error::InvalidArgument(format!("a dry run follows at most {EARLIER_MAX} changes")));
+    }
+    let mut reply = dispatch(node, by, convert::list(request.after, "after")?, request.wish).await?;
     // An older client fails on an event that it cannot read.
     let is_known = |event: &pb::Event| Event::try_from(event.clone()).is_ok_and(|event| event.is_known_in(known));
     reply.events.retain(is_known);
@@ -27,7 +33,12 @@ pub async fn run<E: Environment>(
     Ok(reply)
 }
 
-async fn dispatch<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) -> Result<pb::ForeseeReply, Error> {
+async fn dispatch<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    earlier: Vec<Change>,
+    wish: Option<Wish>,
+) -> Result<pb::ForeseeReply, Error> {
     let change: Change = match wish {
         Some(Wish::Change(change)) => change.try_into()?,
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
@@ -58,7 +69,8 @@ async fn dispatch<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>)
     if let Change::Host { step, .. } = &change {
         lifecycle::check_step(step)?;
     }
-    evaluate(node, enrolment::steps(node, &change), move |controller| controller.dry_run(by, change)).await
+    evaluate(node, enrolment::steps(node, &change), move |controller| controller.dry_run_after(by, earlier, change))
+        .await
 }
 
 /// Refuses a request id that was used before, and reports its outcome.

@@ -14,16 +14,19 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::identity::same_machine;
 use quorumfence_drivers::fencing::with_port;
-use quorumfence_machine::{Change, Device, Enrolment, HostId, Label, Level, Rejected, RequestId, SegmentId};
+use quorumfence_machine::{
+    Change, Device, Enrolment, HostId, Label, Level, Rejected, RequestId, SegmentId, State, Version,
+};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use self::edit::Edit;
-pub use self::edit::differences;
 use self::verify::{Draft, resolve};
 use super::mutation::{propose, request_id};
 use super::{Caller, Error, Node, compute_names, hosts};
 use crate::production::probes::{Probe, ProbeError};
+#[doc(hidden)]
+pub use quorumfence_node_client::view::enrolment::differences;
 
 /// Time for one attempt at a new probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -47,7 +50,7 @@ pub async fn enrol<E: Environment>(
     let (edit, naming) = checked(node, request).await?;
     let host = edit.host.clone();
     // The checks take seconds, so the merge uses what the host has now; this controller merges one change at a time.
-    let _guard = if current(node, &edit.host).is_some() {
+    let _guard = if current(node, &edit.host).is_some() || !edit.levels.is_empty() {
         let guard = node.settings_lock.lock().await;
         replica.linearizable().await?;
         Some(guard)
@@ -86,19 +89,55 @@ fn current<E: Environment>(node: &Node<E>, host: &HostId) -> Option<Enrolment> {
 
 fn merged<E: Environment>(node: &Node<E>, edit: Edit) -> Result<Change, Error> {
     let enrolment = edit.applied_to(current(node, &edit.host).as_ref())?;
-    Ok(enrol_change(node, edit.host, enrolment))
+    enrol_change(node, edit.host, enrolment, edit.binds_identity)
 }
 
-/// A device that was enrolled before the agent's first report has its UUID in the BMC's byte order, and the log accepts
-/// only the host's.
-fn enrol_change<E: Environment>(node: &Node<E>, host: HostId, mut enrolment: Enrolment) -> Change {
+/// Returns the entry for an enrolment. Every way of enrolling passes through here.
+fn enrol_change<E: Environment>(
+    node: &Node<E>,
+    host: HostId,
+    mut enrolment: Enrolment,
+    binds_identity: bool,
+) -> Result<Change, Error> {
+    let owned = node.controller.replica().read(|state| refuse_taken(state, &host, &enrolment, binds_identity));
+    owned.map_err(|error| error.at("address"))?;
+    // A device that was enrolled before the agent's first report has its UUID in the BMC's byte order, and the log
+    // accepts only the host's.
     let machine = node.controller.replica().read(|state| state.machine(state.host(&host)?));
     for device in enrolment.levels.iter_mut().flat_map(|level| &mut level.devices) {
         if device.identity.zip(machine).is_some_and(|(named, machine)| same_machine(named, machine)) {
             device.identity = machine;
         }
     }
-    Change::HostEnrol { host, enrolment }
+    Ok(Change::HostEnrol { host, enrolment })
+}
+
+/// Refuses a new device that another host has, under any address. Before their agents join, only the UUIDs that the BMCs
+/// report can show that.
+fn refuse_taken(state: &State, host: &HostId, enrolment: &Enrolment, binds_identity: bool) -> Result<(), Error> {
+    let before = state.host(host).and_then(|host| host.enrolment.as_ref());
+    // Earlier versions cannot store a binding, so nobody could overrule the refusal.
+    let compares_uuids = !binds_identity && state.version() >= Version::GENERAL_DEVICES;
+    let is_new = |device: &&Device| before.is_none_or(|before| before.devices().all(|old| !old.is_same(device)));
+    for device in enrolment.devices().filter(is_new) {
+        for other in state.hosts().filter(|other| other.id != *host) {
+            if other.devices().any(|its| its.is_same(device)) {
+                return Err(Rejected::DeviceTaken { address: device.name(), host: other.id.clone() }.into());
+            }
+            let is_twin =
+                |its: &&Device| device.identity.zip(its.identity).is_some_and(|(one, two)| same_machine(one, two));
+            if let Some(twin) = other.devices().find(is_twin).filter(|_| compares_uuids) {
+                return Err(Error::FailedPrecondition(format!(
+                    "the BMC at {} reports the same UUID as {} of host {}, so nothing was changed; check both addresses. \
+                     If they are two machines, add --bind-identity, or bind_identity in a site file",
+                    device.name(),
+                    twin.name(),
+                    other.id
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Checks a request, sends its new probes and logs in to its devices. Also returns the label that names the host's

@@ -43,11 +43,18 @@ pub enum Error {
     /// Nothing was done, because this controller is shutting down.
     #[error("this controller is stopping")]
     Stopping,
+    /// An error about one field of the request, which is named by its key in JSON.
+    #[error("{1}")]
+    Field(&'static str, Box<Self>),
 }
 
 impl Error {
     pub(super) fn missing_field(field: &str) -> Self {
         Self::InvalidArgument(format!("field '{field}': it is missing"))
+    }
+
+    pub(super) fn at(self, field: &'static str) -> Self {
+        Self::Field(field, Box::new(self))
     }
 }
 

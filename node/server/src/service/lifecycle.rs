@@ -1,11 +1,12 @@
 //! Host lifecycle: fence, cancel, power, maintenance, reservation, quarantine and removal.
 
 use quorumfence_machine::{Actor, BootId, Change, HostId, HostStep, Millis, Outcome, Power, ServiceStep};
+use quorumfence_node_client::operation::fence::require_empty;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use super::mutation::{checked_reason, propose, propose_with_reason, reason, request_id};
-use super::{Caller, Error, Node, dry_run, fences};
+use super::{Caller, Error, Node, dry_run, fences, hosts};
 
 /// Carries out an operator's order for a host, such as a fence or a power-on.
 pub async fn act<E: Environment>(
@@ -14,31 +15,45 @@ pub async fn act<E: Environment>(
     request: pb::HostActRequest,
 ) -> Result<pb::HostActReply, Error> {
     let by = caller.authorize_change()?;
-    let pb::HostActRequest { mutation, host, step } = request;
+    let pb::HostActRequest { mutation, host, step, only_if_empty } = request;
     let (host, step): (HostId, _) = (convert::name(host, "host")?, convert::required(step, "step")?);
     check_step(&step)?;
     let mutation = mutation.map(|mutation| with_one_reason(mutation, &step));
     node.leader_read_barrier(false).await?;
-    if let HostStep::Drill { level, .. } = step {
-        check_drill(node, &by, mutation.as_ref(), &host, level, &step).await?;
+    let id = request_id(mutation.as_ref())?;
+    // The first attempt of a repeated request has changed what the checks look at.
+    let is_new = node.controller.replica().read(|state| state.answered(&id).is_none());
+    if is_new && only_if_empty {
+        check_empty(node, &host)?;
+    }
+    if is_new && let HostStep::Drill { level, .. } = step {
+        check_drill(node, &by, &host, level, &step).await?;
     }
     let at = propose_with_reason(node, by, mutation.as_ref(), Change::Host { host: host.clone(), step }).await?.at;
     Ok(pb::HostActReply { at, delay_ms: power_delay(node, &host).0 })
+}
+
+/// Refuses to cut the power of a host on which guests may run.
+fn check_empty<E: Environment>(node: &Node<E>, name: &HostId) -> Result<(), Error> {
+    let replica = node.controller.replica();
+    let report = hosts::report(node, replica.read(|state| hosts::known(state, name).cloned())?);
+    replica.read(|state| {
+        let host = hosts::known(state, name)?;
+        let fence = host.fence().and_then(|token| state.fence(&token));
+        let is_nova = state.platform(name).is_nova();
+        require_empty(host, fence, &report, is_nova, &state.settings())
+            .map_err(|why| Error::FailedPrecondition(why).at("force"))
+    })
 }
 
 /// Refuses a drill unless each of its devices reads On. One that reads Off now would pass without having switched anything.
 async fn check_drill<E: Environment>(
     node: &Node<E>,
     by: &Actor,
-    mutation: Option<&pb::Mutation>,
     host: &HostId,
     level: Option<u8>,
     step: &HostStep,
 ) -> Result<(), Error> {
-    let id = request_id(mutation)?;
-    if node.controller.replica().read(|state| state.answered(&id).is_some()) {
-        return Ok(());
-    }
     let (by, change) = (by.clone(), Change::Host { host: host.clone(), step: step.clone() });
     dry_run::evaluate(node, Vec::new(), move |controller| controller.dry_run(by, change)).await?;
     let levels = (0..).zip(fences::read_devices(node, host).await?.levels);
@@ -60,10 +75,13 @@ pub async fn set_maintenance<E: Environment>(
     request: pb::HostMaintenanceRequest,
 ) -> Result<pb::MutationReply, Error> {
     let by = caller.authorize_change()?;
-    let why = reason(request.mutation.as_ref())?;
+    let mutation = request.mutation.as_ref();
     let host = convert::name(request.host, "host")?;
-    let change = Change::HostMaintenance { host, reason: request.start.then_some(why) };
-    propose(node, by, request.mutation.as_ref(), change).await
+    if request.start {
+        propose(node, by, mutation, Change::HostMaintenance { host, reason: Some(reason(mutation)?) }).await
+    } else {
+        propose_with_reason(node, by, mutation, Change::HostMaintenance { host, reason: None }).await
+    }
 }
 
 /// Records an operator's confirmation that a host is off.
@@ -114,7 +132,7 @@ pub async fn reserve<E: Environment>(
     let by = caller.authorize_change()?;
     let host = convert::name(request.host, "host")?;
     let step = if request.end { ServiceStep::Unreserve } else { ServiceStep::Reserve };
-    propose(node, by, request.mutation.as_ref(), Change::HostService { host, step }).await
+    propose_with_reason(node, by, request.mutation.as_ref(), Change::HostService { host, step }).await
 }
 
 /// Refuses the steps of controllers, since a made-up result would count as proof, and unusable reasons.

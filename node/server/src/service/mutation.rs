@@ -72,7 +72,7 @@ pub(super) fn checked_reason(reason: &str) -> Result<String, Error> {
     let reason = reason.trim();
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
         let message = format!("this needs a reason of 1 to {REASON_BYTES_MAX} bytes; it is recorded in the history");
-        return Err(Error::InvalidArgument(message));
+        return Err(Error::InvalidArgument(message).at("reason"));
     }
     Ok(reason.into())
 }

@@ -4,7 +4,7 @@ use quorumfence_machine::{Change, Segment};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
-use super::mutation::{propose, propose_with_reason};
+use super::mutation::propose_with_reason;
 use super::{Caller, Error, Node};
 
 /// Creates a segment.
@@ -15,7 +15,7 @@ pub async fn create<E: Environment>(
 ) -> Result<pb::MutationReply, Error> {
     let by = caller.authorize_change()?;
     let segment: Segment = convert::required(request.segment, "segment")?;
-    propose(node, by, request.mutation.as_ref(), Change::SegmentCreate { segment }).await
+    propose_with_reason(node, by, request.mutation.as_ref(), Change::SegmentCreate { segment }).await
 }
 
 /// Switches a segment's evacuation on or off.
@@ -75,7 +75,7 @@ pub async fn set_recovery<E: Environment>(
     request: pb::SegmentRecoverRequest,
 ) -> Result<pb::MutationReply, Error> {
     let by = caller.authorize_change()?;
-    propose(node, by, request.mutation.as_ref(), convert::required(request.recovery, "recovery")?).await
+    propose_with_reason(node, by, request.mutation.as_ref(), convert::required(request.recovery, "recovery")?).await
 }
 
 /// Deletes a segment.

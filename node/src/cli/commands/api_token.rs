@@ -1,11 +1,10 @@
 //! `quorumfence api-token`
 
-use quorumfence_machine::{Change, IntegrationChange, IntegrationId, Millis};
+use quorumfence_machine::{IntegrationId, Millis};
 use quorumfence_node_client::client::{Client, from_proto, secret};
-use quorumfence_node_client::operation::commit;
+use quorumfence_node_client::operation::access::Revoke;
 use quorumfence_node_client::output::{self, Printed};
 use quorumfence_node_client::view::integration::ApiTokenView;
-use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Failure, duration, rpc};
 use quorumfence_node_server::service::api_tokens::hash;
 use quorumfence_proto::pb;
@@ -14,7 +13,7 @@ use serde::Serialize;
 
 use crate::cli::Globals;
 use crate::cli::confirm::ReasonArgs;
-use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::dry_run::DryRun;
 use crate::cli::listing::TableArgs;
 use crate::cli::request_id::RequestIdArgs;
 
@@ -80,7 +79,7 @@ impl Verb {
         match self {
             Self::Create(args) => create(args, globals).await,
             Self::List(display) => display.print(globals, list).await,
-            Self::Revoke(args) => args.run(globals, IntegrationChange::TokenRevoke, "revoked").await,
+            Self::Revoke(args) => args.run(globals, Revoke::ApiToken).await,
         }
     }
 }
@@ -106,21 +105,8 @@ async fn list(client: &mut Client) -> Result<Vec<ApiTokenView>, Failure> {
 }
 
 impl RemoveArgs {
-    pub(super) async fn run(
-        self,
-        globals: &Globals,
-        removal: fn(IntegrationId) -> IntegrationChange,
-        now: &str,
-    ) -> Result<(), Failure> {
-        let (mut client, change) = (globals.client()?, Change::Integration(removal(self.name.clone())));
-        if self.dry_run.is_wanted {
-            return print_dry_run(&mut client, globals, change).await;
-        }
-        let mutation = self.request_id.mutation(&mut client, &change, self.why.as_str()).await?;
-        print_change(
-            globals.output,
-            commit::change(&mut client, change, mutation).await?,
-            format!("{} is {now}", self.name),
-        )
+    pub(super) async fn run(self, globals: &Globals, removal: fn(IntegrationId) -> Revoke) -> Result<(), Failure> {
+        let mut context = self.request_id.context(globals, &self.dry_run, self.why.as_str())?;
+        removal(self.name).run(&mut context).await?.print(globals.output)
     }
 }

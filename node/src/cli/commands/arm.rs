@@ -2,17 +2,17 @@
 
 use std::io::{Write, stderr};
 
-use quorumfence_machine::{Change, LogIndex};
+use quorumfence_machine::LogIndex;
+use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::output::{Format, Printed};
 use quorumfence_node_client::{Failure, output, view};
 use serde::Serialize;
 
 use super::super::Globals;
-use super::status;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
-use quorumfence_node_client::operation::arm::{consult_doctor, first_reason, preview_effects};
+use quorumfence_node_client::operation::arm::Arm;
 use quorumfence_node_client::view::arming::Preview;
 
 /// Arguments of `arm`.
@@ -43,36 +43,19 @@ impl<T: Printed> Printed for WithPreview<'_, T> {
     const KIND: &'static str = T::KIND;
 }
 
-/// Only the first arming is refused for the doctor's objections: later, a storm limit may have to be reset while much
-/// is broken. It never prompts, because scripts run on terminals too.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut client = globals.client()?;
-    let status = status::read_any(&mut client, false).await?;
-    let mut preview = consult_doctor(&mut client, status.never_armed).await;
-    let reason = if status.never_armed {
-        first_reason(&args.reason, args.despite.as_deref(), &preview.objections)?
-    } else {
-        args.reason.clone()
-    };
-    let report = preview_effects(&mut client, &reason, &mut preview).await;
-    if args.dry_run.is_wanted {
-        let document = report?;
-        let text = view::dry_run::text(&document) + &preview.text(globals.output);
-        return output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text);
+    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason)?;
+    let (outcome, preview) = Arm { despite: args.despite }.run(&mut context, |preview| show(preview, globals)).await?;
+    match outcome {
+        Outcome::DryRun(document) => {
+            let text = view::dry_run::text(&document) + &preview.text(globals.output);
+            output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text)
+        }
+        Outcome::Committed(document) => {
+            let text = format!("{} (log {})\n", document.message, LogIndex(document.log_index));
+            output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text)
+        }
     }
-    // The findings may differ on a retry, so they are not part of the request id.
-    let request = args.request_id.mutation(&mut client, &Change::Arm { reason: args.reason }, &reason).await?;
-    // A dry run that fails does not stop the command. If the change is refused too, that is the only error.
-    if report.is_ok() {
-        show(&preview, globals);
-    }
-    let reply = client.change(request, |mut client, request| async move { client.arm(request).await }).await?;
-    if report.is_err() {
-        show(&preview, globals);
-    }
-    let document = view::Change { log_index: reply.at, message: "the cluster may fence".into() };
-    let text = format!("{} (log {})\n", document.message, LogIndex(reply.at));
-    output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text)
 }
 
 fn is_table_output(globals: &Globals) -> bool {

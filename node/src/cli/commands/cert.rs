@@ -36,15 +36,6 @@ fn member(text: &str) -> Result<Peer, String> {
     text.parse().map_err(|error: quorumfence_node_pki::identity::Error| error.to_string())
 }
 
-/// Revokes a member's certificates or requests their renewal, and returns the log index.
-async fn end(client: &mut Client, of: &Peer, end: pb::CertificatesEnd, mutation: pb::Mutation) -> Result<u64, Failure> {
-    let of = quorumfence_machine::Actor::from(of.clone());
-    let request = pb::CertificateEndRequest { mutation: Some(mutation), of: Some(of.into()), end: end.into() };
-    let reply =
-        client.change(request, |mut client, request| async move { client.certificate_end(request).await }).await?;
-    Ok(reply.at)
-}
-
 /// Returns every member's certificate.
 async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::CertificateReport>, Failure> {
     let request = pb::ReadRequest { local };

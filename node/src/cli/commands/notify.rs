@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use quorumfence_drivers::input;
-use quorumfence_machine::{IntegrationChange, IntegrationId};
+use quorumfence_machine::IntegrationId;
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::access::{Revoke, SetNotifyTarget};
+use quorumfence_node_client::operation::{Context, RequestIds};
 use quorumfence_node_client::output::{self, Printed};
 use quorumfence_node_client::view::integration::NotifyTargetView;
-use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -107,7 +108,7 @@ impl Verb {
             Self::Set(args) => set(args, globals).await,
             Self::List(display) => display.print(globals, list).await,
             Self::Test { name } => send_test(&name, globals).await,
-            Self::Remove(args) => args.run(globals, IntegrationChange::TargetRemove, "removed").await,
+            Self::Remove(args) => args.run(globals, Revoke::NotifyTarget).await,
         }
     }
 }
@@ -134,19 +135,11 @@ async fn set(args: SetArgs, globals: &Globals) -> Result<(), Failure> {
         to: args.to,
         ca_pem: read(args.ca_file.as_ref())?,
     };
-    let (mut client, name) = (globals.client()?, args.name);
-    let request = pb::NotifySetRequest {
-        mutation: Some(args.why.mutation()),
-        id: name.to_string(),
-        target: Some(target),
-        topics: args.topic,
-    };
-    let at = rpc!(client.change, notify_set, request)?.at;
-    print_change(
-        globals.output,
-        at,
-        format!("notification target {name} is set; 'quorumfence notify test {name}' tries it"),
-    )
+    let request =
+        pb::NotifySetRequest { mutation: None, id: args.name.to_string(), target: Some(target), topics: args.topic };
+    let mut context = Context::new(globals.client()?, args.why.as_str(), RequestIds::Fresh);
+    let outcome = SetNotifyTarget(request).run(&mut context).await?;
+    outcome.and(format!("'quorumfence notify test {}' tries it", args.name)).print(globals.output)
 }
 
 async fn list(client: &mut Client) -> Result<Vec<NotifyTargetView>, Failure> {

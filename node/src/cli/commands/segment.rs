@@ -10,9 +10,7 @@ mod values;
 
 pub(super) use list::listed;
 use quorumfence_node_client::Failure;
-pub(super) use quorumfence_node_client::operation::segment::fields;
 pub(super) use recovery::Selection;
-pub(super) use values::wait;
 
 use super::super::Globals;
 

@@ -9,7 +9,7 @@ use quorumfence_node_client::{Exit, Failure};
 use super::super::Globals;
 use super::super::listing::WatchArgs;
 use quorumfence_node_client::operation::read;
-pub(super) use quorumfence_node_client::operation::read::{cluster, status as read_any};
+pub(super) use quorumfence_node_client::operation::read::cluster;
 
 /// Arguments of `status`.
 #[derive(Debug, clap::Args)]

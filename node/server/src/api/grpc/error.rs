@@ -21,6 +21,7 @@ impl From<Error> for Status {
             Error::Internal(message) => Self::internal(message),
             Error::Rejected(rejected) => status::rejected(&rejected),
             Error::NotLeader(leader) => status::not_leader(leader.as_ref().map(members::peer)),
+            Error::Field(field, error) => status::with_field((*error).into(), field),
             Error::Stopping => Self::unavailable(error.to_string()),
         }
     }

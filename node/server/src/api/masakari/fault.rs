@@ -111,6 +111,7 @@ impl IntoResponse for Fault {
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
         let (status, message) = match error {
+            Error::Field(_, error) => return (*error).into(),
             Error::PermissionDenied(message) => (StatusCode::FORBIDDEN, message),
             Error::InvalidArgument(message) => (StatusCode::BAD_REQUEST, message),
             Error::NotFound(message) => (StatusCode::NOT_FOUND, message),

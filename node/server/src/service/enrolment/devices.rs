@@ -1,13 +1,14 @@
 //! Adding, changing and removing single fencing devices of an enrolled host.
 
 use quorumfence_machine::{Change, Device, Enrolment, HostId, Level};
+use quorumfence_node_client::view::enrolment::devices_named;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::host_device_request::{self as request, Add, Set};
 use quorumfence_proto::{convert, pb};
 
 use super::verify::Draft;
 use super::{enrol_change, first_reply};
-use crate::service::mutation::{propose, request_id};
+use crate::service::mutation::{propose_with_reason, request_id};
 use crate::service::{Caller, Error, Node, hosts};
 
 /// A change whose device was logged in to.
@@ -18,6 +19,7 @@ struct Edit {
     new: Option<Device>,
     /// The level for the new device, from 1.
     level: Option<u32>,
+    binds_identity: bool,
 }
 
 /// Adds, changes or removes a fencing device.
@@ -35,7 +37,7 @@ pub async fn edit<E: Environment>(
     // The login takes seconds, so the change applies to what the host has now.
     let _guard = node.settings_lock.lock().await;
     node.controller.replica().linearizable().await?;
-    propose(node, by, mutation.as_ref(), edit.change(node)?).await
+    propose_with_reason(node, by, mutation.as_ref(), edit.change(node)?).await
 }
 
 /// Tests the device and returns the change. The caller has passed a read barrier.
@@ -64,11 +66,12 @@ async fn checked<E: Environment>(node: &Node<E>, request: pb::HostDeviceRequest)
         request::Change::Remove(device) => (Some(select(&host, &enrolment, &device)?.clone()), None, None),
     };
     check_level(&enrolment.levels, level)?;
+    let binds_identity = draft.as_ref().is_some_and(|draft| draft.binds_identity);
     let new = match draft {
         Some(draft) => Some(draft.verify(node).await?),
         None => None,
     };
-    Ok(Edit { host, old, new, level })
+    Ok(Edit { host, old, new, level, binds_identity })
 }
 
 fn enrolment<E: Environment>(node: &Node<E>, host: &HostId) -> Result<Enrolment, Error> {
@@ -83,19 +86,10 @@ fn enrolment<E: Environment>(node: &Node<E>, host: &HostId) -> Result<Enrolment,
 
 /// Returns the device that `LEVEL.NUMBER` names, or the only one with this name or address.
 pub fn select<'a>(host: &HostId, enrolment: &'a Enrolment, wanted: &str) -> Result<&'a Device, Error> {
-    let numbered = (1..).zip(&enrolment.levels).flat_map(|(level, row): (u32, _)| {
-        (1..).zip(&row.devices).map(move |(number, device): (u32, _)| (format!("{level}.{number}"), device))
-    });
-    let is_it = |(place, device): &(String, &Device)| {
-        let without_port = device.address.rsplit_once(':').map(|(host, _)| host);
-        [place, &device.name(), &device.address].iter().any(|name| !name.is_empty() && *name == wanted)
-            || without_port == Some(wanted)
-    };
-    let found: Vec<(String, &Device)> = numbered.filter(is_it).collect();
     let list = format!("'quorumfence host device list {host}' shows them");
-    match found.as_slice() {
+    match devices_named(enrolment, wanted)[..] {
         [] => Err(Error::NotFound(format!("host {host} has no fencing device {wanted:?}; {list}"))),
-        [(_, first), rest @ ..] if rest.iter().all(|(_, other)| other.is_same(first)) => Ok(first),
+        [only] => Ok(only),
         _ => Err(Error::InvalidArgument(format!(
             "host {host} has several devices at {wanted}; name one as LEVEL.NUMBER. {list}"
         ))),
@@ -107,7 +101,8 @@ fn check_level(levels: &[Level], level: Option<u32>) -> Result<(), Error> {
     match level {
         Some(level) if !(1..=next).contains(&(level as usize)) => Err(Error::InvalidArgument(format!(
             "there is no level {level}; levels count from 1, and {next} begins a new one"
-        ))),
+        ))
+        .at("level")),
         Some(_) | None => Ok(()),
     }
 }
@@ -116,7 +111,7 @@ impl Edit {
     fn change<E: Environment>(self, node: &Node<E>) -> Result<Change, Error> {
         let mut enrolment = enrolment(node, &self.host)?;
         self.apply(&mut enrolment.levels)?;
-        Ok(enrol_change(node, self.host, enrolment))
+        enrol_change(node, self.host, enrolment, self.binds_identity)
     }
 
     fn apply(&self, levels: &mut Vec<Level>) -> Result<(), Error> {

@@ -1,14 +1,45 @@
 //! Merges an enrolment request into what a host has, so that a request never drops what it does not mention.
 
 use quorumfence_machine::{Added, Device, Driver, Enrolment, HostId, Level, PROBES_MAX, SegmentId};
+use quorumfence_node_client::view::enrolment::{HEALTH, PING, parts};
 use quorumfence_proto::{convert, pb};
 
-use super::verify::noun;
-use crate::production::probes::{Probe, ProbeError};
+use crate::production::probes::Probe;
 use crate::service::Error;
 
-pub(super) const PING: &str = "ping address";
-pub(super) const HEALTH: &str = "health endpoint";
+/// How a request's list of probes is merged with the host's.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Merge {
+    /// REST, the console, `--no-ping`, and `site apply --prune`.
+    Replace,
+    /// `host set` and `site apply`.
+    Add,
+    /// `host enrol`, which adds a list that is shorter than the host's.
+    ReplaceUnlessShorter,
+}
+
+impl Merge {
+    pub(super) fn apply(self, kind: &str, known: Vec<String>, given: &[String]) -> Result<Vec<String>, Error> {
+        let kept = match self {
+            Self::Add => known,
+            Self::ReplaceUnlessShorter if given.len() < known.len() => known,
+            Self::Replace | Self::ReplaceUnlessShorter => Vec::new(),
+        };
+        let all = merged(kept, given, String::eq);
+        check_count(kind, &all).map(|()| all)
+    }
+}
+
+/// Parses a probe, and returns it with its name for messages.
+pub(super) fn named_probe(kind: &str, address: &str) -> Result<(String, Probe), Error> {
+    let parsed = if kind == PING { Probe::ping(address) } else { Probe::health(address) };
+    let probe = parsed.map_err(|error| invalid_probe(kind, format!("{kind} {address:?} is malformed: {error}")))?;
+    Ok((format!("{kind} {address}"), probe))
+}
+
+fn invalid_probe(kind: &str, why: String) -> Error {
+    Error::InvalidArgument(why).at(if kind == PING { "pings" } else { "healthChecks" })
+}
 
 /// A requested change of a host's enrolment.
 pub(super) struct Edit {
@@ -19,14 +50,14 @@ pub(super) struct Edit {
     /// The request's levels, once their devices were logged in to.
     pub(super) levels: Vec<Level>,
     clear_levels: bool,
+    pub(super) binds_identity: bool,
 }
 
 struct ProbeEdit {
     kind: &'static str,
     given: Vec<String>,
     remove: Vec<String>,
-    clear: bool,
-    only_adds: bool,
+    merge: Merge,
 }
 
 impl Edit {
@@ -36,8 +67,14 @@ impl Edit {
             let pb::ProbeEdit { more, remove, clear } = edit.clone().unwrap_or_default();
             let given: Vec<String> = first.iter().cloned().chain(more).collect();
             check_count(kind, &given)?;
-            let only_adds = request.add_probes || !remove.is_empty();
-            Ok::<_, Error>(ProbeEdit { kind, given: merged(Vec::new(), &given, String::eq), remove, clear, only_adds })
+            let merge = if clear {
+                Merge::Replace
+            } else if request.add_probes || !remove.is_empty() {
+                Merge::Add
+            } else {
+                Merge::ReplaceUnlessShorter
+            };
+            Ok::<_, Error>(ProbeEdit { kind, given: merged(Vec::new(), &given, String::eq), remove, merge })
         };
         let segment = Some(request.segment.clone()).filter(|name| !name.is_empty());
         Ok(Self {
@@ -47,6 +84,7 @@ impl Edit {
             health: probes(HEALTH, &request.health, &request.health_checks)?,
             levels: Vec::new(),
             clear_levels: request.clear_levels,
+            binds_identity: request.levels.iter().flat_map(|level| &level.devices).any(|device| device.bind_identity),
         })
     }
 
@@ -82,13 +120,11 @@ impl Edit {
     /// Returns the given probes that the host lacks, each with its name for messages. Refuses malformed ones.
     pub(super) fn new_probes(&self, known: Option<&Enrolment>) -> Result<Vec<(String, Probe)>, Error> {
         let known = known.map(parts).unwrap_or_default();
-        let pings = self.pings.given.iter().map(|address| (PING, address, Probe::ping(address)));
-        let health = self.health.given.iter().map(|address| (HEALTH, address, Probe::health(address)));
         let mut probes = Vec::new();
-        for (kind, address, probe) in pings.chain(health) {
-            let malformed =
-                |error: ProbeError| Error::InvalidArgument(format!("{kind} {address:?} is malformed: {error}"));
-            probes.push((format!("{kind} {address}"), probe.map_err(malformed)?));
+        for edit in [&self.pings, &self.health] {
+            for address in &edit.given {
+                probes.push(named_probe(edit.kind, address)?);
+            }
         }
         probes.retain(|(name, _)| !known.contains(name));
         Ok(probes)
@@ -103,16 +139,14 @@ impl ProbeEdit {
                 self.kind
             )));
         }
-        let replaces = self.clear || (!self.only_adds && self.given.len() >= known.len());
-        known.retain(|address| !replaces && !self.remove.contains(address));
-        let all = merged(known, &self.given, String::eq);
-        check_count(self.kind, &all).map(|()| all)
+        known.retain(|address| !self.remove.contains(address));
+        self.merge.apply(self.kind, known, &self.given)
     }
 }
 
 fn check_count(kind: &str, addresses: &[String]) -> Result<(), Error> {
     addresses.get(PROBES_MAX).map_or(Ok(()), |extra| {
-        Err(Error::InvalidArgument(format!("{kind} {extra} is too many; a host has at most {PROBES_MAX} of a kind")))
+        Err(invalid_probe(kind, format!("{kind} {extra} is too many; a host has at most {PROBES_MAX} of a kind")))
     })
 }
 
@@ -129,20 +163,4 @@ fn merged<T: Clone>(mut known: Vec<T>, given: &[T], is_same: fn(&T, &T) -> bool)
 
 fn has_same_devices(one: &Level, other: &Level) -> bool {
     one.devices.iter().map(Device::name).eq(other.devices.iter().map(Device::name))
-}
-
-/// Names each probe and device of an enrolment.
-fn parts(enrolment: &Enrolment) -> Vec<String> {
-    let pings = enrolment.pings().map(|address| format!("{PING} {address}"));
-    let health = enrolment.health_checks().map(|address| format!("{HEALTH} {address}"));
-    pings.chain(health).chain(enrolment.devices().map(|device| format!("{} {}", noun(device), device.name()))).collect()
-}
-
-/// Describes how the segment, the probes and the devices of two enrolments differ.
-pub fn differences(before: &Enrolment, after: &Enrolment) -> Vec<String> {
-    let moved = (before.segment != after.segment).then(|| format!("moved to segment {}", after.segment));
-    let (before, after) = (parts(before), parts(after));
-    let removed = before.iter().filter(|part| !after.contains(part)).map(|part| format!("{part} removed"));
-    let added = after.iter().filter(|part| !before.contains(part)).map(|part| format!("{part} added"));
-    moved.into_iter().chain(removed).chain(added).collect()
 }

@@ -5,19 +5,17 @@ mod levels;
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use quorumfence_drivers::fencing::identity::same_machine;
-use quorumfence_machine::{
-    Added, Change, Device, Enrolment, Host, HostId, HostStep, Level, PROBES_MAX, Rejected, SegmentId, State, Version,
-};
+use quorumfence_machine::{Added, Change, Enrolment, Host, HostId, HostStep, Level, Rejected, SegmentId, Version};
+use quorumfence_node_client::view::enrolment::{HEALTH, PING};
 use quorumfence_node_core::environment::{self, Environment};
 use quorumfence_proto::pb::site_host::Addresses;
 use quorumfence_proto::pb::site_plan_reply::Difference;
 use quorumfence_proto::{convert, pb};
 
 use self::levels::Slot;
-use super::edit::{HEALTH, PING};
+use super::edit::{Merge, named_probe};
 use super::{current, enrol_change, first_reply, try_probes};
-use crate::production::probes::{Probe, ProbeError};
+use crate::production::probes::Probe;
 use crate::service::mutation::{propose, request_id};
 use crate::service::{Caller, Error, Node, compute_names, notify_targets};
 
@@ -100,7 +98,7 @@ pub async fn apply<E: Environment>(
 
     let before = known.as_ref().and_then(|known| known.enrolment.clone());
     let _guard = node.settings_lock.lock().await;
-    replica.read(|state| refuse_taken(state, &host, &enrolment, before.as_ref(), binds_identity))?;
+    let change = enrol_change(node, host.clone(), enrolment, binds_identity)?;
     if current(node, &host).map(without_findings) != before.map(without_findings) {
         return Err(Error::Aborted(format!("host {host} was changed meanwhile; apply the file again")));
     }
@@ -108,42 +106,11 @@ pub async fn apply<E: Environment>(
         let declare = Change::Host { host: host.clone(), step: HostStep::Declare };
         replica.propose(by.clone(), Some(environment::request::<E>()), declare).await?;
     }
-    let reply = propose(node, by.clone(), mutation, enrol_change(node, host.clone(), enrolment)).await?;
+    let reply = propose(node, by.clone(), mutation, change).await?;
     if let Some(label) = label {
         compute_names::store(node, by, host, segment, label).await?;
     }
     Ok(reply)
-}
-
-/// Refuses a new device that another host has, under any address. Before their agents join, only the UUIDs that the BMCs
-/// report can show that.
-fn refuse_taken(
-    state: &State,
-    host: &HostId,
-    enrolment: &Enrolment,
-    before: Option<&Enrolment>,
-    binds_identity: bool,
-) -> Result<(), Error> {
-    let is_new = |device: &&Device| before.is_none_or(|before| before.devices().all(|old| !old.is_same(device)));
-    for device in enrolment.devices().filter(is_new) {
-        for other in state.hosts().filter(|other| other.id != *host) {
-            if other.devices().any(|its| its.is_same(device)) {
-                return Err(Rejected::DeviceTaken { address: device.name(), host: other.id.clone() }.into());
-            }
-            let is_twin =
-                |its: &&Device| device.identity.zip(its.identity).is_some_and(|(one, two)| same_machine(one, two));
-            if let Some(twin) = other.devices().find(is_twin).filter(|_| !binds_identity) {
-                return Err(Error::FailedPrecondition(format!(
-                    "the BMC at {} reports the same UUID as {} of host {}, so nothing was changed; check both addresses. \
-                     If they are two machines, set bind_identity",
-                    device.name(),
-                    twin.name(),
-                    other.id
-                )));
-            }
-        }
-    }
-    Ok(())
 }
 
 fn require_version<E: Environment>(node: &Node<E>) -> Result<(), Error> {
@@ -179,9 +146,9 @@ impl Wanted {
         let renamed = declared.compute_name.filter(|name| !name.eq_ignore_ascii_case(alias));
         difference.changes.extend(renamed.map(|name| format!("is compute service {name}")));
         let mut probes = Probes { prune, difference: &mut difference, new: Vec::new() };
-        let pings = probes.merge(PING, Probe::ping, before.iter().flat_map(Enrolment::pings), declared.pings)?;
+        let pings = probes.merge(PING, before.iter().flat_map(Enrolment::pings), declared.pings)?;
         let known_checks = before.iter().flat_map(Enrolment::health_checks);
-        let health_checks = probes.merge(HEALTH, Probe::health, known_checks, declared.health_checks)?;
+        let health_checks = probes.merge(HEALTH, known_checks, declared.health_checks)?;
         let new_probes = probes.new;
         let stored = before.map(|before| before.levels).unwrap_or_default();
         let levels = match declared.fencing {
@@ -203,33 +170,23 @@ impl Probes<'_> {
     fn merge<'a>(
         &mut self,
         kind: &str,
-        parse: fn(&str) -> Result<Probe, ProbeError>,
         known: impl Iterator<Item = &'a String>,
         declared: Option<Addresses>,
     ) -> Result<Vec<String>, Error> {
-        let mut all: Vec<String> = known.cloned().collect();
-        let Some(Addresses { addresses }) = declared else { return Ok(all) };
-        for extra in all.iter().filter(|address| !addresses.contains(address)) {
+        let known: Vec<String> = known.cloned().collect();
+        let Some(Addresses { addresses }) = declared else { return Ok(known) };
+        let merge = if self.prune { Merge::Replace } else { Merge::Add };
+        let all = merge.apply(kind, known.clone(), &addresses)?;
+        for extra in known.iter().filter(|address| !addresses.contains(address)) {
             if self.prune {
                 self.difference.changes.push(format!("{kind} {extra} is removed"));
             } else {
                 self.difference.kept.push(format!("{kind} {extra}"));
             }
         }
-        all.retain(|address| !self.prune || addresses.contains(address));
-        for address in addresses {
-            if all.contains(&address) {
-                continue;
-            }
-            if all.len() == PROBES_MAX {
-                return Err(Error::InvalidArgument(format!(
-                    "{kind} {address} is too many; a host has at most {PROBES_MAX}"
-                )));
-            }
-            let malformed = |error| Error::InvalidArgument(format!("{kind} {address:?} is malformed: {error}"));
-            self.new.push((format!("{kind} {address}"), parse(&address).map_err(malformed)?));
+        for address in all.iter().filter(|address| !known.contains(address)) {
+            self.new.push(named_probe(kind, address)?);
             self.difference.changes.push(format!("{kind} {address} is added"));
-            all.push(address);
         }
         Ok(all)
     }

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use quorumfence_drivers::fencing::identity::{is_placeholder, same_machine};
 use quorumfence_drivers::fencing::ipmi::SUITE_OPTION;
-use quorumfence_drivers::fencing::{ConfigError, DeviceConfig, DeviceError, Discovery, Registration, agent};
+use quorumfence_drivers::fencing::{ConfigError, DeviceConfig, DeviceError, Discovery, Registration};
 use quorumfence_drivers::secret::{NONCE_BYTES, Purpose, Secret, SecretPart};
 use quorumfence_machine::{
     Added, Budget, Device, DeviceDetails, DeviceStatus, Doubt, Driver, Enrolment, Host, HostId, Outcome, Power,
     Refusal, Rejected, State, SystemUuid, Trust, Version,
 };
+use quorumfence_node_client::view::enrolment::noun;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 use tokio::time::{Instant, sleep, timeout};
@@ -32,14 +33,9 @@ pub(super) struct Draft {
     budget: Budget,
     /// The device that it replaces.
     known: Option<Device>,
-    binds_identity: bool,
+    pub(super) binds_identity: bool,
     /// Whether a distrusted device gets another chance.
     pub(super) retrusts: bool,
-}
-
-/// Returns what messages call a device.
-pub(super) fn noun(device: &Device) -> &'static str {
-    if device.details.options.contains_key(agent::AGENT_OPTION) { "device" } else { "BMC" }
 }
 
 fn invalid(error: ConfigError) -> Error {
@@ -59,7 +55,7 @@ impl Draft {
         };
         let driver = Registration::find(name).map_err(invalid)?;
         let config = DeviceConfig {
-            address: (driver.address)(&clear.address).map_err(invalid)?,
+            address: (driver.address)(&clear.address).map_err(|error| invalid(error).at("address"))?,
             user: String::new(),
             password: Secret::new([]),
             options: BTreeMap::new(),
@@ -119,14 +115,14 @@ impl Draft {
     pub(super) fn patch(&mut self, clear: pb::ClearDevice) -> Result<(), Error> {
         let config = &mut self.config;
         if !clear.address.is_empty() {
-            let address = (self.driver.address)(&clear.address).map_err(invalid)?;
+            let address = (self.driver.address)(&clear.address).map_err(|error| invalid(error).at("address"))?;
             let is_given = |name: &String| clear.secrets.iter().any(|secret| secret.name == *name);
             let has_all = config.secrets.keys().all(is_given)
                 && (config.password.expose().is_empty() || !clear.password.is_empty());
             if address != config.address && !has_all {
                 let why =
                     "stored secrets are never sent to another address; give the password and the secret options again";
-                return Err(Error::InvalidArgument(why.into()));
+                return Err(Error::InvalidArgument(why.into()).at("password"));
             }
             config.address = address;
         }
@@ -276,7 +272,7 @@ impl Draft {
         if self.binds_identity || was_bound {
             Ok((if was_bound { known.and_then(|known| known.identity) } else { stored }, Some(named)))
         } else if doubt.is_empty() {
-            Err(Rejected::WrongMachine { address: device.name(), host: host.clone() }.into())
+            Err(Error::from(Rejected::WrongMachine { address: device.name(), host: host.clone() }).at("address"))
         } else if known.is_some_and(|known| known.identity == stored) || state.version() < Version::GENERAL_DEVICES {
             // A password must stay changeable, and earlier versions cannot store a binding. `doctor` reports these.
             Ok((stored, None))
@@ -335,18 +331,18 @@ fn failure(device: &Device, DeviceError { outcome, message }: DeviceError) -> Er
     } else {
         format!("the {} at {}", noun(device), device.address)
     };
-    Error::FailedPrecondition(match outcome {
-        Outcome::Refused(Refusal::Credentials) => format!(
+    match outcome {
+        Outcome::Refused(Refusal::Credentials) => Error::FailedPrecondition(format!(
             "{it} refused user {}, so nothing was changed: {message}. It was tried once only, because BMCs lock accounts",
             device.user
-        ),
+        )).at("password"),
         Outcome::Unknown(Doubt::Timeout | Doubt::Unreachable) if noun(device) == "BMC" => {
-            format!("{it} did not answer, so nothing was changed: {message}")
+            Error::FailedPrecondition(format!("{it} did not answer, so nothing was changed: {message}")).at("address")
         }
         Outcome::Observed(()) | Outcome::Refused(_) | Outcome::Unknown(_) => {
-            format!("{it} cannot be used, so nothing was changed: {message}")
+            Error::FailedPrecondition(format!("{it} cannot be used, so nothing was changed: {message}"))
         }
-    })
+    }
 }
 
 fn nonce<E: Environment>() -> [u8; NONCE_BYTES] {

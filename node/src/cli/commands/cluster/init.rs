@@ -155,6 +155,7 @@ async fn join_commands(args: &Args, globals: &Globals) -> Result<Vec<String>, Fa
             let message =
                 "the cluster is created, but made no join token; once it runs, use 'quorumfence token create'";
             Failure {
+                field: None,
                 exit: failure.exit,
                 message: message.into(),
                 causes: [vec![failure.message], failure.causes].concat(),

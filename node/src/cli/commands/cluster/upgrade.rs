@@ -1,14 +1,13 @@
 //! `quorumfence cluster upgrade`
 
 use quorumfence_machine::LogIndex;
+use quorumfence_node_client::operation::member::UpgradeCluster;
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Failure, output};
-use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::super::confirm::confirm_by_name;
-use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `cluster upgrade`.
@@ -34,18 +33,9 @@ impl Printed for Upgrade {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut client = globals.client()?;
-    if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, pb::foresee_request::Wish::Upgrade(pb::Unit {}))
-            .await?
-            .print(globals.output);
-    }
-    let meaning = "This enables the features of the installed release. From then on no controller can go back to an \
-                   older release.";
-    let name = client.cluster_name().to_string();
-    confirm_by_name(globals, &name, meaning)?;
-    let mutation = args.request_id.mutation_to(&mut client, "cluster upgrade", "").await?;
-    let reply = client.change(mutation, |mut client, request| async move { client.upgrade(request).await }).await?;
+    let mut context = args.request_id.context(globals, &args.dry_run, "")?.identified_by("cluster upgrade");
+    let (outcome, reply) = UpgradeCluster.run(&mut context).await?;
+    let Some(reply) = reply else { return outcome.print(globals.output) };
     let upgrade = Upgrade { cluster_version: reply.version, log_index: reply.at };
     output::print(globals.output, &[upgrade], |upgrades| upgrades.iter().map(text).collect())
 }

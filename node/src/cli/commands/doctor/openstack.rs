@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::diagnostics::{AccessCheck, ComputeHost, Diagnostics, TPM_STAYS};
 use quorumfence_machine::{Evacuee, HostId, InstanceId, NovaInstance, Platform, Rules};
+use quorumfence_node_client::operation::segment::RulesPatch;
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::output::{Format, Printed, table};
 use quorumfence_node_client::{Exit, Failure, output};
@@ -89,7 +90,7 @@ pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     }
     let found = {
         let _waiting = waiting("checking permissions in OpenStack");
-        openstack.nova().examine(&args.selection.over(Rules::default())).await
+        openstack.nova().examine(&RulesPatch::of(&args.selection).over(&Rules::default())?).await
     };
     let diagnosis = Diagnosis::of(found, platform);
     let refusal = diagnosis.refusal();

@@ -1,11 +1,9 @@
 //! `quorumfence fence cancel`
 
-use quorumfence_machine::{HostId, HostStep};
+use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::operation::host::HostOperation;
 
-use super::super::host::order::Order;
-use super::super::host::{record, shown};
 use crate::cli::Globals;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
@@ -31,20 +29,6 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, reason, request_id, dry_run } = args;
-    let mut client = globals.client()?;
-    let order = Order { host: &host, step: HostStep::Cancel { reason } };
-    if dry_run.is_wanted {
-        return order.print_dry_run(&mut client, globals).await;
-    }
-    let is_drill = record(&shown(&mut client, &host).await?)?.life.drill.is_some();
-    let at = order.send(&mut client, &request_id, "").await?.at;
-    let message = if is_drill {
-        format!(
-            "drill of host {host} cancelled; if a power-off was sent, the power returns once none can arrive any more"
-        )
-    } else {
-        format!("fence of host {host} cancelled: no new attempt starts, but one that has begun may still power it off")
-    };
-    print_change(globals.output, at, message)
+    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason)?;
+    HostOperation::Cancel.run(&mut context, &args.host).await?.print(globals.output)
 }

@@ -1,18 +1,20 @@
 //! `quorumfence fence drill`
 
+use std::num::NonZeroU8;
 use std::time::Duration;
 
-use quorumfence_machine::{Event, HostEvent, HostId, HostStep};
+use quorumfence_machine::{Event, HostEvent, HostId};
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::host::HostOperation;
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure, output};
 use tokio::time::sleep;
 
-use super::super::host::order::{Order, events_from};
+use super::super::host::order::events_from;
 use super::super::host::{record, shown};
 use crate::cli::Globals;
-use crate::cli::confirm::{ReasonArgs, confirm_by_name};
+use crate::cli::confirm::ReasonArgs;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
@@ -48,25 +50,14 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, level, assume_empty, no_wait, why, request_id, dry_run } = args;
-    let mut client = globals.client()?.patient();
-    let order = Order { host: &host, step: HostStep::Drill { level: level.map(|level| level - 1), assume_empty } };
-    if dry_run.is_wanted {
-        return order.print_dry_run(&mut client, globals).await;
-    }
-    let meaning = format!(
-        "The power of host {host} will be cut without a shutdown. A device that belongs to another machine cuts that one's instead."
-    );
-    confirm_by_name(globals, host.as_str(), &meaning)?;
-    let at = order.send(&mut client, &request_id, why.as_str()).await?.at;
-    if no_wait {
-        return print_change(
-            globals.output,
-            at,
-            format!("drill of host {host} begun; 'quorumfence event list --follow' shows it"),
-        );
-    }
-    follow(&mut client, globals, &host, at).await?;
+    let host = &args.host;
+    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?.patient();
+    let drill = HostOperation::Drill { level: args.level.and_then(NonZeroU8::new), assume_empty: args.assume_empty };
+    let outcome = drill.run(&mut context, host).await?;
+    let Some(at) = outcome.log_index().filter(|_| !args.no_wait) else {
+        return outcome.and("'quorumfence event list --follow' shows it").print(globals.output);
+    };
+    follow(&mut context.client, globals, host, at).await?;
     let end = format!("'quorumfence host maintenance off {host} --reason TEXT' ends its maintenance");
     print_change(globals.output, at, format!("host {host} passed the drill; {end}"))
 }

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::operation::canonical_text;
+use quorumfence_node_client::operation::enrolment::SetCredentials;
 use quorumfence_proto::pb;
-use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::super::super::Globals;
 use super::enrol::{address, password};
-use crate::cli::dry_run::{DryRun, dry_run_report};
-use crate::cli::request_id::{RequestIdArgs, note_password_not_compared};
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `host credentials`.
 #[derive(Debug, clap::Args, serde::Serialize)]
@@ -41,28 +41,17 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut request = pb::HostCredentialsRequest {
+    let request = pb::HostCredentialsRequest {
         mutation: None,
         host: args.host.to_string(),
         address: args.bmc.as_deref().map(address).transpose()?,
         user: args.user.clone(),
         password: password(&args.password_file)?,
     };
-    let mut client = globals.client()?.patient();
-    if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, Wish::HostCredentials(request)).await?.print(globals.output);
-    }
-    request.mutation = Some(
-        args.request_id
-            .mutation_of(&mut client, "host credentials", &args)
-            .await
-            .map_err(note_password_not_compared)?,
-    );
-    let reply =
-        client.change(request, |mut client, request| async move { client.host_credentials(request).await }).await?;
-    print_change(
-        globals.output,
-        reply.at,
-        format!("the BMC of host {} accepted the new account, which replaces the old one", args.host),
-    )
+    let mut context = args
+        .request_id
+        .context(globals, &args.dry_run, "")?
+        .patient()
+        .identified_by(canonical_text("host credentials", &args));
+    SetCredentials(request).run(&mut context).await?.print(globals.output)
 }

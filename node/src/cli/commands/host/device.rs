@@ -6,20 +6,15 @@ pub(super) mod options;
 mod remove;
 mod set;
 
-use quorumfence_machine::{Device, Enrolment, HostId, Trust};
-use quorumfence_node_client::Failure;
-use quorumfence_node_client::client::Client;
-use quorumfence_node_client::view::device::cautions;
-use quorumfence_node_client::view::print_change;
-use quorumfence_proto::pb;
-use quorumfence_proto::pb::foresee_request::Wish;
-use quorumfence_proto::pb::host_device_request::Change;
+use quorumfence_machine::HostId;
+use quorumfence_node_client::operation::canonical_text;
+use quorumfence_node_client::operation::enrolment::{DeviceEdit, EditDevice};
+use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
-use super::{record, shown};
 use crate::cli::Globals;
-use crate::cli::dry_run::{DryRun, dry_run_report};
-use crate::cli::request_id::{RequestIdArgs, note_password_not_compared};
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::RequestIdArgs;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -60,65 +55,22 @@ impl ChangeArgs {
         &self,
         globals: &Globals,
         host: &HostId,
-        change: Change,
+        change: DeviceEdit,
         given: &impl Serialize,
     ) -> Result<(), Failure> {
-        let mut client = globals.client()?.patient();
         let verb = match change {
-            Change::Add(_) => "host device add",
-            Change::Set(_) => "host device set",
-            Change::Remove(_) => "host device remove",
+            DeviceEdit::Add(_) => "host device add",
+            DeviceEdit::Set(_) => "host device set",
+            DeviceEdit::Remove(_) => "host device remove",
         };
-        let mut request = pb::HostDeviceRequest { mutation: None, host: host.to_string(), change: Some(change) };
-        if self.dry_run.is_wanted {
-            return dry_run_report(&mut client, Wish::HostDevice(request)).await?.print(globals.output);
+        let mut context =
+            self.request_id.context(globals, &self.dry_run, "")?.patient().identified_by(canonical_text(verb, given));
+        let request = EditDevice(change);
+        if context.is_dry_run()
+            && let Some(consequences) = request.consequences(&mut context.client, host).await?
+        {
+            output::remark(globals.output, &format!("{consequences}\n"))?;
         }
-        request.mutation =
-            Some(self.request_id.mutation_of(&mut client, verb, given).await.map_err(note_password_not_compared)?);
-        let before = enrolment(&mut client, host).await?;
-        let reply =
-            client.change(request, |mut client, request| async move { client.host_device(request).await }).await?;
-        // The change is made, so a failed read only shortens the message.
-        let after = enrolment(&mut client, host).await.ok().flatten();
-        let message = before.zip(after).map(|(before, after)| summary(host, &before, &after));
-        print_change(
-            globals.output,
-            reply.at,
-            message.unwrap_or_else(|| format!("the devices of host {host} are changed")),
-        )
+        request.run(&mut context, host).await?.print(globals.output)
     }
-}
-
-async fn enrolment(client: &mut Client, host: &HostId) -> Result<Option<Enrolment>, Failure> {
-    Ok(record(&shown(client, host).await?)?.enrolment)
-}
-
-/// Lists the levels as they are now, and what an operator should know about the device that was logged in to.
-fn summary(host: &HostId, before: &Enrolment, after: &Enrolment) -> String {
-    let levels = (1..).zip(&after.levels).map(|(number, level): (u32, _)| {
-        format!("level {number} is {}", Vec::from_iter(level.devices.iter().map(Device::name)).join(" and "))
-    });
-    let levels = Vec::from_iter(levels).join("; ");
-    let mut sentences =
-        vec![format!("host {host}: {}", if levels.is_empty() { "no fencing device is left" } else { &levels })];
-    for device in
-        after.devices().filter(|device| before.devices().all(|old| old.sealed_password != device.sealed_password))
-    {
-        let pinned = device.details.options.get("fingerprint");
-        let is_new = |pin: &&String| before.devices().all(|old| old.details.options.get("fingerprint") != Some(pin));
-        sentences.extend(pinned.filter(is_new).map(|pin| format!("The certificate with SHA-256 {pin} is pinned")));
-        let was = before.devices().find(|old| old.is_same(device));
-        if was.is_some_and(|was| was.trust() == Trust::Distrusted) && device.trust() == Trust::Trusted {
-            sentences.push(format!("{} is trusted again", device.name()));
-        }
-        let alone = after.levels.iter().position(|level| level.devices == std::slice::from_ref(device));
-        if let Some(index) = alone.filter(|_| device.details.options.contains_key("plug")) {
-            let level = index + 1;
-            sentences.push(format!(
-                "Level {level} counts as off when this one outlet is; if {host} has another power feed, add it with --level {level}"
-            ));
-        }
-        sentences.extend(cautions(host, device));
-    }
-    sentences.join(". ")
 }

@@ -1,8 +1,8 @@
 //! `quorumfence host drain`
 
-use quorumfence_machine::{HostId, Migration, Millis};
-use quorumfence_node_client::operation::drain::plan::{self, Row};
-use quorumfence_node_client::operation::drain::{self, DEFAULT_URI, Drain, names, template};
+use quorumfence_machine::{HostId, Millis};
+use quorumfence_node_client::operation::drain::plan::Row;
+use quorumfence_node_client::operation::drain::{self, DEFAULT_URI, Drain, names};
 use quorumfence_node_client::view::print_step;
 use quorumfence_node_client::{Exit, Failure, duration, output};
 
@@ -20,10 +20,10 @@ pub struct Args {
     to: Vec<HostId>,
     /// How the host's libvirt daemon reaches a target's: qemu+ssh, qemu+tls or qemu+tcp, with {host} for the target's
     /// name.
-    #[arg(long, value_name = "TEMPLATE", default_value = DEFAULT_URI, value_parser = template)]
+    #[arg(long, value_name = "TEMPLATE", default_value = DEFAULT_URI)]
     uri: String,
     /// Abort a migration that takes longer; its guest stays where it is.
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = timeout)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::millis)]
     migration_timeout: Millis,
     /// Encrypt memory and disks on their way, as 'virsh migrate --tls' does.
     #[arg(long)]
@@ -40,15 +40,14 @@ pub struct Args {
     dry_run: DryRun,
 }
 
-fn timeout(text: &str) -> Result<Millis, String> {
-    let millis = u64::try_from(duration::parse(text)?.as_millis()).ok().map(Millis);
-    millis.filter(|time| (Millis(1)..=Migration::TIMEOUT_MAX).contains(time)).ok_or_else(|| "give 1ms to 24h".into())
-}
-
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let (mut client, host) = (globals.client()?, &args.host);
+    let host = &args.host;
+    let mut context =
+        args.request_id.context(globals, &args.dry_run, &args.reason)?.identified_by(format!("host drain {host}"));
+    let Args { to, uri, migration_timeout, tls, allow_unsafe, reason, .. } = args;
+    let parameters = Drain { host: host.clone(), to, uri, migration_timeout, tls, allow_unsafe, reason };
     if args.dry_run.is_wanted {
-        let rows = plan::read(&mut client, host, &args.to).await?;
+        let rows = parameters.plan(&mut context.client).await?;
         let blocked = names(rows.iter().filter(|row| !row.may_stay() && row.target().is_none()));
         let end = if blocked.is_none() { format!("{host} would go into maintenance. ") } else { String::new() };
         output::print(globals.output, &rows, |rows| {
@@ -57,10 +56,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return blocked
             .map_or(Ok(()), |names| Err(Failure::new(Exit::Failed, format!("{host} cannot be drained of {names}"))));
     }
-    let last = args.request_id.mutation_to(&mut client, &format!("host drain {host}"), &args.reason).await?;
-    let Args { to, uri, migration_timeout, tls, allow_unsafe, reason, .. } = args;
-    let parameters = Drain { host: host.clone(), to, uri, migration_timeout, tls, allow_unsafe, reason };
+    let last = context.mutation("drain").await?;
     let at =
-        drain::run(&mut client, &parameters, last, &|row| output::print_line(globals.output, row, Row::line)).await?;
+        drain::run(&mut context.client, &parameters, last, &|row| output::print_line(globals.output, row, Row::line))
+            .await?;
     print_step(globals.output, at, format!("host {host} is drained and in maintenance"))
 }

@@ -1,16 +1,8 @@
-//! Enrolment edits, shared by `host enrol` and `host set`: the segment and probe options, and sending the change.
+//! Enrolment edits, shared by `host enrol` and `host set`: the segment and probe options.
 
-use quorumfence_machine::{Enrolment, HostId, SegmentId, Trust};
-use quorumfence_node_client::Failure;
-use quorumfence_node_client::client::Client;
-use quorumfence_node_client::view::device::cautions;
-use quorumfence_node_server::service::enrolment::differences;
+use quorumfence_machine::SegmentId;
 use quorumfence_proto::pb;
 use serde::{Serialize, Serializer};
-
-use super::{record, shown};
-use crate::cli::Globals;
-use crate::cli::confirm::confirm_by_name;
 
 /// Changes of a host's enrolment. They are serialized for `--request-id`, where options that were not given must leave
 /// no trace.
@@ -63,13 +55,12 @@ fn joined<S: Serializer>(addresses: &[String], serializer: S) -> Result<S::Ok, S
 
 impl EditArgs {
     /// Returns the request, without levels and without its id.
-    pub(super) fn request(&self, host: &HostId) -> pb::HostEnrolRequest {
+    pub(super) fn request(&self) -> pb::HostEnrolRequest {
         let edit = |given: &[String], remove: &[String], clear| {
             let edit = pb::ProbeEdit { more: given.iter().skip(1).cloned().collect(), remove: remove.to_vec(), clear };
             (edit != pb::ProbeEdit::default()).then_some(edit)
         };
         pb::HostEnrolRequest {
-            host: host.to_string(),
             segment: self.segment.as_ref().map(ToString::to_string).unwrap_or_default(),
             ping: self.ping.first().cloned(),
             health: self.health.first().cloned(),
@@ -80,69 +71,4 @@ impl EditArgs {
             ..Default::default()
         }
     }
-}
-
-/// A committed change of an enrolment.
-pub(super) struct Edited {
-    pub(super) at: u64,
-    /// How many fencing levels the host has now.
-    pub(super) levels: usize,
-    /// What changed, if the host was enrolled before.
-    pub(super) differences: Vec<String>,
-    /// What is to be known about devices that are distrusted.
-    pub(super) cautions: Vec<String>,
-}
-
-/// Sends a change of a host's enrolment.
-pub(super) async fn send(
-    client: &mut Client,
-    globals: &Globals,
-    host: &HostId,
-    request: pb::HostEnrolRequest,
-) -> Result<Edited, Failure> {
-    let before = record(&shown(client, host).await?)?.enrolment;
-    let known_levels = before.as_ref().map_or(0, |before| before.levels.len());
-    if request.clear_levels && request.levels.is_empty() && known_levels > 0 {
-        let meaning =
-            format!("Without a BMC host {host} cannot be fenced: when it dies, its instances wait for a person.");
-        confirm_by_name(globals, host.as_str(), &meaning)?;
-    }
-    let levels = request.levels.len().max(if request.clear_levels { 0 } else { known_levels });
-    let reply = if needs_no_merge(&request, before.as_ref()) {
-        client.change(request, |mut client, request| async move { client.host_enrol(request).await }).await?
-    } else {
-        client.change(request, |mut client, request| async move { client.host_set(request).await }).await?
-    };
-    // The change is made, so a failed read only shortens the message.
-    if let Some(before) = before
-        && let Some(after) = shown(client, host).await.ok().and_then(|shown| record(&shown).ok()?.enrolment)
-    {
-        let distrusted = after.devices().filter(|device| device.trust() == Trust::Distrusted);
-        let cautions = distrusted.flat_map(|device| cautions(host, device)).collect();
-        return Ok(Edited {
-            at: reply.at,
-            levels: after.levels.len(),
-            differences: differences(&before, &after),
-            cautions,
-        });
-    }
-    Ok(Edited { at: reply.at, levels, differences: Vec::new(), cautions: Vec::new() })
-}
-
-/// Returns whether a controller of release 0.1.0, which replaces the whole enrolment, would come to the same result.
-fn needs_no_merge(request: &pb::HostEnrolRequest, known: Option<&Enrolment>) -> bool {
-    let replaces_all = |known: &Enrolment| {
-        !request.add_probes
-            && request.ping.iter().count() >= known.pings().count()
-            && request.health.iter().count() >= known.health_checks().count()
-            && request.levels.len() >= known.levels.len()
-    };
-    let is_plain = |device: &pb::ClearDevice| {
-        device.options.is_empty() && device.secrets.is_empty() && device.budget.is_none() && !device.bind_identity
-    };
-    !request.segment.is_empty()
-        && request.levels.iter().flat_map(|level| &level.devices).all(is_plain)
-        && request.pings.is_none()
-        && request.health_checks.is_none()
-        && known.is_none_or(replaces_all)
 }

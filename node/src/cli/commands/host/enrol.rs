@@ -4,19 +4,19 @@ use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::input;
 use quorumfence_machine::HostId;
+use quorumfence_node_client::operation::canonical_text;
+use quorumfence_node_client::operation::enrolment::Enrol;
 use quorumfence_node_client::output::progress::Pause;
-use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config::check_address;
 use quorumfence_proto::pb;
-use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::super::super::Globals;
 use super::device::options::CommonArgs;
-use super::edit::{self, EditArgs};
+use super::edit::EditArgs;
 use super::wait_until;
-use crate::cli::dry_run::{DryRun, dry_run_report};
-use crate::cli::request_id::{RequestIdArgs, note_password_not_compared};
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::RequestIdArgs;
 
 /// The port of IPMI over LAN.
 const BMC_PORT: u16 = 623;
@@ -67,30 +67,18 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut request = pb::HostEnrolRequest {
-        levels: levels(&args)?,
-        compute_name: args.compute_name.clone(),
-        ..args.edit.request(&args.host)
-    };
-    let mut client = globals.client()?.patient();
-    if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals.output);
+    let request =
+        pb::HostEnrolRequest { levels: levels(&args)?, compute_name: args.compute_name.clone(), ..args.edit.request() };
+    let mut context = args
+        .request_id
+        .context(globals, &args.dry_run, "")?
+        .patient()
+        .identified_by(canonical_text("host enrol", &args));
+    let outcome = Enrol(request).run(&mut context, &args.host).await?;
+    if args.wait && !context.is_dry_run() {
+        wait_until(&mut context.client, &args.host, "up").await?;
     }
-    request.mutation =
-        Some(args.request_id.mutation_of(&mut client, "host enrol", &args).await.map_err(note_password_not_compared)?);
-    let edited = edit::send(&mut client, globals, &args.host, request).await?;
-    if args.wait {
-        wait_until(&mut client, &args.host, "up").await?;
-    }
-    let message = match edited.levels {
-        0 => format!(
-            "host {} enrolled without a fencing level: only a new boot or a person can prove it dead",
-            args.host
-        ),
-        count if args.bmc.is_empty() => format!("host {} enrolled; it keeps its {count} fencing level(s)", args.host),
-        count => format!("host {} enrolled with {count} fencing level(s); its BMC answered", args.host),
-    };
-    print_change(globals.output, edited.at, [vec![message], edited.differences, edited.cautions].concat().join("; "))
+    outcome.print(globals.output)
 }
 
 fn levels(args: &Args) -> Result<Vec<pb::ClearLevel>, Failure> {

@@ -1,15 +1,15 @@
 //! `quorumfence host fence`, and `host power off`, which is a fence too.
 
-use quorumfence_machine::{HostId, HostStep, Power};
+use quorumfence_machine::{HostId, Power};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::print_change;
 
-use super::order::{self, Order};
+use super::order;
 use crate::cli::Globals;
-use crate::cli::confirm::{confirm_by_name, require_terminal_or_yes};
+use crate::cli::confirm::require_terminal_or_yes;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
-use quorumfence_node_client::operation::fence::{Guard, checked_host};
+use quorumfence_node_client::operation::fence::{Guard, PowerOff};
 
 /// Arguments of `host fence`.
 #[derive(Debug, clap::Args)]
@@ -66,35 +66,17 @@ pub(super) async fn power_off(args: OffArgs, globals: &Globals) -> Result<(), Fa
     fence(args.request, if args.force { Guard::Forced } else { Guard::Empty }, globals).await
 }
 
-async fn fence(request: Request, guard: Guard, globals: &Globals) -> Result<(), Failure> {
-    let Request { host, reason, no_wait, request_id, dry_run } = request;
-    let meaning = format!("The power of host {host} will be cut without a shutdown. Whatever runs there crashes.");
-    if !dry_run.is_wanted {
-        require_terminal_or_yes(globals, &meaning)?;
+async fn fence(args: Request, guard: Guard, globals: &Globals) -> Result<(), Failure> {
+    let host = &args.host;
+    let request = PowerOff { host: host.clone(), guard };
+    if !args.dry_run.is_wanted {
+        require_terminal_or_yes(globals, &request.consequences())?;
     }
-    let mut client = globals.client()?;
-    // The boot is no part of the request id: a repeated command must not fence the boot that has come since.
-    let mutation = if dry_run.is_wanted {
-        None
-    } else {
-        Some(request_id.mutation_of(&mut client, "host fence", &(&host, &reason, guard)).await?)
+    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason)?;
+    let (outcome, delay) = request.run(&mut context).await?;
+    let Some(at) = outcome.log_index().filter(|_| !args.no_wait) else {
+        return outcome.and(format!("'quorumfence host show {host}' shows its progress")).print(globals.output);
     };
-    let boot = checked_host(&mut client, &host, guard).await?.agent.map(|agent| agent.boot);
-    let order = Order { host: &host, step: HostStep::Fence { reason, boot, force: guard != Guard::Silent } };
-    let Some(mutation) = mutation else { return order.print_dry_run(&mut client, globals).await };
-    if !globals.yes {
-        confirm_by_name(globals, host.as_str(), &meaning)?;
-        // A guest may have arrived while the question was open.
-        checked_host(&mut client, &host, guard).await?;
-    }
-    let reply = order.send_as(&mut client, mutation).await?;
-    if no_wait {
-        return print_change(
-            globals.output,
-            reply.at,
-            format!("fence of host {host} ordered; 'quorumfence host show {host}' shows its progress"),
-        );
-    }
-    let proof = order::wait(&mut client, &host, reply, Power::Off).await?;
-    print_change(globals.output, reply.at, format!("{proof}; 'quorumfence host power on {host}' brings it back"))
+    let proof = order::wait(&mut context.client, host, at, delay, Power::Off).await?;
+    print_change(globals.output, at, format!("{proof}; 'quorumfence host power on {host}' brings it back"))
 }

@@ -1,12 +1,11 @@
 //! `quorumfence host maintenance`
 
-use quorumfence_machine::{Change, HostId};
+use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::print_change;
-use quorumfence_proto::pb;
+use quorumfence_node_client::operation::host::HostOperation;
 
 use super::super::super::Globals;
-use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `host maintenance`.
@@ -26,8 +25,9 @@ pub struct Args {
     /// The host.
     host: HostId,
     /// The reason, recorded with your name in the audit trail.
-    #[arg(long)]
-    reason: String,
+    /// "on" needs one.
+    #[arg(long, required_if_eq("switch", "on"))]
+    reason: Option<String>,
     #[command(flatten)]
     request_id: RequestIdArgs,
     #[command(flatten)]
@@ -43,22 +43,10 @@ enum Switch {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut client = globals.client()?;
-    let reason = (args.switch == Switch::On).then(|| args.reason.clone());
-    let change = Change::HostMaintenance { host: args.host.clone(), reason };
-    if args.dry_run.is_wanted {
-        return print_dry_run(&mut client, globals, change).await;
-    }
-    let request = pb::HostMaintenanceRequest {
-        mutation: Some(args.request_id.mutation(&mut client, &change, &args.reason).await?),
-        host: args.host.to_string(),
-        start: args.switch == Switch::On,
+    let operation = match args.switch {
+        Switch::On => HostOperation::StartMaintenance,
+        Switch::Off => HostOperation::EndMaintenance,
     };
-    let reply =
-        client.change(request, |mut client, request| async move { client.host_maintenance(request).await }).await?;
-    let message = match args.switch {
-        Switch::On => format!("host {} is in maintenance: it is not fenced and gets no instance", args.host),
-        Switch::Off => format!("host {} is out of maintenance", args.host),
-    };
-    print_change(globals.output, reply.at, message)
+    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason.unwrap_or_default())?;
+    operation.run(&mut context, &args.host).await?.print(globals.output)
 }

@@ -1,10 +1,8 @@
-//! Operators' orders about a host: committing one, and waiting for the change of power that it causes.
+//! The wait for the change of power that an operator's order causes.
 
 use std::time::Duration;
 
-use quorumfence_machine::{
-    Change, Event, EventRecord, Fence, HostEvent, HostId, HostState, HostStep, Power, Stage, Version,
-};
+use quorumfence_machine::{Event, EventRecord, Fence, HostEvent, HostId, HostState, Millis, Power, Stage, Version};
 use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::view::host::HostView;
@@ -14,60 +12,21 @@ use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
 use super::{POLL_INTERVAL, record, shown};
-use crate::cli::Globals;
-use crate::cli::dry_run::print_dry_run;
-use crate::cli::request_id::RequestIdArgs;
-
-/// One step that an operator orders.
-pub(in super::super) struct Order<'a> {
-    pub(in super::super) host: &'a HostId,
-    pub(in super::super) step: HostStep,
-}
-
-impl Order<'_> {
-    /// Prints what it would do.
-    pub(in super::super) async fn print_dry_run(self, client: &mut Client, globals: &Globals) -> Result<(), Failure> {
-        print_dry_run(client, globals, Change::Host { host: self.host.clone(), step: self.step }).await
-    }
-
-    /// Commits it.
-    pub(in super::super) async fn send(
-        self,
-        client: &mut Client,
-        request_id: &RequestIdArgs,
-        reason: &str,
-    ) -> Result<pb::HostActReply, Failure> {
-        let change = Change::Host { host: self.host.clone(), step: self.step.clone() };
-        let mutation = request_id.mutation(client, &change, reason).await?;
-        self.send_as(client, mutation).await
-    }
-
-    /// Commits it under a request id that the caller has made.
-    pub(super) async fn send_as(
-        self,
-        client: &mut Client,
-        mutation: pb::Mutation,
-    ) -> Result<pb::HostActReply, Failure> {
-        let request =
-            pb::HostActRequest { mutation: Some(mutation), host: self.host.to_string(), step: Some(self.step.into()) };
-        client.change(request, |mut client, request| async move { client.host_act(request).await }).await
-    }
-}
 
 /// Waits until a committed order has switched the host's power, and returns the event that says so.
 pub(super) async fn wait(
     client: &mut Client,
     host: &HostId,
-    order: pb::HostActReply,
+    at: u64,
+    delay: Millis,
     power: Power,
 ) -> Result<Event, Failure> {
     let _progress = waiting("waiting for the host's fencing devices");
-    let deadline = Instant::now() + Duration::from_millis(order.delay_ms) + client.limit();
+    let deadline = Instant::now() + Duration::from(delay) + client.limit();
     // The client's own message would say that nothing was done.
     let unknown = |failure: Failure| Failure {
         message: format!(
-            "the order is committed (log #{}), but its result cannot be read; see 'quorumfence explain host {host}'",
-            order.at
+            "the order is committed (log #{at}), but its result cannot be read; see 'quorumfence explain host {host}'"
         ),
         ..failure
     };
@@ -77,7 +36,7 @@ pub(super) async fn wait(
         let is_fencing =
             power == Power::Off && record.life.order.is_some() && !matches!(record.state, HostState::Fenced { .. });
         if !is_fencing && !record.life.power.is_some_and(|job| job.power == power && job.by_operator) {
-            return result(host, power, events_from(client, order.at).await.map_err(unknown)?);
+            return result(host, power, events_from(client, at).await.map_err(unknown)?);
         }
         let fence: Option<Fence> = shown.fence.map(from_proto).transpose()?;
         let needs_person = fence.is_some_and(|fence| fence.stage == Stage::NeedsHuman);
@@ -86,7 +45,7 @@ pub(super) async fn wait(
             if power == Power::On {
                 return Err(unfinished(host, power, false));
             }
-            let events = events_from(client, order.at).await.map_err(unknown)?;
+            let events = events_from(client, at).await.map_err(unknown)?;
             let causes = obstacles(host, required_field(shown.host)?, &events)?;
             return Err(Failure { causes, ..unfinished(host, power, needs_person) });
         }

@@ -1,6 +1,7 @@
 //! `quorumfence host power`
 
-use quorumfence_machine::{HostId, HostStep, Power};
+use quorumfence_machine::{HostId, Power};
+use quorumfence_node_client::operation::fence::PowerOn;
 use quorumfence_node_client::output::columns::listing;
 use quorumfence_node_client::view::power::readings;
 use quorumfence_node_client::view::print_change;
@@ -8,7 +9,7 @@ use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 
 use super::fence;
-use super::order::{self, Order};
+use super::order;
 use crate::cli::Globals;
 use crate::cli::confirm::ReasonArgs;
 use crate::cli::dry_run::DryRun;
@@ -60,29 +61,19 @@ impl Verb {
 }
 
 async fn on(args: OnArgs, globals: &Globals) -> Result<(), Failure> {
-    let OnArgs { host, no_wait, why, request_id, dry_run } = args;
-    let mut client = globals.client()?;
-    let order = Order { host: &host, step: HostStep::PowerOn };
-    if dry_run.is_wanted {
-        return order.print_dry_run(&mut client, globals).await;
-    }
-    let reply = order.send(&mut client, &request_id, why.as_str()).await?;
-    if reply.delay_ms > 0 {
-        let seconds = reply.delay_ms.div_ceil(1000);
+    let host = &args.host;
+    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?;
+    let (outcome, delay) = PowerOn(host.clone()).run(&mut context).await?;
+    if delay.0 > 0 {
+        let seconds = delay.0.div_ceil(1000);
         let text = format!(
             "The power-on waits {seconds} s, because an earlier power-off order may still be delivered late.\n"
         );
         output::remark(globals.output, &text)?;
     }
-    if no_wait {
-        return print_change(globals.output, reply.at, format!("power-on of host {host} ordered"));
-    }
-    order::wait(&mut client, &host, reply, Power::On).await?;
-    print_change(
-        globals.output,
-        reply.at,
-        format!("host {host} is powered on; it rejoins by itself once its agent runs"),
-    )
+    let Some(at) = outcome.log_index().filter(|_| !args.no_wait) else { return outcome.print(globals.output) };
+    order::wait(&mut context.client, host, at, delay, Power::On).await?;
+    print_change(globals.output, at, format!("host {host} is powered on; it rejoins by itself once its agent runs"))
 }
 
 async fn status(host: HostId, globals: &Globals) -> Result<(), Failure> {

@@ -1,12 +1,11 @@
 //! `quorumfence host remove`
 
-use quorumfence_machine::{HostId, HostStep};
+use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::operation::host::HostOperation;
 
-use super::order::Order;
 use crate::cli::Globals;
-use crate::cli::confirm::{ReasonArgs, confirm_by_name};
+use crate::cli::confirm::ReasonArgs;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
@@ -26,20 +25,6 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, why, request_id, dry_run } = args;
-    let mut client = globals.client()?;
-    let order = Order { host: &host, step: HostStep::Remove };
-    if dry_run.is_wanted {
-        return order.print_dry_run(&mut client, globals).await;
-    }
-    if !globals.yes {
-        // A mistyped name is refused before the operator has to type it again.
-        super::shown(&mut client, &host).await?;
-    }
-    let meaning = format!(
-        "The cluster forgets host {host}, its fencing devices and the guests left on it, and revokes its agent's certificates."
-    );
-    confirm_by_name(globals, host.as_str(), &meaning)?;
-    let at = order.send(&mut client, &request_id, why.as_str()).await?.at;
-    print_change(globals.output, at, format!("host {host} removed; stop and disable its agent"))
+    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?;
+    HostOperation::Remove.run(&mut context, &args.host).await?.print(globals.output)
 }

@@ -1,15 +1,15 @@
 //! `quorumfence host set`
 
-use quorumfence_machine::{HostId, HostStep};
+use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::operation::canonical_text;
+use quorumfence_node_client::operation::enrolment::Enrol;
+use quorumfence_node_client::operation::host::HostOperation;
 use quorumfence_proto::pb;
-use quorumfence_proto::pb::foresee_request::Wish;
 
-use super::edit::{self, EditArgs};
-use super::order::Order;
+use super::edit::EditArgs;
 use crate::cli::Globals;
-use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
 const CHANGES: [&str; 9] =
@@ -39,26 +39,12 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, edit, end_quarantine, request_id, dry_run } = args;
-    let mut client = globals.client()?;
-    if end_quarantine {
-        let order = Order { host: &host, step: HostStep::EndQuarantine };
-        if dry_run.is_wanted {
-            return order.print_dry_run(&mut client, globals).await;
-        }
-        let at = order.send(&mut client, &request_id, "").await?.at;
-        return print_change(globals.output, at, format!("host {host} is not quarantined"));
+    let host = &args.host;
+    let mut context = args.request_id.context(globals, &args.dry_run, "")?;
+    if args.end_quarantine {
+        return HostOperation::EndQuarantine.run(&mut context, host).await?.print(globals.output);
     }
-    let mut request = pb::HostEnrolRequest { add_probes: true, ..edit.request(&host) };
-    if dry_run.is_wanted {
-        return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals.output);
-    }
-    request.mutation = Some(request_id.mutation_of(&mut client, &format!("host set {host}"), &edit).await?);
-    let edited = edit::send(&mut client, globals, &host, request).await?;
-    let message = if edited.differences.is_empty() {
-        format!("host {host} is set as asked")
-    } else {
-        format!("host {host}: {}", edited.differences.join("; "))
-    };
-    print_change(globals.output, edited.at, message)
+    let mut context = context.identified_by(canonical_text(&format!("host set {host}"), &args.edit));
+    let request = pb::HostEnrolRequest { add_probes: true, ..args.edit.request() };
+    Enrol(request).run(&mut context, host).await?.print(globals.output)
 }

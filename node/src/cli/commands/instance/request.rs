@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{Change, GuestAction, Instance, InstanceState, RecoveryStage};
-use quorumfence_node_client::client::from_proto;
+use quorumfence_machine::{GuestAction, Instance, InstanceState, RecoveryStage};
+use quorumfence_node_client::operation::guest::GuestRequest;
+use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::progress::waiting;
-use quorumfence_node_client::view::{print_change, required_field};
+use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
 use super::Guest;
 use crate::cli::Globals;
-use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -36,29 +36,14 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) async fn send(self, globals: &Globals, action: GuestAction) -> Result<(), Failure> {
-        let mut client = globals.client()?;
-        let Instance { id, name, owner, .. } = self.instance.find(&mut client).await?;
-        let change = Change::InstanceRequest { instance: id, action: action.clone() };
-        if self.dry_run.is_wanted {
-            return print_dry_run(&mut client, globals, change).await;
-        }
-        let mutation = self.request_id.mutation(&mut client, &change, &self.reason.unwrap_or_default()).await?;
-        let request = pb::InstanceActRequest {
-            mutation: Some(mutation),
-            instance: id.0.into(),
-            action: Some(action.clone().into()),
-        };
-        let at =
-            client.change(request, |mut client, request| async move { client.instance_act(request).await }).await?.at;
-        if self.no_wait {
-            return print_change(globals.output, at, format!("requested {action} for {name}"));
-        }
-        let request = pb::HostRequest { host: owner.to_string(), local: false };
-        let shown = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
-        let host: quorumfence_machine::Host = from_proto(required_field(required_field(shown.host)?.host)?)?;
+        let mut context = self.request_id.context(globals, &self.dry_run, &self.reason.unwrap_or_default())?;
+        let guest = self.instance.find(&mut context.client).await?;
+        let outcome = GuestRequest { guest: &guest, action: action.clone() }.run(&mut context).await?;
+        let Some(at) = outcome.log_index().filter(|_| !self.no_wait) else { return outcome.print(globals.output) };
+        let host = read::host_record(&read::host(&mut context.client, &guest.owner).await?)?;
         let (progress, deadline) = (waiting("waiting for the guest's host"), Instant::now() + globals.timeout);
         loop {
-            let guest = Guest::Id(id).find(&mut client).await?;
+            let guest = Guest::Id(guest.id).find(&mut context.client).await?;
             let is_open = guest.tracking.requests.iter().any(|request| request.token.0.0 == at);
             if let Some(result) = result(&guest, &action, is_open, host.fence().is_some()) {
                 drop(progress);

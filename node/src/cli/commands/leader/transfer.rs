@@ -1,17 +1,13 @@
 //! `quorumfence leader transfer`
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::member::TransferLeader;
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output};
-use quorumfence_proto::pb;
-use quorumfence_proto::pb::leader_transfer_request::Wish;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::member::listed;
-use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `leader transfer`.
@@ -42,31 +38,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let message = "with --request-id, name the new leader: otherwise a retry could move the leadership twice";
         return Err(Failure::new(Exit::Usage, message));
     }
-    let mut client = globals.client()?;
-    let wish = match args.controller {
-        Some(controller) => Wish::To(controller.0),
-        None => Wish::AwayFrom(leading(&mut client).await?),
-    };
-    let mut request = pb::LeaderTransferRequest { mutation: None, wish: Some(wish) };
-    if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, pb::foresee_request::Wish::LeaderTransfer(request))
-            .await?
-            .print(globals.output);
-    }
     let to = args.controller.map_or_else(String::new, |controller| controller.to_string());
-    request.mutation = Some(args.request_id.mutation_to(&mut client, &format!("leader transfer {to}"), "").await?);
-    let reply =
-        client.change(request, |mut client, request| async move { client.leader_transfer(request).await }).await?;
-    let id = required_field(reply.leader)?.id;
-    let leader = Leader { id, name: ControllerId(id).to_string(), term: reply.term };
+    let mut context =
+        args.request_id.context(globals, &args.dry_run, "")?.identified_by(format!("leader transfer {to}"));
+    let (outcome, leader) = TransferLeader(args.controller).run(&mut context).await?;
+    let Some((id, term)) = leader else { return outcome.print(globals.output) };
+    let leader = Leader { id: id.0, name: id.to_string(), term };
     output::print(globals.output, &[leader], |leaders| {
         leaders.iter().map(|leader| format!("{} leads in term {}\n", leader.name, leader.term)).collect()
     })
-}
-
-/// Returns the current leader. The request names it, so that a retry does not move the leadership again.
-async fn leading(client: &mut Client) -> Result<u64, Failure> {
-    let members = listed(client, false).await?;
-    let leader = members.into_iter().find(|member| member.leader).and_then(|member| member.peer);
-    Ok(required_field(leader)?.id)
 }

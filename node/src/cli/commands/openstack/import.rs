@@ -1,26 +1,24 @@
 //! `quorumfence openstack import-masakari`
 
 mod conf;
-mod plan;
 
 use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::input;
-use quorumfence_machine::{Change, Host, Platform, Rejected, Rules, Version};
-use quorumfence_node_client::client::{Client, from_proto, mutation};
+use quorumfence_machine::{Platform, Rejected, Rules, Version};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::masakari_import::{Known, Plan};
+use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::output::progress::waiting;
-use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_server::config::OpenStack;
-use quorumfence_proto::pb;
 use serde::Serialize;
 
 use self::conf::{Conf, Unmapped};
-use self::plan::{Known, Plan};
 use super::super::super::Globals;
-use super::super::{segment, status};
+use super::super::status;
 use super::{REQUEST_TIME, within_time};
 use crate::cli::confirm::{confirm_by_name, require_terminal_or_yes};
 use crate::cli::dry_run::DryRun;
@@ -105,8 +103,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut report = Report {
         applied: false,
         steps,
-        left_out: plan.left_out,
-        notes: plan.notes,
+        left_out: plan.left_out.clone(),
+        notes: plan.notes.clone(),
         forecast: forecast(&conf.rules, args.shared_disks),
         rules: conf.rules.to_string(),
         unmapped_options: conf.unmapped,
@@ -114,13 +112,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if !args.dry_run.is_wanted && !plan.steps.is_empty() {
         require_terminal_or_yes(globals, "--dry-run shows the plan.")?;
         confirm_by_name(globals, "import", &report.text())?;
-        for (text, change) in plan.steps {
-            let failed = |failure: Failure| Failure {
-                message: format!("cannot {text}: {}. Earlier steps stay; run this again to go on", failure.message),
-                ..failure
-            };
-            commit(&mut client, change).await.map_err(failed)?;
-        }
+        plan.run(&mut client).await?;
         report.applied = true;
     }
     let left_out = report.left_out.len();
@@ -152,15 +144,7 @@ async fn known(client: &mut Client, nova: &Nova) -> Result<Known, Failure> {
     let services = services.map_err(|why| {
         Failure::new(Exit::Failed, format!("Nova's compute services cannot be read, so nothing was changed: {why}"))
     })?;
-    let request = pb::ReadRequest { local: false };
-    let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
-    let hosts = reply.hosts.into_iter().map(|report| from_proto::<_, Host>(required_field(report.host)?));
-    Ok(Known { hosts: hosts.collect::<Result<_, _>>()?, segments: segment::listed(client, false).await?, services })
-}
-
-async fn commit(client: &mut Client, change: Change) -> Result<u64, Failure> {
-    let reason = if let Change::HostMaintenance { .. } = change { plan::MAINTENANCE_REASON } else { "" };
-    quorumfence_node_client::operation::commit::change(client, change, mutation(reason)).await
+    Ok(Known { hosts: read::hosts(client).await?, segments: read::segments(client, false).await?, services })
 }
 
 impl Report {

@@ -1,13 +1,12 @@
 //! `quorumfence segment delete`
 
-use quorumfence_machine::{Change, SegmentId};
+use quorumfence_machine::SegmentId;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::print_change;
-use quorumfence_proto::pb;
+use quorumfence_node_client::operation::segment::SegmentOperation;
 
 use super::super::super::Globals;
-use super::super::super::confirm::{ReasonArgs, confirm_by_name};
-use crate::cli::dry_run::{DryRun, print_dry_run};
+use super::super::super::confirm::ReasonArgs;
+use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `segment delete`.
@@ -24,18 +23,6 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { segment, why, request_id, dry_run } = args;
-    let mut client = globals.client()?;
-    let change = Change::SegmentDelete { segment: segment.clone() };
-    if dry_run.is_wanted {
-        return print_dry_run(&mut client, globals, change).await;
-    }
-    confirm_by_name(globals, segment.as_str(), &format!("Segment {segment} and its policy are forgotten."))?;
-    let request = pb::SegmentDeleteRequest {
-        mutation: Some(request_id.mutation(&mut client, &change, why.as_str()).await?),
-        segment: segment.to_string(),
-    };
-    let reply =
-        client.change(request, |mut client, request| async move { client.segment_delete(request).await }).await?;
-    print_change(globals.output, reply.at, format!("segment {segment} deleted"))
+    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?;
+    SegmentOperation::Delete.run(&mut context, &args.segment).await?.print(globals.output)
 }

@@ -1,8 +1,7 @@
 //! The placement options that `segment create` and `segment set` share.
 
-use std::collections::BTreeSet;
-
-use quorumfence_machine::Placement;
+use quorumfence_machine::SegmentPatch;
+use quorumfence_node_client::operation::segment::SegmentValues;
 use quorumfence_node_site::file::Ratio;
 
 /// How a segment's libvirt guests are placed.
@@ -22,19 +21,10 @@ pub(super) struct PlacementArgs {
 }
 
 impl PlacementArgs {
-    /// Returns the declared paths, if the options say anything about them.
-    pub(super) fn paths(&self) -> Option<BTreeSet<String>> {
-        let plain = |path: &String| {
-            std::path::Path::new(path).components().collect::<std::path::PathBuf>().display().to_string()
-        };
-        (self.no_shared_storage || !self.shared_storage.is_empty())
-            .then(|| self.shared_storage.iter().map(plain).collect())
-    }
-
-    /// Returns the placement of a new segment.
-    pub(super) fn or_default(&self) -> Placement {
-        let overcommit_percent = self.overcommit.unwrap_or(Placement::default().overcommit_percent);
-        Placement { overcommit_percent, shared_storage: self.paths().unwrap_or_default() }
+    /// Returns the values that were given, together with a policy.
+    pub(super) fn with(self, policy: SegmentPatch) -> SegmentValues {
+        let shared_storage = Some(self.shared_storage).filter(|paths| self.no_shared_storage || !paths.is_empty());
+        SegmentValues { policy, overcommit_percent: self.overcommit, shared_storage, ..SegmentValues::default() }
     }
 }
 

@@ -1,17 +1,16 @@
 //! `quorumfence segment recovery`
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use quorumfence_machine::{Change, RecoveryMethod, Rejected, Rules, Segment, SegmentId, Version};
+use quorumfence_machine::{RecoveryMethod, Segment, SegmentId};
+use quorumfence_node_client::operation::segment::{RulesPatch, SegmentOperation, SegmentValues};
+use quorumfence_node_client::operation::{canonical_text, read};
 use quorumfence_node_client::output::facts;
-use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::view::segment::RecoveryRulesView;
-use quorumfence_node_client::{Exit, Failure, output};
-use quorumfence_proto::pb;
+use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::status;
-use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `segment recovery`.
@@ -25,6 +24,20 @@ pub struct Args {
     method: Option<RecoveryMethod>,
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    #[serde(flatten)]
+    handling: Handling,
+    #[command(flatten)]
+    #[serde(skip)]
+    request_id: RequestIdArgs,
+    #[command(flatten)]
+    #[serde(skip)]
+    dry_run: DryRun,
+}
+
+/// The rules about hosts and restarts.
+#[derive(Debug, clap::Args, Serialize)]
+struct Handling {
     /// Nova: add a reserved host to the aggregates of the failed host that it replaces.
     #[arg(long, value_name = "BOOL")]
     add_reserved_host_to_aggregate: Option<bool>,
@@ -46,12 +59,6 @@ pub struct Args {
     /// Nova: how many times in an hour a server is restarted in place before it is also moved.
     #[arg(long, value_name = "COUNT")]
     max_restart_attempts: Option<u32>,
-    #[command(flatten)]
-    #[serde(skip)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    #[serde(skip)]
-    dry_run: DryRun,
 }
 
 /// The rules that say which servers are moved.
@@ -77,63 +84,23 @@ pub(in super::super) struct Selection {
     rebuild_local_disks: Option<bool>,
 }
 
-impl Selection {
-    /// Returns the rules with what was given in their place.
-    pub(in super::super) fn over(&self, rules: Rules) -> Rules {
-        Rules {
-            evacuate_all_instances: self.evacuate_all_instances.unwrap_or(rules.evacuate_all_instances),
-            metadata_key: self.metadata_key.clone().unwrap_or(rules.metadata_key),
-            ask_images_and_aggregates: self.ask_images_and_aggregates.unwrap_or(rules.ask_images_and_aggregates),
-            ignore_instances_in_error_state: self
-                .ignore_instances_in_error_state
-                .unwrap_or(rules.ignore_instances_in_error_state),
-            restore_states: self.restore_states.unwrap_or(rules.restore_states),
-            rebuild_local_disks: self.rebuild_local_disks.unwrap_or(rules.rebuild_local_disks),
-            ..rules
-        }
-    }
-}
-
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut client = globals.client()?;
-    let segment = args.segment.clone();
-    let known = super::listed(&mut client, false).await?.into_iter().find(|row| row.id == segment);
-    let known = known.ok_or_else(|| Failure::of(Exit::NotFound, &Rejected::UnknownSegment(segment.clone())))?;
-    let rules = args.selection.over(known.rules.clone());
-    let rules = Rules {
-        add_reserved_host_to_aggregate: args
-            .add_reserved_host_to_aggregate
-            .unwrap_or(rules.add_reserved_host_to_aggregate),
-        return_hosts: args.return_hosts.unwrap_or(rules.return_hosts),
-        disable_stopped_compute: args.disable_stopped_compute.unwrap_or(rules.disable_stopped_compute),
-        restart_instances: args.restart_instances.unwrap_or(rules.restart_instances),
-        process_all_instances: args.process_all_instances.unwrap_or(rules.process_all_instances),
-        restart_metadata_key: args.restart_metadata_key.clone().unwrap_or(rules.restart_metadata_key),
-        max_restart_attempts: args.max_restart_attempts.unwrap_or(rules.max_restart_attempts),
-        ..rules
-    };
-    let message = format!("segment {segment} recovers by method {}, with {rules}", args.method.unwrap_or(known.method));
-    let (method, rules) =
-        (args.method.filter(|method| *method != known.method), (rules != known.rules).then_some(rules));
+    let mut context =
+        args.request_id.context(globals, &args.dry_run, "")?.identified_by(canonical_text("segment recovery", &args));
+    let known = read::segment(&mut context.client, &args.segment).await?;
+    let method = args.method.unwrap_or(known.method);
+    let mut rules = RulesPatch::of(&args.selection);
+    rules.0.extend(RulesPatch::of(&args.handling).0);
     // With a request id, even a no-op is committed. Otherwise its retry could undo a later change.
-    if method.is_none() && rules.is_none() && !args.request_id.is_wanted() {
+    if method == known.method && rules.over(&known.rules)? == known.rules && !args.request_id.is_wanted() {
         return show(known, globals);
     }
-    let change = Change::SegmentRecovery { segment: segment.clone(), method, rules: rules.clone() };
-    // A controller of release 0.1.0 would drop the newer rules instead of refusing them.
-    if change.since() >= Version::REPLACES_MASAKARI && status::cluster(&mut client).await?.version < change.since() {
-        return Err(Failure::of(Exit::Held, &Rejected::NeedsVersion(change.since())));
-    }
-    if args.dry_run.is_wanted {
-        return print_dry_run(&mut client, globals, change).await;
-    }
-    let mutation = args.request_id.mutation_of(&mut client, "segment recovery", &args).await?;
-    let method = method.map(|method| pb::RecoveryMethod::from(method).into());
-    let recovery = pb::SegmentRecovery { segment: segment.into(), method, rules: rules.map(Into::into) };
-    let request = pb::SegmentRecoverRequest { mutation: Some(mutation), recovery: Some(recovery) };
-    let reply =
-        client.change(request, |mut client, request| async move { client.segment_recover(request).await }).await?;
-    print_change(globals.output, reply.at, message)
+    let values = SegmentValues {
+        method: args.method.or(rules.0.is_empty().then_some(method)),
+        rules,
+        ..SegmentValues::default()
+    };
+    SegmentOperation::Set(values).run(&mut context, &args.segment).await?.print(globals.output)
 }
 
 fn show(segment: Segment, globals: &Globals) -> Result<(), Failure> {

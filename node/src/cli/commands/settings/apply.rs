@@ -3,11 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::input;
+use quorumfence_node_client::operation::canonical_text;
+use quorumfence_node_client::operation::settings::SetSettings;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::{Exit, Failure};
 
 use super::super::super::Globals;
-use super::policy::{SettingsFile, commit_settings, print_settings_dry_run};
+use super::policy::SettingsFile;
 use super::show::in_force;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
@@ -40,16 +42,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             format!("{name} has no settings, so nothing was changed; start from 'quorumfence settings export'");
         return Err(Failure::new(Exit::Usage, message));
     }
-    let mut client = globals.client()?;
+    let values = wanted.values().map_err(|error| unusable(&error))?;
+    // The request id covers the file as it was saved, line endings included.
+    let identity = canonical_text("settings apply", &String::from_utf8_lossy(&bytes));
+    let mut context = args.request_id.context(globals, &args.dry_run, "")?.identified_by(identity);
     // Before the revision is compared: the first of two such commands has changed it.
-    let mutation = if args.dry_run.is_wanted {
-        None
-    } else {
-        // The request id covers the file as it was saved, line endings included.
-        Some(args.request_id.mutation_of(&mut client, "settings apply", &String::from_utf8_lossy(&bytes)).await?)
-    };
-    let from = in_force(&mut client).await?;
-    let to = wanted.applied_to(&from).map_err(|error| unusable(&error))?;
+    context.refuse_repetition().await?;
+    let from = in_force(&mut context.client).await?;
     if !wanted.is_from(&from) {
         let message = format!(
             "the settings in force are not those that {name} was exported from, so nothing was changed: somebody changed them \
@@ -57,8 +56,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    let Some(mutation) = mutation else { return print_settings_dry_run(&mut client, globals, from, to).await };
-    commit_settings(&mut client, globals, mutation, from, to).await
+    SetSettings { from, values }.run(&mut context).await?.print(globals.output)
 }
 
 fn read(file: &Path) -> std::io::Result<Vec<u8>> {

@@ -4,7 +4,7 @@ use quorumfence_node_client::{Failure, output};
 
 use super::super::super::Globals;
 use super::super::status;
-use super::policy::{SettingsToml, revision};
+use super::policy::{exported, revision};
 
 /// Arguments of `settings export`.
 #[derive(Debug, clap::Args)]
@@ -18,6 +18,6 @@ pub(super) async fn run(_args: Args, globals: &Globals) -> Result<(), Failure> {
          revision = \"{}\"\n{}",
         cluster.name,
         revision(&cluster.settings),
-        SettingsToml::from(&cluster.settings)
+        exported(&cluster.settings)
     ))
 }

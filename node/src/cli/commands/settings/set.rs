@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{Millis, Segment, Settings};
+use quorumfence_machine::{Segment, Settings};
+use quorumfence_node_client::duration::Time;
+use quorumfence_node_client::operation::canonical_text;
+use quorumfence_node_client::operation::segment::wait;
+use quorumfence_node_client::operation::settings::{SetSettings, SettingsValues};
 use quorumfence_node_client::{Failure, duration, output};
 use quorumfence_node_server::config::Profile;
 
 use super::super::super::Globals;
 use super::super::segment;
-use super::policy::{commit_settings, print_settings_dry_run};
 use super::show::in_force;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
@@ -64,27 +67,25 @@ struct SettingsArgs {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut client = globals.client()?;
-    let from = in_force(&mut client).await?;
-    let to = args.wanted.applied_to(&from);
+    let mut context = args
+        .request_id
+        .context(globals, &args.dry_run, "")?
+        .identified_by(canonical_text("settings set", &args.wanted));
+    let from = in_force(&mut context.client).await?;
+    let to = args.wanted.values().over(args.wanted.profile.map_or_else(|| from.clone(), Profile::settings));
     let remark = if args.wanted.profile == Some(Profile::Fast) {
-        limits_of_fast(&segment::listed(&mut client, false).await?, &to)
+        limits_of_fast(&segment::listed(&mut context.client, false).await?, &to)
     } else {
         String::new()
     };
-    if args.dry_run.is_wanted {
-        print_settings_dry_run(&mut client, globals, from, to).await?;
-    } else {
-        let mutation = args.request_id.mutation_of(&mut client, "settings set", &args.wanted).await?;
-        commit_settings(&mut client, globals, mutation, from, to).await?;
-    }
+    SetSettings { from, values: SettingsValues::of(to) }.run(&mut context).await?.print(globals.output)?;
     output::remark(globals.output, &remark)
 }
 
 /// Says what the fast profile does not speed up.
 fn limits_of_fast(segments: &[Segment], settings: &Settings) -> String {
     let line = |segment: &Segment| {
-        let (id, wait) = (&segment.id, segment::wait(segment, settings));
+        let (id, wait) = (&segment.id, wait(segment, settings));
         format!("  {id}: {wait}; 'quorumfence segment set {id} --check-interval TIME' changes the wait\n")
     };
     let lines: String = segments.iter().map(line).collect();
@@ -94,24 +95,22 @@ fn limits_of_fast(segments: &[Segment], settings: &Settings) -> String {
 }
 
 impl SettingsArgs {
-    fn applied_to(&self, in_force: &Settings) -> Settings {
-        let base = self.profile.map_or_else(|| in_force.clone(), Profile::settings);
-        let millis = |given: Option<Duration>, base: Millis| {
-            given.map_or(base, |given| {
-                Millis(u64::try_from(given.as_millis()).expect("durations are limited to ten years"))
-            })
-        };
-        Settings {
-            heartbeat_interval: millis(self.heartbeat_interval, base.heartbeat_interval),
-            suspect_after: millis(self.suspect_after, base.suspect_after),
-            permit_life: millis(self.permit_life, base.permit_life),
-            device_deadline: millis(self.device_deadline, base.device_deadline),
-            attempts_per_level: self.attempts_per_level.unwrap_or(base.attempts_per_level),
-            fences_in_flight_max: self.fences_in_flight_max.unwrap_or(base.fences_in_flight_max),
-            storm_fences_max: self.storm_fences_max.unwrap_or(base.storm_fences_max),
-            storm_window: millis(self.storm_window, base.storm_window),
-            starts_per_host_max: self.starts_per_host_max.unwrap_or(base.starts_per_host_max),
-            ..base
+    fn values(&self) -> SettingsValues {
+        SettingsValues {
+            heartbeat_interval: self.heartbeat_interval.map(time),
+            suspect_after: self.suspect_after.map(time),
+            permit_life: self.permit_life.map(time),
+            device_deadline: self.device_deadline.map(time),
+            storm_window: self.storm_window.map(time),
+            attempts_per_level: self.attempts_per_level,
+            fences_in_flight_max: self.fences_in_flight_max,
+            storm_fences_max: self.storm_fences_max,
+            starts_per_host_max: self.starts_per_host_max,
+            ..SettingsValues::default()
         }
     }
+}
+
+fn time(given: Duration) -> Time {
+    u64::try_from(given.as_millis()).expect("durations are limited to ten years").into()
 }

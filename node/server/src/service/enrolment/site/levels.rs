@@ -3,11 +3,12 @@
 use quorumfence_drivers::fencing::DeviceConfig;
 use quorumfence_drivers::fencing::ipmi::SUITE_OPTION;
 use quorumfence_machine::{Device, HostId, LEVELS_MAX, Level};
+use quorumfence_node_client::view::enrolment::noun;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::site_plan_reply::Difference;
 
-use super::super::verify::{Draft, noun};
+use super::super::verify::Draft;
 use crate::service::{Error, Node};
 
 /// A device of a level.

@@ -1,9 +1,10 @@
 //! `quorumfence host device add`
 
 use quorumfence_machine::HostId;
+use quorumfence_node_client::operation::enrolment::DeviceEdit;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
-use quorumfence_proto::pb::host_device_request::{Add, Change};
+use quorumfence_proto::pb::host_device_request::Add;
 
 use super::ChangeArgs;
 use super::options::DeviceArgs;
@@ -41,5 +42,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Usage, format!("--driver {driver_name} needs --address, and takes no --agent")));
     }
     let device = pb::ClearDevice { driver: pb::Driver::Named.into(), driver_name, ..args.device.device()? };
-    args.change.send(globals, &args.host, Change::Add(Add { device: Some(device), level: args.level }), &args).await
+    args.change.send(globals, &args.host, DeviceEdit::Add(Add { device: Some(device), level: args.level }), &args).await
 }

@@ -2,11 +2,11 @@
 
 use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
-use quorumfence_proto::pb::host_device_request::{Change, Set};
+use quorumfence_node_client::operation::enrolment::DeviceEdit;
+use quorumfence_proto::pb::host_device_request::Set;
 
 use super::ChangeArgs;
 use super::options::DeviceArgs;
-use super::remove::confirm_leaving;
 use crate::cli::Globals;
 
 /// Arguments of `host device set`.
@@ -47,8 +47,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         level: *level,
         trust: *trust,
     };
-    if level.is_some() {
-        confirm_leaving(globals, change, host, device, *level).await?;
-    }
-    change.send(globals, host, Change::Set(set), &args).await
+    change.send(globals, host, DeviceEdit::Set(set), &args).await
 }

@@ -1,4 +1,4 @@
-//! The plan of an import: the changes that make the cluster's segments and hosts match Masakari's. Pure.
+//! Import from Masakari: the changes that make the cluster's segments and hosts match Masakari's.
 
 use std::collections::BTreeSet;
 
@@ -10,28 +10,46 @@ use quorumfence_machine::{
     SegmentPatch, SegmentPolicy, ServiceStep,
 };
 
+use super::commit;
+use crate::Failure;
+use crate::client::{Client, mutation};
+
 /// Marks the maintenance that an import began, which is the only kind that an import ends.
-pub(super) const MAINTENANCE_REASON: &str = "on_maintenance was set in Masakari";
+const MAINTENANCE_REASON: &str = "on_maintenance was set in Masakari";
 
 /// What exists before the import.
-pub(super) struct Known {
-    pub(super) segments: Vec<Segment>,
-    pub(super) hosts: Vec<Host>,
+#[derive(Debug)]
+pub struct Known {
+    pub segments: Vec<Segment>,
+    pub hosts: Vec<Host>,
     /// The hosts of Nova's compute services.
-    pub(super) services: Vec<String>,
+    pub services: Vec<String>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub struct Plan {
     /// Each with its description.
-    pub(super) steps: Vec<(String, Change)>,
-    pub(super) left_out: Vec<String>,
+    pub steps: Vec<(String, Change)>,
+    pub left_out: Vec<String>,
     /// Differences that an import does not resolve, with the command that does.
-    pub(super) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
 impl Plan {
-    pub(super) fn of(source: &[Row<masakari::Segment>], known: &Known, rules: &Rules, platform: Platform) -> Self {
+    /// Commits one step after another.
+    pub async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        for (text, change) in self.steps {
+            // A controller of release 0.2.0 needs a reason to end maintenance, too.
+            let reason = if let Change::HostMaintenance { .. } = change { MAINTENANCE_REASON } else { "" };
+            commit::change(client, change, mutation(reason)).await.map_err(|failure| Failure {
+                message: format!("cannot {text}: {}. Earlier steps stay; run this again to go on", failure.message),
+                ..failure
+            })?;
+        }
+        Ok(())
+    }
+
+    pub fn of(source: &[Row<masakari::Segment>], known: &Known, rules: &Rules, platform: Platform) -> Self {
         let mut plan = Self::default();
         for row in source {
             let new = Segment { rules: rules.clone(), platform, ..Segment::default() };

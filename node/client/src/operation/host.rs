@@ -1,0 +1,99 @@
+//! Operations on a host's place in the cluster.
+
+use std::num::NonZeroU8;
+
+use quorumfence_machine::{Change, HostId, HostStep, ServiceStep};
+
+use super::{Context, Outcome, read};
+use crate::Failure;
+use crate::client::Client;
+
+/// An operation on one host.
+#[derive(Debug, Clone, Copy)]
+pub enum HostOperation {
+    StartMaintenance,
+    EndMaintenance,
+    /// Reserves it for recoveries, or ends that.
+    Reserve(bool),
+    EndQuarantine,
+    /// Cancels its fence or its drill.
+    Cancel,
+    /// Switches it off and on by one fencing level, or by each.
+    Drill {
+        level: Option<NonZeroU8>,
+        assume_empty: bool,
+    },
+    /// Takes it out of its segment.
+    Release,
+    Remove,
+}
+
+impl HostOperation {
+    pub async fn run(self, context: &mut Context, host: &HostId) -> Result<Outcome, Failure> {
+        if let Some(consequences) = self.consequences(host) {
+            if context.asks() && matches!(self, Self::Remove) {
+                // A mistyped name is refused before the operator has to type it again.
+                read::host(&mut context.client, host).await?;
+            }
+            context.confirm(host, &consequences)?;
+        }
+        let message = self.message(&mut context.client, host).await?;
+        context.commit(self.change(host.clone(), context.reason.clone())).await?;
+        context.done(message)
+    }
+
+    pub(super) fn change(self, host: HostId, reason: String) -> Change {
+        match self {
+            Self::StartMaintenance => Change::HostMaintenance { host, reason: Some(reason) },
+            Self::EndMaintenance => Change::HostMaintenance { host, reason: None },
+            Self::Reserve(true) => Change::HostService { host, step: ServiceStep::Reserve },
+            Self::Reserve(false) => Change::HostService { host, step: ServiceStep::Unreserve },
+            Self::EndQuarantine => Change::Host { host, step: HostStep::EndQuarantine },
+            Self::Cancel => Change::Host { host, step: HostStep::Cancel { reason } },
+            Self::Drill { level, assume_empty } => {
+                Change::Host { host, step: HostStep::Drill { level: level.map(|level| level.get() - 1), assume_empty } }
+            }
+            Self::Release => Change::HostRelease { host },
+            Self::Remove => Change::Host { host, step: HostStep::Remove },
+        }
+    }
+
+    fn consequences(self, host: &HostId) -> Option<String> {
+        match self {
+            Self::Drill { .. } => Some(format!(
+                "The power of host {host} will be cut without a shutdown. A device that belongs to another machine \
+                 cuts that one's instead."
+            )),
+            Self::Release => Some(format!(
+                "When host {host} dies, it will not be fenced and its instances will not be recovered. Its fencing \
+                 devices and their passwords are forgotten."
+            )),
+            Self::Remove => Some(format!(
+                "The cluster forgets host {host}, its fencing devices and the guests left on it, and revokes its \
+                 agent's certificates."
+            )),
+            Self::StartMaintenance | Self::EndMaintenance | Self::Reserve(_) | Self::EndQuarantine | Self::Cancel => {
+                None
+            }
+        }
+    }
+
+    async fn message(self, client: &mut Client, host: &HostId) -> Result<String, Failure> {
+        Ok(match self {
+            Self::StartMaintenance => format!("host {host} is in maintenance: it is not fenced and gets no instance"),
+            Self::EndMaintenance => format!("host {host} is out of maintenance"),
+            Self::Reserve(true) => format!("host {host} is reserved"),
+            Self::Reserve(false) => format!("host {host} is not reserved"),
+            Self::EndQuarantine => format!("host {host} is not quarantined"),
+            Self::Cancel if read::host_record(&read::host(client, host).await?)?.life.drill.is_some() => format!(
+                "drill of host {host} cancelled; if a power-off was sent, the power returns once none can arrive any more"
+            ),
+            Self::Cancel => format!(
+                "fence of host {host} cancelled: no new attempt starts, but one that has begun may still power it off"
+            ),
+            Self::Drill { .. } => format!("drill of host {host} begun"),
+            Self::Release => format!("host {host} is in no segment, and is no longer monitored"),
+            Self::Remove => format!("host {host} removed; stop and disable its agent"),
+        })
+    }
+}
