@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::lock::Mutex;
 use futures_util::{StreamExt, stream};
-use quorumfence_node_client::client::{Client, mutation};
-use quorumfence_node_client::operation::commit;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::access::{Revoke, SetNotifyTarget};
+use quorumfence_node_client::operation::enrolment::Declare;
+use quorumfence_node_client::operation::{Context, RequestIds};
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
 
+use crate::file::Name;
 use crate::plan::{Action, Call, Item, Plan};
 
 /// Hosts whose devices are logged in to at once. A BMC that does not answer holds its place for a whole login timeout.
@@ -37,9 +40,10 @@ impl Plan {
             for address in addresses(item) {
                 held.push(devices[&address].lock().await);
             }
+            let mut context = Context::new(client.clone(), options.reason, RequestIds::Fresh);
             if is_cut_off.get() {
                 item.error = Some("it was not tried, because the cluster stopped answering".into());
-            } else if let Err(failure) = send(&mut client.clone(), &item.calls, prune, options).await {
+            } else if let Err(failure) = item.run(&mut context, prune, options.skip_probe_check).await {
                 is_cut_off.set(is_cut_off.get() || has_lost_cluster(client, &failure).await);
                 item.error = Some([vec![failure.message], failure.causes].concat().join(": "));
             } else {
@@ -64,7 +68,7 @@ async fn has_lost_cluster(client: &Client, failure: &Failure) -> bool {
 
 fn addresses(item: &Item) -> BTreeSet<String> {
     let hosts =
-        item.calls.iter().filter_map(|call| if let Call::Host(host) = call { host.fencing.as_ref() } else { None });
+        item.calls.iter().filter_map(|call| if let Call::Declare(host) = call { host.fencing.as_ref() } else { None });
     hosts
         .flat_map(|fencing| &fencing.levels)
         .flat_map(|level| &level.devices)
@@ -72,24 +76,23 @@ fn addresses(item: &Item) -> BTreeSet<String> {
         .collect()
 }
 
-async fn send(client: &mut Client, calls: &[Call], prune: bool, options: Options<'_>) -> Result<(), Failure> {
-    for call in calls.iter().cloned() {
-        let id = mutation(options.reason);
-        match call {
-            Call::Change(change) => commit::change(client, *change, id).await?,
-            Call::Settings(settings) => {
-                let [from, settings] = settings.map(|settings| Some(settings.into()));
-                rpc!(client.change, settings_set, pb::SettingsSetRequest { mutation: Some(id), settings, from })?.at
-            }
-            Call::Host(host) => {
-                let skip_probe_check = options.skip_probe_check;
-                let request = pb::HostApplyRequest { mutation: Some(id), host: Some(*host), prune, skip_probe_check };
-                rpc!(client.change, host_apply, request)?.at
-            }
-            Call::Target(request) => {
-                rpc!(client.change, notify_set, pb::NotifySetRequest { mutation: Some(id), ..*request })?.at
-            }
-        };
+impl Item {
+    pub(crate) async fn run(&self, context: &mut Context, prune: bool, skip_probe_check: bool) -> Result<(), Failure> {
+        let name = Name::of(&self.name);
+        for call in self.calls.iter().cloned() {
+            match call {
+                Call::Settings(request) => request.run(context).await?,
+                Call::Location(operation) => operation.run(context, &name.id()).await?,
+                Call::Segment(operation) => operation.run(context, &name.id()).await?,
+                Call::Host(operation) => operation.run(context, &name.id()).await?,
+                Call::Declare(host) => {
+                    let request = pb::HostApplyRequest { mutation: None, host: Some(*host), prune, skip_probe_check };
+                    Declare(request).run(context).await?
+                }
+                Call::SetTarget(request) => SetNotifyTarget(*request).run(context).await?,
+                Call::RemoveTarget => Revoke::NotifyTarget(name.id()).run(context).await?,
+            };
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -2,17 +2,17 @@
 
 mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use quorumfence_machine::{self as machine, ProofClass};
+use quorumfence_machine::{self as machine};
+pub use quorumfence_node_client::duration::Time;
+pub use quorumfence_node_client::operation::settings::SettingsValues as Settings;
 use quorumfence_node_client::{Failure, output};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::values::{
-    Driver, HeartbeatPlace, List, Method, Name, Platform, Protocol, Ratio, Scalar, SecretRef, Time,
-};
+pub use self::values::{Driver, HeartbeatPlace, List, Method, Name, Platform, Protocol, Ratio, Scalar, SecretRef};
 use crate::{FILE_BYTES_MAX, refused, yaml};
 
 /// Defines a mapping whose keys are all optional, apart from its name.
@@ -34,13 +34,8 @@ macro_rules! overlay {
         mapping! { $(#[$meta])* $type { $($(#[$field_meta])* $field: $value,)* } }
 
         impl $type {
-            pub(crate) fn of(whole: machine::$type) -> Self {
-                Self { $($field: Some(whole.$field.into()),)* }
-            }
-
-            /// Returns `whole` with the given values in place.
-            pub(crate) fn over(&self, whole: machine::$type) -> machine::$type {
-                machine::$type { $($field: self.$field.clone().map_or(whole.$field, Into::into),)* }
+            pub(crate) fn of(machine::$type { $($field),* }: machine::$type) -> Self {
+                Self { $($field: Some($field),)* }
             }
         }
     };
@@ -59,27 +54,6 @@ mapping! {
         defaults: Defaults,
         hosts: Vec<Host>,
         notifications: Vec<Target>,
-    }
-}
-
-overlay! {
-    /// Cluster-wide timings and limits, as 'quorumfence settings export' describes them.
-    Settings {
-        heartbeat_interval: Time,
-        suspect_after: Time,
-        permit_life: Time,
-        device_deadline: Time,
-        attempts_per_level: u32,
-        retry_pause: Time,
-        human_retry_pause: Time,
-        late_delivery: Time,
-        fences_in_flight_max: u32,
-        storm_fences_max: u32,
-        storm_window: Time,
-        #[schemars(with = "Option<BTreeSet<String>>")]
-        proofs: BTreeSet<ProofClass>,
-        starts_per_host_max: u32,
-        max_restart_attempts: u32,
     }
 }
 

@@ -5,13 +5,16 @@ mod hosts;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use quorumfence_machine::{self as machine, Change, IntegrationChange, PolicyChange, Rejected, Version};
+use quorumfence_machine::{Rejected, Version};
 use quorumfence_node_client::client::Client;
-use quorumfence_node_client::operation::read;
+use quorumfence_node_client::operation::host::HostOperation;
+use quorumfence_node_client::operation::location::LocationOperation;
+use quorumfence_node_client::operation::segment::SegmentOperation;
+use quorumfence_node_client::operation::settings::SetSettings;
+use quorumfence_node_client::operation::{Context, RequestIds};
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
-use quorumfence_proto::pb::foresee_request::Wish;
 use serde::Serialize;
 
 use crate::export::Current;
@@ -54,25 +57,22 @@ impl Printed for Item {
     const KIND: &'static str = "SiteChange";
 }
 
-/// One call that changes the cluster.
+/// One operation on the object of an item.
 #[derive(Clone)]
 pub(crate) enum Call {
-    Change(Box<Change>),
-    Settings(Box<[machine::Settings; 2]>),
-    Host(Box<pb::SiteHost>),
-    Target(Box<pb::NotifySetRequest>),
+    Settings(Box<SetSettings>),
+    Location(LocationOperation),
+    Segment(Box<SegmentOperation>),
+    Declare(Box<pb::SiteHost>),
+    Host(HostOperation),
+    SetTarget(Box<pb::NotifySetRequest>),
+    RemoveTarget,
 }
 
 impl fmt::Debug for Call {
     /// Omits the requests, which hold secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Call")
-    }
-}
-
-impl From<Change> for Call {
-    fn from(change: Change) -> Self {
-        Self::Change(Box::new(change))
     }
 }
 
@@ -200,14 +200,14 @@ impl Planner<'_> {
             let from = current.cluster.settings.clone();
             let changes = policy::differences(Some(&Settings::of(from.clone())), declared);
             if !changes.is_empty() {
-                let call = Call::Settings(Box::new([from.clone(), declared.over(from)]));
+                let call = Call::Settings(Box::new(SetSettings { from, values: declared.clone() }));
                 self.items.push(Item::new("settings", &current.cluster.name, Action::Change, changes, vec![call]));
             }
         }
-        let mut push = |kind, name: &Name, exists, (described, changes): (Vec<String>, Vec<Change>)| {
-            let calls = Vec::from_iter(changes.into_iter().map(Call::from));
-            self.items
-                .extend((!calls.is_empty()).then(|| Item::new(kind, name, add_or_change(exists), described, calls)));
+        let mut push = |kind, name: &Name, exists: bool, (described, call): (Vec<String>, Call)| {
+            if !exists || !described.is_empty() {
+                self.items.push(Item::new(kind, name, add_or_change(exists), described, vec![call]));
+            }
         };
         for declared in site.locations.iter().flatten() {
             let known = current.locations.iter().find(|known| known.id == declared.name.id());
@@ -219,20 +219,27 @@ impl Planner<'_> {
         }
     }
 
-    /// Has the leader check the values so far. A change that rests on an earlier one cannot be tried alone.
+    /// Has the leader check the operations so far, each segment's after that of its location.
     async fn try_policy(&mut self, client: &mut Client) -> Result<(), Failure> {
-        let adds_location = self.items.iter().any(|item| item.kind == "location" && item.action == Action::Add);
-        for item in self.items.iter().filter(|item| !(adds_location && item.kind == "segment")) {
-            let change = match item.calls.first() {
-                Some(Call::Change(change)) => (**change).clone(),
-                Some(Call::Settings(settings)) => Change::SettingsSet { settings: settings[1].clone() },
-                Some(Call::Host(_) | Call::Target(_)) | None => continue,
-            };
-            match read::dry_run(client, Wish::Change(change.into())).await {
-                Err(failure) if matches!(failure.exit, Exit::Usage | Exit::Held | Exit::Conflict) => {
+        let fresh = Context::new(client.clone(), "", RequestIds::Fresh).dry_run(true);
+        let mut locations = BTreeMap::new();
+        for item in &self.items {
+            let segment = self
+                .site
+                .segments
+                .iter()
+                .flatten()
+                .find(|one| item.kind == "segment" && one.name.as_str() == item.name);
+            let location = segment.and_then(|segment| locations.get(segment.location.as_ref()?.as_str()));
+            let mut context = location.unwrap_or(&fresh).clone();
+            match item.run(&mut context, self.prune, false).await {
+                Err(failure) if matches!(failure.exit, Exit::Usage | Exit::NotFound | Exit::Held | Exit::Conflict) => {
                     self.mistakes.push(format!("{} {}: {}", item.kind, item.name, failure.message));
                 }
-                tried => drop(tried?),
+                tried => tried?,
+            }
+            if item.kind == "location" {
+                locations.insert(item.name.as_str(), context);
             }
         }
         Ok(())
@@ -240,9 +247,8 @@ impl Planner<'_> {
 
     async fn targets(&mut self, client: &mut Client) -> Result<(), Failure> {
         let Some(targets) = &self.site.notifications else { return Ok(()) };
-        let removal = |id| Change::Integration(IntegrationChange::TargetRemove(id));
         let known = self.current.targets.iter().map(|known| known.id.clone());
-        self.undeclared("notification", targets.iter().map(|target| &target.name), known, removal);
+        self.undeclared("notification", targets.iter().map(|target| &target.name), known, &Call::RemoveTarget);
         for target in targets {
             let request = match declaration::target(target, self.secrets) {
                 Ok(request) => request,
@@ -257,7 +263,7 @@ impl Planner<'_> {
             if let Some(why) = difference.refusal {
                 self.mistake("notification", &target.name, &why);
             } else if !difference.changes.is_empty() {
-                let calls = vec![Call::Target(Box::new(request))];
+                let calls = vec![Call::SetTarget(Box::new(request))];
                 self.items.push(Item::new("notification", &target.name, action, difference.changes, calls));
             }
         }
@@ -269,14 +275,21 @@ impl Planner<'_> {
         let (site, current) = (self.site, self.current);
         if let Some(declared) = &site.segments {
             let known = current.segments.iter().map(|known| known.id.clone());
-            self.undeclared("segment", declared.iter().map(|one| &one.name), known, |segment| Change::SegmentDelete {
-                segment,
-            });
+            self.undeclared(
+                "segment",
+                declared.iter().map(|one| &one.name),
+                known,
+                &Call::Segment(Box::new(SegmentOperation::Delete)),
+            );
         }
         if let Some(declared) = &site.locations {
             let known = current.locations.iter().map(|known| known.id.clone());
-            let removal = |id| Change::Policy(PolicyChange::LocationDelete(id));
-            self.undeclared("location", declared.iter().map(|one| &one.name), known, removal);
+            self.undeclared(
+                "location",
+                declared.iter().map(|one| &one.name),
+                known,
+                &Call::Location(LocationOperation::Delete),
+            );
         }
     }
 
@@ -286,14 +299,14 @@ impl Planner<'_> {
         kind: &'static str,
         declared: impl Iterator<Item = &'a Name>,
         known: impl Iterator<Item = Id>,
-        removal: impl Fn(Id) -> Change,
+        removal: &Call,
     ) {
         let declared = std::collections::BTreeSet::from_iter(declared.map(Name::as_str));
         for id in known {
             let name = id.to_string();
             if !declared.contains(name.as_str()) {
                 let (action, calls) =
-                    if self.prune { (Action::Remove, vec![removal(id).into()]) } else { (Action::Keep, Vec::new()) };
+                    if self.prune { (Action::Remove, vec![removal.clone()]) } else { (Action::Keep, Vec::new()) };
                 self.items.push(Item::new(kind, &name, action, Vec::new(), calls));
             }
         }

@@ -1,51 +1,15 @@
 //! The scalar values of a site file, each with its parser and its schema.
 
-use std::borrow::Cow;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use quorumfence_machine::{self as machine, HostId, Millis, ParseError, RecoveryMethod};
-use quorumfence_node_client::duration;
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use quorumfence_machine::{self as machine, HostId, ParseError, RecoveryMethod};
+use quorumfence_node_client::{from_text, schema};
+use schemars::JsonSchema;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_saphyr::Spanned;
-
-macro_rules! schema {
-    ($type:ident, $schema:tt) => {
-        impl JsonSchema for $type {
-            fn schema_name() -> Cow<'static, str> {
-                stringify!($type).into()
-            }
-
-            fn json_schema(_: &mut SchemaGenerator) -> Schema {
-                json_schema!($schema)
-            }
-        }
-    };
-}
-
-/// Deserializes a type from a scalar's text. Done in a visitor, so that an error gets the scalar's line.
-macro_rules! from_text {
-    ($type:ident) => {
-        impl<'de> Deserialize<'de> for $type {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                struct Text;
-                impl Visitor<'_> for Text {
-                    type Value = $type;
-                    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                        f.write_str("a single value")
-                    }
-                    fn visit_str<E: de::Error>(self, text: &str) -> Result<$type, E> {
-                        text.parse().map_err(E::custom)
-                    }
-                }
-                deserializer.deserialize_string(Text)
-            }
-        }
-    };
-}
 
 /// The name of a host, segment, location or target, in lower case, with the line on which it stands.
 #[derive(Debug, Clone, Default)]
@@ -155,44 +119,6 @@ impl<'de> Deserialize<'de> for List {
             }
         }
         deserializer.deserialize_any(Items)
-    }
-}
-
-/// A time such as `2500ms` or `10m`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(into = "String")]
-pub struct Time(pub Millis);
-
-schema!(Time, { "type": "string", "pattern": "^[0-9]+(ms|s|m|h|d)$" });
-from_text!(Time);
-
-impl FromStr for Time {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
-        // Zero is a valid pause, although the parser for options such as --timeout refuses it.
-        if matches!(text, "0ms" | "0s" | "0m" | "0h" | "0d") {
-            Ok(Self(Millis::ZERO))
-        } else {
-            duration::millis(text).map(Self)
-        }
-    }
-}
-
-impl From<Time> for String {
-    fn from(time: Time) -> Self {
-        duration::written(time.0.0)
-    }
-}
-
-impl From<Millis> for Time {
-    fn from(millis: Millis) -> Self {
-        Self(millis)
-    }
-}
-
-impl From<Time> for Millis {
-    fn from(time: Time) -> Self {
-        time.0
     }
 }
 

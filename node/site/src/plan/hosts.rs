@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use quorumfence_machine::{Change, HostStep, Reserve, ServiceStep};
+use quorumfence_machine::Reserve;
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::host::HostOperation;
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb::site_plan_reply::Difference;
 use quorumfence_proto::{CONTROL_MESSAGE_BYTES_MAX, pb};
@@ -52,8 +53,7 @@ impl Planner<'_> {
             } else if self.prune {
                 let note =
                     "it is no longer protected, and its agent is shut out until 'quorumfence agent join --again'";
-                let removal = Change::Host { host: known.id.clone(), step: HostStep::Remove };
-                (Action::Remove, known.agent_joined.then_some(note), vec![removal.into()])
+                (Action::Remove, known.agent_joined.then_some(note), vec![Call::Host(HostOperation::Remove)])
             } else {
                 (Action::Keep, None, Vec::new())
             };
@@ -107,12 +107,11 @@ impl Planner<'_> {
             return self.mistake("host", &host.name, &why);
         }
         let known = self.current.hosts.get(host.name.as_str());
-        let mut calls = Vec::from_iter((!changes.is_empty()).then(|| Call::Host(Box::new(request.clone()))));
+        let mut calls = Vec::from_iter((!changes.is_empty()).then(|| Call::Declare(Box::new(request.clone()))));
         // One that stands in for a dead host returns to the reserve by itself.
         let is_reserved = known.is_some_and(|known| known.service.reserve != Reserve::No);
         if host.reserved.is_some_and(|wanted| wanted != is_reserved) {
-            let step = if is_reserved { ServiceStep::Unreserve } else { ServiceStep::Reserve };
-            calls.push(Change::HostService { host: host.name.id(), step }.into());
+            calls.push(Call::Host(HostOperation::Reserve(!is_reserved)));
             changes.push(if is_reserved { "is no longer reserved" } else { "is reserved" }.into());
         }
         let is_enrolled = known.is_some_and(|known| known.enrolment.is_some());
