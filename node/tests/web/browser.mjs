@@ -75,7 +75,7 @@ async function enrol(page) {
   await inspect(page, "form-error");
   await type(page, "Password", "s3cret");
   await press(page, /^Add a fencing device/);
-  await sees(page, "answered and is added");
+  await sees(page, "Host host2: level 1 is");
   await press(page, "Test");
   await sees(page, "power is on");
   await inspect(page, "fence-test");

@@ -111,8 +111,13 @@ fn a_wrong_value_is_shown_at_its_field_and_an_edit_of_stale_data_is_refused() {
     let stale = edit.send(&session, &[("haEnabled", "off")]);
     assert!(stale.status == 409 && stale.text.contains("value=\"7\"") && stale.text.contains("High availability: off"));
     assert_eq!(segment()["haEnabled"], true);
+    let edit = Form::open(&session, &edit.path);
+    error_at(&edit.send(&session, &[("checkIntervalMs", "1ms")]), "checkIntervalMs");
+    let question = edit.send(&session, &[("haEnabled", "off")]);
+    assert!(question.text.contains("it is not fenced") && question.text.contains("Type rack to confirm"));
+    assert_eq!(segment()["haEnabled"], true);
     assert_eq!(
-        Form::open(&session, &edit.path).send(&session, &[("haEnabled", "off"), ("reason", "a new switch")]).status,
+        edit.send(&session, &[("haEnabled", "off"), ("reason", "a new switch"), ("confirm", "rack")]).status,
         303
     );
     assert_eq!(

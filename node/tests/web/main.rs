@@ -5,6 +5,7 @@ mod bmc;
 mod browser;
 mod console;
 mod dashboard;
+mod edits;
 mod http;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]

@@ -30,8 +30,9 @@ const ASSETS: [(&str, &str, &str); 4] = [
 ];
 
 pub(super) fn routes() -> Router<Arc<Web>> {
-    let form =
-        |build| get(move |visit| submit::show(visit, build)).post(move |visit, body| submit::act(visit, body, build));
+    let form = |build| {
+        get(move |request| submit::show(request, build)).post(move |request, body| submit::act(request, body, build))
+    };
     Router::new()
         .route("/", page(overview::show))
         .route("/hosts", page(hosts::list))

@@ -2,14 +2,15 @@
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::{Failure, duration};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use crate::api::web::call::{Call, Done, Parameters, decode};
+use crate::api::web::call::{Call, Parameters, decode};
 use crate::service::api_tokens::hash;
 
-type Act = Box<dyn FnOnce(Call, Value) -> BoxFuture<'static, Result<Done, Failure>> + Send + Sync>;
+type Act = Box<dyn Fn(Call, Value) -> BoxFuture<'static, Result<Outcome, Failure>> + Send + Sync>;
 
 pub(super) struct Form {
     pub(super) title: String,
@@ -64,7 +65,7 @@ impl Form {
     pub(super) fn new<B, F>(title: impl Into<String>, back: impl Into<String>, act: fn(Call, B) -> F) -> Self
     where
         B: DeserializeOwned + Send + 'static,
-        F: Future<Output = Result<Done, Failure>> + Send + 'static,
+        F: Future<Output = Result<Outcome, Failure>> + Send + 'static,
     {
         let act: Act = Box::new(move |call, body| async move { act(call, decode(body)?).await }.boxed());
         let (title, back) = (title.into(), back.into());
@@ -101,9 +102,7 @@ impl Form {
     /// Asks for a reason, and for a name to be typed.
     #[must_use]
     pub(super) fn dangerous(self, name: impl ToString) -> Self {
-        let name = name.to_string();
-        let confirm = Field::new("confirm", format!("Type {name} to confirm"), Kind::Confirm(name)).required();
-        self.asks_why().fields([confirm])
+        self.asks_why().fields([confirmation(&name.to_string())])
     }
 
     pub(super) fn is_dangerous(&self) -> bool {
@@ -133,32 +132,21 @@ impl Form {
         }
         self.fields.iter().all(|field| field.error.is_none()).then_some(body)
     }
+
+    /// Shows a failure at the field that it is about. Returns whether the form has that field.
+    pub(super) fn mark_invalid_field(&mut self, failure: &Failure) -> bool {
+        let Some(field) = self.fields.iter_mut().find(|field| failure.field.as_deref() == Some(field.name)) else {
+            return false;
+        };
+        // Beside the field, its name would be noise.
+        let prefix = format!("field '{}': ", field.name);
+        field.error = Some(super::page::sentence(failure.message.trim_start_matches(&prefix)));
+        true
+    }
 }
 
-/// Shows a refusal at the field that it names, among those that were sent. Returns whether it names one.
-pub(super) fn blame(fields: &mut [Field], sent: &Map<String, Value>, message: &str) -> bool {
-    let lower = message.to_lowercase().replace("--reason", "").replace(['_', '-'], " ");
-    let place = |field: &Field| {
-        // The cause follows the last colon, and says more than what precedes it.
-        let (label, cause) =
-            (field.label.to_lowercase().replace('-', " "), lower.rsplit(": ").next().unwrap_or_default());
-        let by_label = || {
-            cause
-                .find(&label)
-                .or_else(|| Some(cause.len() + lower.find(&label)?))
-                .filter(|_| sent.contains_key(field.name))
-        };
-        message
-            .find(&format!("`{}`", field.name))
-            .or_else(|| message.find(&format!("field '{}", field.name)))
-            .or_else(by_label)
-    };
-    let Some(field) = fields.iter_mut().filter(|field| place(field).is_some()).min_by_key(|field| place(field)) else {
-        return false;
-    };
-    let why = message.strip_prefix("field '").and_then(|rest| rest.split_once("': ")).map_or(message, |(_, why)| why);
-    field.error = Some(super::page::sentence(why));
-    true
+pub(super) fn confirmation(name: &str) -> Field {
+    Field::new("confirm", format!("Type {name} to confirm"), Kind::Confirm(name.into())).required()
 }
 
 pub(super) fn reason() -> Field {

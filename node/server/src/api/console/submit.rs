@@ -1,21 +1,24 @@
 //! Requests that change something: forms and buttons.
 
+use std::sync::{Arc, OnceLock};
+
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorumfence_node_client::client::secret;
+use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::view::fence_test::Tested;
 use quorumfence_node_client::{Exit, Failure};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::form::{Field, Form, blame};
+use super::form::{Form, confirmation};
 use super::forms::Build;
 use super::page::{self, ActionKind, Block, FormView, Page, Tone, sentence};
 use super::pages::Visit;
 use super::{not_found, session};
 use crate::api::web::actions::devices;
-use crate::api::web::call::{Call, Done, Parameters};
+use crate::api::web::call::{Call, Parameters};
 use crate::api::web::playground::Fault;
 use crate::api::web::{self, status_of};
 
@@ -31,7 +34,7 @@ pub(super) async fn show(visit: Visit, build: Build) -> Response {
                 form.intro.extend(super::forms::cluster::arming_preview(&visit).await);
             }
             let revision = form.revision();
-            visit.render(StatusCode::OK, Shown::of(&form).page(form.fields, revision, Vec::new()))
+            visit.render(StatusCode::OK, form_page(form, revision, Vec::new()))
         }
         Err(failure) => visit.respond(Err(failure)),
     }
@@ -48,67 +51,85 @@ pub(super) async fn act(mut visit: Visit, body: Body, build: Build) -> Response 
         Ok(form) => form,
         Err(failure) => return visit.respond(Err(failure)),
     };
-    let (shown, revision, current) = (Shown::of(&form), form.revision(), form.fields.clone());
-    let body = form.fill(&typed);
-    let Form { mut fields, back, act, is_edit, .. } = form;
+    let revision = form.revision();
+    // Saving now would undo a change that this user has not seen.
     if typed.get("revision").map_or("", String::as_str) != revision {
-        // What was typed is named, but not put back: saving it unseen would undo the other change.
-        let differs = |(now, typed): &(&Field, &Field)| now.value != typed.value && !typed.is_secret() && is_edit;
-        let yours =
-            current.iter().zip(&fields).filter(differs).map(|(_, typed)| format!("{}: {}", typed.label, typed.value));
-        let yours = Vec::from_iter(yours).join("; ");
-        let next = if is_edit {
-            format!("The fields show the present values. You had: {yours}")
-        } else {
-            "Look again first.".into()
-        };
-        let fields = if is_edit { current } else { fields };
-        return visit.render(StatusCode::CONFLICT, shown.page(fields, revision, vec![STALE.into(), next]));
+        return visit.render(StatusCode::CONFLICT, stale_page(form, &typed));
     }
-    let Some(body) = body else {
+    let Some(values) = form.fill(&typed) else {
         let errors = vec!["Nothing was saved. Correct the marked fields.".into()];
-        return visit.render(StatusCode::BAD_REQUEST, shown.page(fields, revision, errors));
+        return visit.render(StatusCode::BAD_REQUEST, form_page(form, revision, errors));
     };
-    if is_edit && body.keys().all(|key| key == "reason") {
-        return finish(&visit, "nothing was changed", &back).await;
+    if form.is_edit && values.keys().all(|key| key == "reason") {
+        return finish(&visit, "nothing was changed", &form.back).await;
     }
-    let identity = format!("{} {body:?} {}", visit.uri.path(), typed.get("request").cloned().unwrap_or_else(secret));
-    match act(call(&visit, &identity), Value::Object(body.clone())).await {
-        Ok(Done::Made(change)) => finish(&visit, &change.message, &back).await,
-        Ok(Done::Foreseen(_)) => unreachable!("forms make no dry run"),
+
+    let request_id = typed.get("request").cloned().unwrap_or_else(secret);
+    let call = call(&visit, &format!("{} {values:?} {request_id}", visit.uri.path()));
+    let unconfirmed = Arc::new(OnceLock::new());
+    // A form that is always dangerous has had its name typed.
+    let call = if form.is_dangerous() { call } else { confirming(call, &typed, Arc::clone(&unconfirmed)) };
+    match (form.act)(call, Value::Object(values)).await {
+        Ok(Outcome::Committed(change)) => finish(&visit, &change.message, &form.back).await,
+        Ok(Outcome::DryRun(_)) => unreachable!("forms make no dry run"),
         Err(failure) => {
-            let is_input = !matches!(failure.exit, Exit::TimedOut | Exit::Unreachable);
-            let is_placed = is_input && blame(&mut fields, &body, &failure.message);
-            let first = if is_placed { "Nothing was saved. Correct the marked field." } else { &failure.message };
-            let errors =
-                std::iter::once(first).chain(failure.causes.iter().map(String::as_str)).map(sentence).collect();
-            visit.render(status_of(&failure), shown.page(fields, revision, errors))
+            form.fields.extend(unconfirmed.get().map(|name| confirmation(name)));
+            visit.render(status_of(&failure), failure_page(form, revision, &failure))
         }
     }
 }
 
-/// The parts of a form that stay the same whatever is typed.
-struct Shown {
-    title: String,
-    intro: Vec<String>,
-    back: String,
-    is_dangerous: bool,
-    is_edit: bool,
+/// Refuses an operation that asks for a name which was not typed, and puts that name into `unconfirmed`.
+fn confirming(call: Call, typed: &Parameters, unconfirmed: Arc<OnceLock<String>>) -> Call {
+    let answer = typed.get("confirm").cloned().unwrap_or_default();
+    call.asking(move |name, consequences| {
+        if answer.trim() == name {
+            return Ok(());
+        }
+        unconfirmed.get_or_init(|| name.into());
+        Err(Failure::new(Exit::Held, format!("Nothing is saved yet. {consequences} Confirm that below.")))
+    })
 }
 
-impl Shown {
-    fn of(form: &Form) -> Self {
-        let (title, intro, back) = (form.title.clone(), form.intro.clone(), form.back.clone());
-        Self { title, intro, back, is_dangerous: form.is_dangerous(), is_edit: form.is_edit }
+fn stale_page(mut form: Form, typed: &Parameters) -> Page {
+    let revision = form.revision();
+    if !form.is_edit {
+        form.fill(typed);
+        return form_page(form, revision, vec![STALE.into(), "Look again first.".into()]);
     }
+    // What was typed is named, but not put back: saving it unseen would undo the other change.
+    let mut yours = Vec::new();
+    for field in form.fields.iter().filter(|field| !field.is_secret()) {
+        let value = typed.get(field.name).map_or("", String::as_str);
+        if value != field.value {
+            yours.push(format!("{}: {value}", field.label));
+        }
+    }
+    let advice = format!("The fields show the present values. You had: {}", yours.join("; "));
+    form_page(form, revision, vec![STALE.into(), advice])
+}
 
-    fn page(self, fields: Vec<Field>, revision: String, errors: Vec<String>) -> Page {
-        let Self { title, intro, back, is_dangerous, is_edit } = self;
-        let submit = if is_edit { "Save".into() } else { title.clone() };
-        let hidden = [("revision", revision), ("request", secret())];
-        let form = FormView { intro, errors, fields, hidden, submit, is_dangerous, back };
-        Page { is_still: true, ..Page::new(title, vec![Block::new("", page::Body::Form(form))]) }
-    }
+fn failure_page(mut form: Form, revision: String, failure: &Failure) -> Page {
+    let first = if form.mark_invalid_field(failure) {
+        "Nothing was saved. Correct the marked field."
+    } else {
+        &failure.message
+    };
+    let errors = std::iter::once(first).chain(failure.causes.iter().map(String::as_str));
+    form_page(form, revision, errors.map(sentence).collect())
+}
+
+fn form_page(form: Form, revision: String, errors: Vec<String>) -> Page {
+    let view = FormView {
+        is_dangerous: form.is_dangerous(),
+        submit: if form.is_edit { "Save".into() } else { form.title.clone() },
+        hidden: [("revision", revision), ("request", secret())],
+        intro: form.intro,
+        fields: form.fields,
+        back: form.back,
+        errors,
+    };
+    Page { is_still: true, ..Page::new(form.title, vec![Block::new("", page::Body::Form(view))]) }
 }
 
 fn call(visit: &Visit, identity: &str) -> Call {

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on};
 use quorumfence_node_client::client::secret;
+use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::output::{API_VERSION, Printed};
 use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::{Failure, view};
@@ -22,7 +23,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::PREFIX;
 use super::openapi::{Description, Shape};
-use crate::api::web::call::{Call, Done, Parameters, decode, invalid};
+use crate::api::web::call::{Call, Parameters, decode, invalid};
 use crate::api::web::{self, Credential, Web};
 use crate::service::User;
 
@@ -53,6 +54,9 @@ pub(super) struct Problem {
     causes: Vec<String>,
     /// The command line's exit code for the same failure, if it has one.
     exit_code: Option<u8>,
+    /// The field of the request that is wrong, where that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    field: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -93,15 +97,15 @@ pub(super) trait Answer: Send + 'static {
     fn respond(self) -> Response;
 }
 
-impl Answer for Done {
+impl Answer for Outcome {
     fn shapes() -> Vec<Shape> {
         vec![Shape::of::<view::Change>(), Shape::of::<DryRunReport>()]
     }
 
     fn respond(self) -> Response {
         match self {
-            Self::Made(change) => document(&[change], None, None),
-            Self::Foreseen(report) => document(&[report], None, None),
+            Self::Committed(change) => document(&[change], None, None),
+            Self::DryRun(report) => document(&[report], None, None),
         }
     }
 }
@@ -264,14 +268,19 @@ fn document<T: Printed>(items: &[T], total: Option<usize>, next: Option<String>)
 impl Problem {
     pub(super) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
         let title = status.canonical_reason().unwrap_or_default();
-        Self { status: status.as_u16(), title, detail: detail.into(), causes: Vec::new(), exit_code: None }
+        Self { status: status.as_u16(), title, detail: detail.into(), causes: Vec::new(), exit_code: None, field: None }
     }
 }
 
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
         let status = web::status_of(&failure);
-        Self { causes: failure.causes, exit_code: Some(failure.exit as u8), ..Self::new(status, failure.message) }
+        Self {
+            causes: failure.causes,
+            field: failure.field,
+            exit_code: Some(failure.exit as u8),
+            ..Self::new(status, failure.message)
+        }
     }
 }
 

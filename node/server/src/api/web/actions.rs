@@ -1,4 +1,4 @@
-//! Actions: each turns the JSON of a REST request, or of a console form, into calls of the service layer.
+//! Actions: each turns the JSON of a REST request, or of a console form, into the request of an operation.
 
 pub(crate) mod cluster;
 pub(crate) mod devices;

@@ -3,6 +3,7 @@
 use quorumfence_machine::Settings;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::arm::preview_effects;
+use quorumfence_node_client::operation::settings::{SETTINGS, SettingsValues};
 use quorumfence_node_client::output::Format;
 use quorumfence_node_client::view::arming::Preview;
 
@@ -46,33 +47,19 @@ pub(in crate::api::console) async fn arming_preview(visit: &Visit) -> Vec<String
     preview.text(Format::Table).lines().map(Into::into).collect()
 }
 
-pub(in crate::api::console) fn settings(now: &Settings) -> [Field; 13] {
-    let count = |name, label, value| Field::new(name, label, Kind::Number(0, u32::MAX.into())).value(value);
-    [
-        Field::duration("heartbeatIntervalMs", "Heartbeat interval", now.heartbeat_interval.0)
-            .help("How often each agent reports to each controller."),
-        Field::duration("suspectAfterMs", "Suspect after", now.suspect_after.0)
-            .help("The silence after which a host's BMC is asked whether it is off."),
-        Field::duration("permitLifeMs", "Permit life", now.permit_life.0).help("The longest fence attempt."),
-        Field::duration("deviceDeadlineMs", "Device deadline", now.device_deadline.0)
-            .help("The wait for each answer of a BMC."),
-        count("attemptsPerLevel", "Attempts per level", now.attempts_per_level)
-            .help("Tries before the next fencing level."),
-        Field::duration("retryPauseMs", "Retry pause", now.retry_pause.0).help("It doubles with each attempt."),
-        Field::duration("humanRetryPauseMs", "Human retry pause", now.human_retry_pause.0)
-            .help("The pause between rounds once every level has failed."),
-        Field::duration("lateDeliveryMs", "Late delivery", now.late_delivery.0)
-            .help("How long after its permit a power-off may still arrive."),
-        count("fencesInFlightMax", "Fences in flight", now.fences_in_flight_max).help("At most this many at once."),
-        count("stormFencesMax", "Storm fences", now.storm_fences_max)
-            .help("More within the window trip the storm limit."),
-        Field::duration("stormWindowMs", "Storm window", now.storm_window.0)
-            .help("The period over which fences are counted."),
-        count("startsPerHostMax", "Starts per host", now.starts_per_host_max)
-            .help("Guests that start on one host at once."),
-        count("maxRestartAttempts", "Restart attempts", now.max_restart_attempts)
-            .help("Tries before a guest is moved or parked."),
-    ]
+pub(in crate::api::console) fn settings(now: &Settings) -> Vec<Field> {
+    let values = serde_json::json!(SettingsValues::of(now.clone()));
+    let mut fields = Vec::new();
+    for setting in SETTINGS.iter() {
+        let Some((label, name)) = &setting.web else { continue };
+        let value = &values[setting.key];
+        let field = match value.as_str() {
+            Some(time) => Field::new(name, *label, Kind::Duration).value(time),
+            None => Field::new(name, *label, Kind::Number(0, u32::MAX.into())).value(value),
+        };
+        fields.push(field.help(setting.help));
+    }
+    fields
 }
 
 pub(in crate::api::console) fn of_controller(visit: &Visit) -> Result<Form, Failure> {

@@ -14,7 +14,7 @@ fn policy(segment: &Segment) -> [Field; 8] {
     [
         Field::switch("haEnabled", "High availability", segment.policy.enabled)
             .help("While it is off, no host is fenced."),
-        Field::new("failureThreshold", "Failure threshold", Kind::Number(1, 1000))
+        Field::new("failureThreshold", "Failure threshold", Kind::Number(1, u32::MAX.into()))
             .value(segment.failure_threshold)
             .help("A host that is only silent is fenced after this many check intervals."),
         Field::duration("checkIntervalMs", "Check interval", segment.check_interval.0)

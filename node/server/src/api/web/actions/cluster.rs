@@ -1,20 +1,18 @@
 //! Actions on the cluster: arming, settings, controllers, credentials and notification targets.
 
-use quorumfence_machine::{CertificatesEnd, Change, ControllerId, IntegrationChange, Millis, Role, Settings};
-use quorumfence_node_client::client::mutation;
-use quorumfence_node_client::operation::arm::{consult_doctor, first_reason};
-use quorumfence_node_client::operation::{commit, read};
-use quorumfence_node_client::view::join_token::{Created, token};
-use quorumfence_node_client::{Failure, rpc};
-use quorumfence_node_pki::identity::Peer;
+use quorumfence_machine::{ControllerId, Millis, Role};
+use quorumfence_node_client::operation::access::{CreateJoinToken, RenewCertificate, Revoke, SetNotifyTarget};
+use quorumfence_node_client::operation::member::{MemberOperation, TransferLeader, UpgradeCluster};
+use quorumfence_node_client::operation::settings::{SetSettings, SettingsPatch};
+use quorumfence_node_client::operation::{Outcome, arm, read};
+use quorumfence_node_client::view::join_token::Created;
+use quorumfence_node_client::{Failure, rpc, view};
 use quorumfence_proto::pb;
-use quorumfence_proto::pb::foresee_request::Wish;
-use quorumfence_proto::pb::{leader_transfer_request, member_wish};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::{Because, Justified, Reason};
-use crate::api::web::call::{Call, Done, invalid};
+use crate::api::web::call::{Call, invalid};
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -24,14 +22,10 @@ pub(crate) struct Arm {
     despite: Option<Reason>,
 }
 
-pub(crate) async fn arm(mut call: Call, Arm { reason, despite }: Arm) -> Result<Done, Failure> {
-    let is_first = read::status(&mut call.client, false).await?.never_armed;
-    let objections = consult_doctor(&mut call.client, is_first).await.objections;
-    let reason =
-        if is_first { first_reason(&reason.0, despite.as_ref().map(|why| &*why.0), &objections)? } else { reason.0 };
-    call.commit_as("arm", Change::Arm { reason }, "").await?;
-    let objections: String = objections.iter().map(|what| format!("; the doctor objects: {what}")).collect();
-    call.done(format!("the cluster may fence{objections}"))
+pub(crate) async fn arm(call: Call, Arm { reason, despite }: Arm) -> Result<Outcome, Failure> {
+    let request = arm::Arm { despite: despite.map(|why| why.0) };
+    let (outcome, preview) = request.run(&mut call.context(&reason.0), |_| ()).await?;
+    Ok(preview.objections.iter().fold(outcome, |outcome, what| outcome.and(format!("the doctor objects: {what}"))))
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -42,71 +36,17 @@ pub(crate) struct Disarm {
     for_ms: Option<u64>,
 }
 
-pub(crate) async fn disarm(mut call: Call, Disarm { reason: Reason(reason), for_ms }: Disarm) -> Result<Done, Failure> {
-    let change = match for_ms {
-        Some(lasts) => Change::DisarmFor { reason, lasts: Millis(lasts) },
-        None => Change::Disarm { reason },
-    };
-    call.commit(change, "").await?;
-    call.done("the cluster starts no new fence; a power-off that was already sent may still arrive")
+pub(crate) async fn disarm(call: Call, Disarm { reason: Reason(reason), for_ms }: Disarm) -> Result<Outcome, Failure> {
+    arm::Disarm { lasts: for_ms.map(Millis) }.run(&mut call.context(&reason)).await
 }
 
-/// Declares the settings that a request may change, and how they apply.
-macro_rules! settings {
-    (times { $($time:ident: $key:ident,)* } counts { $($count:ident,)* }) => {
-        /// What is left out stays as it is.
-        #[derive(Debug, Deserialize, ToSchema)]
-        #[serde(rename_all = "camelCase", deny_unknown_fields)]
-        pub(crate) struct SettingsPatch {
-            $($key: Option<u64>,)*
-            $($count: Option<u32>,)*
-        }
-
-        impl SettingsPatch {
-            fn over(&self, base: Settings) -> Settings {
-                Settings {
-                    $($time: self.$key.map_or(base.$time, Millis),)*
-                    $($count: self.$count.unwrap_or(base.$count),)*
-                    ..base
-                }
-            }
-        }
-    };
-}
-
-settings! {
-    times {
-        heartbeat_interval: heartbeat_interval_ms,
-        suspect_after: suspect_after_ms,
-        permit_life: permit_life_ms,
-        device_deadline: device_deadline_ms,
-        retry_pause: retry_pause_ms,
-        human_retry_pause: human_retry_pause_ms,
-        late_delivery: late_delivery_ms,
-        storm_window: storm_window_ms,
-    }
-    counts { attempts_per_level, fences_in_flight_max, storm_fences_max, starts_per_host_max, max_restart_attempts, }
-}
-
-pub(crate) async fn set_settings(mut call: Call, patch: SettingsPatch) -> Result<Done, Failure> {
+pub(crate) async fn set_settings(mut call: Call, patch: SettingsPatch) -> Result<Outcome, Failure> {
     let from = read::cluster(&mut call.client).await?.settings;
-    let settings = patch.over(from.clone());
-    if !call.foresees(Wish::Change(Change::SettingsSet { settings: settings.clone() }.into())).await? {
-        let (mutation, client) = (Some(call.mutation("settings", "")), &mut call.client);
-        let request = pb::SettingsSetRequest { mutation, settings: Some(settings.into()), from: Some(from.into()) };
-        let at = rpc!(client.change, settings_set, request)?.at;
-        call.committed(at);
-    }
-    call.done("the settings are changed")
+    SetSettings { from, values: patch.into() }.run(&mut call.context("")).await
 }
 
-pub(crate) async fn upgrade(mut call: Call, Justified { reason }: Justified) -> Result<Done, Failure> {
-    if !call.foresees(Wish::Upgrade(pb::Unit {})).await? {
-        let (mutation, client) = (call.mutation("upgrade", &reason.0), &mut call.client);
-        let at = rpc!(client.change, upgrade, mutation)?.at;
-        call.committed(at.unwrap_or_default());
-    }
-    call.done("the newest cluster version is in force")
+pub(crate) async fn upgrade(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+    Ok(UpgradeCluster.run(&mut call.context(&reason.0)).await?.0)
 }
 
 /// The place that a controller is to have.
@@ -132,35 +72,20 @@ pub(crate) struct MemberChange {
     reason: Reason,
 }
 
-pub(crate) async fn change_member(mut call: Call, request: MemberChange) -> Result<Done, Failure> {
-    let id: ControllerId = call.path("controller")?;
-    let (wish, now) = match (request.step, request.replaces) {
-        (MemberStep::Promote, Some(old)) => {
-            (member_wish::Wish::Replace(pb::MemberReplaceRequest { mutation: None, old, new: id.0 }), "votes")
-        }
+pub(crate) async fn change_member(call: Call, request: MemberChange) -> Result<Outcome, Failure> {
+    let operation = match (request.step, request.replaces) {
+        (MemberStep::Promote, Some(old)) => MemberOperation::Replace(ControllerId(old)),
         (_, Some(_)) => return Err(invalid("replaces", "it goes with the step promote")),
-        (MemberStep::Add, None) => (member_wish::Wish::Add(id.0), "is a member"),
-        (MemberStep::Promote, None) => (member_wish::Wish::Promote(id.0), "votes"),
-        (MemberStep::Demote, None) => (member_wish::Wish::Demote(id.0), "is a learner"),
-        (MemberStep::Remove, None) => (member_wish::Wish::Remove(id.0), "is out of the cluster"),
+        (MemberStep::Add, None) => MemberOperation::Add,
+        (MemberStep::Promote, None) => MemberOperation::Promote,
+        (MemberStep::Demote, None) => MemberOperation::Demote,
+        (MemberStep::Remove, None) => MemberOperation::Remove,
     };
-    if !call.foresees(Wish::Member(pb::MemberWish { wish: Some(wish.clone()) })).await? {
-        let mutation = call.mutation("member", &request.reason.0);
-        let at = commit::members(&mut call.client, wish, mutation).await?;
-        call.committed(at);
-    }
-    call.done(format!("{id} {now}"))
+    operation.run(&mut call.context(&request.reason.0), call.path("controller")?).await
 }
 
-pub(crate) async fn make_leader(mut call: Call, Because { reason }: Because) -> Result<Done, Failure> {
-    let id: ControllerId = call.path("controller")?;
-    let wish = Some(leader_transfer_request::Wish::To(id.0));
-    let request = pb::LeaderTransferRequest { mutation: Some(call.mutation("leader", &reason)), wish };
-    if !call.foresees(Wish::LeaderTransfer(request.clone())).await? {
-        let client = &mut call.client;
-        rpc!(client.change, leader_transfer, request)?;
-    }
-    call.done(format!("{id} leads"))
+pub(crate) async fn make_leader(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+    Ok(TransferLeader(Some(call.path("controller")?)).run(&mut call.context(&reason)).await?.0)
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
@@ -180,44 +105,32 @@ pub(crate) struct NewJoinToken {
     uses: u32,
 }
 
-pub(crate) async fn create_join_token(mut call: Call, request: NewJoinToken) -> Result<Vec<Created>, Failure> {
+pub(crate) async fn create_join_token(call: Call, request: NewJoinToken) -> Result<Vec<Created>, Failure> {
     call.refuse_dry_run()?;
-    let NewJoinToken { role, ttl_ms, uses } = request;
-    let (role, name) = match role {
-        JoinRole::Controller => (Role::Controller, "controller"),
-        JoinRole::Agent => (Role::Agent, "agent"),
-        JoinRole::Operator => (Role::Operator, "operator"),
-        JoinRole::ReadOnly => (Role::ReadOnly, "read-only"),
+    let role = match request.role {
+        JoinRole::Controller => Role::Controller,
+        JoinRole::Agent => Role::Agent,
+        JoinRole::Operator => Role::Operator,
+        JoinRole::ReadOnly => Role::ReadOnly,
     };
-    let (role, remembered_as) = (pb::Role::from(role).into(), Some(call.mutation("token", "").request));
-    let request = pb::TokenCreateRequest { mutation: Some(mutation("")), role, life_ms: ttl_ms, uses, remembered_as };
-    let client = &mut call.client;
-    let token = token(rpc!(client.change, token_create, request)?)?;
-    Ok(vec![Created { id: token.id.clone(), role: name, uses, ttl_ms, token: token.expose() }])
+    let request = CreateJoinToken { role, ttl: Millis(request.ttl_ms), uses: request.uses };
+    Ok(Vec::from_iter(request.run(&mut call.context("")).await?.1))
 }
 
-pub(crate) async fn revoke_join_token(mut call: Call, Because { reason }: Because) -> Result<Done, Failure> {
-    call.commit(Change::JoinTokenRevoke { id: call.path("name")? }, &reason).await?;
-    call.done("the join token is revoked")
+pub(crate) async fn revoke_join_token(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+    Revoke::JoinToken(call.path("name")?).run(&mut call.context(&reason)).await
 }
 
-pub(crate) async fn revoke_api_token(mut call: Call, Because { reason }: Because) -> Result<Done, Failure> {
-    call.commit(Change::Integration(IntegrationChange::TokenRevoke(call.path("name")?)), &reason).await?;
-    call.done("the API token is revoked")
+pub(crate) async fn revoke_api_token(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+    Revoke::ApiToken(call.path("name")?).run(&mut call.context(&reason)).await
 }
 
-pub(crate) async fn revoke_certificates(call: Call, Justified { reason }: Justified) -> Result<Done, Failure> {
-    end_certificates(call, CertificatesEnd::Refused, &reason.0).await
+pub(crate) async fn revoke_certificates(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+    Revoke::Certificates(call.path("member")?).run(&mut call.context(&reason.0)).await
 }
 
-pub(crate) async fn rotate_certificates(call: Call, Because { reason }: Because) -> Result<Done, Failure> {
-    end_certificates(call, CertificatesEnd::Renewed, &reason).await
-}
-
-async fn end_certificates(mut call: Call, end: CertificatesEnd, reason: &str) -> Result<Done, Failure> {
-    let member: Peer = call.path("member")?;
-    call.commit(Change::CertificatesEnd { of: member.clone().into(), end }, reason).await?;
-    call.done(format!("certificates of {member} {end}"))
+pub(crate) async fn rotate_certificates(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+    RenewCertificate(call.path("member")?).run(&mut call.context(&reason)).await
 }
 
 /// What is left out is empty: a target is replaced as a whole.
@@ -251,7 +164,7 @@ pub(crate) enum Protocol {
     Mail,
 }
 
-pub(crate) async fn set_target(mut call: Call, request: NewTarget) -> Result<Done, Failure> {
+pub(crate) async fn set_target(call: Call, request: NewTarget) -> Result<Outcome, Failure> {
     call.refuse_dry_run()?;
     let NewTarget { protocol, url, secret, user, from, to, ca_pem, topics } = request;
     let kind = match protocol {
@@ -260,22 +173,17 @@ pub(crate) async fn set_target(mut call: Call, request: NewTarget) -> Result<Don
         Protocol::Mail => pb::TargetKind::Mail,
     };
     let target = Some(pb::ClearTarget { kind: kind.into(), url, secret, user, from, to, ca_pem });
-    let request =
-        pb::NotifySetRequest { mutation: Some(call.mutation("target", "")), id: call.path("name")?, target, topics };
-    let client = &mut call.client;
-    let at = rpc!(client.change, notify_set, request)?.at;
-    call.committed(at);
-    call.done("the notification target is set")
+    let request = pb::NotifySetRequest { mutation: None, id: call.path("name")?, target, topics };
+    SetNotifyTarget(request).run(&mut call.context("")).await
 }
 
-pub(crate) async fn remove_target(mut call: Call, Because { reason }: Because) -> Result<Done, Failure> {
-    call.commit(Change::Integration(IntegrationChange::TargetRemove(call.path("name")?)), &reason).await?;
-    call.done("the notification target is removed")
+pub(crate) async fn remove_target(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+    Revoke::NotifyTarget(call.path("name")?).run(&mut call.context(&reason)).await
 }
 
-pub(crate) async fn send_test(mut call: Call, _: Because) -> Result<Done, Failure> {
+pub(crate) async fn send_test(mut call: Call, _: Because) -> Result<Outcome, Failure> {
     call.refuse_dry_run()?;
     let (id, client): (String, _) = (call.path("name")?, &mut call.client);
     rpc!(client.read, notify_test, pb::IntegrationRequest { mutation: None, id: id.clone() })?;
-    call.done(format!("{id} accepted a test message"))
+    Ok(Outcome::Committed(view::Change { log_index: 0, message: format!("{id} accepted a test message") }))
 }

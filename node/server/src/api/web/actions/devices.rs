@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::HostId;
-use quorumfence_node_client::operation::read;
-use quorumfence_node_client::view::device::cautions;
+use quorumfence_node_client::operation::Outcome;
+use quorumfence_node_client::operation::enrolment::{DeviceEdit, EditDevice};
 use quorumfence_node_client::view::fence_test::Tested;
 use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
-use quorumfence_proto::pb::foresee_request::Wish;
-use quorumfence_proto::pb::host_device_request::{Add, Change, Set};
+use quorumfence_proto::pb::host_device_request::{Add, Set};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::{Because, Justified};
-use crate::api::web::call::{Call, Done, invalid};
+use crate::api::web::call::{Call, invalid};
 
 /// A new device, or a change of one, in which what is left out stays. A controller logs in before anything is stored.
 #[derive(Deserialize, ToSchema)]
@@ -76,43 +74,31 @@ impl DeviceRequest {
     }
 }
 
-pub(crate) async fn add(call: Call, given: DeviceRequest) -> Result<Done, Failure> {
+pub(crate) async fn add(call: Call, given: DeviceRequest) -> Result<Outcome, Failure> {
     let driver_name = given.driver.clone().ok_or_else(|| invalid("driver", "give ipmi, redfish or agent"))?;
     if given.trust || !given.unset.is_empty() {
         return Err(invalid(if given.trust { "trust" } else { "unset" }, "it is for a device that exists"));
     }
     let device = Some(pb::ClearDevice { driver: pb::Driver::Named.into(), driver_name, ..given.device() });
-    send(call, Change::Add(Add { device, level: given.level }), &given.reason, "answered and is added").await
+    send(call, DeviceEdit::Add(Add { device, level: given.level }), &given.reason).await
 }
 
-pub(crate) async fn set(call: Call, given: DeviceRequest) -> Result<Done, Failure> {
+pub(crate) async fn set(call: Call, given: DeviceRequest) -> Result<Outcome, Failure> {
     if given.driver.is_some() {
         return Err(invalid("driver", "it cannot be changed; add a new device instead"));
     }
     let (device, patch) = (call.path("device")?, Some(given.device()));
-    let change = Change::Set(Set { device, patch, unset: given.unset, level: given.level, trust: given.trust });
-    send(call, change, &given.reason, "answered and is changed").await
+    let change = DeviceEdit::Set(Set { device, patch, unset: given.unset, level: given.level, trust: given.trust });
+    send(call, change, &given.reason).await
 }
 
-pub(crate) async fn remove(call: Call, Justified { reason }: Justified) -> Result<Done, Failure> {
-    let change = Change::Remove(call.path("device")?);
-    send(call, change, &reason.0, "is removed").await
+pub(crate) async fn remove(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+    let change = DeviceEdit::Remove(call.path("device")?);
+    send(call, change, &reason.0).await
 }
 
-async fn send(mut call: Call, change: Change, reason: &str, now: &str) -> Result<Done, Failure> {
-    let host: HostId = call.path("host")?;
-    let mutation = Some(call.mutation("device", reason));
-    let request = pb::HostDeviceRequest { mutation, host: host.to_string(), change: Some(change) };
-    let mut sentences = vec![format!("the device of {host} {now}")];
-    if !call.foresees(Wish::HostDevice(request.clone())).await? {
-        let client = &mut call.client;
-        let at = rpc!(client.change, host_device, request)?.at;
-        // The change is made, so a failed read only shortens the message.
-        let after = read::host(client, &host).await.and_then(|shown| read::host_record(&shown));
-        sentences.extend(after.iter().flat_map(|after| after.devices()).flat_map(|device| cautions(&host, device)));
-        call.committed(at);
-    }
-    call.done(sentences.join("; "))
+async fn send(call: Call, change: DeviceEdit, reason: &str) -> Result<Outcome, Failure> {
+    EditDevice(change).run(&mut call.context(reason), &call.path("host")?).await
 }
 
 /// Logs in to every device of a host and reads its power.

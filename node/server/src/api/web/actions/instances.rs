@@ -1,13 +1,14 @@
 //! Actions on instances. A request is committed, and the guest's agent carries it out afterwards.
 
-use quorumfence_machine::{Change, GuestAction, PRIORITY_MAX, RESTARTS_MAX, StateKind, TagChange};
+use quorumfence_machine::{GuestAction, StateKind, TagChange};
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::operation::guest::Guest;
+use quorumfence_node_client::operation::Outcome;
+use quorumfence_node_client::operation::guest::{Forget, Guest, GuestRequest};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::{Because, Justified};
-use crate::api::web::call::{Call, Done, invalid};
+use crate::api::web::call::{Call, invalid};
 
 /// What is left out stays as it is.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -29,13 +30,7 @@ pub(crate) struct InstancePatch {
     reason: String,
 }
 
-pub(crate) async fn set(call: Call, given: InstancePatch) -> Result<Done, Failure> {
-    if given.priority > Some(PRIORITY_MAX) {
-        return Err(invalid("priority", format!("give 0 to {PRIORITY_MAX}")));
-    }
-    if given.max_restart_attempts > Some(RESTARTS_MAX) {
-        return Err(invalid("maxRestartAttempts", format!("give 0 to {RESTARTS_MAX}")));
-    }
+pub(crate) async fn set(call: Call, given: InstancePatch) -> Result<Outcome, Failure> {
     let kinds =
         |kinds: Vec<String>| if kinds.is_empty() { Ok([].into()) } else { StateKind::parse_list(&kinds.join(",")) };
     let change = TagChange {
@@ -46,13 +41,10 @@ pub(crate) async fn set(call: Call, given: InstancePatch) -> Result<Done, Failur
         max_restarts: given.max_restart_attempts,
         heartbeat: given.heartbeat,
     };
-    if change == TagChange::default() {
-        return Err(Failure::new(quorumfence_node_client::Exit::Usage, "give at least one value to change"));
-    }
     request(call, GuestAction::Tag(change), &given.reason).await
 }
 
-pub(crate) async fn start(call: Call, Because { reason }: Because) -> Result<Done, Failure> {
+pub(crate) async fn start(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
     request(call, GuestAction::Start, &reason).await
 }
 
@@ -67,19 +59,15 @@ pub(crate) struct Stop {
     reason: String,
 }
 
-pub(crate) async fn stop(call: Call, Stop { force, reason }: Stop) -> Result<Done, Failure> {
+pub(crate) async fn stop(call: Call, Stop { force, reason }: Stop) -> Result<Outcome, Failure> {
     request(call, if force { GuestAction::Destroy } else { GuestAction::Shutdown }, &reason).await
 }
 
-async fn request(mut call: Call, action: GuestAction, reason: &str) -> Result<Done, Failure> {
+async fn request(mut call: Call, action: GuestAction, reason: &str) -> Result<Outcome, Failure> {
     let guest = call.path::<Guest>("instance")?.find(&mut call.client).await?;
-    let message = format!("requested {action} for {}", guest.name);
-    call.commit(Change::InstanceRequest { instance: guest.id, action }, reason).await?;
-    call.done(message)
+    GuestRequest { guest: &guest, action }.run(&mut call.context(reason)).await
 }
 
-pub(crate) async fn forget(mut call: Call, Justified { reason }: Justified) -> Result<Done, Failure> {
-    let instance = call.path::<Guest>("instance")?.id(&mut call.client).await?;
-    call.commit(Change::InstanceForget { instance }, &reason.0).await?;
-    call.done(format!("instance {instance} is forgotten"))
+pub(crate) async fn forget(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+    Forget(call.path("instance")?).run(&mut call.context(&reason.0)).await
 }
