@@ -18,7 +18,7 @@ use axum::routing::{MethodRouter, get, post};
 use quorumfence_node_client::{Exit, Failure};
 
 use self::page::Page;
-use self::pages::{Visit, cluster, events, hosts, incidents, instances, overview, readiness};
+use self::pages::{PageRequest, cluster, events, hosts, incidents, instances, overview, readiness};
 use super::web::Web;
 
 /// htmx is release 4.0.2 of htmx.org, unchanged, under the Zero-Clause BSD licence.
@@ -36,7 +36,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
     Router::new()
         .route("/", page(overview::show))
         .route("/hosts", page(hosts::list))
-        .route("/hosts/{host}", get(async |visit: Visit| visit.respond(hosts::show(&visit).await)))
+        .route("/hosts/{host}", get(async |request: PageRequest| request.respond(hosts::show(&request).await)))
         .route("/hosts/{host}/test", post(submit::read_devices))
         .route("/hosts/{host}/{action}", form(forms::hosts::of as forms::Build))
         .route("/hosts/{host}/devices/{device}/{action}", form(forms::devices::of))
@@ -51,24 +51,24 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/events", page(events::list))
         .route("/notifications", page(events::notifications))
         .route("/audit", page(events::audit))
-        .route("/readiness", get(async |visit: Visit| visit.respond(readiness::show(&visit).await)))
+        .route("/readiness", get(async |request: PageRequest| request.respond(readiness::show(&request).await)))
         .route("/whatif", page(readiness::what_if))
         .route("/controllers", page(cluster::controllers))
         .route("/controllers/{controller}/{action}", form(forms::cluster::of_controller))
-        .route("/settings", get(async |visit: Visit| visit.respond(cluster::settings(&visit).await)))
+        .route("/settings", get(async |request: PageRequest| request.respond(cluster::settings(&request).await)))
         .route("/targets/{name}/test", form(forms::cluster::of_target))
         .route("/cluster/{action}", form(forms::cluster::of))
         .route("/demo/{fault}/{subject}", post(submit::break_demo))
         .route("/login/{link}", get(session::offer).post(session::log_in))
         .route("/logout", post(submit::log_out))
         .route("/assets/{name}", get(asset))
-        .fallback(async |visit: Visit| visit.respond(Err(not_found("page"))))
+        .fallback(async |request: PageRequest| request.respond(Err(not_found("page"))))
 }
 
 /// Renders off the runtime's threads, which also run consensus.
-fn page(build: fn(&Visit) -> Result<Page, Failure>) -> MethodRouter<Arc<Web>> {
-    get(async move |visit: Visit| {
-        let rendered = tokio::task::spawn_blocking(move || visit.respond(build(&visit))).await;
+fn page(build: fn(&PageRequest) -> Result<Page, Failure>) -> MethodRouter<Arc<Web>> {
+    get(async move |request: PageRequest| {
+        let rendered = tokio::task::spawn_blocking(move || request.respond(build(&request))).await;
         rendered.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
     })
 }

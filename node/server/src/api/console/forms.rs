@@ -9,6 +9,6 @@ pub(super) mod segments;
 use quorumfence_node_client::Failure;
 
 use super::form::Form;
-use super::pages::Visit;
+use super::pages::PageRequest;
 
-pub(super) type Build = fn(&Visit) -> Result<Form, Failure>;
+pub(super) type Build = fn(&PageRequest) -> Result<Form, Failure>;

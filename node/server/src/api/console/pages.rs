@@ -45,7 +45,7 @@ const NAVIGATION: [(&str, &str); 12] = [
 ];
 
 /// A request of a logged-in user.
-pub(super) struct Visit {
+pub(super) struct PageRequest {
     pub(super) web: Arc<Web>,
     pub(super) session: Session,
     pub(super) snapshot: Arc<Snapshot>,
@@ -77,7 +77,7 @@ struct Layout<'a> {
     pause: Option<Action>,
 }
 
-impl FromRequestParts<Arc<Web>> for Visit {
+impl FromRequestParts<Arc<Web>> for PageRequest {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Response> {
@@ -100,7 +100,7 @@ impl FromRequestParts<Arc<Web>> for Visit {
     }
 }
 
-impl Visit {
+impl PageRequest {
     pub(super) fn parameter(&self, name: &str) -> &str {
         self.parameters.get(name).map_or("", String::as_str)
     }

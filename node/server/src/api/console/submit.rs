@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use super::form::{Form, confirmation};
 use super::forms::Build;
 use super::page::{self, ActionKind, Block, FormView, Page, Tone, sentence};
-use super::pages::Visit;
+use super::pages::PageRequest;
 use super::{not_found, session};
 use crate::api::web::actions::devices;
 use crate::api::web::call::{Call, Parameters};
@@ -24,57 +24,57 @@ use crate::api::web::{self, status_of};
 
 const STALE: &str = "Somebody changed this after you opened the form, so nothing was saved.";
 
-pub(super) async fn show(visit: Visit, build: Build) -> Response {
-    if let Some(refusal) = refuse_reader(&visit) {
+pub(super) async fn show(request: PageRequest, build: Build) -> Response {
+    if let Some(refusal) = refuse_reader(&request) {
         return refusal;
     }
-    match build(&visit) {
+    match build(&request) {
         Ok(mut form) => {
-            if visit.uri.path() == "/cluster/arm" {
-                form.intro.extend(super::forms::cluster::arming_preview(&visit).await);
+            if request.uri.path() == "/cluster/arm" {
+                form.intro.extend(super::forms::cluster::arming_preview(&request).await);
             }
             let revision = form.revision();
-            visit.render(StatusCode::OK, form_page(form, revision, Vec::new()))
+            request.render(StatusCode::OK, form_page(form, revision, Vec::new()))
         }
-        Err(failure) => visit.respond(Err(failure)),
+        Err(failure) => request.respond(Err(failure)),
     }
 }
 
-pub(super) async fn act(mut visit: Visit, body: Body, build: Build) -> Response {
-    let typed = match accept(&visit, body, true).await {
+pub(super) async fn act(mut request: PageRequest, body: Body, build: Build) -> Response {
+    let typed = match accept(&request, body, true).await {
         Ok(typed) => typed,
         Err(refusal) => return *refusal,
     };
-    visit.web.expire_snapshot().await;
-    visit.snapshot = visit.web.snapshot(&visit.session.user).await;
-    let mut form = match build(&visit) {
+    request.web.expire_snapshot().await;
+    request.snapshot = request.web.snapshot(&request.session.user).await;
+    let mut form = match build(&request) {
         Ok(form) => form,
-        Err(failure) => return visit.respond(Err(failure)),
+        Err(failure) => return request.respond(Err(failure)),
     };
     let revision = form.revision();
     // Saving now would undo a change that this user has not seen.
     if typed.get("revision").map_or("", String::as_str) != revision {
-        return visit.render(StatusCode::CONFLICT, stale_page(form, &typed));
+        return request.render(StatusCode::CONFLICT, stale_page(form, &typed));
     }
     let Some(values) = form.fill(&typed) else {
         let errors = vec!["Nothing was saved. Correct the marked fields.".into()];
-        return visit.render(StatusCode::BAD_REQUEST, form_page(form, revision, errors));
+        return request.render(StatusCode::BAD_REQUEST, form_page(form, revision, errors));
     };
     if form.is_edit && values.keys().all(|key| key == "reason") {
-        return finish(&visit, "nothing was changed", &form.back).await;
+        return finish(&request, "nothing was changed", &form.back).await;
     }
 
     let request_id = typed.get("request").cloned().unwrap_or_else(secret);
-    let call = call(&visit, &format!("{} {values:?} {request_id}", visit.uri.path()));
+    let call = call(&request, &format!("{} {values:?} {request_id}", request.uri.path()));
     let unconfirmed = Arc::new(OnceLock::new());
     // A form that is always dangerous has had its name typed.
     let call = if form.is_dangerous() { call } else { confirming(call, &typed, Arc::clone(&unconfirmed)) };
     match (form.act)(call, Value::Object(values)).await {
-        Ok(Outcome::Committed(change)) => finish(&visit, &change.message, &form.back).await,
+        Ok(Outcome::Committed(change)) => finish(&request, &change.message, &form.back).await,
         Ok(Outcome::DryRun(_)) => unreachable!("forms make no dry run"),
         Err(failure) => {
             form.fields.extend(unconfirmed.get().map(|name| confirmation(name)));
-            visit.render(status_of(&failure), failure_page(form, revision, &failure))
+            request.render(status_of(&failure), failure_page(form, revision, &failure))
         }
     }
 }
@@ -132,39 +132,39 @@ fn form_page(form: Form, revision: String, errors: Vec<String>) -> Page {
     Page { is_still: true, ..Page::new(form.title, vec![Block::new("", page::Body::Form(view))]) }
 }
 
-fn call(visit: &Visit, identity: &str) -> Call {
-    Call::new(&visit.web, visit.session.user.clone(), visit.parameters.clone(), identity.as_bytes(), false)
+fn call(request: &PageRequest, identity: &str) -> Call {
+    Call::new(&request.web, request.session.user.clone(), request.parameters.clone(), identity.as_bytes(), false)
 }
 
-fn refuse_reader(visit: &Visit) -> Option<Response> {
+fn refuse_reader(request: &PageRequest) -> Option<Response> {
     let why = "You are logged in read-only, so you cannot change anything. Ask an operator.";
-    (!visit.session.user.is_operator()).then(|| visit.refuse(StatusCode::FORBIDDEN, why, &[]))
+    (!request.session.user.is_operator()).then(|| request.refuse(StatusCode::FORBIDDEN, why, &[]))
 }
 
 /// Returns the fields of a request that this session's own page has sent.
-async fn accept(visit: &Visit, body: Body, needs_operator: bool) -> Result<Parameters, Box<Response>> {
-    let bytes = web::body(body).await.map_err(|(status, why)| visit.refuse(status, &why, &[]))?;
+async fn accept(request: &PageRequest, body: Body, needs_operator: bool) -> Result<Parameters, Box<Response>> {
+    let bytes = web::body(body).await.map_err(|(status, why)| request.refuse(status, &why, &[]))?;
     let typed: Parameters = form_urlencoded::parse(&bytes).into_owned().collect();
-    if visit.is_cross_site || !typed.get("csrf").is_some_and(|token| visit.session.has_csrf(token)) {
+    if request.is_cross_site || !typed.get("csrf").is_some_and(|token| request.session.has_csrf(token)) {
         let why =
             "This request did not come from a page of your present login, so nothing was done. Open the form again.";
-        return Err(visit.refuse(StatusCode::FORBIDDEN, why, &[]).into());
+        return Err(request.refuse(StatusCode::FORBIDDEN, why, &[]).into());
     }
-    refuse_reader(visit).filter(|_| needs_operator).map_or(Ok(typed), |refusal| Err(refusal.into()))
+    refuse_reader(request).filter(|_| needs_operator).map_or(Ok(typed), |refusal| Err(refusal.into()))
 }
 
-async fn finish(visit: &Visit, message: &str, back: &str) -> Response {
-    visit.web.logins.swap_notice(&visit.session.secret, Some(sentence(message)));
-    visit.web.expire_snapshot().await;
+async fn finish(request: &PageRequest, message: &str, back: &str) -> Response {
+    request.web.logins.swap_notice(&request.session.secret, Some(sentence(message)));
+    request.web.expire_snapshot().await;
     Redirect::to(back).into_response()
 }
 
-pub(super) async fn read_devices(visit: Visit, body: Body) -> Response {
-    if let Err(refusal) = accept(&visit, body, true).await {
+pub(super) async fn read_devices(request: PageRequest, body: Body) -> Response {
+    if let Err(refusal) = accept(&request, body, true).await {
         return *refusal;
     }
-    let page = devices::read_power(&mut call(&visit, "")).await.and_then(Tested::list).map(|tests| {
-        let host = visit.parameter("host");
+    let page = devices::read_power(&mut call(&request, "")).await.and_then(Tested::list).map(|tests| {
+        let host = request.parameter("host");
         let is_whole = |level| tests.iter().filter(|test| test.level == level).all(|test| test.fenceable);
         let can_fence = tests.iter().any(|test| is_whole(test.level));
         let causes = Vec::from_iter(tests.iter().filter_map(Tested::cause)).join(" ");
@@ -178,15 +178,15 @@ pub(super) async fn read_devices(visit: Visit, body: Body) -> Response {
             )
         }
     });
-    visit.respond(page)
+    request.respond(page)
 }
 
-pub(super) async fn break_demo(visit: Visit, body: Body) -> Response {
-    if let Err(refusal) = accept(&visit, body, true).await {
+pub(super) async fn break_demo(request: PageRequest, body: Body) -> Response {
+    if let Err(refusal) = accept(&request, body, true).await {
         return *refusal;
     }
-    let subject = visit.parameter("subject");
-    let fault = match visit.parameter("fault") {
+    let subject = request.parameter("subject");
+    let fault = match request.parameter("fault") {
         "cut-power" => subject.parse().ok().map(Fault::CutPower),
         "isolate" => subject.parse().ok().map(Fault::Isolate),
         "kill-guest" => subject.parse().ok().map(Fault::KillGuest),
@@ -194,21 +194,21 @@ pub(super) async fn break_demo(visit: Visit, body: Body) -> Response {
         "repair" => Some(Fault::Repair),
         _ => None,
     };
-    let Some((demo, fault)) = visit.web.playground.as_ref().zip(fault) else {
-        return visit.respond(Err(not_found("page")));
+    let Some((demo, fault)) = request.web.playground.as_ref().zip(fault) else {
+        return request.respond(Err(not_found("page")));
     };
     let (reply, done) = oneshot::channel();
     let done = if demo.try_send((fault, reply)).is_ok() { done.await.ok() } else { None };
     match done.unwrap_or_else(|| Err("the demo is busy; try again".into())) {
-        Ok(message) => finish(&visit, &message, "/").await,
-        Err(why) => visit.respond(Err(Failure::new(Exit::Conflict, why))),
+        Ok(message) => finish(&request, &message, "/").await,
+        Err(why) => request.respond(Err(Failure::new(Exit::Conflict, why))),
     }
 }
 
-pub(super) async fn log_out(visit: Visit, body: Body) -> Response {
-    if let Err(refusal) = accept(&visit, body, false).await {
+pub(super) async fn log_out(request: PageRequest, body: Body) -> Response {
+    if let Err(refusal) = accept(&request, body, false).await {
         return *refusal;
     }
-    visit.web.logins.end(&visit.session.secret);
-    (session::cookie(&visit.web, None), Redirect::to("/")).into_response()
+    request.web.logins.end(&request.session.secret);
+    (session::cookie(&request.web, None), Redirect::to("/")).into_response()
 }

@@ -31,7 +31,7 @@ use quorumfence_raft::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::web::actions::{Because, devices::read_power};
+use crate::api::web::actions::{OptionalReason, devices::read_power};
 use crate::api::web::call::{Call, parse};
 
 type Items<T> = Result<Vec<T>, Failure>;
@@ -144,7 +144,7 @@ pub(super) async fn drain(call: Call, _: Nothing) -> Items<Drain> {
     Ok(vec![Drain { state, error: job.result.and_then(Result::err), steps: job.steps }])
 }
 
-pub(super) async fn power(mut call: Call, _: Because) -> Items<Reading> {
+pub(super) async fn power(mut call: Call, _: OptionalReason) -> Items<Reading> {
     readings(&call.path("host")?, read_power(&mut call).await?)
 }
 

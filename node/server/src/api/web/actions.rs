@@ -12,7 +12,8 @@ use utoipa::ToSchema;
 /// A request with an optional reason and nothing else.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Because {
+#[schema(as = Because)]
+pub(crate) struct OptionalReason {
     /// For the audit trail.
     #[serde(default)]
     reason: String,
@@ -21,7 +22,8 @@ pub(crate) struct Because {
 /// A request that needs a reason and nothing else.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Justified {
+#[schema(as = Justified)]
+pub(crate) struct RequiredReason {
     reason: Reason,
 }
 

@@ -9,17 +9,17 @@ use quorumfence_node_client::view::arming::Preview;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
 use crate::api::console::not_found;
-use crate::api::console::pages::Visit;
+use crate::api::console::pages::PageRequest;
 use crate::api::web::actions::cluster;
 
-pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
-    let row = visit.cluster()?;
-    Ok(match visit.parameter("action") {
+pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure> {
+    let row = request.cluster()?;
+    Ok(match request.parameter("action") {
         "arm" => {
             let despite = Field::new("despite", "Overrule the doctor", Kind::Text).help(
                 "The first arming is refused while the doctor objects, unless you say here why that does not matter.",
             );
-            let state = &visit.snapshot.state;
+            let state = &request.snapshot.state;
             let lost = state.hosts().filter(|host| matches!(host.state, quorumfence_machine::HostState::Lost { .. }));
             Form::new("Arm the cluster", "/", cluster::arm)
                 .says("The cluster will power off hosts that a quorum finds dead, and restart their guests elsewhere.")
@@ -38,8 +38,8 @@ pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
 }
 
 /// Says what arming would set off now.
-pub(in crate::api::console) async fn arming_preview(visit: &Visit) -> Vec<String> {
-    let (mut preview, mut client) = (Preview::default(), visit.web.client(&visit.session.user));
+pub(in crate::api::console) async fn arming_preview(request: &PageRequest) -> Vec<String> {
+    let (mut preview, mut client) = (Preview::default(), request.web.client(&request.session.user));
     client.set_limit(std::time::Duration::from_secs(5));
     if let Err(failure) = preview_effects(&mut client, "preview", &mut preview).await {
         tracing::debug!(failure.message, "the leader did not say what arming sets off");
@@ -62,13 +62,13 @@ pub(in crate::api::console) fn settings(now: &Settings) -> Vec<Field> {
     fields
 }
 
-pub(in crate::api::console) fn of_controller(visit: &Visit) -> Result<Form, Failure> {
-    let state = &visit.snapshot.state;
-    let id = visit.parameter("controller").parse().ok().filter(|id| state.controllers().any(|row| row.id == *id));
+pub(in crate::api::console) fn of_controller(request: &PageRequest) -> Result<Form, Failure> {
+    let state = &request.snapshot.state;
+    let id = request.parameter("controller").parse().ok().filter(|id| state.controllers().any(|row| row.id == *id));
     let id: quorumfence_machine::ControllerId = id.ok_or_else(|| not_found("controller"))?;
     let is_voter = state.cluster().is_some_and(|cluster| cluster.voters.contains(&id));
     let steps: &[&str] = if is_voter { &["demote"] } else { &["add", "promote", "remove"] };
-    Ok(match visit.parameter("action") {
+    Ok(match request.parameter("action") {
         "lead" => Form::new(format!("Make {id} the leader"), "/controllers", cluster::make_leader).fields([reason()]),
         "role" => Form::new(format!("Change the role of {id}"), "/controllers", cluster::change_member)
             .says("add makes a joined controller a learner, and promote a learner a voter. demote takes a vote away.")
@@ -79,8 +79,8 @@ pub(in crate::api::console) fn of_controller(visit: &Visit) -> Result<Form, Fail
     })
 }
 
-pub(in crate::api::console) fn of_target(visit: &Visit) -> Result<Form, Failure> {
-    let target = visit.snapshot.state.notify_targets().find(|target| target.id.as_str() == visit.parameter("name"));
+pub(in crate::api::console) fn of_target(request: &PageRequest) -> Result<Form, Failure> {
+    let target = request.snapshot.state.notify_targets().find(|target| target.id.as_str() == request.parameter("name"));
     Ok(Form::new(
         format!("Send a test to {}", target.ok_or_else(|| not_found("target"))?.id),
         "/settings",

@@ -6,7 +6,7 @@ use quorumfence_node_client::view::device::risk_of_leaving;
 
 use crate::api::console::form::{Field, Form, Kind};
 use crate::api::console::not_found;
-use crate::api::console::pages::Visit;
+use crate::api::console::pages::PageRequest;
 use crate::api::web::actions::devices;
 use crate::service::enrolment::devices::select;
 
@@ -32,12 +32,12 @@ pub(super) fn add(host: &Host, back: String) -> Form {
     ])
 }
 
-pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
-    let host = visit.host()?;
+pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure> {
+    let host = request.host()?;
     let enrolment = host.enrolment.as_ref().ok_or_else(|| not_found("device"))?;
-    let device = select(&host.id, enrolment, visit.parameter("device")).map_err(|_| not_found("device"))?;
+    let device = select(&host.id, enrolment, request.parameter("device")).map_err(|_| not_found("device"))?;
     let (title, back) = (format!("{} of {}", device.name(), host.id), format!("/hosts/{}", host.id));
-    let form = match visit.parameter("action") {
+    let form = match request.parameter("action") {
         "edit" => Form::new(format!("Edit {title}"), back, devices::set).says(TRIED_FIRST).edits([
             Field::new("address", "Address", Kind::Text).value(&device.address),
             Field::new("user", "User", Kind::Text).value(&device.user),

@@ -6,14 +6,14 @@ use quorumfence_node_client::operation::drain::DEFAULT_URI;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
 use crate::api::console::not_found;
-use crate::api::console::pages::Visit;
+use crate::api::console::pages::PageRequest;
 use crate::api::web::actions::hosts;
 
-pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
-    let host = visit.host()?;
+pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure> {
+    let host = request.host()?;
     let (name, back) = (&host.id, format!("/hosts/{}", host.id));
-    Ok(match visit.parameter("action") {
-        "enrol" => enrol(visit, host, back),
+    Ok(match request.parameter("action") {
+        "enrol" => enrol(request, host, back),
         "add-device" => super::devices::add(host, back),
         "maintenance" => Form::new(format!("Start maintenance of {name}"), back, hosts::start_maintenance)
             .says("It is not fenced and gets no guests. Its guests stay, and are not recovered if it dies.")
@@ -62,9 +62,9 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
     })
 }
 
-fn enrol(visit: &Visit, host: &Host, back: String) -> Form {
+fn enrol(request: &PageRequest, host: &Host, back: String) -> Form {
     let known = host.enrolment.as_ref();
-    let segments = visit.snapshot.state.segments().map(|segment| &segment.id);
+    let segments = request.snapshot.state.segments().map(|segment| &segment.id);
     let fields = [
         Field::choice("segment", "Segment", segments).value(host.segment().map_or("", |id| id.as_str())).required(),
         Field::list("pings", "Ping", known.iter().flat_map(|known| known.pings()))

@@ -5,14 +5,14 @@ use quorumfence_node_client::Failure;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
 use crate::api::console::not_found;
-use crate::api::console::pages::Visit;
+use crate::api::console::pages::PageRequest;
 use crate::api::web::actions::instances;
 
-pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
-    let row = visit.instance()?;
+pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure> {
+    let row = request.instance()?;
     let (name, back, details) = (&row.name, format!("/instances/{}", row.id), row.details.as_deref());
     let restarts = details.and_then(|details| details.max_restarts).map(|most| most.to_string());
-    Ok(match visit.parameter("action") {
+    Ok(match request.parameter("action") {
         "edit" => Form::new(format!("Edit {name}"), back, instances::set)
             .edits([
                 Field::switch("haEnabled", "Protection", row.ha_enabled).help("Whether it is recovered when it or its host fails."),

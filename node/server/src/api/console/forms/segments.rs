@@ -5,7 +5,7 @@ use quorumfence_node_client::Failure;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
 use crate::api::console::not_found;
-use crate::api::console::pages::Visit;
+use crate::api::console::pages::PageRequest;
 use crate::api::web::actions::segments::{self, PLATFORMS};
 
 const BACK: &str = "/segments";
@@ -43,15 +43,15 @@ pub(super) fn create() -> Form {
         .fields(policy(&Segment::default()))
 }
 
-pub(in crate::api::console) fn of(visit: &Visit) -> Result<Form, Failure> {
-    let state = &visit.snapshot.state;
-    let segment = visit.parameter("segment").parse().ok().and_then(|id| state.segment(&id));
+pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure> {
+    let state = &request.snapshot.state;
+    let segment = request.parameter("segment").parse().ok().and_then(|id| state.segment(&id));
     let segment = segment.ok_or_else(|| not_found("segment"))?;
     let members = state.hosts().filter(|host| host.segment() == Some(&segment.id));
     let reserved = members.filter(|host| host.service.reserve == Reserve::Reserved).map(|host| &host.id);
     let reserved =
         Field::list("reservedHosts", "Reserved hosts", reserved).help("Kept free for the guests of a dead host.");
-    Ok(match visit.parameter("action") {
+    Ok(match request.parameter("action") {
         "edit" => Form::new(format!("Edit segment {}", segment.id), BACK, segments::set)
             .edits(policy(segment))
             .fields([reserved, reason()]),

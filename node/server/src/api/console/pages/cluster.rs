@@ -13,14 +13,14 @@ use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 use tokio::time::timeout;
 
-use super::{Visit, overview};
+use super::{PageRequest, overview};
 use crate::api::console::forms;
 use crate::api::console::page::{ActionKind, Block, Cell, Page, Tone, switch, text};
 use crate::api::web::LEADER_TIMEOUT;
 use crate::service::notify_targets;
 
-pub(in crate::api::console) fn segments(visit: &Visit) -> Result<Page, Failure> {
-    let state = &*visit.snapshot.state;
+pub(in crate::api::console) fn segments(request: &PageRequest) -> Result<Page, Failure> {
+    let state = &*request.snapshot.state;
     let losses =
         BTreeMap::from_iter(overview::losses(state).into_iter().map(|(segment, losses)| (&segment.id, losses)));
     let row = |segment: &&Segment| {
@@ -48,16 +48,16 @@ pub(in crate::api::console) fn segments(visit: &Visit) -> Result<Page, Failure> 
     let columns =
         ["Segment", "HA", "Evacuation", "Threshold", "Method", "Instances", "Hosts", "Reserved", "May lose", "Actions"];
     let empty = "There is no segment yet. A segment is a group of hosts that take each other's guests.";
-    let block =
-        visit.paged(&Vec::from_iter(state.segments()), |rows| Block::table("", &columns, rows.iter().map(row), empty));
+    let block = request
+        .paged(&Vec::from_iter(state.segments()), |rows| Block::table("", &columns, rows.iter().map(row), empty));
     Ok(Page {
         actions: vec![ActionKind::Form.to("Create segment", "/cluster/new-segment")],
         ..Page::new("Segments", vec![block])
     })
 }
 
-pub(in crate::api::console) fn controllers(visit: &Visit) -> Result<Page, Failure> {
-    let (snapshot, cluster) = (&*visit.snapshot, visit.cluster()?);
+pub(in crate::api::console) fn controllers(request: &PageRequest) -> Result<Page, Failure> {
+    let (snapshot, cluster) = (&*request.snapshot, request.cluster()?);
     let rows = snapshot.members.iter().cloned().map(MemberView::from).map(|member| {
         let leads = snapshot.leader.is_some_and(|leader| leader.0 == member.id);
         let answers = match member.answers.filter(|_| !snapshot.is_stale) {
@@ -95,13 +95,13 @@ pub(in crate::api::console) fn controllers(visit: &Visit) -> Result<Page, Failur
     ))
 }
 
-pub(in crate::api::console) async fn settings(visit: &Visit) -> Result<Page, Failure> {
-    let snapshot = &*visit.snapshot;
-    let fields = forms::cluster::settings(&visit.cluster()?.settings);
+pub(in crate::api::console) async fn settings(request: &PageRequest) -> Result<Page, Failure> {
+    let snapshot = &*request.snapshot;
+    let fields = forms::cluster::settings(&request.cluster()?.settings);
     let rows = fields.into_iter().map(|field| vec![text(field.label), text(field.value), text(field.help)]);
     let settings = Block::table("Timings and limits", &["Setting", "Value", "Meaning"], rows, "");
     // Only the leader knows why a delivery fails.
-    let mut client = visit.web.client(&visit.session.user);
+    let mut client = request.web.client(&request.session.user);
     let asked = async {
         if snapshot.is_stale { None } else { rpc!(client.read, notify_list, pb::ReadRequest { local: false }).ok() }
     };

@@ -7,7 +7,7 @@ use quorumfence_node_client::view::event_filter::{
     self, EventFilter, EventStatus, EventType, hosts_of, status_of, type_of,
 };
 
-use super::Visit;
+use super::PageRequest;
 use crate::api::console::form::Field;
 use crate::api::console::page::{Block, Cell, Page, Tone, link, sentence, text, time};
 use crate::api::masakari::notifications as masakari;
@@ -44,10 +44,10 @@ fn parsed<T, E: ToString>(field: &mut Field, parse: impl Fn(&str) -> Result<T, E
 }
 
 /// Returns the conditions on host, instance and time, and their fields.
-fn common(visit: &Visit) -> (EventFilter, [Field; 4]) {
+fn common(request: &PageRequest) -> (EventFilter, [Field; 4]) {
     let [mut host, instance, mut since, mut until] =
         [("host", "Host"), ("instance", "Instance"), ("since", "Since"), ("until", "Until")]
-            .map(|(name, label)| visit.search_text(name, label));
+            .map(|(name, label)| request.search_text(name, label));
     let filter = EventFilter {
         host: parsed(&mut host, str::parse),
         instance: Some(instance.value.clone()).filter(|name| !name.is_empty()),
@@ -58,44 +58,44 @@ fn common(visit: &Visit) -> (EventFilter, [Field; 4]) {
     (filter, [host, instance, since.help("2026-05-01 14:00, or 2h"), until])
 }
 
-fn results(visit: &Visit, title: &str, filter: Vec<Field>, is_wanted: impl Fn(&EventRecord) -> bool) -> Page {
+fn results(request: &PageRequest, title: &str, filter: Vec<Field>, is_wanted: impl Fn(&EventRecord) -> bool) -> Page {
     let is_valid = filter.iter().all(|field| field.error.is_none());
     let mut records =
-        Vec::from_iter(visit.snapshot.state.events_from(0).filter(|record| is_valid && is_wanted(record)));
+        Vec::from_iter(request.snapshot.state.events_from(0).filter(|record| is_valid && is_wanted(record)));
     records.reverse();
-    Page { filter, ..Page::new(title, vec![visit.paged(&records, |records| table("", records.iter().copied()))]) }
+    Page { filter, ..Page::new(title, vec![request.paged(&records, |records| table("", records.iter().copied()))]) }
 }
 
-pub(in crate::api::console) fn list(visit: &Visit) -> Result<Page, Failure> {
-    let (filter, fields) = common(visit);
-    let mut kind = visit.search_choice("type", "Type", EventType::value_variants().iter().map(name));
-    let mut status = visit.search_choice("status", "Status", EventStatus::value_variants().iter().map(name));
+pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
+    let (filter, fields) = common(request);
+    let mut kind = request.search_choice("type", "Type", EventType::value_variants().iter().map(name));
+    let mut status = request.search_choice("status", "Status", EventStatus::value_variants().iter().map(name));
     let filter = EventFilter {
         kind: parsed(&mut kind, |word| EventType::from_str(word, true)),
         status: parsed(&mut status, |word| EventStatus::from_str(word, true)),
         ..filter
     };
-    Ok(results(visit, "Events", [kind, status].into_iter().chain(fields).collect(), |record| filter.matches(record)))
+    Ok(results(request, "Events", [kind, status].into_iter().chain(fields).collect(), |record| filter.matches(record)))
 }
 
-pub(in crate::api::console) fn audit(visit: &Visit) -> Result<Page, Failure> {
-    let ((filter, fields), user) = (common(visit), visit.search_text("user", "User"));
+pub(in crate::api::console) fn audit(request: &PageRequest) -> Result<Page, Failure> {
+    let ((filter, fields), user) = (common(request), request.search_text("user", "User"));
     let wanted = user.value.clone();
     let is_wanted = |record: &EventRecord| {
         let (Actor::Operator(name) | Actor::Reader(name)) = &record.by else { return false };
         (wanted.is_empty() || *name == wanted) && filter.matches(record)
     };
-    let mut page = results(visit, "Audit trail", std::iter::once(user).chain(fields).collect(), is_wanted);
+    let mut page = results(request, "Audit trail", std::iter::once(user).chain(fields).collect(), is_wanted);
     page.blocks[0].title = "What people and API tokens did".into();
     page.blocks[0].footer +=
         " 'quorumfence audit export' saves the hash-chained trail, and 'quorumfence audit verify' checks it.";
     Ok(page)
 }
 
-pub(in crate::api::console) fn notifications(visit: &Visit) -> Result<Page, Failure> {
-    let (state, cluster, (filter, fields)) = (&*visit.snapshot.state, visit.cluster()?.id, common(visit));
-    let kind = visit.search_choice("type", "Type", ["COMPUTE_HOST", "VM", "PROCESS"]);
-    let status = visit.search_choice("status", "Status", ["new", "running", "finished", "failed", "ignored"]);
+pub(in crate::api::console) fn notifications(request: &PageRequest) -> Result<Page, Failure> {
+    let (state, cluster, (filter, fields)) = (&*request.snapshot.state, request.cluster()?.id, common(request));
+    let kind = request.search_choice("type", "Type", ["COMPUTE_HOST", "VM", "PROCESS"]);
+    let status = request.search_choice("status", "Status", ["new", "running", "finished", "failed", "ignored"]);
     let instance = |row: &Notification| {
         let found = row.settled.as_ref().and_then(|settled| {
             if let Finding::Instance { instance, .. } = settled.finding { Some(instance) } else { None }
@@ -134,7 +134,7 @@ pub(in crate::api::console) fn notifications(visit: &Visit) -> Result<Page, Fail
     };
     let columns = ["Time (UTC)", "Type", "Host", "Instance", "Status", "Result"];
     let title = "Failures as the Masakari API reports them";
-    let block = visit
+    let block = request
         .paged(&reports, |reports| Block::table(title, &columns, reports.iter().map(row), "No notification matches."));
     Ok(Page {
         filter: [kind.clone(), status.clone()].into_iter().chain(fields).collect(),

@@ -11,7 +11,7 @@ use quorumfence_node_client::view::problem::span;
 use quorumfence_node_client::view::{age, dash};
 use tokio::time::timeout;
 
-use super::{ROWS_MAX, Visit, events, instances};
+use super::{PageRequest, ROWS_MAX, events, instances};
 use crate::api::console::page::{Action, ActionKind, Block, Body, Cell, Note, Page, Tone, link, sentence, text, time};
 use crate::api::web::LEADER_TIMEOUT;
 use crate::service::snapshot::Snapshot;
@@ -34,9 +34,10 @@ pub(super) fn condition(snapshot: &Snapshot, host: &Host) -> Cell {
     }
 }
 
-pub(in crate::api::console) fn list(visit: &Visit) -> Result<Page, Failure> {
-    let snapshot = &*visit.snapshot;
-    let (name, segment, state) = (visit.query("name").to_lowercase(), visit.query("segment"), visit.query("state"));
+pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
+    let snapshot = &*request.snapshot;
+    let (name, segment, state) =
+        (request.query("name").to_lowercase(), request.query("segment"), request.query("state"));
     let is_wanted = |host: &&Host| {
         host.id.as_str().contains(&name)
             && (segment.is_empty() || host.segment().is_some_and(|id| id.as_str() == segment))
@@ -64,33 +65,33 @@ pub(in crate::api::console) fn list(visit: &Visit) -> Result<Page, Failure> {
     let empty = "No host matches. A new host joins with a token from 'quorumfence token create --role agent'.";
     let hosts = Vec::from_iter(snapshot.state.hosts().filter(is_wanted));
     let filter = vec![
-        visit.search_text("name", "Name"),
-        visit.search_choice("segment", "Segment", snapshot.state.segments().map(|segment| &segment.id)),
-        visit.search_choice("state", "State", ["up", "troubled"]),
+        request.search_text("name", "Name"),
+        request.search_choice("segment", "Segment", snapshot.state.segments().map(|segment| &segment.id)),
+        request.search_choice("state", "State", ["up", "troubled"]),
     ];
     Ok(Page {
         filter,
         ..Page::new(
             "Hosts",
-            vec![visit.paged(&hosts, |hosts| Block::table("", &columns, hosts.iter().map(row), empty))],
+            vec![request.paged(&hosts, |hosts| Block::table("", &columns, hosts.iter().map(row), empty))],
         )
     })
 }
 
-pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure> {
-    let (snapshot, host) = (&*visit.snapshot, visit.host()?);
+pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page, Failure> {
+    let (snapshot, host) = (&*request.snapshot, request.host()?);
     let (state, mut report) = (&*snapshot.state, snapshot.host(host));
     // Only the leader knows what it waits for.
     if host.up_boot().is_none() && snapshot.leader.is_some_and(|leader| leader != snapshot.controller) {
-        let mut client = visit.web.client(&visit.session.user);
+        let mut client = request.web.client(&request.session.user);
         let shown = timeout(LEADER_TIMEOUT, read::host(&mut client, &host.id)).await;
         report.reasons = shown.ok().and_then(|shown| shown.ok()?.host).map(|host| host.reasons).unwrap_or_default();
     }
-    let devices = DeviceView::all(host, report.readiness.as_ref(), visit.cluster()?)?;
+    let devices = DeviceView::all(host, report.readiness.as_ref(), request.cluster()?)?;
     let paused = report.paused_fence.clone();
     let view = HostView::of(report)?;
     let mut blocks = vec![
-        Block::new("Why it is or is not fenced", Body::Notes(verdict(visit, host, &view))).half(),
+        Block::new("Why it is or is not fenced", Body::Notes(verdict(request, host, &view))).half(),
         facts(host, &view).half(),
         votes(snapshot, &view),
         device_table(snapshot, &devices, false),
@@ -104,21 +105,21 @@ pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure
     if let Some(fence) = host.fence().and_then(|token| state.fence(&token)) {
         blocks.insert(2, Block::listing("Fence", &[FenceView::of(fence.clone(), paused.as_slice())]));
     }
-    blocks.extend(drain(visit, host));
+    blocks.extend(drain(request, host));
     let guests = Vec::from_iter(state.instances_of(&host.id));
-    blocks.push(visit.paged(&guests, |guests| instances::table("Guests", snapshot, guests, "It has no guest.")));
+    blocks.push(request.paged(&guests, |guests| instances::table("Guests", snapshot, guests, "It has no guest.")));
     let own = Vec::from_iter(state.events_from(0).filter(|record| hosts_of(&record.event).contains(&Some(&host.id))));
     let all = ActionKind::Look.to("All", format!("/events?host={}", host.id));
     blocks.push(events::table("Latest events", own.into_iter().rev().take(EVENTS_SHOWN)).with(all));
-    Ok(Page { badges: vec![condition(snapshot, host)], actions: actions(visit, host), ..Page::new(&host.id, blocks) })
+    Ok(Page { badges: vec![condition(snapshot, host)], actions: actions(request, host), ..Page::new(&host.id, blocks) })
 }
 
-fn actions(visit: &Visit, host: &Host) -> Vec<Action> {
+fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
     use ActionKind::{Danger, Form, Post};
     let (is_enrolled, is_up, rests) = (host.enrolment.is_some(), host.up_boot().is_some(), host.maintenance.is_some());
     let is_open = matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. });
     let has_device = host.devices().next().is_some();
-    let can_migrate = visit.web.playground.is_none() && !visit.snapshot.state.platform(&host.id).is_nova();
+    let can_migrate = request.web.playground.is_none() && !request.snapshot.state.platform(&host.id).is_nova();
     let offers = [
         (!is_enrolled, Form, "Enrol", "enrol"),
         (is_enrolled, Form, "Edit", "enrol"),
@@ -144,7 +145,7 @@ fn actions(visit: &Visit, host: &Host) -> Vec<Action> {
         Vec::from_iter(offered.map(|(_, kind, text, path)| kind.to(text, format!("/hosts/{}/{path}", host.id))));
     for (text, fault) in [("Demo: cut power", "cut-power"), ("Demo: isolate", "isolate")] {
         actions.extend(
-            visit
+            request
                 .web
                 .playground
                 .as_ref()
@@ -155,8 +156,8 @@ fn actions(visit: &Visit, host: &Host) -> Vec<Action> {
     actions
 }
 
-fn verdict(visit: &Visit, host: &Host, view: &HostView) -> Vec<Note> {
-    let state = &visit.snapshot.state;
+fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
+    let state = &request.snapshot.state;
     let fence = host.fence().and_then(|token| state.fence(&token));
     let first = match (host.state, fence.map(|fence| &fence.stage)) {
         _ if host.enrolment.is_none() => Tone::Idle.cell("It is not enrolled, so it is never fenced."),
@@ -262,8 +263,8 @@ pub(super) fn device_table(snapshot: &Snapshot, devices: &[DeviceView], names_ho
     Block::table("Fencing devices", columns, rows, "There is no fencing device, so only a person can prove a host off.")
 }
 
-fn drain(visit: &Visit, host: &Host) -> Option<Block> {
-    let job = visit.web.jobs.drain(&host.id)?;
+fn drain(request: &PageRequest, host: &Host) -> Option<Block> {
+    let job = request.web.jobs.drain(&host.id)?;
     let first = match job.result {
         None => Tone::Idle.cell("The drain is under way."),
         Some(Ok(())) if host.maintenance.is_none() => return None,

@@ -6,7 +6,7 @@ use quorumfence_machine::Millis;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::duration::written;
 
-use super::{Visit, events};
+use super::{PageRequest, events};
 use crate::api::console::not_found;
 use crate::api::console::page::{ActionKind, Bar, Block, Body, Cell, Chart, Page, Stat, Tone, link, text, time};
 use crate::service::incidents::{self, Incident, Outcome, Phase, Span};
@@ -42,25 +42,25 @@ pub(super) fn table(all: &[Incident<'_>], most: usize) -> Block {
     Block::table("Incidents", &["Incident", "Host", "Opened (UTC)", "Outcome"], rows, "No host has failed.")
 }
 
-pub(in crate::api::console) fn list(visit: &Visit) -> Result<Page, Failure> {
-    let mut all = incidents::all(&visit.snapshot.state);
+pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
+    let mut all = incidents::all(&request.snapshot.state);
     all.reverse();
-    let block = visit.paged(&all, |page| table(&Vec::from_iter(page.iter().rev().cloned()), page.len()));
+    let block = request.paged(&all, |page| table(&Vec::from_iter(page.iter().rev().cloned()), page.len()));
     Ok(Page::new("Incidents", vec![Block { title: String::new(), ..block }]))
 }
 
 /// Returns the incident that the path names, and the silence before it if this controller saw that.
-fn find(visit: &Visit) -> Result<(Incident<'_>, Option<Millis>), Failure> {
-    let number = visit.parameter("incident").parse().ok();
+fn find(request: &PageRequest) -> Result<(Incident<'_>, Option<Millis>), Failure> {
+    let number = request.parameter("incident").parse().ok();
     let found =
-        incidents::all(&visit.snapshot.state).into_iter().find(|incident| Some(incident.first.sequence) == number);
+        incidents::all(&request.snapshot.state).into_iter().find(|incident| Some(incident.first.sequence) == number);
     let incident = found.ok_or_else(|| not_found("incident"))?;
-    let silence = visit.snapshot.silences.get(&(incident.first.at, incident.host.clone())).copied();
+    let silence = request.snapshot.silences.get(&(incident.first.at, incident.host.clone())).copied();
     Ok((incident, silence))
 }
 
-pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
-    let (incident, silence) = find(visit)?;
+pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {
+    let (incident, silence) = find(request)?;
     let (timeline, number) = (incident.timeline(silence), incident.first.sequence);
     let of = |phase| timeline.spans.iter().filter(move |span| span.phase == phase);
     let origin = if timeline.knows_heartbeat { "the last heartbeat" } else { "the first event" };
@@ -82,7 +82,7 @@ pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
         _ => "This controller does not know the time of the last heartbeat.".into(),
     };
     let rows = Vec::from_iter(incident.events.iter().zip(&timeline.times));
-    let log = visit.paged(&rows, |rows| {
+    let log = request.paged(&rows, |rows| {
         let rows =
             rows.iter().map(|(record, time)| vec![text(Millis(**time)), text(&record.by), events::message(record)]);
         Block::table("Events", &["Time", "By", "Event"], rows, "")
@@ -134,13 +134,13 @@ fn chart(spans: &[Span]) -> Chart {
     Chart { height: PLOT_TOP + bars.len() as u64 * ROW_HEIGHT, ticks: ticks.collect(), bars }
 }
 
-pub(in crate::api::console) async fn export(visit: Visit) -> Response {
-    match find(&visit).and_then(|found| Ok((found, visit.cluster()?))) {
+pub(in crate::api::console) async fn export(request: PageRequest) -> Response {
+    match find(&request).and_then(|found| Ok((found, request.cluster()?))) {
         Ok(((incident, silence), cluster)) => {
             let file = format!("attachment; filename=\"incident-{}.md\"", incident.first.sequence);
             let headers = [(CONTENT_TYPE, "text/markdown; charset=utf-8".into()), (CONTENT_DISPOSITION, file)];
             (headers, incident.markdown(&cluster.name, silence)).into_response()
         }
-        Err(failure) => visit.respond(Err(failure)),
+        Err(failure) => request.respond(Err(failure)),
     }
 }

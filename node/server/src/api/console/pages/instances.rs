@@ -8,7 +8,7 @@ use quorumfence_node_client::view::dash;
 use quorumfence_node_client::view::event_filter::instance_of;
 use quorumfence_node_client::view::instance::{InstanceView, RecoveryView};
 
-use super::{ROWS_MAX, Visit, events};
+use super::{PageRequest, ROWS_MAX, events};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text};
 use crate::service::coverage::unprotected;
 use crate::service::snapshot::Snapshot;
@@ -51,15 +51,15 @@ pub(super) fn table(title: &str, snapshot: &Snapshot, rows: &[&Instance], empty:
     Block::table(title, &["Name", "State", "Host", "Protection", "Priority", "Memory"], rows, empty)
 }
 
-pub(in crate::api::console) fn list(visit: &Visit) -> Result<Page, Failure> {
-    let snapshot = &*visit.snapshot;
-    let (name, host) = (visit.query("name").to_lowercase(), visit.query("host").to_lowercase());
+pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
+    let snapshot = &*request.snapshot;
+    let (name, host) = (request.query("name").to_lowercase(), request.query("host").to_lowercase());
     let troubled = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
     let (troubled, id) = (BTreeSet::from_iter(troubled.map(|guest| guest.instance)), name.parse().ok());
     let is_wanted = |row: &&Instance| {
         (name.is_empty() || Some(row.id) == id || row.name.to_lowercase().contains(&name))
             && (host.is_empty() || row.owner.as_str() == host)
-            && match visit.query("protection") {
+            && match request.query("protection") {
                 "protected" => row.ha_enabled && unprotected(&snapshot.state, row).is_none(),
                 "unprotected" => unprotected(&snapshot.state, row).is_some(),
                 "troubled" => troubled.contains(&row.id),
@@ -69,16 +69,16 @@ pub(in crate::api::console) fn list(visit: &Visit) -> Result<Page, Failure> {
     let mut rows = Vec::from_iter(snapshot.state.instances().filter(is_wanted));
     rows.sort_unstable_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
     let filter = vec![
-        visit.search_text("name", "Name or UUID"),
-        visit.search_text("host", "Host"),
-        visit.search_choice("protection", "Show", ["protected", "unprotected", "troubled"]),
+        request.search_text("name", "Name or UUID"),
+        request.search_text("host", "Host"),
+        request.search_choice("protection", "Show", ["protected", "unprotected", "troubled"]),
     ];
     let empty = "No instance matches. Agents report the guests of libvirt; Nova keeps its own list.";
-    Ok(Page { filter, ..Page::new("Instances", vec![visit.paged(&rows, |rows| table("", snapshot, rows, empty))]) })
+    Ok(Page { filter, ..Page::new("Instances", vec![request.paged(&rows, |rows| table("", snapshot, rows, empty))]) })
 }
 
-pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
-    let (snapshot, row) = (&*visit.snapshot, visit.instance()?);
+pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {
+    let (snapshot, row) = (&*request.snapshot, request.instance()?);
     let view = InstanceView::of(snapshot.instance(row))?;
     let switch = |is_on| text(if is_on { "on" } else { "off" });
     let restarts = view.max_restart_attempts.map_or_else(
@@ -126,7 +126,7 @@ pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
     };
     let mut actions = vec![ActionKind::Form.to("Edit", format!("{path}/edit")), power];
     actions.extend(
-        visit
+        request
             .web
             .playground
             .as_ref()

@@ -7,7 +7,7 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::problem::HostProblemGroupView;
 use quorumfence_proto::pb;
 
-use super::{Visit, events, hosts, incidents};
+use super::{PageRequest, events, hosts, incidents};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
 use crate::service::coverage::{Coverage, unprotected};
 use crate::service::problems;
@@ -19,8 +19,8 @@ const TILES_MAX: usize = 600;
 /// Rows of each of the short lists.
 const SHOWN: usize = 8;
 
-pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
-    let (snapshot, cluster) = (&*visit.snapshot, visit.cluster()?);
+pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {
+    let (snapshot, cluster) = (&*request.snapshot, request.cluster()?);
     let state = &*snapshot.state;
     let exposed = Vec::from_iter(state.instances().filter_map(|row| Some((row, unprotected(state, row)?))));
     let running = state.instances().filter(|row| row.state.dies_with_its_owner()).count();
@@ -46,7 +46,7 @@ pub(in crate::api::console) fn show(visit: &Visit) -> Result<Page, Failure> {
         Block::new("", Body::Stats(stats)),
         Block::new("Needs a person", Body::Notes(attention(snapshot, cluster))),
     ];
-    blocks.extend(visit.web.playground.as_ref().map(|_| playground(state)));
+    blocks.extend(request.web.playground.as_ref().map(|_| playground(state)));
     blocks.extend([
         grid(snapshot),
         incidents::table(&crate::service::incidents::all(state), SHOWN)

@@ -5,7 +5,7 @@ use quorumfence_node_client::doctor::{Diagnosis, Severity};
 use quorumfence_node_client::view::device::DeviceView;
 use quorumfence_node_client::view::what_if::LossView;
 
-use super::{ROWS_MAX, Visit, hosts};
+use super::{PageRequest, ROWS_MAX, hosts};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text, time};
 use crate::service::what_if;
 
@@ -39,10 +39,10 @@ fn report(diagnosis: &Diagnosis, when: &str) -> [Block; 2] {
     ]
 }
 
-pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure> {
-    let (snapshot, cluster) = (&*visit.snapshot, visit.cluster()?);
+pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page, Failure> {
+    let (snapshot, cluster) = (&*request.snapshot, request.cluster()?);
     let waiting = |note| (Vec::new(), vec![Block::new("Checks", Body::Notes(vec![note]))]);
-    let (badges, mut blocks) = match visit.web.jobs.diagnosis(visit.web.client(&visit.session.user)).await {
+    let (badges, mut blocks) = match request.web.jobs.diagnosis(request.web.client(&request.session.user)).await {
         None => waiting(
             Tone::Idle.cell("The doctor is asking every controller.").advise("Reload the page if it does not update."),
         ),
@@ -59,7 +59,7 @@ pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure
     all.sort_by_key(|(host, _)| {
         snapshot.health.get(&host.id).and_then(|health| Some(health.readiness.as_ref()?.is_fenceable()))
     });
-    blocks.push(visit.paged(&all, |page| {
+    blocks.push(request.paged(&all, |page| {
         let views = page.iter().filter_map(|(host, place)| {
             DeviceView::all(host, snapshot.host(host).readiness.as_ref(), cluster).ok()?.into_iter().nth(*place)
         });
@@ -72,13 +72,13 @@ pub(in crate::api::console) async fn show(visit: &Visit) -> Result<Page, Failure
     })
 }
 
-pub(in crate::api::console) fn what_if(visit: &Visit) -> Result<Page, Failure> {
-    let mut field = visit.search_text("hosts", "Hosts that die at once").help("Names, separated by commas.");
+pub(in crate::api::console) fn what_if(request: &PageRequest) -> Result<Page, Failure> {
+    let mut field = request.search_text("hosts", "Hosts that die at once").help("Names, separated by commas.");
     let names = Vec::from_iter(field.value.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_lowercase));
     let intro = text("Name one or more hosts.")
         .advise("The recovery planner answers from the present state. Nothing is changed.");
     let mut blocks = vec![Block::new("", Body::Notes(vec![intro]))];
-    match Some(names).filter(|names| !names.is_empty()).map(|names| what_if::of(&visit.snapshot.state, names)) {
+    match Some(names).filter(|names| !names.is_empty()).map(|names| what_if::of(&request.snapshot.state, names)) {
         None => {}
         Some(Err(why)) => field.error = Some(sentence(why.to_string().trim_start_matches("field 'hosts': "))),
         Some(Ok(reply)) => {
@@ -88,7 +88,7 @@ pub(in crate::api::console) fn what_if(visit: &Visit) -> Result<Page, Failure> {
                 .map(|loss| if loss.recovers() { Tone::Ok } else { Tone::Bad }.cell(loss.summary()).advise(""));
             let guests =
                 Vec::from_iter(losses.iter().flat_map(|loss| loss.guests.iter().map(move |guest| (loss, guest))));
-            let table = visit.paged(&guests, |guests| {
+            let table = request.paged(&guests, |guests| {
                 let rows = guests.iter().map(|(loss, guest)| {
                     let tone = if guest.target.is_some() && loss.held.is_none() { Tone::Ok } else { Tone::Warn };
                     vec![

@@ -11,7 +11,7 @@ use quorumfence_proto::pb;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::{Because, Justified, Reason};
+use super::{OptionalReason, Reason, RequiredReason};
 use crate::api::web::call::{Call, invalid};
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -45,7 +45,7 @@ pub(crate) async fn set_settings(mut call: Call, patch: SettingsPatch) -> Result
     SetSettings { from, values: patch.into() }.run(&mut call.context("")).await
 }
 
-pub(crate) async fn upgrade(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn upgrade(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     Ok(UpgradeCluster.run(&mut call.context(&reason.0)).await?.0)
 }
 
@@ -84,7 +84,7 @@ pub(crate) async fn change_member(call: Call, request: MemberChange) -> Result<O
     operation.run(&mut call.context(&request.reason.0), call.path("controller")?).await
 }
 
-pub(crate) async fn make_leader(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn make_leader(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
     Ok(TransferLeader(Some(call.path("controller")?)).run(&mut call.context(&reason)).await?.0)
 }
 
@@ -117,19 +117,31 @@ pub(crate) async fn create_join_token(call: Call, request: NewJoinToken) -> Resu
     Ok(Vec::from_iter(request.run(&mut call.context("")).await?.1))
 }
 
-pub(crate) async fn revoke_join_token(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn revoke_join_token(
+    call: Call,
+    OptionalReason { reason }: OptionalReason,
+) -> Result<Outcome, Failure> {
     Revoke::JoinToken(call.path("name")?).run(&mut call.context(&reason)).await
 }
 
-pub(crate) async fn revoke_api_token(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn revoke_api_token(
+    call: Call,
+    OptionalReason { reason }: OptionalReason,
+) -> Result<Outcome, Failure> {
     Revoke::ApiToken(call.path("name")?).run(&mut call.context(&reason)).await
 }
 
-pub(crate) async fn revoke_certificates(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn revoke_certificates(
+    call: Call,
+    RequiredReason { reason }: RequiredReason,
+) -> Result<Outcome, Failure> {
     Revoke::Certificates(call.path("member")?).run(&mut call.context(&reason.0)).await
 }
 
-pub(crate) async fn rotate_certificates(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn rotate_certificates(
+    call: Call,
+    OptionalReason { reason }: OptionalReason,
+) -> Result<Outcome, Failure> {
     RenewCertificate(call.path("member")?).run(&mut call.context(&reason)).await
 }
 
@@ -177,11 +189,11 @@ pub(crate) async fn set_target(call: Call, request: NewTarget) -> Result<Outcome
     SetNotifyTarget(request).run(&mut call.context("")).await
 }
 
-pub(crate) async fn remove_target(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn remove_target(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
     Revoke::NotifyTarget(call.path("name")?).run(&mut call.context(&reason)).await
 }
 
-pub(crate) async fn send_test(mut call: Call, _: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn send_test(mut call: Call, _: OptionalReason) -> Result<Outcome, Failure> {
     call.refuse_dry_run()?;
     let (id, client): (String, _) = (call.path("name")?, &mut call.client);
     rpc!(client.read, notify_test, pb::IntegrationRequest { mutation: None, id: id.clone() })?;

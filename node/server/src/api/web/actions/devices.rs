@@ -11,7 +11,7 @@ use quorumfence_proto::pb::host_device_request::{Add, Set};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::{Because, Justified};
+use super::{OptionalReason, RequiredReason};
 use crate::api::web::call::{Call, invalid};
 
 /// A new device, or a change of one, in which what is left out stays. A controller logs in before anything is stored.
@@ -92,7 +92,7 @@ pub(crate) async fn set(call: Call, given: DeviceRequest) -> Result<Outcome, Fai
     send(call, change, &given.reason).await
 }
 
-pub(crate) async fn remove(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn remove(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     let change = DeviceEdit::Remove(call.path("device")?);
     send(call, change, &reason.0).await
 }
@@ -108,6 +108,6 @@ pub(crate) async fn read_power(call: &mut Call) -> Result<pb::FenceTestReply, Fa
     rpc!(client.read, fence_test, request)
 }
 
-pub(crate) async fn test(mut call: Call, _: Because) -> Result<Vec<Tested>, Failure> {
+pub(crate) async fn test(mut call: Call, _: OptionalReason) -> Result<Vec<Tested>, Failure> {
     Tested::list(read_power(&mut call).await?)
 }

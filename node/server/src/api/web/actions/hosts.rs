@@ -12,7 +12,7 @@ use quorumfence_proto::pb::foresee_request::Wish;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::{Because, Justified, Reason};
+use super::{OptionalReason, Reason, RequiredReason};
 use crate::api::web::call::{Call, parse};
 
 const MIGRATION_TIMEOUT: Millis = Millis(3_600_000);
@@ -46,11 +46,14 @@ pub(crate) async fn enrol(call: Call, given: Enrol) -> Result<Outcome, Failure> 
     enrolment::Enrol(request).run(&mut call.context(""), &call.path("host")?).await
 }
 
-pub(crate) async fn start_maintenance(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn start_maintenance(
+    call: Call,
+    RequiredReason { reason }: RequiredReason,
+) -> Result<Outcome, Failure> {
     HostOperation::StartMaintenance.run(&mut call.context(&reason.0), &call.path("host")?).await
 }
 
-pub(crate) async fn end_maintenance(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn end_maintenance(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
     HostOperation::EndMaintenance.run(&mut call.context(&reason), &call.path("host")?).await
 }
 
@@ -79,20 +82,20 @@ async fn order_fence(call: Call, Reason(reason): Reason, guard: Guard) -> Result
     }
 }
 
-pub(crate) async fn power_on(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn power_on(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
     let (outcome, _) = PowerOn(call.path("host")?).run(&mut call.context(&reason)).await?;
     Ok(outcome.and("it follows once no power-off can still arrive"))
 }
 
-pub(crate) async fn cancel(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn cancel(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     HostOperation::Cancel.run(&mut call.context(&reason.0), &call.path("host")?).await
 }
 
-pub(crate) async fn end_quarantine(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn end_quarantine(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
     HostOperation::EndQuarantine.run(&mut call.context(&reason), &call.path("host")?).await
 }
 
-pub(crate) async fn remove(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn remove(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     HostOperation::Remove.run(&mut call.context(&reason.0), &call.path("host")?).await
 }
 
@@ -112,11 +115,11 @@ pub(crate) async fn drill(call: Call, Drill { reason, level, assume_empty }: Dri
     HostOperation::Drill { level, assume_empty }.run(&mut call.context(&reason.0), &call.path("host")?).await
 }
 
-pub(crate) async fn confirm_dead(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn confirm_dead(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     ConfirmDead(call.path("host")?).run(&mut call.context(&reason.0)).await
 }
 
-pub(crate) async fn release(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn release(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     HostOperation::Release.run(&mut call.context(&reason.0), &call.path("host")?).await
 }
 

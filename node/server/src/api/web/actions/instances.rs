@@ -7,7 +7,7 @@ use quorumfence_node_client::operation::guest::{Forget, Guest, GuestRequest};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::{Because, Justified};
+use super::{OptionalReason, RequiredReason};
 use crate::api::web::call::{Call, invalid};
 
 /// What is left out stays as it is.
@@ -44,7 +44,7 @@ pub(crate) async fn set(call: Call, given: InstancePatch) -> Result<Outcome, Fai
     request(call, GuestAction::Tag(change), &given.reason).await
 }
 
-pub(crate) async fn start(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn start(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
     request(call, GuestAction::Start, &reason).await
 }
 
@@ -68,6 +68,6 @@ async fn request(mut call: Call, action: GuestAction, reason: &str) -> Result<Ou
     GuestRequest { guest: &guest, action }.run(&mut call.context(reason)).await
 }
 
-pub(crate) async fn forget(call: Call, Justified { reason }: Justified) -> Result<Outcome, Failure> {
+pub(crate) async fn forget(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     Forget(call.path("instance")?).run(&mut call.context(&reason.0)).await
 }

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::Because;
+use super::OptionalReason;
 use crate::api::web::call::{Call, invalid, parse};
 
 pub(crate) const PLATFORMS: [(&str, Platform); 3] =
@@ -108,7 +108,7 @@ pub(crate) async fn set(call: Call, given: SegmentRequest) -> Result<Outcome, Fa
     SegmentOperation::Set(given.values()?).run(&mut call.context(&given.reason), &call.path("segment")?).await
 }
 
-pub(crate) async fn delete(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn delete(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
     SegmentOperation::Delete.run(&mut call.context(&reason), &call.path("segment")?).await
 }
 
@@ -145,6 +145,6 @@ pub(crate) async fn set_location(call: Call, given: LocationRequest) -> Result<O
     LocationOperation::Set(given.values()).run(&mut call.context(&given.reason), &call.path("location")?).await
 }
 
-pub(crate) async fn delete_location(call: Call, Because { reason }: Because) -> Result<Outcome, Failure> {
+pub(crate) async fn delete_location(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
     LocationOperation::Delete.run(&mut call.context(&reason), &call.path("location")?).await
 }
