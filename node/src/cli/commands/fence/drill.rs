@@ -41,6 +41,9 @@ pub struct Args {
     /// Return once the drill has begun.
     #[arg(long)]
     no_wait: bool,
+    /// Wait; this is the default.
+    #[arg(long = "wait", overrides_with = "no_wait")]
+    _wait: bool,
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]

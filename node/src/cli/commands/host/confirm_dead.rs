@@ -26,6 +26,9 @@ pub struct Args {
     /// Wait until the host counts as fenced, at most for --timeout.
     #[arg(long)]
     wait: bool,
+    /// Do not wait; this is the default.
+    #[arg(long = "no-wait", overrides_with = "wait")]
+    _no_wait: bool,
     #[command(flatten)]
     request_id: RequestIdArgs,
     #[command(flatten)]

@@ -58,6 +58,10 @@ pub struct Args {
     #[arg(long)]
     #[serde(skip)]
     wait: bool,
+    /// Do not wait; this is the default.
+    #[arg(long = "no-wait", overrides_with = "wait")]
+    #[serde(skip)]
+    _no_wait: bool,
     #[command(flatten)]
     #[serde(skip)]
     request_id: RequestIdArgs,

@@ -52,6 +52,9 @@ struct Request {
     /// Return once the order is committed. By default, wait up to --timeout for proof that the host is off.
     #[arg(long)]
     no_wait: bool,
+    /// Wait; this is the default.
+    #[arg(long = "wait", overrides_with = "no_wait")]
+    _wait: bool,
     #[command(flatten)]
     request_id: RequestIdArgs,
     #[command(flatten)]

@@ -42,6 +42,9 @@ pub struct OnArgs {
     /// Return once the order is committed, before the host reads On.
     #[arg(long)]
     no_wait: bool,
+    /// Wait; this is the default.
+    #[arg(long = "wait", overrides_with = "no_wait")]
+    _wait: bool,
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]

@@ -25,6 +25,9 @@ pub(super) struct Request {
     /// Return once the request is committed, before the guest's host has carried it out.
     #[arg(long)]
     no_wait: bool,
+    /// Wait; this is the default.
+    #[arg(long = "wait", overrides_with = "no_wait")]
+    _wait: bool,
     /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     reason: Option<String>,

@@ -21,6 +21,9 @@ pub struct Args {
     /// With --promote: wait until its log has caught up, at most for --timeout.
     #[arg(long, requires = "promote")]
     wait: bool,
+    /// Do not wait; this is the default.
+    #[arg(long = "no-wait", overrides_with = "wait")]
+    _no_wait: bool,
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]

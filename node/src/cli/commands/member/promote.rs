@@ -17,6 +17,9 @@ pub struct Args {
     /// Wait until its log has caught up, at most for --timeout.
     #[arg(long)]
     wait: bool,
+    /// Do not wait; this is the default.
+    #[arg(long = "no-wait", overrides_with = "wait")]
+    _no_wait: bool,
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
