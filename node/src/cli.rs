@@ -7,6 +7,7 @@
 pub mod commands;
 mod confirm;
 mod dry_run;
+mod help;
 pub mod listing;
 mod paths;
 #[cfg(test)]
@@ -19,7 +20,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::Format;
 use quorumfence_node_client::{Exit, Failure};
@@ -92,7 +93,8 @@ impl Globals {
 
 /// Runs the program that the arguments ask for.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let arguments = help::grouped(Cli::command()).get_matches();
+    let cli = Cli::from_arg_matches(&arguments).unwrap_or_else(|error| error.exit());
     // The demo uses the terminal itself, and logs to a file.
     if !matches!(cli.command, commands::Command::Demo(_)) {
         telemetry::start(cli.globals.log);

@@ -111,8 +111,10 @@ fn without_a_way(commands: &[String]) -> Vec<&String> {
 /// Returns the first words of the command line, from its own help.
 fn verbs() -> Vec<String> {
     let help = lab::Lab::empty().must(&["--help"]);
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
-    let verbs: Vec<String> = listed.filter_map(|line| line.split_whitespace().next()).map(Into::into).collect();
+    let listed =
+        help.lines().skip_while(|line| !line.starts_with("Usage:")).take_while(|line| *line != "Global options:");
+    let verbs: Vec<String> =
+        listed.filter_map(|line| line.strip_prefix("  ")?.split_whitespace().next()).map(Into::into).collect();
     assert!(verbs.iter().any(|verb| verb == "token"), "{help}");
     verbs
 }

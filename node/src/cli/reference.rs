@@ -27,7 +27,7 @@ fn the_page_of_commands_says_what_their_help_says() {
 }
 
 fn page() -> String {
-    let mut all = Cli::command().term_width(100);
+    let mut all = super::help::grouped(Cli::command()).term_width(100);
     all.build();
     let mut page = HEAD.to_string();
     section(&mut page, &all, "quorumfence");

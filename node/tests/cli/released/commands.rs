@@ -23,7 +23,10 @@ pub(super) fn of(lab: &Lab) -> Commands {
     let mut open = vec![String::new()];
     while let Some(name) = open.pop() {
         let help = help(lab, &name, &[]).expect("a listed command has a help");
-        let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+        // The top-level help has its commands under several headings.
+        let sections =
+            help.split("\n\n").take_while(|text| !text.starts_with("Options:") && !text.starts_with("Global"));
+        let listed = sections.filter(|text| name.is_empty() || text.starts_with("Commands:")).flat_map(str::lines);
         let below = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         let below = below.filter(|word| !["", "help"].contains(word));
         open.extend(below.map(|word| format!("{name} {word}").trim().to_string()));
