@@ -80,9 +80,13 @@ pub fn required_field<T>(part: Option<T>) -> Result<T, Failure> {
     })
 }
 
-/// Returns an age for people.
+/// Returns a measured time for people, with milliseconds only while they matter.
 pub fn age(millis: Option<u64>) -> String {
-    millis.map_or_else(|| "-".into(), |millis| quorumfence_machine::Millis(millis).to_string())
+    match millis {
+        None => "-".into(),
+        Some(short @ ..120_000) => quorumfence_machine::Millis(short).to_string(),
+        Some(long) => problem::span(long),
+    }
 }
 
 /// Returns a switch as it is typed.

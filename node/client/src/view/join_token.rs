@@ -2,7 +2,7 @@
 
 use super::required_field;
 use crate::{Exit, Failure};
-use quorumfence_machine::{JoinTokenId, Millis};
+use quorumfence_machine::JoinTokenId;
 use quorumfence_node_pki::authority::Fingerprint;
 use quorumfence_node_pki::token::JoinToken;
 use quorumfence_proto::{convert, pb};
@@ -33,7 +33,7 @@ impl Listed for JoinTokenView {
         Column::new("ROLE", |token| token.role.into()),
         Column::new("STATE", |token| token.state.into()),
         Column::new("USES LEFT", |token| token.uses_left.to_string()),
-        Column::new("TIME LEFT", |token| Millis(token.left_ms).to_string()),
+        Column::new("TIME LEFT", |token| super::age(Some(token.left_ms))),
     ];
     const NONE: &'static str = "There are no join tokens; 'quorumfence token create' makes one.";
 }

@@ -1,6 +1,5 @@
 //! Controllers as the command line shows them.
 
-use quorumfence_machine::Millis;
 use quorumfence_proto::pb;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -69,7 +68,7 @@ impl Listed for MemberView {
 }
 
 fn answers(member: &MemberView) -> String {
-    let ago = member.answered_ms.map(|age| format!("{} ago", Millis(age)));
+    let ago = member.answered_ms.map(|age| format!("{} ago", super::age(Some(age))));
     match (member.answers, ago) {
         (None, _) => "-".into(),
         (Some(true), Some(ago)) if member.leader => format!("a quorum, {ago}"),

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{LocationId, Millis, Platform, PolicyField, Segment, SegmentId};
+use quorumfence_machine::{LocationId, Platform, PolicyField, Segment, SegmentId};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::super::output::Printed;
+use super::host::threshold;
 use super::{dash, switch};
-use crate::duration;
 use crate::output::columns::{Column, Listed};
 
 /// The values that a segment can inherit, by the names of their options.
@@ -79,13 +79,13 @@ impl Listed for SegmentView {
     const COLUMNS: &'static [Column<Self>] = &[
         Column::new("SEGMENT", |segment| segment.name.to_string()),
         Column::new("THRESHOLD", |segment| segment.failure_threshold.to_string()),
-        Column::new("INTERVAL", |segment| Millis(segment.check_interval_ms).to_string()),
+        Column::new("INTERVAL", |segment| threshold(segment.check_interval_ms)),
         Column::new("EVACUATION", |segment| switch(segment.evacuation_enabled)),
         Column::new("METHOD", |segment| segment.method.to_string()),
         Column::new("KEEPS HEALTHY", |segment| format!("{} %", segment.minimum_healthy_percent)),
         Column::new("HA", |segment| switch(segment.ha_enabled)),
         Column::new("POWER ON", |segment| switch(segment.power_on)),
-        Column::new("GRACE", |segment| duration::written(segment.stop_grace_ms)),
+        Column::new("GRACE", |segment| threshold(segment.stop_grace_ms)),
         Column::new("LOCATION", |segment| dash(segment.location.as_ref())),
         Column::new("INHERITED", |segment| dash(Some(segment.inherited.join(",")).filter(|names| !names.is_empty()))),
         Column::wide("INSTANCES", |segment| segment.instances.to_string()),

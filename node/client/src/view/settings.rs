@@ -5,6 +5,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::super::output::{Printed, facts};
+use super::host::threshold;
 
 /// The settings in force.
 #[derive(Debug, Serialize, ToSchema)]
@@ -74,20 +75,19 @@ fn proof(class: ProofClass) -> &'static str {
 
 /// Returns the settings, one a line.
 pub fn settings_facts(settings: &SettingsView) -> String {
-    let millis = |millis: u64| quorumfence_machine::Millis(millis).to_string();
     facts(&[
         ("profile", settings.profile.to_string()),
-        ("heartbeat interval", millis(settings.heartbeat_interval_ms)),
-        ("suspect after", millis(settings.suspect_after_ms)),
-        ("permit life", millis(settings.permit_life_ms)),
-        ("device deadline", millis(settings.device_deadline_ms)),
+        ("heartbeat interval", threshold(settings.heartbeat_interval_ms)),
+        ("suspect after", threshold(settings.suspect_after_ms)),
+        ("permit life", threshold(settings.permit_life_ms)),
+        ("device deadline", threshold(settings.device_deadline_ms)),
         ("attempts per level", settings.attempts_per_level.to_string()),
-        ("retry pause", millis(settings.retry_pause_ms)),
-        ("human retry pause", millis(settings.human_retry_pause_ms)),
-        ("late delivery", millis(settings.late_delivery_ms)),
+        ("retry pause", threshold(settings.retry_pause_ms)),
+        ("human retry pause", threshold(settings.human_retry_pause_ms)),
+        ("late delivery", threshold(settings.late_delivery_ms)),
         ("fences in flight, at most", settings.fences_in_flight_max.to_string()),
         ("storm fences, at most", settings.storm_fences_max.to_string()),
-        ("storm window", millis(settings.storm_window_ms)),
+        ("storm window", threshold(settings.storm_window_ms)),
         ("proofs", settings.proofs.join(", ")),
         ("starts per host, at most", settings.starts_per_host_max.to_string()),
         ("restart attempts, at most", settings.max_restart_attempts.to_string()),

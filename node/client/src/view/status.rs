@@ -1,6 +1,6 @@
 //! The cluster's status as the command line shows it.
 
-use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Millis, ProblemKind, Version};
+use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, ProblemKind, Version};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -184,7 +184,8 @@ fn host_lines(status: &StatusView) -> Vec<(&'static str, String)> {
 pub fn text(status: &StatusView, format: Format) -> String {
     let armed = if status.armed { "armed" } else { "DISARMED: it monitors hosts but fences nothing" };
     let reason = if status.armed_reason.is_empty() { String::new() } else { format!(" ({})", status.armed_reason) };
-    let rearm = status.rearm_in_ms.map_or_else(String::new, |left| format!("; it arms itself in {}", Millis(left)));
+    let rearm =
+        status.rearm_in_ms.map_or_else(String::new, |left| format!("; it arms itself in {}", super::age(Some(left))));
     let hosts = &status.hosts;
     let mut lines = vec![
         ("cluster", status.cluster.clone()),
