@@ -23,10 +23,12 @@ use std::time::{Duration, SystemTime};
 use clap::{CommandFactory, FromArgMatches, Parser};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::Format;
-use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_pki::operator;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::telemetry;
+
+#[doc(hidden)]
+pub use crate::released::command_line::*;
 
 /// Set on each option, because `next_help_heading` would also apply to arguments that follow.
 const GLOBAL_OPTIONS: &str = "Global options";

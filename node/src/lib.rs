@@ -1,3 +1,7 @@
 //! The command line of the `quorumfence` binary.
 
 pub mod cli;
+mod released;
+
+#[doc(hidden)]
+pub use self::released::*;

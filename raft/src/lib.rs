@@ -50,3 +50,9 @@ pub use types::{Peer, Term};
 pub use version::TooOld;
 
 pub use self::failpoint::{Failpoint, UnknownFailpoint};
+
+#[doc(hidden)]
+pub use self::{
+    AppliedEntry as Passage, ApplyObserver as Witness, EntryContent as Said, Failpoint as Point,
+    ParseLinkError as NoLink, UnknownFailpoint as UnknownPoint,
+};

@@ -29,6 +29,12 @@ use crate::error::chain;
 use crate::types::{Entry, LogId, StoredMembership, TypeConfig};
 use crate::{CodecError, EntryContent, Link, Peer, Term};
 
+#[doc(hidden)]
+pub use self::{
+    DamageImpact as Harm, RestorePosition as Beginning, StorePaths as Place, StoreReport as Survey,
+    StoredVote as Ballot,
+};
+
 type Config = TypeConfig<TokioRuntime>;
 
 /// Where a replica's files are.

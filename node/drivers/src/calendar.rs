@@ -6,6 +6,9 @@ use quorumfence_machine::WallMillis;
 use time::macros::format_description;
 use time::{Date, OffsetDateTime, Time};
 
+#[doc(hidden)]
+pub use self::parse_time as moment;
+
 /// The Gregorian calendar repeats after 400 years, which have 146,097 days.
 const CYCLE_YEARS: u64 = 400;
 const CYCLE_MILLIS: u64 = 146_097 * 86_400_000;

@@ -15,3 +15,6 @@ pub mod mounts;
 pub mod needs;
 mod network_disk;
 pub mod nova;
+
+#[doc(hidden)]
+pub use self::host_dependencies as ties;

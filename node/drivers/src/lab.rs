@@ -30,6 +30,9 @@ use world::World;
 
 use crate::order::Domain;
 
+#[doc(hidden)]
+pub use self::{FactKind as Happening, Latencies as Pace};
+
 /// Simulated hardware, shared by the drivers and the checker.
 #[derive(Clone)]
 pub struct Laboratory {

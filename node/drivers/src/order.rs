@@ -18,6 +18,9 @@ pub use self::guests::{GuestControl, MigrationPlan, Operation, StartPlan};
 pub use self::monitors::{GuestProbe, HeartbeatDirectory, StorageAccess, UnitControl, UnitGroup, UnitStatus};
 use crate::secret::Secret;
 
+#[doc(hidden)]
+pub use self::{CallOutcome as Called, EvacuationStatus as Sight, SendDeadline as Leave};
+
 /// A device that can cut the power of one host.
 ///
 /// Implementations MUST open a new session per [`FenceDevice::open`], MUST answer `Unknown` for every timeout,

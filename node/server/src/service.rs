@@ -51,3 +51,5 @@ pub use quorumfence_node_client::view;
 pub use self::caller::{Caller, User};
 pub use self::error::Error;
 pub use self::node::{AgentNode, Node};
+#[doc(hidden)]
+pub use self::read_batcher::ReadBatcher;

@@ -4,13 +4,19 @@ use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use quorumfence_node_client::client::Client;
-use quorumfence_node_client::output::columns::{Column, Listed, list, usual};
+use quorumfence_node_client::output::columns::{list, usual};
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::output::{Format, Printed};
 use quorumfence_node_client::{Exit, Failure, duration, output};
 use tokio::time::sleep;
 
 use super::Globals;
+
+#[doc(hidden)]
+pub use quorumfence_node_client::output::columns::{Column, Listed, listing};
+
+#[doc(hidden)]
+pub use self::{TableArgs as LookAtList, WatchArgs as Look};
 
 /// The option of every command that shows something.
 #[derive(Debug, clap::Args)]

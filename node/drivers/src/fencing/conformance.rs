@@ -11,6 +11,12 @@ use tokio::time::{Instant, sleep};
 use super::sequence::{Expected, IdentityCheck, OffOrder, OffProof, OffStep, ensure_off, ensure_on, read_off_twice};
 use crate::order::{FenceDevice, FenceSession};
 
+#[doc(hidden)]
+pub use self::{
+    ImpairedBench as StormyBench, Impairment as Weather, all_with_impairments as all_in_bad_weather,
+    impairments_change_no_answer as bad_weather_changes_no_answer,
+};
+
 /// Time for an order on a healthy network.
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -24,6 +24,9 @@ use self::run::{Run, Stop};
 use super::identity::same_machine;
 use crate::order::{FenceDevice, FenceSession, SendDeadline};
 
+#[doc(hidden)]
+pub use self::OffStep as Moment;
+
 /// First pause between two readings while the power goes down. Hard off takes a few milliseconds to seconds.
 const POLL_FIRST: Duration = Duration::from_millis(25);
 

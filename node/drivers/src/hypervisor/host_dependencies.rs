@@ -8,6 +8,9 @@ use roxmltree::Node;
 
 use super::definition::{Error, document};
 
+#[doc(hidden)]
+pub use self::{HostDependency as Tie, dependencies as ties};
+
 /// A host resource that an instance needs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HostDependency {

@@ -41,6 +41,9 @@ pub use self::session::Source;
 use self::session::{Error, Session};
 use crate::order::{CallOutcome, EvacuationStatus, Evacuator, SendDeadline};
 
+#[doc(hidden)]
+pub use self::diagnostics as examination;
+
 /// Requested page size. Nova may be configured with a lower limit.
 const PAGE: usize = 1000;
 

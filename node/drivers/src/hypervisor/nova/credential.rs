@@ -6,6 +6,9 @@ use super::Nova;
 use super::session::Error;
 use crate::secret::Secret;
 
+#[doc(hidden)]
+pub use self::CredentialError as NotMade;
+
 /// Every request that a controller sends to Nova, relative to its catalog URL. `*` matches one path segment.
 const RULES: [(&str, &str); 12] = [
     ("GET", "/os-services"),

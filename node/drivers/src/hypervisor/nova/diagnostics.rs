@@ -14,6 +14,9 @@ use super::session::Error;
 use super::{Nova, User, instance, tags};
 use crate::order::SendDeadline;
 
+#[doc(hidden)]
+pub use self::{AccessCheck as Trial, Diagnostics as Examination, LookupError as NotTold};
+
 /// The id of no service or server. Nova authorizes a request before it looks the resource up.
 const NIL_UUID: &str = "00000000-0000-0000-0000-000000000000";
 
