@@ -2,6 +2,7 @@
 
 pub mod canary;
 pub mod chance;
+mod cluster;
 pub mod fault;
 pub mod history;
 pub mod invariants;

@@ -121,6 +121,33 @@ fn action(text: &str) -> Result<Action, Wrong> {
     Ok(Action { at, fault: words.parse().map_err(Wrong::Fault)? })
 }
 
+/// How a story ends, and when.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// Everything is mended, and all must become well within the bound of L1 and L2.
+    Heal(Millis),
+    /// It stops there, with what the faults left: what then waits, waits for a person.
+    End(Millis),
+}
+
+impl Ending {
+    /// Returns when, counted from the start of the script.
+    pub fn at(self) -> Millis {
+        match self {
+            Self::Heal(at) | Self::End(at) => at,
+        }
+    }
+}
+
+impl fmt::Display for Ending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Heal(at) => write!(f, "{} heal", crate::fault::Time(*at)),
+            Self::End(at) => write!(f, "{} end", crate::fault::Time(*at)),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,6 @@
 //! deadlines.toml bounds on the time between two lines, where the story is about a time
 //! ```
 
-mod cluster;
 mod compare;
 pub mod cover;
 mod deadline;
@@ -18,7 +17,6 @@ mod panics;
 mod prompter;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -29,10 +27,9 @@ use crate::script::{self, Script};
 use crate::verdict::Broken;
 use crate::world::sim::story::{Told, tell};
 
-pub use cluster::{
-    Error as ClusterError, Guests, INSTANCE_MEMORY_MIB, INSTANCES, MEMORY_MIB, Machine, SNAPSHOT_AFTER, Scene, Vm,
-    changed,
-};
+pub use crate::cluster::{Error as ClusterError, INSTANCES, Machine, SNAPSHOT_AFTER, Scene, Vm, changed};
+pub use crate::script::Ending;
+pub use crate::swarm::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB};
 pub use deadline::Deadline;
 pub use prompter::{Cue, Prompter};
 
@@ -74,15 +71,6 @@ pub struct Story {
     upgraded_expect: Option<String>,
     /// Times that the simulation must keep.
     pub deadlines: Vec<Deadline>,
-}
-
-/// How a story ends, and when.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
-    /// Everything is mended, and all must become well within the bound of L1 and L2.
-    Heal(Millis),
-    /// It stops there, with what the faults left: what then waits, waits for a person.
-    End(Millis),
 }
 
 /// A story that was played.
@@ -134,24 +122,6 @@ pub enum Error {
         /// Why.
         why: String,
     },
-}
-
-impl Ending {
-    /// Returns when, counted from the start of the script.
-    pub fn at(self) -> Millis {
-        match self {
-            Self::Heal(at) | Self::End(at) => at,
-        }
-    }
-}
-
-impl fmt::Display for Ending {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Heal(at) => write!(f, "{} heal", fault::Time(*at)),
-            Self::End(at) => write!(f, "{} end", fault::Time(*at)),
-        }
-    }
 }
 
 impl Story {

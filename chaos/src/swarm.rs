@@ -7,7 +7,24 @@ use quorumfence_machine::{Millis, Platform, Rules, Segment, Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::chance::Chance;
-use crate::story::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB};
+
+/// Memory of a host for instances, unless the story says otherwise.
+pub const MEMORY_MIB: u64 = 4096;
+
+/// Memory of an instance, unless the story says otherwise.
+pub const INSTANCE_MEMORY_MIB: u64 = 64;
+
+/// What kind of libvirt guests the hosts have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Guests {
+    /// They leave nothing on a host when they end.
+    Transient,
+    /// They are defined, and every host has the start guard.
+    Guarded,
+    /// They are defined, and no host has the start guard.
+    Unguarded,
+}
 
 /// How long faults go on.
 const CHAOS: Millis = Millis(120_000);

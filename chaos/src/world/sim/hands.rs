@@ -11,7 +11,7 @@ use quorumfence_machine::{
 use super::Sim;
 use super::environment::{WALL, clock_offset};
 use crate::fault::{GuestStep, Hands};
-use crate::story::Guests;
+use crate::swarm::Guests;
 
 /// To copy an instance's memory takes at least this long.
 pub(in crate::world) const COPY: Millis = Millis(400);

@@ -26,9 +26,10 @@ use super::network::{STORAGE, SimLink};
 use super::record::Record;
 use super::runtime::{Node, Rate, in_the_world, mix};
 use super::{Sim, add};
+use crate::cluster::{INSTANCES, Machine, Vm};
 use crate::fault::{Gear, Levels};
 use crate::observation::{HostFact, Seen};
-use crate::story::{Guests, INSTANCES, Machine, Vm};
+use crate::swarm::Guests;
 
 /// From power to a running agent.
 const BOOT_TIME: Duration = Duration::from_millis(800);

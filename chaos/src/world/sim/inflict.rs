@@ -19,11 +19,11 @@ use super::network::{Place as Spot, Weather as Sky};
 use super::nova::Nova;
 use super::workload::hand_over;
 use super::{Person, Sim};
+use crate::cluster;
 use crate::fault::{
     Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Kept, Place, Weather, Which,
 };
 use crate::observation::Seen;
-use crate::story;
 use crate::swarm::Profile;
 
 impl Sim {
@@ -254,7 +254,7 @@ impl Sim {
     fn settings_with(&self, line: &str) -> Result<Settings, String> {
         let leader = self.leader().or_else(|| self.ids().first().copied());
         let settings = leader.and_then(|id| self.read(id, State::settings)).unwrap_or_default();
-        story::changed(&settings, line).map_err(|error| error.to_string())
+        cluster::changed(&settings, line).map_err(|error| error.to_string())
     }
 
     /// Mends everything, starts whoever stopped, and opens the brakes.

@@ -13,10 +13,10 @@ use super::play::{TICK, due};
 use super::runtime::Rate;
 use super::workload::Clients;
 use super::{Person, Sim, run};
+use crate::cluster::{Machine, Scene};
 use crate::journal::Journal;
 use crate::observation::{Observation, Seen};
-use crate::script::Script;
-use crate::story::{Ending, Machine, Scene};
+use crate::script::{Ending, Script};
 use crate::swarm::{LastBlow, Workload};
 use crate::verdict::Broken;
 

@@ -8,13 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::fault::{Gear, Levels};
 use crate::script::Cast;
-use crate::swarm::{Profile, Shape};
-
-/// Memory of a host for instances, unless the story says otherwise.
-pub const MEMORY_MIB: u64 = 4096;
-
-/// Memory of an instance, unless the story says otherwise.
-pub const INSTANCE_MEMORY_MIB: u64 = 64;
+use crate::swarm::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB, Profile, Shape};
 
 /// The first byte of a story's instances: no host's boot begins so, so that a log can name both.
 pub const INSTANCES: u8 = 0x80;
@@ -178,18 +172,6 @@ struct HostRow {
     reserved: bool,
 }
 
-/// What kind of libvirt guests the hosts have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Guests {
-    /// They leave nothing on a host when they end.
-    Transient,
-    /// They are defined, and every host has the start guard.
-    Guarded,
-    /// They are defined, and no host has the start guard.
-    Unguarded,
-}
-
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct InstanceRow {
@@ -277,7 +259,7 @@ impl Scene {
     }
 
     /// Returns the names of the instances by the ids that the worlds give them.
-    pub(super) fn instances(&self) -> BTreeMap<String, String> {
+    pub(crate) fn instances(&self) -> BTreeMap<String, String> {
         let names = self.machines.iter().flat_map(|machine| &machine.instances).map(|vm| vm.name.clone());
         (INSTANCES..).zip(names).map(|(byte, name)| (InstanceId([byte; 16]).to_string(), name)).collect()
     }
