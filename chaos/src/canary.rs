@@ -1,8 +1,8 @@
-//! Canaries: runs in which the world is guilty, so that a court which convicts nobody is found out.
+//! Canaries: runs with lying hardware, which show that the checkers can detect a violation.
 //!
 //! A sweep that says "0 broken" says little by itself: the witness may be deaf, the judges asleep, the faults off. So a
-//! few runs of every batch break the rules that the product may rely on, without a change to the product. The court must
-//! convict each, by a promise that its guilt breaks; otherwise the batch proves nothing, and fails.
+//! few runs of every batch break the rules that the product may rely on, without a change to the product. The checker must
+//! detect each, by a promise that its guilt breaks; otherwise the batch proves nothing, and fails.
 
 use std::fmt;
 use std::str::FromStr;
@@ -67,7 +67,7 @@ impl Guilt {
         Run { seed, shape, chaos: CHAOS, script: Some(Script { actions }) }
     }
 
-    /// Returns the promises of which one must convict it.
+    /// Returns the promises of which one must detect it.
     pub fn breaks(self) -> &'static [&'static str] {
         match self {
             Self::DisksLie => &["S6", "S8", "panic"],
@@ -75,7 +75,7 @@ impl Guilt {
         }
     }
 
-    /// Returns what is wrong with a court that came to this verdict on the canary; `None` when it is awake.
+    /// Returns what is wrong with a checker that came to this verdict on the canary; `None` when it is awake.
     pub fn complaint(self, promise: Option<&str>) -> Option<String> {
         let breaks = self.breaks().join(", ");
         match promise {
@@ -110,7 +110,7 @@ mod tests {
     use crate::world::sim::{play, play_guilty};
 
     #[test]
-    fn every_canary_is_convicted_by_what_it_breaks() {
+    fn every_canary_is_detected_by_what_it_breaks() {
         for guilt in Guilt::ALL {
             for seed in 1..=3 {
                 let broken = play_guilty(&guilt.run(seed), guilt).unwrap().broken;

@@ -1,4 +1,4 @@
-//! The verbs, one a file. Exit code 0: every promise held; 1: one is broken; 2: it could not be found out.
+//! Subcommands, one in each file. Exit code 0: every promise held; 1: one is violated; 2: the run is inconclusive.
 
 pub(crate) mod against;
 pub(crate) mod canary;
@@ -13,9 +13,9 @@ pub(crate) mod progress;
 pub(crate) mod replay;
 pub(crate) mod report;
 pub(crate) mod run;
+pub(crate) mod scenarios;
 pub(crate) mod shrink;
 pub(crate) mod soak;
-pub(crate) mod stories;
 pub(crate) mod sweep;
 
 use std::io::{self, Write};

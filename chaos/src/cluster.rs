@@ -1,4 +1,4 @@
-//! `cluster.toml`: the cluster that a story plays in.
+//! `cluster.toml`: the cluster that a scenario plays in.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +10,19 @@ use crate::fault::{Gear, Levels};
 use crate::script::Cast;
 use crate::swarm::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB, Profile, Shape};
 
-/// The first byte of a story's instances: no host's boot begins so, so that a log can name both.
+/// The first byte of a scenario's instances: no host's boot begins so, so that a log can name both.
 pub const INSTANCES: u8 = 0x80;
 
-/// Recovery priority of an instance, unless the story says otherwise.
+/// Recovery priority of an instance, unless the scenario says otherwise.
 const PRIORITY: u16 = 500;
 
-/// Entries between two snapshots, unless the story says otherwise.
+/// Entries between two snapshots, unless the scenario says otherwise.
 pub const SNAPSHOT_AFTER: u64 = 400;
 
-/// The cluster of a story, as it stands when the script begins.
+/// The cluster of a scenario, as it stands when the script begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scene {
-    /// Decides everything that chance decides.
+    /// Decides everything that the RNG decides.
     pub seed: u64,
     /// Controllers that vote.
     pub controllers: u8,
@@ -54,7 +54,7 @@ pub struct Scene {
     pub only_simulated: Option<String>,
 }
 
-/// One host of a story.
+/// One host of a scenario.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Machine {
     /// Its number, from 1.
@@ -73,7 +73,7 @@ pub struct Machine {
     pub instances: Vec<Vm>,
 }
 
-/// One instance of a story.
+/// One instance of a scenario.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Vm {
     /// Its name.
@@ -240,7 +240,7 @@ impl Scene {
 }
 
 impl Scene {
-    /// Returns the profile that the settings and the segment are of; `None` when the story has others.
+    /// Returns the profile that the settings and the segment are of; `None` when the scenario has others.
     pub fn profile(&self) -> Option<Profile> {
         let is_of = |profile: &Profile| profile.policy() == (self.settings.clone(), self.segment.clone());
         [Profile::Fast, Profile::Default].into_iter().find(is_of)
@@ -364,7 +364,7 @@ fn name(number: u8) -> String {
 }
 
 impl Vm {
-    /// Returns an instance as it is where a story says nothing but its name.
+    /// Returns an instance as it is where a scenario says nothing but its name.
     pub fn of(name: String) -> Self {
         Self { name, priority: PRIORITY, memory_mib: INSTANCE_MEMORY_MIB, ha: true, local_disk: false, autostart: true }
     }

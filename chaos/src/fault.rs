@@ -1,4 +1,4 @@
-//! Faults: everything that the nemesis and a story may do to a cluster. Their text form is the script language.
+//! Faults: everything that the nemesis and a scenario may do to a cluster. Their text form is the script language.
 //!
 //! Adding a kind here makes every world fail to compile until it handles it.
 
@@ -19,6 +19,9 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod text;
+
+#[doc(hidden)]
+pub use self::{Impairment as Weather, OperatorAction as Hands};
 
 /// One thing done to the world.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +54,7 @@ pub enum Fault {
     /// Everything from and to a place works again.
     Rejoin(Place),
     /// How the whole network behaves.
-    Weather(Weather),
+    Weather(Impairment),
     /// Something happens to a host.
     Host(HostId, HostBlow),
     /// Something happens to a host's agent, boot or second network.
@@ -74,7 +77,7 @@ pub enum Fault {
     /// How OpenStack Nova behaves, where the instances are its.
     Nova(NovaTrouble),
     /// Something happens to an instance by other hands than the product's.
-    Instance(String, Hands),
+    Instance(String, OperatorAction),
     /// A person does something.
     Operator(Deed),
     /// The members of the group change.
@@ -128,7 +131,7 @@ pub enum DiskTrouble {
     FailSync,
     /// There is no space left.
     Full,
-    /// One bit changed on the platter, in what the disk holds of this kind.
+    /// One bit changed on durable storage, in what the disk holds of this kind.
     Flip(Kept),
 }
 
@@ -158,7 +161,7 @@ pub enum Place {
 
 /// How the whole network behaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Weather {
+pub struct Impairment {
     /// Messages that are lost.
     pub loss_percent: u8,
     /// Messages that arrive twice.
@@ -273,7 +276,7 @@ pub enum Member {
 
 /// What other hands do to an instance, with a host's own tools.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Hands {
+pub enum OperatorAction {
     /// It is shut down, or ends by itself.
     End,
     /// It is started on a host.

@@ -54,17 +54,17 @@ pub enum Error {
 }
 
 impl History {
-    /// Returns the history of a run that has ended, with its conviction where there was one.
+    /// Returns the history of a run that has ended, with its violation where there was one.
     pub fn judged(observations: &[Observation], broken: Option<&Broken>) -> Self {
-        let conviction = broken.map(|Broken { promise, at, why }| Observation {
+        let violation = broken.map(|Broken { promise, at, why }| Observation {
             at: *at,
             seen: Seen::Convicted { promise: (*promise).into(), why: why.clone() },
         });
-        Self { observations: observations.iter().cloned().chain(conviction).collect() }
+        Self { observations: observations.iter().cloned().chain(violation).collect() }
     }
 
-    /// Takes the conviction off the end, where there is one.
-    pub fn take_conviction(&mut self) -> Option<Broken> {
+    /// Takes the violation off the end, where there is one.
+    pub fn take_violation(&mut self) -> Option<Broken> {
         let Some(Observation { at, seen: Seen::Convicted { promise, why } }) = self.observations.last().cloned() else {
             return None;
         };
@@ -106,12 +106,12 @@ mod tests {
     use quorumfence_machine::{ControllerId, Event, LogIndex, Outcome, Verdict};
 
     use super::*;
-    use crate::invariants::sample::{Story, host, off_proof, planned, token};
+    use crate::invariants::sample::{Scenario, host, off_proof, planned, token};
     use crate::observation::{Answer, Cause, Request, Stop};
 
     fn one_of_everything() -> History {
         let why = Outcome::Observed(());
-        let story = Story::new()
+        let scenario = Scenario::new()
             .entry(0, vec![])
             .entry(
                 1,
@@ -141,7 +141,7 @@ mod tests {
             .seen(Seen::Fault { what: "kill controller-1".into() })
             .seen(Seen::Healed)
             .seen(Seen::Closed);
-        History { observations: story.observations }
+        History { observations: scenario.observations }
     }
 
     #[test]

@@ -57,8 +57,8 @@ use crate::observation::Observation;
 
 /// One promise and what its judge remembers of the run.
 ///
-/// A judge MUST be shown every observation of a run, once and in order. It MUST NOT convict on what a run of the
-/// correct product could show, and it need not be asked again once it has convicted.
+/// A judge MUST be shown every observation of a run, once and in order. It MUST NOT detect on what a run of the
+/// correct product could show, and it need not be asked again once it has detected.
 pub trait Promise: fmt::Debug + Send {
     /// Returns the promise's id.
     fn id(&self) -> &'static str;

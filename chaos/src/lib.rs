@@ -1,7 +1,6 @@
-//! The court: worlds that break the cluster, and the promises that judge it.
+//! Chaos harness: worlds that inject faults into a cluster, and checkers of its promises.
 
 pub mod canary;
-pub mod chance;
 mod cluster;
 pub mod fault;
 pub mod history;
@@ -13,9 +12,14 @@ pub mod model;
 pub mod mutants;
 pub mod nemesis;
 pub mod observation;
+mod released;
 pub mod report;
+pub mod rng;
+pub mod scenario;
 pub mod script;
-pub mod story;
 pub mod swarm;
 pub mod verdict;
 pub mod world;
+
+#[doc(hidden)]
+pub use self::{rng as chance, scenario as story};

@@ -41,7 +41,7 @@ pub const QUIET: Millis = Millis(10_000);
 
 /// How long after everything is healed a person's help, or the want of a host, is no excuse any more: several times the
 /// pause between two rounds over the fencing levels.
-const PATIENCE: Millis = Millis(120_000);
+const TIMEOUT: Millis = Millis(120_000);
 
 /// A controller that has run for this long has seen every host that lives.
 const SEEN: Millis = Millis(10_000);
@@ -121,9 +121,9 @@ impl Promise for Fenced {
             let is_off_for_long = self
                 .off
                 .get(host)
-                .is_some_and(|since| *since >= self.running + SEEN && healed.max(*since) + PATIENCE <= observation.at);
+                .is_some_and(|since| *since >= self.running + SEEN && healed.max(*since) + TIMEOUT <= observation.at);
             let is_back_for_long = self.back.get(host).is_some_and(|(boot, since)| {
-                self.admitted.get(host) != Some(boot) && healed.max(*since) + PATIENCE + self.late <= observation.at
+                self.admitted.get(host) != Some(boot) && healed.max(*since) + TIMEOUT + self.late <= observation.at
             });
             match standing {
                 Standing::Fenced if is_back_for_long && !a_person_is_due => {
@@ -137,7 +137,7 @@ impl Promise for Fenced {
                     return Err(format!("{host} is neither fenced under token {token} nor is a person asked"));
                 }
                 Standing::NeedsHuman(token)
-                    if healed + PATIENCE <= observation.at
+                    if healed + TIMEOUT <= observation.at
                         && !self.refused.contains(host)
                         && !self.fleet.is_without_levels(host) =>
                 {

@@ -26,7 +26,8 @@ enum Verb {
     /// Reduces a failing run to the fewest faults that still cause the violation.
     Shrink(cli::shrink::Args),
     /// Runs scenarios and compares their logs with the expected ones.
-    Stories(cli::stories::Args),
+    #[command(alias = "stories")]
+    Scenarios(cli::scenarios::Args),
     /// Model-checks the fencing protocol within bounds, optionally without one guard.
     Model(cli::model::Args),
     /// Runs new seeds until the time is up or a promise is violated.
@@ -62,7 +63,7 @@ fn run(verb: Verb) -> anyhow::Result<ExitCode> {
         Verb::Run(args) => cli::run::run(&args),
         Verb::Replay(args) => cli::replay::run(&args),
         Verb::Shrink(args) => cli::shrink::run(&args),
-        Verb::Stories(args) => cli::stories::run(&args),
+        Verb::Scenarios(args) => cli::scenarios::run(&args),
         Verb::Model(args) => cli::model::run(&args),
         Verb::Soak(args) => cli::soak::run(&args),
         Verb::Report(args) => cli::report::run(&args),

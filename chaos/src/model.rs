@@ -34,8 +34,8 @@ mod lifted;
 mod log;
 mod numbers;
 mod promise;
+mod scenario;
 mod step;
-mod story;
 mod world;
 
 use std::collections::BTreeMap;
@@ -49,9 +49,12 @@ use self::facts::Facts;
 pub use self::guard::{Guard, UnknownGuard};
 use self::log::{Entry, Log, LogNumber};
 pub use self::promise::*;
-pub use self::story::Story;
+pub use self::scenario::Scenario;
 use self::world::{Controller, Host};
 pub use self::world::{ControllerNumber, HostNumber, World};
+
+#[doc(hidden)]
+pub use self::Scenario as Story;
 
 /// How far the model goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,9 +110,9 @@ pub struct Checked {
     /// The longest of the shortest ways to a state.
     pub depth: usize,
     /// What is broken, and the shortest way there.
-    pub broken: BTreeMap<&'static str, Story>,
+    pub broken: BTreeMap<&'static str, Scenario>,
     /// What was reached, and the shortest way there.
-    pub reached: BTreeMap<&'static str, Story>,
+    pub reached: BTreeMap<&'static str, Scenario>,
 }
 
 /// When a check ends.
@@ -137,8 +140,8 @@ pub fn check(bounds: Bounds, without: Option<Guard>, until: Until) -> Checked {
         reached: BTreeMap::new(),
     };
     for (name, path) in checker.discoveries() {
-        let story = Story::of(checker.model(), name, path);
-        if GOALS.contains(&name) { &mut checked.reached } else { &mut checked.broken }.insert(name, story);
+        let scenario = Scenario::of(checker.model(), name, path);
+        if GOALS.contains(&name) { &mut checked.reached } else { &mut checked.broken }.insert(name, scenario);
     }
     checked
 }
@@ -194,8 +197,8 @@ impl Protocol {
 
 impl Checked {
     /// Returns the shortest way to something broken.
-    pub fn shortest(&self) -> Option<(&'static str, &Story)> {
-        self.broken.iter().map(|(name, story)| (*name, story)).min_by_key(|(_, story)| story.steps)
+    pub fn shortest(&self) -> Option<(&'static str, &Scenario)> {
+        self.broken.iter().map(|(name, scenario)| (*name, scenario)).min_by_key(|(_, scenario)| scenario.steps)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Planted bugs: what is known of each before it is tried, and the table of what convicted it.
+//! Mutants: the description of each planted bug, and the table of what detected it.
 //!
 //! A mutant is a patch with a head:
 //!
@@ -13,8 +13,8 @@
 //!
 //! A bug that shows only where the swarm hardly ever comes, such as on a clock at half its rate, has a case of its own
 //! beside its patch, of the same name. That case is played first, then variations of all cases, unless people start
-//! guests by hand in it. A bug that no promise forbids has a line `# story: topic/name` in its head: that
-//! story must not be told as it is written. So has one that needs the very moments of a story to break its promise.
+//! guests by hand in it. A bug that no promise forbids has a line `# scenario: topic/name` in its head: that
+//! scenario must not be told as it is written. So has one that needs the very moments of a scenario to break its promise.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,9 @@ use std::{fs, io};
 use thiserror::Error;
 
 use crate::world::sim::Run;
+
+#[doc(hidden)]
+pub use self::Detection as Conviction;
 
 /// The variable that wakes one bug.
 pub const VARIABLE: &str = "QUORUMFENCE_PLANTED";
@@ -56,7 +59,7 @@ pub enum Trial {
     Around(PathBuf),
     /// This case alone.
     Case(PathBuf),
-    /// The story in this directory.
+    /// The scenario in this directory.
     Story(PathBuf),
 }
 
@@ -75,7 +78,7 @@ impl Trial {
 
 /// What a campaign found out about one bug.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Conviction {
+pub struct Detection {
     /// The bug.
     pub name: String,
     /// The promise that it broke.
@@ -84,7 +87,7 @@ pub struct Conviction {
     pub seeds: u64,
     /// Time of one core until then.
     pub cpu_ms: u64,
-    /// What the court said.
+    /// What the checker said.
     pub says: String,
 }
 
@@ -146,7 +149,7 @@ pub fn read(directory: &Path) -> Result<Vec<Mutant>, Error> {
         let promises = line("promise")?.split_whitespace().map(String::from).collect();
         let case = path.with_extension("json");
         let trial = match found("story") {
-            Some(story) => Trial::Story(directory.join("../scenarios").join(story)),
+            Some(scenario) => Trial::Story(directory.join("../scenarios").join(scenario)),
             None if case.is_file() => {
                 let run = serde_json::from_str(&text(&case)?).map_err(io::Error::from);
                 let run: Run = run.map_err(|source| Error::Unreadable { path: case.clone(), source })?;
@@ -159,15 +162,15 @@ pub fn read(directory: &Path) -> Result<Vec<Mutant>, Error> {
     Ok(mutants)
 }
 
-/// Returns the table of what convicted each bug, by name; a bug without a conviction says so.
-pub fn table(mutants: &[Mutant], convictions: &[Conviction]) -> String {
+/// Returns the table of what detected each bug, by name; a bug without a violation says so.
+pub fn table(mutants: &[Mutant], detections: &[Detection]) -> String {
     let mut table = String::from("| mutant | why it is a bug | promise | world | seeds | CPU s | violation |\n");
     table.push_str("| --- | --- | --- | --- | --- | --- | --- |\n");
     for Mutant { name, reason, trial, .. } in mutants {
-        let found = convictions.iter().find(|conviction| conviction.name == *name);
+        let found = detections.iter().find(|detection| detection.name == *name);
         let row = match found {
             None => writeln!(table, "| `{name}` | {reason} | not detected | sim | | | |"),
-            Some(Conviction { promise, seeds, cpu_ms, says, .. }) => {
+            Some(Detection { promise, seeds, cpu_ms, says, .. }) => {
                 let (seconds, tenths) = (cpu_ms / 1000, cpu_ms % 1000 / 100);
                 let seeds = trial.told(*seeds);
                 writeln!(
@@ -231,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_table_names_every_bug_and_is_read_back() {
-        let found = Conviction {
+        let found = Detection {
             name: "b".into(),
             promise: "S5".into(),
             seeds: 7,

@@ -1,4 +1,4 @@
-//! The nemesis: chooses what goes wrong next, from chance and from what it sees of the cluster.
+//! The nemesis: chooses what goes wrong next, from the RNG and from what it sees of the cluster.
 //!
 //! Blind chance rarely hits the moment that matters. So it prefers the host that is being fenced, the host on which an
 //! instance is being started, and the leader; it lets things go wrong together (a *storm*); and it waits for a moment
@@ -18,11 +18,11 @@ use std::fmt;
 use quorumfence_machine::{ControllerId, HostId, Millis};
 use quorumfence_raft::Failpoint;
 
-use crate::chance::Chance;
 use crate::fault::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, Gear, Hands, HostBlow, HypervisorTrouble, Kept, Levels, Member,
-    NovaTrouble, Place, Weather, Which,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, Gear, HostBlow, HypervisorTrouble, Impairment, Kept, Levels, Member,
+    NovaTrouble, OperatorAction, Place, Which,
 };
+use crate::rng::Rng;
 use crate::swarm::{Kind, Plan};
 use ambush::Ambush;
 pub use vocabulary::vocabulary;
@@ -61,9 +61,9 @@ pub struct Sight {
 /// Chooses faults until it is told to stop.
 #[derive(Debug)]
 pub struct Nemesis {
-    chance: Chance,
+    rng: Rng,
     /// Decides how a fault that was chosen comes about, and what comes with it.
-    variety: Chance,
+    variety: Rng,
     plan: Plan,
     /// What is to come: the ends of faults, and the rest of storms.
     pending: Vec<(Millis, Fault)>,
@@ -77,14 +77,14 @@ pub struct Nemesis {
 impl Nemesis {
     /// Makes the nemesis of a run.
     pub fn new(seed: u64, plan: Plan) -> Self {
-        let mut chance = Chance::new(seed, "nemesis");
-        let storm = chance.percent(70).then(|| chance.time(Millis(5000), plan.chaos - Millis(30_000)));
-        let ambush = chance.percent(50).then(|| Ambush::lay(&mut chance, plan.chaos));
-        let mut hardware = Chance::new(seed, "chassis");
+        let mut rng = Rng::new(seed, "nemesis");
+        let storm = rng.percent(70).then(|| rng.time(Millis(5000), plan.chaos - Millis(30_000)));
+        let ambush = rng.percent(50).then(|| Ambush::lay(&mut rng, plan.chaos));
+        let mut hardware = Rng::new(seed, "chassis");
         let chassis = hardware.percent(10).then(|| Ambush::shared_chassis(&mut hardware, plan.chaos));
         let ambushes = ambush.into_iter().chain(chassis).collect();
-        let (variety, pending, returning) = (Chance::new(seed, "variety"), Vec::new(), BTreeSet::new());
-        Self { chance, variety, plan, pending, returning, next: Millis::ZERO, storm, ambushes }
+        let (variety, pending, returning) = (Rng::new(seed, "variety"), Vec::new(), BTreeSet::new());
+        Self { rng, variety, plan, pending, returning, next: Millis::ZERO, storm, ambushes }
     }
 
     /// Returns what goes wrong, or is put right, by `now`, which counts from the start of the chaos.
@@ -92,16 +92,16 @@ impl Nemesis {
         self.bring_back(now, sight);
         if now >= self.next {
             let twice = Millis(2 * self.plan.pause.0);
-            self.next = now + self.chance.time(Millis(50), twice);
+            self.next = now + self.rng.time(Millis(50), twice);
             self.strike(now, sight);
         }
         if self.storm.is_some_and(|storm| now >= storm) {
             self.storm = None;
-            let storm = storm::draw(&mut self.chance, sight);
+            let storm = storm::draw(&mut self.rng, sight);
             self.pending.extend(storm.into_iter().map(|(after, fault)| (now + after, fault)));
         }
         for ambush in &mut self.ambushes {
-            let sprung = ambush.due(&mut self.chance, now, sight);
+            let sprung = ambush.due(&mut self.rng, now, sight);
             self.pending.extend(sprung.into_iter().map(|(after, fault)| (now + after, fault)));
         }
         // Stable: what was decided first happens first.
@@ -115,19 +115,19 @@ impl Nemesis {
         self.returning.retain(|host| sight.off.contains(host));
         for host in &sight.off {
             if self.returning.insert(host.clone()) {
-                let at = now + self.chance.time(Millis(2000), Millis(45_000));
+                let at = now + self.rng.time(Millis(2000), Millis(45_000));
                 self.pending.push((at, Fault::Host(host.clone(), HostBlow::PowerOn)));
             }
         }
     }
 
     fn strike(&mut self, now: Millis, sight: &Sight) {
-        let Some(kind) = self.chance.pick(&self.plan.kinds).copied() else { return };
+        let Some(kind) = self.rng.pick(&self.plan.kinds).copied() else { return };
         let blow = match kind {
             Kind::Crashes => self.crash(sight),
             Kind::Pauses => self.pause(sight),
             Kind::Cuts => self.cut(sight),
-            Kind::Weather => Some(self.weather()),
+            Kind::Weather => Some(self.impairment()),
             Kind::Disks => self.disk(sight),
             Kind::Clocks => self.clock(sight),
             Kind::Hosts => self.host(sight),
@@ -137,7 +137,7 @@ impl Nemesis {
             Kind::Members => self.member(sight),
             Kind::Damage => self.damage(sight),
             Kind::People => self.person(sight),
-            Kind::Hands => self.hands(now, sight),
+            Kind::Hands => self.operator_action(now, sight),
             Kind::Owners => self.owners(now, sight),
             Kind::Lifecycle => self.lifecycle(now, sight),
             Kind::Orders => self.order(now, sight),
@@ -145,7 +145,7 @@ impl Nemesis {
             Kind::HostFaults => self.host_fault(now, sight),
             Kind::Nova => Some(self.nova()),
             Kind::Guests => {
-                self.chance.pick(&sight.homes).map(|(name, _)| (Fault::Instance(name.clone(), Hands::End), None))
+                self.rng.pick(&sight.homes).map(|(name, _)| (Fault::Instance(name.clone(), OperatorAction::End), None))
             }
         };
         let Some((fault, end)) = blow else { return };
@@ -160,12 +160,12 @@ impl Nemesis {
     /// anybody needs to come between.
     fn spoil_the_rescue(&mut self, now: Millis, sight: &Sight, host: &HostId) {
         let mut spoilt = Vec::new();
-        if self.plan.kinds.contains(&Kind::Bmcs) && self.chance.percent(40) {
+        if self.plan.kinds.contains(&Kind::Bmcs) && self.rng.percent(40) {
             spoilt.push(self.bad_bmc(host.clone()));
         }
-        if self.plan.kinds.contains(&Kind::Hypervisors) && self.chance.percent(40) {
+        if self.plan.kinds.contains(&Kind::Hypervisors) && self.rng.percent(40) {
             let others: Vec<&HostId> = sight.hosts.iter().filter(|other| *other != host).collect();
-            let target = self.chance.pick(&others).map(|target| (*target).clone());
+            let target = self.rng.pick(&others).map(|target| (*target).clone());
             spoilt.extend(target.map(|target| self.bad_hypervisor(target)));
         }
         for (fault, (after, end)) in spoilt {
@@ -174,38 +174,38 @@ impl Nemesis {
     }
 
     fn crash(&mut self, sight: &Sight) -> Option<Blowing> {
-        let blow = if self.chance.percent(50) { Blow::Kill } else { Blow::PowerCut };
-        let after = self.chance.time(Millis(100), Millis(15_000));
-        if self.chance.percent(8) {
+        let blow = if self.rng.percent(50) { Blow::Kill } else { Blow::PowerCut };
+        let after = self.rng.time(Millis(100), Millis(15_000));
+        if self.rng.percent(8) {
             let start = Fault::Controller(Which::All, Blow::Start);
             return Some((Fault::Controller(Which::All, blow), Some((after, start))));
         }
-        let id = controller(&mut self.chance, sight)?;
+        let id = controller(&mut self.rng, sight)?;
         let start = Fault::Controller(Which::One(id), Blow::Start);
         Some((Fault::Controller(Which::One(id), blow), Some((after, start))))
     }
 
     fn pause(&mut self, sight: &Sight) -> Option<Blowing> {
-        let id = controller(&mut self.chance, sight)?;
+        let id = controller(&mut self.rng, sight)?;
         // Long enough for an election, sometimes past the life of a permit.
-        let longest = if self.chance.percent(20) { Millis(60_000) } else { Millis(6000) };
-        let time = self.chance.time(Millis(200), longest);
+        let longest = if self.rng.percent(20) { Millis(60_000) } else { Millis(6000) };
+        let time = self.rng.time(Millis(200), longest);
         Some((Fault::Controller(Which::One(id), Blow::Pause(time)), None))
     }
 
     fn cut(&mut self, sight: &Sight) -> Option<Blowing> {
-        let after = self.chance.time(Millis(300), Millis(20_000));
-        let places: Vec<Place> = match self.chance.below(4) {
-            0 => vec![Place::Controller(controller(&mut self.chance, sight)?)],
-            1 => vec![Place::Host(host(&mut self.chance, sight)?)],
-            2 => vec![Place::Bmc(host(&mut self.chance, sight)?)],
+        let after = self.rng.time(Millis(300), Millis(20_000));
+        let places: Vec<Place> = match self.rng.below(4) {
+            0 => vec![Place::Controller(controller(&mut self.rng, sight)?)],
+            1 => vec![Place::Host(host(&mut self.rng, sight)?)],
+            2 => vec![Place::Bmc(host(&mut self.rng, sight)?)],
             _ => {
-                let from = Place::Controller(controller(&mut self.chance, sight)?);
-                let host = host(&mut self.chance, sight)?;
-                let other = self.chance.pick(&sight.controllers).copied()?;
+                let from = Place::Controller(controller(&mut self.rng, sight)?);
+                let host = host(&mut self.rng, sight)?;
+                let other = self.rng.pick(&sight.controllers).copied()?;
                 let ends = [Place::Controller(other), Place::Host(host.clone()), Place::Bmc(host)];
-                let to = self.chance.pick(&ends)?.clone();
-                if self.chance.percent(50) { vec![from, to] } else { vec![to, from] }
+                let to = self.rng.pick(&ends)?.clone();
+                if self.rng.percent(50) { vec![from, to] } else { vec![to, from] }
             }
         };
         match places.as_slice() {
@@ -219,26 +219,26 @@ impl Nemesis {
         }
     }
 
-    fn weather(&mut self) -> Blowing {
+    fn impairment(&mut self) -> Blowing {
         let percent = |number: u64| u8::try_from(number).unwrap_or(100);
-        let weather = Weather {
-            loss_percent: percent(self.chance.between(0, 30)),
-            duplicate_percent: percent(self.chance.between(0, 10)),
-            delay_max: self.chance.time(Millis(0), Millis(1500)),
+        let impairment = Impairment {
+            loss_percent: percent(self.rng.between(0, 30)),
+            duplicate_percent: percent(self.rng.between(0, 10)),
+            delay_max: self.rng.time(Millis(0), Millis(1500)),
         };
-        let after = self.chance.time(Millis(1000), Millis(15_000));
-        (Fault::Weather(weather), Some((after, Fault::Weather(Weather::default()))))
+        let after = self.rng.time(Millis(1000), Millis(15_000));
+        (Fault::Weather(impairment), Some((after, Fault::Weather(Impairment::default()))))
     }
 
     fn disk(&mut self, sight: &Sight) -> Option<Blowing> {
-        let id = controller(&mut self.chance, sight)?;
-        let trouble = match self.chance.below(6) {
+        let id = controller(&mut self.rng, sight)?;
+        let trouble = match self.rng.below(6) {
             0 => DiskTrouble::FailSync,
             1 => DiskTrouble::Full,
-            2 => DiskTrouble::Slow(self.chance.time(Millis(5000), Millis(20_000))),
-            _ => DiskTrouble::Slow(self.chance.time(Millis(20), Millis(600))),
+            2 => DiskTrouble::Slow(self.rng.time(Millis(5000), Millis(20_000))),
+            _ => DiskTrouble::Slow(self.rng.time(Millis(20), Millis(600))),
         };
-        let after = self.chance.time(Millis(500), Millis(15_000));
+        let after = self.rng.time(Millis(500), Millis(15_000));
         match trouble {
             // The process ends, and somebody starts it again; that gives it a disk that works.
             DiskTrouble::FailSync | DiskTrouble::Full => {
@@ -252,16 +252,16 @@ impl Nemesis {
     }
 
     fn clock(&mut self, sight: &Sight) -> Option<Blowing> {
-        let id = self.chance.pick(&sight.controllers).copied()?;
-        let jump = *self.chance.pick(&[-315_360_000_000, -3_600_000, -1500, 900, 3_600_000, 315_360_000_000])?;
+        let id = self.rng.pick(&sight.controllers).copied()?;
+        let jump = *self.rng.pick(&[-315_360_000_000, -3_600_000, -1500, 900, 3_600_000, 315_360_000_000])?;
         Some((Fault::WallClock(id, jump), None))
     }
 
     fn host(&mut self, sight: &Sight) -> Option<Blowing> {
-        let host = host(&mut self.chance, sight)?;
-        let blow = match self.chance.below(5) {
+        let host = host(&mut self.rng, sight)?;
+        let blow = match self.rng.below(5) {
             0 => HostBlow::Reboot,
-            1 => HostBlow::Freeze(self.chance.time(Millis(500), Millis(30_000))),
+            1 => HostBlow::Freeze(self.rng.time(Millis(500), Millis(30_000))),
             2 => HostBlow::RestartAgent,
             _ => HostBlow::PowerCut,
         };
@@ -269,77 +269,77 @@ impl Nemesis {
     }
 
     fn bmc(&mut self, sight: &Sight) -> Option<Blowing> {
-        let host = host(&mut self.chance, sight)?;
+        let host = host(&mut self.rng, sight)?;
         let (fault, end) = self.bad_bmc(host);
         Some((fault, Some(end)))
     }
 
     fn bad_bmc(&mut self, host: HostId) -> (Fault, (Millis, Fault)) {
-        let trouble = match self.chance.below(10) {
+        let trouble = match self.rng.below(10) {
             0 => BmcTrouble::Silent,
             1 => BmcTrouble::Ignores,
             2 => BmcTrouble::RefusesLogin,
-            3 => BmcTrouble::Late(self.chance.time(Millis(300), Millis(20_000))),
+            3 => BmcTrouble::Late(self.rng.time(Millis(300), Millis(20_000))),
             4 => BmcTrouble::Stale,
             5 => BmcTrouble::Busy,
-            6 => BmcTrouble::PowersBackOn(self.chance.time(Millis(300), Millis(8000))),
+            6 => BmcTrouble::PowersBackOn(self.rng.time(Millis(300), Millis(8000))),
             7 => BmcTrouble::LosesAnswer,
-            8 => BmcTrouble::Restarts(self.chance.time(Millis(1000), Millis(40_000))),
+            8 => BmcTrouble::Restarts(self.rng.time(Millis(1000), Millis(40_000))),
             _ => BmcTrouble::Falters,
         };
-        let after = self.chance.time(Millis(1000), Millis(40_000));
+        let after = self.rng.time(Millis(1000), Millis(40_000));
         (Fault::Bmc(host.clone(), trouble), (after, Fault::Bmc(host, BmcTrouble::Works)))
     }
 
     fn hypervisor(&mut self, sight: &Sight) -> Option<Blowing> {
-        let host = host(&mut self.chance, sight)?;
+        let host = host(&mut self.rng, sight)?;
         let (fault, end) = self.bad_hypervisor(host);
         Some((fault, Some(end)))
     }
 
     fn bad_hypervisor(&mut self, host: HostId) -> (Fault, (Millis, Fault)) {
-        let trouble = match self.chance.below(5) {
+        let trouble = match self.rng.below(5) {
             0 => HypervisorTrouble::Fails,
             1 => HypervisorTrouble::Hangs,
             2 => HypervisorTrouble::LosesAnswer,
-            3 => HypervisorTrouble::RefusesLate(self.chance.time(Millis(300), Millis(15_000))),
-            _ => HypervisorTrouble::Late(self.chance.time(Millis(300), Millis(9000))),
+            3 => HypervisorTrouble::RefusesLate(self.rng.time(Millis(300), Millis(15_000))),
+            _ => HypervisorTrouble::Late(self.rng.time(Millis(300), Millis(9000))),
         };
-        let after = self.chance.time(Millis(1000), Millis(30_000));
+        let after = self.rng.time(Millis(1000), Millis(30_000));
         let end = Fault::Hypervisor(host.clone(), HypervisorTrouble::Works);
         (Fault::Hypervisor(host, trouble), (after, end))
     }
 
     fn nova(&mut self) -> Blowing {
-        let trouble = match self.chance.below(6) {
+        let trouble = match self.rng.below(6) {
             0 => NovaTrouble::Silent,
             1 => NovaTrouble::RefusesLogin,
             2 => NovaTrouble::LosesAnswer,
             3 => NovaTrouble::Fails,
             4 => NovaTrouble::StartsAndFails,
-            _ => NovaTrouble::Late(self.chance.time(Millis(300), Millis(290_000))),
+            _ => NovaTrouble::Late(self.rng.time(Millis(300), Millis(290_000))),
         };
-        let after = self.chance.time(Millis(1000), Millis(40_000));
+        let after = self.rng.time(Millis(1000), Millis(40_000));
         (Fault::Nova(trouble), Some((after, Fault::Nova(NovaTrouble::Works))))
     }
 
     /// Half of the time long enough for an election, sometimes past the life of a permit.
     fn stall(&mut self, sight: &Sight) -> Option<Blowing> {
-        let point = *self.chance.pick(Failpoint::ALL)?;
-        let longest = if self.chance.percent(30) { Millis(60_000) } else { Millis(6000) };
-        let time = self.chance.time(Millis(200), longest);
+        let point = *self.rng.pick(Failpoint::ALL)?;
+        let longest = if self.rng.percent(30) { Millis(60_000) } else { Millis(6000) };
+        let time = self.rng.time(Millis(200), longest);
         let fault = if point.is_of_agents() {
-            Fault::Host(host(&mut self.chance, sight)?, HostBlow::Stall(point, time))
+            Fault::Host(host(&mut self.rng, sight)?, HostBlow::Stall(point, time))
         } else {
-            Fault::Controller(Which::One(controller(&mut self.chance, sight)?), Blow::Stall(point, time))
+            Fault::Controller(Which::One(controller(&mut self.rng, sight)?), Blow::Stall(point, time))
         };
         Some((fault, None))
     }
 
     fn member(&mut self, sight: &Sight) -> Option<Blowing> {
-        let id = controller(&mut self.chance, sight)?;
-        let after = self.chance.time(Millis(500), Millis(15_000));
-        match self.chance.below(4) {
+        let id = controller(&mut self.rng, sight)?;
+        let after = self.rng.time(Millis(500), Millis(15_000));
+        match self.rng.below(4) {
             0 | 1 if sight.controllers.len() < CONTROLLERS_MAX => Some((Fault::Member(Member::Add), None)),
             0 | 1 => Some((Fault::Member(Member::Remove(id)), None)),
             2 => Some((Fault::Member(Member::Demote(id)), Some((after, Fault::Member(Member::Promote(id)))))),
@@ -349,9 +349,9 @@ impl Nemesis {
 
     /// A damaged controller is started again, here or when all is healed: it must refuse, or never read what is wrong.
     fn damage(&mut self, sight: &Sight) -> Option<Blowing> {
-        let id = controller(&mut self.chance, sight)?;
-        let after = self.chance.time(Millis(100), Millis(10_000));
-        let kept = match self.chance.below(5) {
+        let id = controller(&mut self.rng, sight)?;
+        let after = self.rng.time(Millis(100), Millis(10_000));
+        let kept = match self.rng.below(5) {
             0 => {
                 let start = Fault::Controller(Which::One(id), Blow::Start);
                 return Some((Fault::Controller(Which::One(id), Blow::Wipe), Some((after, start))));
@@ -367,12 +367,12 @@ impl Nemesis {
     }
 
     fn person(&mut self, sight: &Sight) -> Option<Blowing> {
-        let after = self.chance.time(Millis(500), Millis(15_000));
-        let which = Which::One(controller(&mut self.chance, sight)?);
-        match self.chance.below(10) {
+        let after = self.rng.time(Millis(500), Millis(15_000));
+        let which = Which::One(controller(&mut self.rng, sight)?);
+        match self.rng.below(10) {
             0 => Some((Fault::Operator(Deed::Disarm), Some((after, Fault::Operator(Deed::Arm))))),
             1 => {
-                let host = host(&mut self.chance, sight)?;
+                let host = host(&mut self.rng, sight)?;
                 let end = Fault::Operator(Deed::EndMaintenance(host.clone()));
                 Some((Fault::Operator(Deed::StartMaintenance(host)), Some((after, end))))
             }
@@ -380,41 +380,41 @@ impl Nemesis {
             3 => Some((Fault::Controller(Which::Leader, Blow::HandOver), None)),
             4 => Some((Fault::Operator(Deed::Arm), None)),
             5 => {
-                let (few, many) = *self.chance.pick(&SETTINGS)?;
+                let (few, many) = *self.rng.pick(&SETTINGS)?;
                 Some((Fault::Operator(Deed::Set(few.into())), Some((after, Fault::Operator(Deed::Set(many.into()))))))
             }
             6 => {
-                let host = host(&mut self.chance, sight)?;
-                let other = self.chance.pick(&LEVELS).and_then(|words| Levels::read(words.iter().copied()).ok())?;
+                let host = host(&mut self.rng, sight)?;
+                let other = self.rng.pick(&LEVELS).and_then(|words| Levels::read(words.iter().copied()).ok())?;
                 let usual = Levels(vec![vec![Gear::Bmc]]);
                 let end = Fault::Operator(Deed::Enrol(host.clone(), usual));
                 Some((Fault::Operator(Deed::Enrol(host, other)), Some((after, end))))
             }
-            7 => Some((Fault::Operator(Deed::Report(host(&mut self.chance, sight)?)), None)),
+            7 => Some((Fault::Operator(Deed::Report(host(&mut self.rng, sight)?)), None)),
             8 => {
-                let host = host(&mut self.chance, sight)?;
+                let host = host(&mut self.rng, sight)?;
                 let end = Fault::Operator(Deed::Enrol(host.clone(), Levels(vec![vec![Gear::Bmc]])));
                 Some((Fault::Operator(Deed::Regroup(host)), Some((after, end))))
             }
-            _ => Some((Fault::Operator(Deed::ConfirmDead(host(&mut self.chance, sight)?)), None)),
+            _ => Some((Fault::Operator(Deed::ConfirmDead(host(&mut self.rng, sight)?)), None)),
         }
     }
 
     /// Somebody moves an instance to a host that runs, or ends one. Often one of the two hosts, or the way to one of
     /// them, breaks while it moves.
-    fn hands(&mut self, now: Millis, sight: &Sight) -> Option<Blowing> {
-        let (name, home) = self.chance.pick(&sight.homes)?.clone();
-        if self.chance.percent(20) {
-            return Some((Fault::Instance(name, Hands::End), None));
+    fn operator_action(&mut self, now: Millis, sight: &Sight) -> Option<Blowing> {
+        let (name, home) = self.rng.pick(&sight.homes)?.clone();
+        if self.rng.percent(20) {
+            return Some((Fault::Instance(name, OperatorAction::End), None));
         }
         let others: Vec<&HostId> = sight.up.iter().filter(|other| **other != home).collect();
-        let to = (*self.chance.pick(&others)?).clone();
-        if self.chance.percent(50) {
-            let end = if self.chance.percent(50) { home } else { to.clone() };
-            let at = now + self.chance.time(Millis::ZERO, Millis(2500));
-            let after = at + self.chance.time(Millis(2000), Millis(15_000));
+        let to = (*self.rng.pick(&others)?).clone();
+        if self.rng.percent(50) {
+            let end = if self.rng.percent(50) { home } else { to.clone() };
+            let at = now + self.rng.time(Millis::ZERO, Millis(2500));
+            let after = at + self.rng.time(Millis(2000), Millis(15_000));
             let place = Place::Host(end.clone());
-            match self.chance.below(4) {
+            match self.rng.below(4) {
                 0 => self.pending.push((at, Fault::Host(end, HostBlow::PowerCut))),
                 1 => self.pending.push((at, Fault::Host(end, HostBlow::Reboot))),
                 2 => self
@@ -423,7 +423,7 @@ impl Nemesis {
                 _ => self.pending.extend([(at, Fault::Isolate(place.clone())), (after, Fault::Rejoin(place))]),
             }
         }
-        Some((Fault::Instance(name, Hands::Move(to)), None))
+        Some((Fault::Instance(name, OperatorAction::Move(to)), None))
     }
 }
 
@@ -453,19 +453,19 @@ const LEVELS: [&[&str]; 5] = [&["bmc", "pdu"], &["pdu"], &["bmc+pdu"], &["bmc", 
 type Blowing = (Fault, Option<(Millis, Fault)>);
 
 /// Every second time the leader, where there is one.
-fn controller(chance: &mut Chance, sight: &Sight) -> Option<ControllerId> {
+fn controller(rng: &mut Rng, sight: &Sight) -> Option<ControllerId> {
     match sight.leader {
-        Some(leader) if chance.percent(50) => Some(leader),
-        Some(_) | None => chance.pick(&sight.controllers).copied(),
+        Some(leader) if rng.percent(50) => Some(leader),
+        Some(_) | None => rng.pick(&sight.controllers).copied(),
     }
 }
 
 /// Six times in ten a host that matters right now, where there is one.
-fn host(chance: &mut Chance, sight: &Sight) -> Option<HostId> {
+fn host(rng: &mut Rng, sight: &Sight) -> Option<HostId> {
     let matter: Vec<&HostId> = sight.fenced.iter().chain(&sight.targets).collect();
-    match chance.percent(60).then(|| chance.pick(&matter)).flatten() {
+    match rng.percent(60).then(|| rng.pick(&matter)).flatten() {
         Some(host) => Some((*host).clone()),
-        None => chance.pick(&sight.hosts).cloned(),
+        None => rng.pick(&sight.hosts).cloned(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the court sees. Worlds write it down, and nothing else is evidence.
+//! Observations: the facts that worlds record, and the checkers' only input.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,7 +28,7 @@ pub struct Observation {
 pub enum Seen {
     /// The run begins. First in every history.
     Opened {
-        /// What the run is called: a seed or a story.
+        /// What the run is called: a seed or a scenario.
         run: String,
         /// The settings that the cluster was given.
         settings: Settings,
@@ -69,7 +69,7 @@ pub enum Seen {
     Applied {
         controller: ControllerId,
         index: LogIndex,
-        /// A hash of what the entry says: replicas whose entries differ are convicted by contents, not by ids.
+        /// A hash of what the entry says: replicas whose entries differ are detected by contents, not by ids.
         content: u64,
         /// What it changed.
         events: Vec<Event>,
@@ -92,7 +92,7 @@ pub enum Seen {
     Healed,
     /// The run ends.
     Closed,
-    /// The run was convicted. Last in a history that is written: not everything that convicts is a public fact.
+    /// The run was detected. Last in a history that is written: not everything that detects is a public fact.
     Convicted { promise: String, why: String },
 }
 

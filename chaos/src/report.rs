@@ -1,4 +1,4 @@
-//! A run as one page: what it came to, its timeline drawn, and the plain log below.
+//! HTML report of a run: its result, its timeline and its log.
 //!
 //! The page is one file that asks for nothing else, works without scripts, and shows whatever names and words a run
 //! has as text.

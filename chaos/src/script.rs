@@ -1,4 +1,4 @@
-//! Scripts: which fault happens when. A story is a script that somebody wrote; a run of the nemesis leaves one behind.
+//! Scripts: which fault happens when. A scenario is a script that somebody wrote; a run of the nemesis leaves one behind.
 
 mod cast;
 
@@ -121,7 +121,7 @@ fn action(text: &str) -> Result<Action, Wrong> {
     Ok(Action { at, fault: words.parse().map_err(Wrong::Fault)? })
 }
 
-/// How a story ends, and when.
+/// How a scenario ends, and when.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
     /// Everything is mended, and all must become well within the bound of L1 and L2.
@@ -142,8 +142,8 @@ impl Ending {
 impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Heal(at) => write!(f, "{} heal", crate::fault::Time(*at)),
-            Self::End(at) => write!(f, "{} end", crate::fault::Time(*at)),
+            Self::Heal(at) => write!(f, "{} heal", Time(*at)),
+            Self::End(at) => write!(f, "{} end", Time(*at)),
         }
     }
 }

@@ -6,12 +6,12 @@ use std::fmt;
 use quorumfence_machine::{Millis, Platform, Rules, Segment, Settings};
 use serde::{Deserialize, Serialize};
 
-use crate::chance::Chance;
+use crate::rng::Rng;
 
-/// Memory of a host for instances, unless the story says otherwise.
+/// Memory of a host for instances, unless the scenario says otherwise.
 pub const MEMORY_MIB: u64 = 4096;
 
-/// Memory of an instance, unless the story says otherwise.
+/// Memory of an instance, unless the scenario says otherwise.
 pub const INSTANCE_MEMORY_MIB: u64 = 64;
 
 /// What kind of libvirt guests the hosts have.
@@ -94,13 +94,13 @@ pub struct Lifecycle {
 impl Lifecycle {
     /// Three seeds in four have one. Half of those keep the short wait of their profile, under which most fences happen.
     pub fn of(seed: u64) -> Option<Self> {
-        let mut chance = Chance::new(seed, "lifecycle");
-        let check_interval = match chance.below(4) {
+        let mut rng = Rng::new(seed, "lifecycle");
+        let check_interval = match rng.below(4) {
             0 => Some(Segment::default().check_interval),
-            1 => Some(chance.time(Millis(3300), Millis(10_000))),
+            1 => Some(rng.time(Millis(3300), Millis(10_000))),
             _ => None,
         };
-        chance.percent(75).then(|| Self { check_interval, storage_ping: chance.percent(50) })
+        rng.percent(75).then(|| Self { check_interval, storage_ping: rng.percent(50) })
     }
 }
 
@@ -246,39 +246,39 @@ pub struct Plan {
 impl Plan {
     /// Returns the plan of a seed.
     pub fn of(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, "swarm");
-        let controllers = if chance.percent(20) { 5 } else { 3 };
-        let hosts = u8::try_from(chance.between(3, 8)).unwrap_or(8);
-        let mut clocks = Chance::new(seed, "clocks of hosts");
+        let mut rng = Rng::new(seed, "swarm");
+        let controllers = if rng.percent(20) { 5 } else { 3 };
+        let hosts = u8::try_from(rng.between(3, 8)).unwrap_or(8);
+        let mut clocks = Rng::new(seed, "clocks of hosts");
         let mut shape = Shape {
             controllers,
             hosts,
-            instances_per_host: u8::try_from(chance.between(1, 2)).unwrap_or(2),
+            instances_per_host: u8::try_from(rng.between(1, 2)).unwrap_or(2),
             room_for: None,
-            ping: Chance::new(seed, "ping").percent(30),
+            ping: Rng::new(seed, "ping").percent(30),
             nova: false,
             defined: false,
             monitors: false,
             lifecycle: None,
-            profile: if chance.percent(60) { Profile::Fast } else { Profile::Default },
-            drift: (0..controllers).map(|_| drift(&mut chance)).collect(),
+            profile: if rng.percent(60) { Profile::Fast } else { Profile::Default },
+            drift: (0..controllers).map(|_| drift(&mut rng)).collect(),
             host_drift: (0..hosts).map(|_| drift(&mut clocks)).collect(),
-            snapshot_after: *chance.pick(&[40, 100, 400]).unwrap_or(&100),
-            crowded: Chance::new(seed, "crowd").percent(30),
-            one_stays_off: chance.percent(40),
+            snapshot_after: *rng.pick(&[40, 100, 400]).unwrap_or(&100),
+            crowded: Rng::new(seed, "crowd").percent(30),
+            one_stays_off: rng.percent(40),
             leader_is_blind: false,
             outage: None,
-            workload: workload(&mut Chance::new(seed, "workload")),
+            workload: workload(&mut Rng::new(seed, "workload")),
         };
-        let mut kinds: Vec<Kind> = Kind::ALL.into_iter().filter(|_| chance.percent(55)).collect();
+        let mut kinds: Vec<Kind> = Kind::ALL.into_iter().filter(|_| rng.percent(55)).collect();
         // Without a host that fails there is nothing to fence, and nothing to break.
         if !kinds.contains(&Kind::Hosts) && !kinds.contains(&Kind::Cuts) {
             kinds.push(Kind::Hosts);
         }
-        let pause = chance.time(Millis(1000), Millis(3500));
-        shape.leader_is_blind = chance.percent(50);
-        shape.outage = chance.percent(40).then(|| outage(&mut chance));
-        let mut room = Chance::new(seed, "room");
+        let pause = rng.time(Millis(1000), Millis(3500));
+        shape.leader_is_blind = rng.percent(50);
+        shape.outage = rng.percent(40).then(|| outage(&mut rng));
+        let mut room = Rng::new(seed, "room");
         let spare = u8::from(room.percent(60));
         shape.room_for = room.percent(30).then(|| shape.instances_per_host + spare);
         Self { shape, kinds, pause, chaos: CHAOS }
@@ -326,26 +326,26 @@ impl Plan {
     }
 }
 
-fn workload(chance: &mut Chance) -> Workload {
+fn workload(rng: &mut Rng) -> Workload {
     Workload {
-        clients: chance.between(2, 4),
-        write_percent: *chance.pick(&[20, 50, 80]).unwrap_or(&50),
-        pause_max: chance.time(Millis(1500), Millis(6000)),
+        clients: rng.between(2, 4),
+        write_percent: *rng.pick(&[20, 50, 80]).unwrap_or(&50),
+        pause_max: rng.time(Millis(1500), Millis(6000)),
     }
 }
 
 /// About as long as the silence that condemns, or longer than an agent needs to call again.
-fn outage(chance: &mut Chance) -> Outage {
-    if chance.percent(50) {
-        Outage::OneHost(chance.time(Millis(200), Millis(5000)))
+fn outage(rng: &mut Rng) -> Outage {
+    if rng.percent(50) {
+        Outage::OneHost(rng.time(Millis(200), Millis(5000)))
     } else {
-        Outage::EveryHost(chance.time(Millis(500), Millis(12_000)))
+        Outage::EveryHost(rng.time(Millis(500), Millis(12_000)))
     }
 }
 
 /// Most clocks are right; some are off by up to 2 %.
-fn drift(chance: &mut Chance) -> i32 {
-    if chance.percent(70) { 0 } else { i32::try_from(chance.between(0, 40_000)).unwrap_or(0) - 20_000 }
+fn drift(rng: &mut Rng) -> i32 {
+    if rng.percent(70) { 0 } else { i32::try_from(rng.between(0, 40_000)).unwrap_or(0) - 20_000 }
 }
 
 impl Shape {

@@ -1,4 +1,4 @@
-//! The court: every promise hears every observation, and the first breach ends the trial.
+//! Checker of a run: gives every observation to every promise, and stops at the first violation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,6 +8,9 @@ use quorumfence_machine::{Event, Millis, Version};
 use crate::invariants::{self, Promise, QuorumOnly};
 use crate::liveness::{self, Fenced};
 use crate::observation::{Observation, Seen};
+
+#[doc(hidden)]
+pub use self::Checker as Court;
 
 /// A promise that was broken.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,21 +25,21 @@ pub struct Broken {
 
 /// All promises, and the first breach of any.
 #[derive(Debug)]
-pub struct Court {
+pub struct Checker {
     promises: Vec<Box<dyn Promise>>,
     first: Option<Broken>,
     /// The cluster was founded at the newest version, which no event says.
     is_founded_upgraded: bool,
 }
 
-impl Default for Court {
+impl Default for Checker {
     fn default() -> Self {
         Self::with(QuorumOnly::default(), Fenced::default())
     }
 }
 
-impl Court {
-    /// Returns the court of a run on a real machine, which may be too busy to let a host be heard or fenced in time.
+impl Checker {
+    /// Returns the checker of a run on a real machine, which may be too busy to let a host be heard or fenced in time.
     pub fn on_a_real_machine() -> Self {
         Self { is_founded_upgraded: true, ..Self::with(QuorumOnly::on_a_real_machine(), Fenced::on_a_real_machine()) }
     }
@@ -94,38 +97,38 @@ impl fmt::Display for Broken {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::Story;
+    use crate::invariants::sample::Scenario;
 
-    fn double_run() -> Story {
-        Story::new().started(1, "a", None).at(1500).started(1, "b", None)
+    fn double_run() -> Scenario {
+        Scenario::new().started(1, "a", None).at(1500).started(1, "b", None)
     }
 
     #[test]
     fn the_first_breach_is_never_forgotten() {
-        let mut court = Court::default();
-        let story = double_run().at(2000).sent(1, "a").ended(1, "a");
-        let heard: Vec<Option<Broken>> = story.observations.iter().map(|seen| court.see(seen)).collect();
-        let breach = court.broken().cloned().unwrap();
+        let mut checker = Checker::default();
+        let scenario = double_run().at(2000).sent(1, "a").ended(1, "a");
+        let heard: Vec<Option<Broken>> = scenario.observations.iter().map(|seen| checker.see(seen)).collect();
+        let breach = checker.broken().cloned().unwrap();
         assert_eq!((breach.promise, breach.at), ("S1", Millis(1500)));
         assert_eq!(heard, [None, None, Some(breach.clone()), Some(breach.clone()), Some(breach)]);
-        assert_eq!(court.judged()["S4"], 0, "nothing is judged after a breach");
+        assert_eq!(checker.judged()["S4"], 0, "nothing is judged after a breach");
     }
 
     #[test]
     fn a_breach_says_which_promise_when_and_why() {
-        let mut court = Court::default();
-        let story = double_run();
-        let breach = story.observations.iter().find_map(|seen| court.see(seen)).unwrap().to_string();
+        let mut checker = Checker::default();
+        let scenario = double_run();
+        let breach = scenario.observations.iter().find_map(|seen| checker.see(seen)).unwrap().to_string();
         assert!(breach.starts_with("S1 is broken at 1.500 s: "), "{breach}");
         assert!(breach.contains("on a") && breach.contains("on b"), "{breach}");
     }
 
     #[test]
     fn every_promise_has_its_own_id_and_one_that_saw_nothing_is_visible() {
-        let mut court = Court::default();
-        let story = Story::new().started(1, "a", None);
-        assert!(story.observations.iter().all(|seen| court.see(seen).is_none()));
-        let judged = court.judged();
+        let mut checker = Checker::default();
+        let scenario = Scenario::new().started(1, "a", None);
+        assert!(scenario.observations.iter().all(|seen| checker.see(seen).is_none()));
+        let judged = checker.judged();
         let ids: Vec<&str> = judged.keys().copied().collect();
         assert_eq!(ids, ["L1", "L2", "L3", "L4", "S1", "S10", "S11", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9"]);
         assert_eq!((judged["S1"], judged["S8"]), (1, 0));

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorumfence_chaos::observation::Seen;
+use quorumfence_chaos::scenario::{self, Scenario};
 use quorumfence_chaos::script::Script;
-use quorumfence_chaos::story::{self, Story};
 use quorumfence_chaos::world::hosts::log::{runs, two_writers};
 use quorumfence_chaos::world::hosts::{Run, Staged, play, records, tell, unable};
 use quorumfence_drivers::secret::Secret;
@@ -17,7 +17,7 @@ use quorumfence_machine::Millis;
 use quorumfence_node_demo::hosts::{GuestSpec, Host, Options, Rig};
 
 /// Guests boot in seconds where the processor is free.
-const PATIENCE: Duration = Duration::from_secs(240);
+const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// A run that wrote so often was alive for seconds.
 const RECORDS: usize = 10;
@@ -43,13 +43,13 @@ fn wait_for_runs(log: &Path, count: usize) -> Vec<usize> {
         if written.iter().filter(|records| **records >= RECORDS).count() == count {
             return written;
         }
-        assert!(began.elapsed() < PATIENCE, "{count} runs did not write {RECORDS} records each: {written:?}");
+        assert!(began.elapsed() < TIMEOUT, "{count} runs did not write {RECORDS} records each: {written:?}");
         std::thread::park_timeout(Duration::from_millis(200));
     }
 }
 
 #[test]
-fn a_guest_that_runs_on_two_hosts_is_convicted_by_its_log_and_one_that_moved_is_not() {
+fn a_guest_that_runs_on_two_hosts_is_detected_by_its_log_and_one_that_moved_is_not() {
     let directory = tempfile::tempdir().unwrap();
     let options = Options { hosts: 2, bmc_user: "admin".into(), bmc_password: Secret::new("s3cret") };
     let rig = Rig::create(directory.path(), &options).unwrap_or_else(|error| panic!("{error}"));
@@ -118,16 +118,16 @@ fn scenarios() -> PathBuf {
 }
 
 #[test]
-fn a_score_of_stories_can_be_played_on_hosts() {
-    let stories = story::all(&scenarios()).unwrap();
-    let able = stories.iter().filter(|story| unable(story).is_none()).count();
-    assert!(able >= 20, "{able} of {}", stories.len());
+fn a_score_of_scenarios_can_be_played_on_hosts() {
+    let scenarios = scenario::all(&scenarios()).unwrap();
+    let able = scenarios.iter().filter(|scenario| unable(scenario).is_none()).count();
+    assert!(able >= 20, "{able} of {}", scenarios.len());
 }
 
 #[test]
-fn a_story_is_told_by_hosts_in_its_order() {
-    let story = Story::read(&scenarios().join("fencing/cut-off-host-is-powered-off-first")).unwrap();
-    let Staged { ended, log, disorder } = tell(&story, None).unwrap_or_else(|error| panic!("{error:#}"));
+fn a_scenario_is_told_by_hosts_in_its_order() {
+    let scenario = Scenario::read(&scenarios().join("fencing/cut-off-host-is-powered-off-first")).unwrap();
+    let Staged { ended, log, disorder } = tell(&scenario, None).unwrap_or_else(|error| panic!("{error:#}"));
     assert_eq!((ended.broken, ended.doubt, disorder), (None, None, None), "{log}");
     assert!(ended.logs["vm2"].len() >= 2, "vm2 ran on host2, and elsewhere after it: {:?}", ended.logs);
     for promise in ["S1", "S2", "S5", "L1", "L2", "L3"] {

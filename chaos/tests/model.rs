@@ -1,6 +1,6 @@
 //! The model: the whole protocol holds in every state within bounds, and no guard can be taken away unnoticed.
 //!
-//! The stories in `scenarios/model` are what happens without each guard. `QUORUMFENCE_BLESS=1` writes them anew.
+//! The scenarios in `scenarios/model` are what happens without each guard. `QUORUMFENCE_BLESS=1` writes them anew.
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
@@ -8,7 +8,7 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use quorumfence_chaos::model::*;
-use quorumfence_chaos::story::Story;
+use quorumfence_chaos::scenario::Scenario;
 
 const WHOLE: Bounds = Bounds {
     controllers: 2,
@@ -27,8 +27,8 @@ const FENCED: Bounds = Bounds { beginning: Beginning::FirstFenced, ..WHOLE };
 fn holds(bounds: Bounds, goals: &[&str]) {
     let checked = check(bounds, None, Until::Exhausted);
     println!("{bounds}: {} states, {} with repeats, depth {}", checked.unique, checked.total, checked.depth);
-    if let Some((name, story)) = checked.shortest() {
-        panic!("{bounds}: {name}\n{story}");
+    if let Some((name, scenario)) = checked.shortest() {
+        panic!("{bounds}: {name}\n{scenario}");
     }
     let missing: Vec<&&str> = goals.iter().filter(|goal| !checked.reached.contains_key(**goal)).collect();
     assert!(missing.is_empty(), "{bounds}: out of reach: {missing:?}");
@@ -89,14 +89,14 @@ fn every_guard_is_missed() {
 }
 
 #[test]
-fn every_guard_has_a_story_that_a_world_plays() {
+fn every_guard_has_a_scenario_that_a_world_plays() {
     for guard in Guard::ALL {
-        Story::read(&folder().join("..").join(guard.story())).unwrap_or_else(|error| panic!("{guard}: {error}"));
+        Scenario::read(&folder().join("..").join(guard.scenario())).unwrap_or_else(|error| panic!("{guard}: {error}"));
     }
 }
 
 #[test]
-fn no_story_is_left_over() {
+fn no_scenario_is_left_over() {
     let files = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let files: Vec<String> = files.collect();
     let left: Vec<&String> =
@@ -122,12 +122,12 @@ fn compared(name: &str, told: &str) -> Result<(), String> {
 /// Tells what happens without a guard, or panics when nothing does.
 fn without(guard: Guard) -> String {
     let bounds = guard.bounds();
-    let (rule, place, story) = (guard.rule(), guard.place(), guard.story());
-    let mut text = format!("without: {rule}\nguard:   {place}\nstory:   {story}\nworld:   {bounds}\n");
+    let (rule, place, scenario) = (guard.rule(), guard.place(), guard.scenario());
+    let mut text = format!("without: {rule}\nguard:   {place}\nstory:   {scenario}\nworld:   {bounds}\n");
     if let Some(goal) = guard.goal() {
         let whole = check(bounds, None, Until::Exhausted);
         let lifted = check(bounds, Some(guard), Until::Exhausted);
-        let story = whole.reached.get(goal).unwrap_or_else(|| panic!("{guard}: '{goal}' is never reached"));
+        let scenario = whole.reached.get(goal).unwrap_or_else(|| panic!("{guard}: '{goal}' is never reached"));
         assert!(!lifted.reached.contains_key(goal), "{guard}: '{goal}' is reached without it");
         assert_eq!(lifted.shortest(), None, "{guard}");
         writeln!(
@@ -136,11 +136,11 @@ fn without(guard: Guard) -> String {
             lifted.unique
         )
         .unwrap();
-        write!(text, "{story}").unwrap();
+        write!(text, "{scenario}").unwrap();
         return text;
     }
     let checked = check(bounds, Some(guard), Until::Broken);
-    let (name, story) = checked.shortest().unwrap_or_else(|| panic!("{guard} is not missed in {bounds}"));
-    write!(text, "broken:  {name}\n\n{story}").unwrap();
+    let (name, scenario) = checked.shortest().unwrap_or_else(|| panic!("{guard} is not missed in {bounds}"));
+    write!(text, "broken:  {name}\n\n{scenario}").unwrap();
     text
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use quorumfence_chaos::mutants::{self, Mutant, Trial};
 
-/// The promises of the court, and the four ways to break a run without one.
+/// The promises of the checker, and the four ways to break a run without one.
 const PROMISES: [&str; 19] = [
     "S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4", "state", "panic",
     "process", "story",
@@ -17,7 +17,7 @@ fn place() -> PathBuf {
 }
 
 #[test]
-fn every_bug_says_why_it_is_one_and_what_should_convict_it() {
+fn every_bug_says_why_it_is_one_and_what_should_detect_it() {
     let mutants = mutants::read(&place()).unwrap();
     assert!(mutants.len() >= 25, "{} bugs", mutants.len());
     for mutant in mutants {

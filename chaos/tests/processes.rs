@@ -1,4 +1,4 @@
-//! Real processes under every kind of fault that their world can do: the promises hold, and a lie is convicted.
+//! Real processes under every kind of fault that their world can do: the promises hold, and a lie is detected.
 //!
 //! Needs root, and the `quorumfence` program beside `quorumfence-chaos`.
 
@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorumfence_chaos::fault::Fault;
+use quorumfence_chaos::scenario;
 use quorumfence_chaos::script::Script;
-use quorumfence_chaos::story;
 use quorumfence_chaos::world::processes::{never, supports, unable};
 use quorumfence_raft::Failpoint;
 use serde_json::Value;
@@ -211,7 +211,7 @@ fn the_other_faults_and_every_stall_point_keep_every_promise() {
 }
 
 #[test]
-fn a_bmc_that_says_off_of_a_running_host_is_convicted() {
+fn a_bmc_that_says_off_of_a_running_host_is_detected() {
     let script = "0s operator confirm-dead host1\n1s isolate host host2\n";
     let (code, report) = play(script, "20", &["--lie", "host2"]);
     assert_eq!(code, Some(1), "{report:#}");
@@ -222,7 +222,7 @@ fn a_bmc_that_says_off_of_a_running_host_is_convicted() {
 }
 
 #[test]
-fn an_agent_that_crashes_once_is_convicted_although_it_is_started_again() {
+fn an_agent_that_crashes_once_is_detected_although_it_is_started_again() {
     let place = tempfile::tempdir().unwrap();
     let program = place.path().join("crashing");
     let real = quorumfence_chaos::world::hosts::program().unwrap();
@@ -246,8 +246,9 @@ fn what_this_world_cannot_do_is_an_error_that_names_it() {
     let (code, _, err) = chaos(place.path(), &run);
     assert_eq!(code, Some(2), "{err}");
     assert!(err.contains("'1s controller 1 snapshot' cannot be done to processes: no verb of the product"), "{err}");
-    let story = scenarios().join("fencing/second-level-when-the-bmc-is-gone");
-    let (code, _, err) = chaos(place.path(), &["run", "--world", "processes", "--story", story.to_str().unwrap()]);
+    let scenario = scenarios().join("fencing/second-level-when-the-bmc-is-gone");
+    let (code, _, err) =
+        chaos(place.path(), &["run", "--world", "processes", "--scenario", scenario.to_str().unwrap()]);
     assert_eq!(code, Some(2), "{err}");
     assert!(err.contains("host2: the product has no driver for power outlets"), "{err}");
 }
@@ -257,39 +258,40 @@ fn scenarios() -> PathBuf {
 }
 
 #[test]
-fn most_stories_can_be_played_against_processes() {
-    let stories = story::all(&scenarios()).unwrap();
-    // No process here is an OpenStack Nova; `node/tests/nova` has a real one. Those stories are refused for that and nothing else.
-    let (novas, stories): (Vec<_>, Vec<_>) =
-        stories.into_iter().partition(|story| story.scene.segment.platform.is_nova());
-    for story in &novas {
-        assert_eq!(unable(story).as_deref(), Some("the instances of this world are libvirt's"), "{}", story.name);
+fn most_scenarios_can_be_played_against_processes() {
+    let scenarios = scenario::all(&scenarios()).unwrap();
+    // No process here is an OpenStack Nova; `node/tests/nova` has a real one. Those scenarios are refused for that and nothing else.
+    let (novas, scenarios): (Vec<_>, Vec<_>) =
+        scenarios.into_iter().partition(|scenario| scenario.scene.segment.platform.is_nova());
+    for scenario in &novas {
+        assert_eq!(unable(scenario).as_deref(), Some("the instances of this world are libvirt's"), "{}", scenario.name);
     }
     // Nor is one a libvirtd with a start guard; `node/tests/guests` has real ones. The lifecycle of hosts needs that too,
     // and pings and slow boots. No other topic may come to need it.
-    let (defined, stories): (Vec<_>, Vec<_>) =
-        stories.into_iter().partition(|story| story.name.starts_with("guests/") || story.name.starts_with("hosts/"));
-    let is_for_defined_guests = |story| unable(story).as_deref() == Some("its guests are defined");
-    assert!(defined.iter().all(is_for_defined_guests) && !stories.iter().any(is_for_defined_guests));
-    let able = stories.iter().filter(|story| unable(story).is_none()).count();
-    assert!(10 * able >= 9 * stories.len(), "{able} of {}", stories.len());
+    let (defined, scenarios): (Vec<_>, Vec<_>) = scenarios
+        .into_iter()
+        .partition(|scenario| scenario.name.starts_with("guests/") || scenario.name.starts_with("hosts/"));
+    let is_for_defined_guests = |scenario| unable(scenario).as_deref() == Some("its guests are defined");
+    assert!(defined.iter().all(is_for_defined_guests) && !scenarios.iter().any(is_for_defined_guests));
+    let able = scenarios.iter().filter(|scenario| unable(scenario).is_none()).count();
+    assert!(10 * able >= 9 * scenarios.len(), "{able} of {}", scenarios.len());
 }
 
 /// All at once: they mostly wait.
 #[test]
-fn short_stories_are_told_by_processes_in_their_order() {
+fn short_scenarios_are_told_by_processes_in_their_order() {
     let place = tempfile::tempdir().unwrap();
     let tell = |name| {
-        let story = scenarios().join(name);
+        let scenario = scenarios().join(name);
         let (code, out, err) =
-            chaos(place.path(), &["run", "--world", "processes", "--story", story.to_str().unwrap()]);
+            chaos(place.path(), &["run", "--world", "processes", "--scenario", scenario.to_str().unwrap()]);
         assert_eq!(code, Some(0), "{name}: {out} {err}");
     };
-    let stories = [
+    let scenarios = [
         "fencing/cut-off-host-is-powered-off-first",
         "admission/nobody-enrolled-it",
         "time/the-wall-clock-jumps",
         "recovery/room-for-one-of-two",
     ];
-    std::thread::scope(|scope| stories.map(|name| scope.spawn(move || tell(name))).map(|told| told.join().unwrap()));
+    std::thread::scope(|scope| scenarios.map(|name| scope.spawn(move || tell(name))).map(|told| told.join().unwrap()));
 }

@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use quorumfence_chaos::history::History;
 use quorumfence_chaos::observation::{Cause, Observation, Seen};
 use quorumfence_chaos::report::{Summary, page};
-use quorumfence_chaos::verdict::{Broken, Court};
+use quorumfence_chaos::verdict::{Broken, Checker};
 use quorumfence_machine::{BootId, ControllerId, Event, HostId, InstanceId, LogIndex, Millis, Segment, Settings};
 
 /// A word that would be code if anybody believed it.
@@ -50,8 +50,8 @@ fn double_run(word: &str) -> Vec<Observation> {
 }
 
 fn drawn(run: &str, observations: &[Observation]) -> String {
-    let mut court = Court::default();
-    let broken = observations.iter().find_map(|observation| court.see(observation));
+    let mut checker = Checker::default();
+    let broken = observations.iter().find_map(|observation| checker.see(observation));
     let summary = Summary { run: run.into(), broken, again: Some(run.into()), ..Summary::default() };
     page(&summary, observations)
 }

@@ -182,10 +182,10 @@ fn a_case_that_is_none_is_an_error_and_no_verdict() {
 fn an_argument_that_a_run_would_not_heed_is_refused() {
     for (words, why) in [
         ("run --seed 1 --script faults", "--script is for seeds of processes and of hosts"),
-        ("run --world hosts --story told --script faults", "--script is for seeds of processes and of hosts"),
+        ("run --world hosts --scenario told --script faults", "--script is for seeds of processes and of hosts"),
         ("run --seed 1 --lie host1", "--lie is for seeds of processes"),
         ("run --world hosts --seed 1 --lie host1", "--lie is for seeds of processes"),
-        ("run --world processes --story told --lie host1", "--lie is for seeds of processes"),
+        ("run --world processes --scenario told --lie host1", "--lie is for seeds of processes"),
     ] {
         let (held, said) = chaos(&words.split(' ').collect::<Vec<_>>());
         assert!(!held && said.starts_with(&format!("error: {why}")), "{words}: {said}");

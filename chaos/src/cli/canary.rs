@@ -1,4 +1,4 @@
-//! `quorumfence-chaos canary`: one run in which the world is guilty.
+//! `quorumfence-chaos canary`: one run with lying hardware.
 
 use std::process::ExitCode;
 
@@ -17,7 +17,7 @@ pub(crate) struct Args {
     seed: u64,
 }
 
-/// Prints the report as `run --json` does. Exit code 0 when the court was awake, 2 when it was not.
+/// Prints the report as `run --json` does. Exit code 0 when the checker was awake, 2 when it was not.
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     case::watch_panics();
     let run = args.guilt.run(args.seed);

@@ -8,8 +8,8 @@ use std::time::Instant;
 
 use anyhow::Context;
 use quorumfence_chaos::observation::{Observation, Seen};
+use quorumfence_chaos::scenario::{Played, Scenario};
 use quorumfence_chaos::script::Script;
-use quorumfence_chaos::story::{Played, Story};
 use quorumfence_chaos::verdict::Broken;
 use quorumfence_chaos::world::sim::{Ended, Run, play};
 use serde::{Deserialize, Serialize};
@@ -130,14 +130,14 @@ impl Report {
         self.promise.as_deref() == Some(LOST)
     }
 
-    /// Returns the report of a story: what is told otherwise than it is written counts as broken.
-    pub(crate) fn of_story(story: &Story, played: &Played) -> Self {
+    /// Returns the report of a scenario: what is told otherwise than it is written counts as broken.
+    pub(crate) fn of_scenario(scenario: &Scenario, played: &Played) -> Self {
         let broken = played.broken.as_ref().map(|broken| (broken.promise, broken.to_string()));
         // Where they part is enough for a line; `stories` shows both.
-        let parts = || Some(story.difference(played)?.lines().next()?.to_string());
+        let parts = || Some(scenario.difference(played)?.lines().next()?.to_string());
         let (promise, broken) = broken.or_else(|| Some(("story", parts()?))).unzip();
         let promise = promise.map(String::from);
-        Self { broken, promise, cpu_ms: cpu_ms(), ..Self::blank(story.scene.seed) }
+        Self { broken, promise, cpu_ms: cpu_ms(), ..Self::blank(scenario.scene.seed) }
     }
 
     fn blank(seed: u64) -> Self {

@@ -1,4 +1,4 @@
-//! A run in a process of its own: one that aborts, hangs or leaks harms no other.
+//! Child processes for runs, so that one that aborts, hangs or leaks harms no other.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,9 @@ use super::case::{self, Report};
 use super::making::{Making, readable};
 
 /// A run that takes this long hangs: a hundred times the usual.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Tries at making a sweep's first failure smaller: about two minutes, which is less than [`PATIENCE`].
+/// Tries at making a sweep's first failure smaller: about two minutes, which is less than [`TIMEOUT`].
 const TRIES_MAX: &str = "100";
 
 /// What is run.
@@ -48,9 +48,9 @@ impl Child {
         self.tell(run.seed, &["replay", "--json", readable(path)?])
     }
 
-    /// Plays the story of a directory.
-    pub(crate) fn story(&self, place: &Path) -> anyhow::Result<Report> {
-        self.tell(0, &["run", "--json", "--story", readable(place)?])
+    /// Plays the scenario of a directory.
+    pub(crate) fn scenario(&self, place: &Path) -> anyhow::Result<Report> {
+        self.tell(0, &["run", "--json", "--scenario", readable(place)?])
     }
 
     /// Plays one canary.
@@ -69,7 +69,7 @@ impl Child {
     /// Returns what the process reported. One that says nothing has broken the promise to end in order.
     fn tell(&self, seed: u64, arguments: &[&str]) -> anyhow::Result<Report> {
         let Some((status, text)) = self.ended(&format!("seed {seed}"), arguments)? else {
-            return Ok(Report::lost(seed, format!("the process did not end within {PATIENCE:?}")));
+            return Ok(Report::lost(seed, format!("the process did not end within {TIMEOUT:?}")));
         };
         let lost = |_| Report::lost(seed, format!("the process ended with {status} and printed {text:?}"));
         Ok(serde_json::from_str(&text).unwrap_or_else(lost))
@@ -89,7 +89,7 @@ impl Child {
             // Who gave up waiting does not want it any more.
             drop(sender.send(read.map(|_| text)));
         });
-        let Ok(text) = said.recv_timeout(PATIENCE) else {
+        let Ok(text) = said.recv_timeout(TIMEOUT) else {
             child.kill().and_then(|()| child.wait()).with_context(|| format!("{what} hangs and does not end"))?;
             return Ok(None);
         };

@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use anyhow::Context;
 use quorumfence_chaos::history::History;
 use quorumfence_chaos::nemesis::Nemesis;
+use quorumfence_chaos::scenario::Scenario;
 use quorumfence_chaos::script::Script;
-use quorumfence_chaos::story::Story;
 use quorumfence_chaos::swarm::Kind;
 use quorumfence_chaos::world::hosts::{self, Ended, GUESTS, KINDS_LEFT_OUT, Logs, Run, Staged, play};
 use serde::Serialize;
@@ -73,10 +73,10 @@ pub(crate) fn run(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Plays a story, and prints its timeline and how it differs from what is written.
-pub(crate) fn story(args: &run::Args, path: &Path) -> anyhow::Result<ExitCode> {
-    let story = Story::read(path)?;
-    let Staged { ended, log, disorder } = hosts::tell(&story, args.program.as_deref())?;
+/// Plays a scenario, and prints its timeline and how it differs from what is written.
+pub(crate) fn scenario(args: &run::Args, path: &Path) -> anyhow::Result<ExitCode> {
+    let scenario = Scenario::read(path)?;
+    let Staged { ended, log, disorder } = hosts::tell(&scenario, args.program.as_deref())?;
     if args.trace {
         ended.history.iter().try_for_each(|observation| say(&format!("{observation}\n")))?;
     } else {
@@ -92,7 +92,7 @@ pub(crate) fn story(args: &run::Args, path: &Path) -> anyhow::Result<ExitCode> {
         (None, None, Some(disorder)) => (1, disorder.clone()),
         (None, None, None) => (0, "every promise held, and the events are in the expected order\n".into()),
     };
-    say(&format!("{}: {verdict}", story.name))?;
+    say(&format!("{}: {verdict}", scenario.name))?;
     Ok(ExitCode::from(code))
 }
 

@@ -1,4 +1,4 @@
-//! What a seed makes of a simulated run, for every verb that plays seeds.
+//! Seed options, shared by every command that runs simulated seeds.
 
 use std::path::{Path, PathBuf};
 

@@ -52,7 +52,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     say(&format!("{} states, {} with repeats, depth {}\n", checked.unique, checked.total, checked.depth))?;
     for goal in GOALS {
         match checked.reached.get(goal) {
-            Some(story) => say(&format!("reached in {:>2} steps: {goal}\n", story.steps))?,
+            Some(scenario) => say(&format!("reached in {:>2} steps: {goal}\n", scenario.steps))?,
             None => say(&format!("not reached:         {goal}\n"))?,
         }
     }
@@ -61,8 +61,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
 
 /// Returns 1 when something is broken, or a goal that a missing guard leads to is out of reach.
 fn tell(without: Option<Guard>, checked: &Checked) -> anyhow::Result<ExitCode> {
-    if let Some((name, story)) = checked.shortest() {
-        say(&format!("broken: {name}\n{story}"))?;
+    if let Some((name, scenario)) = checked.shortest() {
+        say(&format!("broken: {name}\n{scenario}"))?;
         return Ok(ExitCode::from(1));
     }
     let out_of_reach = without.and_then(Guard::goal).filter(|goal| !checked.reached.contains_key(goal));

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 
 use anyhow::{Context, ensure};
-use quorumfence_chaos::mutants::{self, Conviction, Mutant, Trial};
+use quorumfence_chaos::mutants::{self, Detection, Mutant, Trial};
 
 use super::case::Report;
 use super::child::Child;
@@ -57,24 +57,24 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         Some(program) => program.clone(),
         None => tree::build(&source)?,
     };
-    let court = Court { program, around: vec![source.join("chaos/mutants"), source.join("chaos/seeds")] };
+    let checker = Checker { program, around: vec![source.join("chaos/mutants"), source.join("chaos/seeds")] };
     for around in [false, true] {
-        let sleeping = court.child(None, around);
+        let sleeping = checker.child(None, around);
         for seed in args.from..args.from.saturating_add(args.clean) {
             holds(&sleeping.seed(seed)?, &sleeping)?;
         }
     }
     say(&format!("no mutant enabled: {0} seeds pass, and {0} around cases\n", args.clean))?;
-    let convictions = campaign(args, &court, &chosen)?;
+    let detections = campaign(args, &checker, &chosen)?;
     if args.write_table {
         let path = source.join("chaos/README.md");
         let readme = fs::read_to_string(&path).with_context(|| format!("{} cannot be read", path.display()))?;
-        let readme = mutants::with_table(&readme, &mutants::table(&all, &convictions))?;
+        let readme = mutants::with_table(&readme, &mutants::table(&all, &detections))?;
         fs::write(&path, readme).with_context(|| format!("{} cannot be written", path.display()))?;
     }
     let by = |is_it: fn(&Trial) -> bool| {
-        let is_convicted = |mutant: &&Mutant| convictions.iter().any(|conviction| conviction.name == mutant.name);
-        chosen.iter().filter(is_convicted).filter(|mutant| is_it(&mutant.trial)).count()
+        let has_violation = |mutant: &&Mutant| detections.iter().any(|detection| detection.name == mutant.name);
+        chosen.iter().filter(has_violation).filter(|mutant| is_it(&mutant.trial)).count()
     };
     say(&format!(
         "{} by seeds, {} by their case or around it, {} by their case alone, {} by their scenario\n",
@@ -83,20 +83,20 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         by(|trial| matches!(trial, Trial::Case(_))),
         by(|trial| matches!(trial, Trial::Story(_))),
     ))?;
-    let cpu_ms: u64 = convictions.iter().map(|conviction| conviction.cpu_ms).sum();
-    say(&format!("{} of {} mutants detected, {} s of CPU time\n", convictions.len(), chosen.len(), cpu_ms / 1000))?;
-    Ok(ExitCode::from(u8::from(convictions.len() < chosen.len())))
+    let cpu_ms: u64 = detections.iter().map(|detection| detection.cpu_ms).sum();
+    say(&format!("{} of {} mutants detected, {} s of CPU time\n", detections.len(), chosen.len(), cpu_ms / 1000))?;
+    Ok(ExitCode::from(u8::from(detections.len() < chosen.len())))
 }
 
 /// What tries the bugs.
 #[derive(Debug)]
-struct Court {
+struct Checker {
     program: PathBuf,
     /// Where the cases of all bugs are, and of what broke once.
     around: Vec<PathBuf>,
 }
 
-impl Court {
+impl Checker {
     /// Returns who plays seeds while a bug is awake, or none.
     fn child(&self, planted: Option<&str>, around: bool) -> Child {
         let around = if around { self.around.clone() } else { Vec::new() };
@@ -113,18 +113,18 @@ fn holds(report: &Report, child: &Child) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Tries each bug until it is convicted or has escaped every seed. Returns the convictions by name.
-fn campaign(args: &Args, court: &Court, chosen: &[Mutant]) -> anyhow::Result<Vec<Conviction>> {
+/// Tries each bug until it is detected or has escaped every seed. Returns the violations by name.
+fn campaign(args: &Args, checker: &Checker, chosen: &[Mutant]) -> anyhow::Result<Vec<Detection>> {
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let jobs = args.jobs.map_or(cores, NonZeroUsize::get);
     let queue: Mutex<VecDeque<&Mutant>> = Mutex::new(chosen.iter().collect());
-    let convictions = Mutex::new(Vec::new());
+    let detections = Mutex::new(Vec::new());
     let next = || queue.lock().expect("no worker panics while it holds the queue").pop_front();
     let work = || -> anyhow::Result<()> {
         while let Some(mutant) = next() {
-            let found = convict(args, court, mutant)?;
+            let found = detect(args, checker, mutant)?;
             say(&told(args, mutant, found.as_ref()))?;
-            convictions.lock().expect("no worker panics while it holds the list").extend(found);
+            detections.lock().expect("no worker panics while it holds the list").extend(found);
         }
         Ok(())
     };
@@ -133,22 +133,22 @@ fn campaign(args: &Args, court: &Court, chosen: &[Mutant]) -> anyhow::Result<Vec
         let ended = workers.into_iter().map(|worker| worker.join().expect("a worker does not panic"));
         ended.collect::<anyhow::Result<()>>()
     })?;
-    let mut convictions = convictions.into_inner().expect("no worker panicked");
-    convictions.sort_by(|a: &Conviction, b| a.name.cmp(&b.name));
-    Ok(convictions)
+    let mut detections = detections.into_inner().expect("no worker panicked");
+    detections.sort_by(|a: &Detection, b| a.name.cmp(&b.name));
+    Ok(detections)
 }
 
-/// A bug is convicted by a promise that it breaks, in a run that holds while it sleeps.
-fn convict(args: &Args, court: &Court, mutant: &Mutant) -> anyhow::Result<Option<Conviction>> {
+/// A bug is detected by a promise that it breaks, in a run that holds while it sleeps.
+fn detect(args: &Args, checker: &Checker, mutant: &Mutant) -> anyhow::Result<Option<Detection>> {
     let Mutant { name, promises, trial, .. } = mutant;
     let around = matches!(trial, Trial::Around(_));
-    let (awake, asleep) = (court.child(Some(name), around), court.child(None, around));
+    let (awake, asleep) = (checker.child(Some(name), around), checker.child(None, around));
     let play = |child: &Child, seeds: u64| match trial {
         // Its own case comes first: the variations are drawn from all cases, so each new case reshuffles them.
         Trial::Around(case) if seeds == 0 => child.case(case),
         Trial::Seeds | Trial::Around(_) => child.seed(args.from + seeds - 1),
         Trial::Case(case) => child.case(case),
-        Trial::Story(place) => child.story(place),
+        Trial::Story(place) => child.scenario(place),
     };
     let tries = if matches!(trial, Trial::Seeds | Trial::Around(_)) { args.seeds } else { 1 };
     let mut cpu_ms = 0;
@@ -158,16 +158,16 @@ fn convict(args: &Args, court: &Court, mutant: &Mutant) -> anyhow::Result<Option
         let Some((promise, says)) = report.promise.zip(report.broken) else { continue };
         holds(&play(&asleep, seeds)?, &asleep)?;
         if promises.contains(&promise) {
-            return Ok(Some(Conviction { name: name.clone(), promise, seeds, cpu_ms, says }));
+            return Ok(Some(Detection { name: name.clone(), promise, seeds, cpu_ms, says }));
         }
         say(&format!("{name}: ignoring a violation of {promise}, which its patch does not list: {says}\n"))?;
     }
     Ok(None)
 }
 
-fn told(args: &Args, mutant: &Mutant, found: Option<&Conviction>) -> String {
+fn told(args: &Args, mutant: &Mutant, found: Option<&Detection>) -> String {
     let name = &mutant.name;
-    let Some(Conviction { promise, seeds, cpu_ms, says, .. }) = found else {
+    let Some(Detection { promise, seeds, cpu_ms, says, .. }) = found else {
         return format!("{name}: not detected; seeds: {}\n", mutant.trial.told(args.seeds));
     };
     let seeds = mutant.trial.told(*seeds);

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use quorumfence_chaos::scenario::Scenario;
+use quorumfence_chaos::scenario::Scene;
 use quorumfence_chaos::script::Script;
-use quorumfence_chaos::story::Scene;
-use quorumfence_chaos::story::Story;
 use quorumfence_chaos::world::processes::{self, Played, Staging, Wanted, enclosure};
 use quorumfence_chaos::world::sim::Run;
 
@@ -81,37 +81,37 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
     Ok(code(&report))
 }
 
-/// Plays a story, and prints its timeline and how it differs from what is written.
-pub(crate) fn story(args: &Args, path: &Path) -> anyhow::Result<ExitCode> {
-    let story = Story::read(path)?;
-    if let Some(why) = processes::unable(&story) {
-        anyhow::bail!("{} cannot run against processes: {why}", story.name);
+/// Plays a scenario, and prints its timeline and how it differs from what is written.
+pub(crate) fn scenario(args: &Args, path: &Path) -> anyhow::Result<ExitCode> {
+    let scenario = Scenario::read(path)?;
+    if let Some(why) = processes::unable(&scenario) {
+        anyhow::bail!("{} cannot run against processes: {why}", scenario.name);
     }
     if !enclosure::is_inside() {
         return enclosure::run_inside();
     }
     let program = program(args)?;
     let mut place = tempfile::Builder::new().prefix(PREFIX).tempdir().context("a directory for the scenario")?;
-    let staging = Staging { story: &story, place: place.path().into(), program: &program };
+    let staging = Staging { story: &scenario, place: place.path().into(), program: &program };
     let runtime = processes::runtime()?;
     let told = runtime.block_on(processes::tell(&staging));
     runtime.shutdown_background();
     place.disable_cleanup(true);
     let told = told.with_context(|| {
-        format!("{}: the run is inconclusive; the files are in {}", story.name, place.path().display())
+        format!("{}: the run is inconclusive; the files are in {}", scenario.name, place.path().display())
     })?;
-    let log = story.log(&told, told.broken.as_ref());
+    let log = scenario.log(&told, told.broken.as_ref());
     if args.trace {
         told.history.iter().try_for_each(|observation| say(&format!("{observation}\n")))?;
     } else {
         say(&log)?;
     }
-    let difference = story.disorder(&log);
+    let difference = scenario.disorder(&log);
     match (&told.broken, &difference) {
-        (Some(broken), _) => say(&format!("{}: {broken}\n", story.name))?,
-        (None, Some(difference)) => say(&format!("{}: {difference}", story.name))?,
+        (Some(broken), _) => say(&format!("{}: {broken}\n", scenario.name))?,
+        (None, Some(difference)) => say(&format!("{}: {difference}", scenario.name))?,
         (None, None) => {
-            say(&format!("{}: every promise held, and the events are in the expected order\n", story.name))?
+            say(&format!("{}: every promise held, and the events are in the expected order\n", scenario.name))?
         }
     }
     let is_kept = told.broken.is_none() && difference.is_none();

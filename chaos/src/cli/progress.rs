@@ -1,4 +1,4 @@
-//! How far a sweep is, for a person who waits: drawn on standard error, and only when that is a terminal.
+//! Progress bar of a sweep, drawn on standard error if that is a terminal.
 
 use std::time::Duration;
 

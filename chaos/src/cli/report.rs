@@ -9,7 +9,7 @@ use anyhow::Context;
 use quorumfence_chaos::history::History;
 use quorumfence_chaos::observation::{Observation, Seen};
 use quorumfence_chaos::report::{Summary, page};
-use quorumfence_chaos::verdict::Court;
+use quorumfence_chaos::verdict::Checker;
 
 use super::{case, say};
 
@@ -52,14 +52,14 @@ fn of_case(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
 fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
     let file = std::fs::File::open(path).with_context(|| format!("{} cannot be read", path.display()))?;
     let mut history = History::read(BufReader::new(file)).with_context(|| path.display().to_string())?;
-    let conviction = history.take_conviction();
+    let violation = history.take_violation();
     let History { observations } = history;
-    let mut court = Court::on_a_real_machine();
+    let mut checker = Checker::on_a_real_machine();
     for observation in &observations {
-        drop(court.see(observation));
+        drop(checker.see(observation));
     }
     let judged: BTreeMap<String, u64> =
-        court.judged().into_iter().map(|(promise, times)| (promise.into(), times)).collect();
+        checker.judged().into_iter().map(|(promise, times)| (promise.into(), times)).collect();
     let run = observations.iter().find_map(|observation| match &observation.seen {
         Seen::Opened { run, .. } => Some(run.clone()),
         Seen::Memory { .. }
@@ -89,5 +89,5 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::Convicted { .. } => None,
     });
     let run = run.unwrap_or_else(|| path.display().to_string());
-    Ok((Summary { run, broken: conviction.or_else(|| court.broken().cloned()), judged, again: None }, observations))
+    Ok((Summary { run, broken: violation.or_else(|| checker.broken().cloned()), judged, again: None }, observations))
 }

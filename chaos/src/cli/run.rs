@@ -12,17 +12,17 @@ use quorumfence_machine::{HostId, Millis};
 
 use super::case::{self, Report};
 use super::making::Making;
-use super::{against, hosts, processes, say, stories};
+use super::{against, hosts, processes, say, scenarios};
 
 /// Arguments of `run`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// The seed.
-    #[arg(long, required_unless_present_any = ["story", "against"])]
+    #[arg(long, required_unless_present_any = ["scenario", "against"])]
     pub(crate) seed: Option<u64>,
     /// Runs the scenario in this directory, and prints its log.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["seed", "history", "against"])]
-    story: Option<PathBuf>,
+    #[arg(long, alias = "story", value_name = "DIR", conflicts_with_all = ["seed", "history", "against"])]
+    scenario: Option<PathBuf>,
     /// Where the cluster runs.
     #[arg(long, value_enum, default_value_t = World::Sim)]
     pub(crate) world: World,
@@ -81,7 +81,7 @@ pub(crate) enum World {
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
-    let world_of_seed = (args.story.is_none() && args.against.against.is_none()).then_some(args.world);
+    let world_of_seed = (args.scenario.is_none() && args.against.against.is_none()).then_some(args.world);
     let is_simulated_seed = world_of_seed == Some(World::Sim);
     ensure!(is_simulated_seed || !args.making.needs_the_simulation(), "--nova and --around are for simulated seeds");
     ensure!(
@@ -92,16 +92,16 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     if let Some(address) = &args.against.against {
         return against::run(&args.against, address, args.seed.unwrap_or(1), args.history.as_deref());
     }
-    let seed = match (&args.story, args.seed) {
+    let seed = match (&args.scenario, args.seed) {
         (Some(place), _) => match args.world {
-            World::Sim if args.json => return stories::report(place),
-            World::Processes | World::Hosts if args.json => anyhow::bail!("--json with --story needs --world sim"),
-            World::Sim => return stories::play(place, args.trace, args.journal.as_deref()),
-            World::Processes => return processes::story(args, place),
-            World::Hosts => return hosts::story(args, place),
+            World::Sim if args.json => return scenarios::report(place),
+            World::Processes | World::Hosts if args.json => anyhow::bail!("--json with --scenario needs --world sim"),
+            World::Sim => return scenarios::play(place, args.trace, args.journal.as_deref()),
+            World::Processes => return processes::scenario(args, place),
+            World::Hosts => return hosts::scenario(args, place),
         },
         (None, Some(seed)) => seed,
-        (None, None) => anyhow::bail!("--seed or --story is required"),
+        (None, None) => anyhow::bail!("--seed or --scenario is required"),
     };
     match args.world {
         World::Sim => {}

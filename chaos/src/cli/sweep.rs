@@ -170,7 +170,7 @@ impl Args {
     }
 }
 
-/// Plays the canaries of this batch. Returns what is wrong with the court, if it sleeps.
+/// Plays the canaries of this batch. Returns what is wrong with the checker, if it sleeps.
 fn canaries(args: &Args, child: &Child) -> anyhow::Result<Vec<String>> {
     let mut complaints = Vec::new();
     for guilt in Guilt::ALL {

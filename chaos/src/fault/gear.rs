@@ -1,4 +1,4 @@
-//! What a host can be fenced with, in the words of scripts and of a story's `cluster.toml`.
+//! Fencing devices, as scripts and a scenario's `cluster.toml` name them.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! From the words of a script to faults.
+//! Parser of the faults in a script.
 
 use std::str::FromStr;
 
@@ -6,8 +6,8 @@ use quorumfence_machine::{ControllerId, HostId, Millis};
 use quorumfence_raft::Failpoint;
 
 use super::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, Hands, HostAction, HostBlow, HostDeed, HypervisorTrouble,
-    Kept, Levels, Member, NovaTrouble, Place, PolicyDeed, Weather, Which,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, HostAction, HostBlow, HostDeed, HypervisorTrouble,
+    Impairment, Kept, Levels, Member, NovaTrouble, OperatorAction, Place, PolicyDeed, Which,
 };
 
 /// A text that is no fault.
@@ -41,7 +41,7 @@ fn read(words: &mut Words<'_>) -> Result<Fault, String> {
         "isolate" => place(words).map(Fault::Isolate),
         "reject" => place(words).map(Fault::Reject),
         "rejoin" => place(words).map(Fault::Rejoin),
-        "weather" => weather(words).map(Fault::Weather),
+        "weather" => impairment(words).map(Fault::Weather),
         "host" => {
             let host = host(words)?;
             match words.take_all(HostAction::read) {
@@ -55,7 +55,7 @@ fn read(words: &mut Words<'_>) -> Result<Fault, String> {
         "bmc" => Ok(Fault::Bmc(host(words)?, bmc_trouble(words)?)),
         "hypervisor" => Ok(Fault::Hypervisor(host(words)?, hypervisor_trouble(words)?)),
         "nova" => nova_trouble(words).map(Fault::Nova),
-        "instance" => Ok(Fault::Instance(words.next("an instance")?.into(), hands(words)?)),
+        "instance" => Ok(Fault::Instance(words.next("an instance")?.into(), operator_action(words)?)),
         "operator" => deed(words).map(Fault::Operator),
         "member" => member(words).map(Fault::Member),
         "explain" => host(words).map(Fault::Explain),
@@ -196,7 +196,7 @@ fn line(words: &mut Words<'_>) -> Result<(Place, Place), String> {
     Ok((from, place(words)?))
 }
 
-fn weather(words: &mut Words<'_>) -> Result<Weather, String> {
+fn impairment(words: &mut Words<'_>) -> Result<Impairment, String> {
     let mut percent = |name: &str| {
         words.expect(name)?;
         let word = words.next("a percentage")?;
@@ -205,7 +205,7 @@ fn weather(words: &mut Words<'_>) -> Result<Weather, String> {
     };
     let (loss_percent, duplicate_percent) = (percent("loss")?, percent("duplicate")?);
     words.expect("delay")?;
-    Ok(Weather { loss_percent, duplicate_percent, delay_max: time(words)? })
+    Ok(Impairment { loss_percent, duplicate_percent, delay_max: time(words)? })
 }
 
 fn switch_reboot(words: &mut Words<'_>) -> Result<Fault, String> {
@@ -287,15 +287,15 @@ fn nova_trouble(words: &mut Words<'_>) -> Result<NovaTrouble, String> {
     }
 }
 
-fn hands(words: &mut Words<'_>) -> Result<Hands, String> {
+fn operator_action(words: &mut Words<'_>) -> Result<OperatorAction, String> {
     match words.next("what happens to the instance")? {
-        "end" => Ok(Hands::End),
-        "start" => host(words).map(Hands::Start),
-        "migrate" => host(words).map(Hands::Migrate),
-        "move" => host(words).map(Hands::Move),
+        "end" => Ok(OperatorAction::End),
+        "start" => host(words).map(OperatorAction::Start),
+        "migrate" => host(words).map(OperatorAction::Migrate),
+        "move" => host(words).map(OperatorAction::Move),
         other => {
             let step = GuestStep::ALL.into_iter().find(|step| step.word() == other);
-            step.map(Hands::Defined).ok_or_else(|| format!("'{other}' happens to no instance"))
+            step.map(OperatorAction::Defined).ok_or_else(|| format!("'{other}' happens to no instance"))
         }
     }
 }

@@ -1,10 +1,10 @@
-//! What of a script counts as a fault.
+//! Fault counts of a script.
 
 use quorumfence_machine::Millis;
 
 use super::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, Hands, HostAction, HostBlow, HypervisorTrouble, Member,
-    NovaTrouble, PolicyDeed, Weather,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, HostAction, HostBlow, HypervisorTrouble, Impairment, Member,
+    NovaTrouble, OperatorAction, PolicyDeed,
 };
 
 impl Fault {
@@ -26,7 +26,7 @@ impl Fault {
                 | Self::Disk(_, DiskTrouble::Works)
                 | Self::Join { .. }
                 | Self::Rejoin(_)
-                | Self::Weather(Weather { loss_percent: 0, duplicate_percent: 0, delay_max: Millis::ZERO })
+                | Self::Weather(Impairment { loss_percent: 0, duplicate_percent: 0, delay_max: Millis::ZERO })
                 | Self::Host(_, HostBlow::PowerOn)
                 | Self::Bmc(_, BmcTrouble::Works)
                 | Self::Hypervisor(_, HypervisorTrouble::Works)
@@ -37,7 +37,7 @@ impl Fault {
                     _,
                     HostAction::StartAgent | HostAction::StorageUp | HostAction::ServiceWorks | HostAction::MountWorks
                 )
-                | Self::Instance(_, Hands::Defined(GuestStep::Recover))
+                | Self::Instance(_, OperatorAction::Defined(GuestStep::Recover))
                 | Self::Probes { sendable: true, .. }
                 | Self::Operator(Deed::Policy(PolicyDeed::SegmentOn | PolicyDeed::LocationOn))
                 | Self::Heal

@@ -1,12 +1,12 @@
-//! From faults to the words of a script.
+//! Formatting of faults as lines of a script.
 
 use std::fmt;
 
 use quorumfence_machine::Millis;
 
 use super::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, Hands, HostBlow, HypervisorTrouble, Kept, Member, NovaTrouble, Place,
-    Which,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Kept, Member, NovaTrouble, OperatorAction,
+    Place, Which,
 };
 
 impl fmt::Display for Fault {
@@ -20,12 +20,12 @@ impl fmt::Display for Fault {
             Self::Isolate(place) => write!(f, "isolate {place}"),
             Self::Reject(place) => write!(f, "reject {place}"),
             Self::Rejoin(place) => write!(f, "rejoin {place}"),
-            Self::Weather(weather) => write!(
+            Self::Weather(impairment) => write!(
                 f,
                 "weather loss {}% duplicate {}% delay {}",
-                weather.loss_percent,
-                weather.duplicate_percent,
-                Time(weather.delay_max)
+                impairment.loss_percent,
+                impairment.duplicate_percent,
+                Time(impairment.delay_max)
             ),
             Self::Host(host, blow) => write!(f, "host {host} {blow}"),
             Self::Lifecycle(host, action) => write!(f, "host {host} {action}"),
@@ -41,7 +41,7 @@ impl fmt::Display for Fault {
             Self::Bmc(host, trouble) => write!(f, "bmc {host} {trouble}"),
             Self::Hypervisor(host, trouble) => write!(f, "hypervisor {host} {trouble}"),
             Self::Nova(trouble) => write!(f, "nova {trouble}"),
-            Self::Instance(name, hands) => write!(f, "instance {name} {hands}"),
+            Self::Instance(name, operator_action) => write!(f, "instance {name} {operator_action}"),
             Self::Operator(deed) => write!(f, "operator {deed}"),
             Self::Member(Member::Add) => f.write_str("member add"),
             Self::Member(Member::Demote(id)) => write!(f, "member demote {}", id.0),
@@ -178,7 +178,7 @@ impl fmt::Display for NovaTrouble {
     }
 }
 
-impl fmt::Display for Hands {
+impl fmt::Display for OperatorAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Defined(step) => f.write_str(step.word()),

@@ -174,7 +174,7 @@ impl AcknowledgedStays {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{EntryCopy, Story, acquits, convicts};
+    use crate::invariants::sample::{EntryCopy, Scenario, assert_holds, assert_violation};
     use crate::observation::Stop;
 
     fn says(text: &str) -> Vec<Event> {
@@ -189,14 +189,14 @@ mod tests {
         Answer::Written(LogIndex(index))
     }
 
-    fn running(story: Story, by: u64, applied: u64) -> Story {
-        story.seen(Seen::Running { controller: ControllerId(by), applied: LogIndex(applied) })
+    fn running(scenario: Scenario, by: u64, applied: u64) -> Scenario {
+        scenario.seen(Seen::Running { controller: ControllerId(by), applied: LogIndex(applied) })
     }
 
     /// Write 1 is acknowledged at entry 5, which controllers 1 and 2 have; controller 3 has entry 4.
-    fn acknowledged() -> Story {
+    fn acknowledged() -> Scenario {
         let by = |by, index| EntryCopy { by, index, content: index };
-        Story::new()
+        Scenario::new()
             .called(1, write("oats"))
             .entry(4, vec![])
             .entry(5, says("oats"))
@@ -206,74 +206,83 @@ mod tests {
             .answered(1, written(5))
     }
 
-    fn the_end(story: Story) -> Story {
-        story.at(20_000).seen(Seen::Healed).at(40_000).seen(Seen::Closed)
+    fn the_end(scenario: Scenario) -> Scenario {
+        scenario.at(20_000).seen(Seen::Healed).at(40_000).seen(Seen::Closed)
     }
 
     #[test]
     fn an_acknowledged_change_stands_in_the_log() {
-        let story = Story::new().called(1, write("oats"));
-        let other = story.clone().entry(5, says("rye"));
-        convicts::<AcknowledgedStays>(&other.clone().answered(1, written(5)), "no event up to there carries it");
+        let scenario = Scenario::new().called(1, write("oats"));
+        let other = scenario.clone().entry(5, says("rye"));
+        assert_violation::<AcknowledgedStays>(
+            &other.clone().answered(1, written(5)),
+            "no event up to there carries it",
+        );
         let later = other.entry(6, says("oats"));
-        convicts::<AcknowledgedStays>(&later.clone().answered(1, written(5)), "acknowledged at #5 and stands at #6");
-        acquits::<AcknowledgedStays>(&later.clone().answered(1, written(6)));
-        acquits::<AcknowledgedStays>(&later.entry(7, vec![]).answered(1, written(7)));
+        assert_violation::<AcknowledgedStays>(
+            &later.clone().answered(1, written(5)),
+            "acknowledged at #5 and stands at #6",
+        );
+        assert_holds::<AcknowledgedStays>(&later.clone().answered(1, written(6)));
+        assert_holds::<AcknowledgedStays>(&later.entry(7, vec![]).answered(1, written(7)));
     }
 
     #[test]
     fn an_acknowledged_entry_is_applied_by_the_end() {
-        let early = Story::new().called(1, write("oats")).entry(4, vec![]).answered(1, written(5));
-        convicts::<AcknowledgedStays>(&early.clone().seen(Seen::Closed), "nobody ever applied that entry");
-        convicts::<AcknowledgedStays>(&early.clone().entry(5, vec![]), "no event up to there carries it");
-        acquits::<AcknowledgedStays>(&early.entry(5, says("oats")).seen(Seen::Closed));
+        let early = Scenario::new().called(1, write("oats")).entry(4, vec![]).answered(1, written(5));
+        assert_violation::<AcknowledgedStays>(&early.clone().seen(Seen::Closed), "nobody ever applied that entry");
+        assert_violation::<AcknowledgedStays>(&early.clone().entry(5, vec![]), "no event up to there carries it");
+        assert_holds::<AcknowledgedStays>(&early.entry(5, says("oats")).seen(Seen::Closed));
     }
 
     #[test]
     fn an_acknowledged_entry_never_says_anything_else() {
         let other = EntryCopy { by: 3, index: 5, content: 99 };
-        convicts::<AcknowledgedStays>(&acknowledged().applied(other, vec![]), "controller-3 applies something else");
+        assert_violation::<AcknowledgedStays>(
+            &acknowledged().applied(other, vec![]),
+            "controller-3 applies something else",
+        );
         let unasked = EntryCopy { by: 3, index: 4, content: 99 };
-        acquits::<AcknowledgedStays>(&acknowledged().applied(unasked, vec![]));
+        assert_holds::<AcknowledgedStays>(&acknowledged().applied(unasked, vec![]));
     }
 
     #[test]
     fn every_running_voter_has_it_at_the_end() {
         let why = "#5 was acknowledged, and controller-3 ends with #4 applied";
-        convicts::<AcknowledgedStays>(&the_end(acknowledged()), why);
+        assert_violation::<AcknowledgedStays>(&the_end(acknowledged()), why);
         let restarted = running(acknowledged().at(2000), 1, 4);
-        convicts::<AcknowledgedStays>(&the_end(restarted), "controller-1 ends with #4 applied");
+        assert_violation::<AcknowledgedStays>(&the_end(restarted), "controller-1 ends with #4 applied");
         let third = EntryCopy { by: 3, index: 5, content: 5 };
-        acquits::<AcknowledgedStays>(&the_end(acknowledged().applied(third, says("oats"))));
+        assert_holds::<AcknowledgedStays>(&the_end(acknowledged().applied(third, says("oats"))));
         let installed = Seen::Installed { controller: ControllerId(3), index: LogIndex(5) };
-        acquits::<AcknowledgedStays>(&the_end(acknowledged().seen(installed)));
+        assert_holds::<AcknowledgedStays>(&the_end(acknowledged().seen(installed)));
     }
 
     #[test]
     fn who_does_not_run_or_vote_or_has_had_no_time_need_not_have_it() {
         let stopped = Seen::Stopped { controller: ControllerId(3), why: Stop::PowerCut };
-        acquits::<AcknowledgedStays>(&the_end(acknowledged().seen(stopped)));
+        assert_holds::<AcknowledgedStays>(&the_end(acknowledged().seen(stopped)));
         let voters = vec![ControllerId(1), ControllerId(2)];
-        acquits::<AcknowledgedStays>(&the_end(acknowledged().entry(6, vec![Event::VotersChanged { voters }])));
+        assert_holds::<AcknowledgedStays>(&the_end(acknowledged().entry(6, vec![Event::VotersChanged { voters }])));
         let restarted = running(acknowledged().at(20_000).seen(Seen::Healed).at(36_000), 3, 4);
-        acquits::<AcknowledgedStays>(&restarted.at(40_000).seen(Seen::Closed));
-        acquits::<AcknowledgedStays>(&acknowledged().at(40_000).seen(Seen::Closed));
+        assert_holds::<AcknowledgedStays>(&restarted.at(40_000).seen(Seen::Closed));
+        assert_holds::<AcknowledgedStays>(&acknowledged().at(40_000).seen(Seen::Closed));
     }
 
     #[test]
     fn a_write_that_was_refused_changed_nothing() {
-        let refused = |story: Story| story.answered(1, Answer::Refused("it exists".into()));
-        let story = Story::new().called(1, write("oats"));
-        let done = refused(story.clone().entry(5, says("oats")));
-        convicts::<AcknowledgedStays>(&done, "\"oats\" was refused (it exists), and #5 carries it");
-        let later = refused(story.clone()).entry(5, says("oats"));
-        convicts::<AcknowledgedStays>(&later, "\"oats\" was refused, and #5 carries it");
-        acquits::<AcknowledgedStays>(&refused(story).entry(5, says("rye")));
+        let refused = |scenario: Scenario| scenario.answered(1, Answer::Refused("it exists".into()));
+        let scenario = Scenario::new().called(1, write("oats"));
+        let done = refused(scenario.clone().entry(5, says("oats")));
+        assert_violation::<AcknowledgedStays>(&done, "\"oats\" was refused (it exists), and #5 carries it");
+        let later = refused(scenario.clone()).entry(5, says("oats"));
+        assert_violation::<AcknowledgedStays>(&later, "\"oats\" was refused, and #5 carries it");
+        assert_holds::<AcknowledgedStays>(&refused(scenario).entry(5, says("rye")));
     }
 
     #[test]
     fn a_write_that_failed_proves_nothing() {
-        let story = acknowledged().called(2, write("rye")).answered(2, Answer::Unknown("timeout".into()));
-        acquits::<AcknowledgedStays>(&story.called(3, write("corn")).answered(3, Answer::Refused("no".into())));
+        let scenario = acknowledged().called(2, write("rye")).answered(2, Answer::Unknown("timeout".into()));
+        assert_holds::<AcknowledgedStays>(&scenario.called(3, write("corn")).answered(3, Answer::Refused("no".into())));
     }
 }

@@ -1,4 +1,4 @@
-//! Who votes what about each host, rebuilt from the committed events alone.
+//! Votes about each host, rebuilt from the committed events alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 

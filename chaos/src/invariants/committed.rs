@@ -1,4 +1,4 @@
-//! Which entries are committed, as far as can be seen from outside.
+//! Committed entries, as far as they can be seen from outside.
 
 use quorumfence_machine::{Event, LogIndex, Millis, Proof, Token};
 

@@ -23,7 +23,7 @@ use super::committed::{Committed, Entry};
 use super::wrong_proof::WrongProofs;
 use crate::observation::{Observation, Seen};
 
-/// Judges S2 in its early forms: it does not wait for a second copy to run, but convicts the proof, the plan or the
+/// Judges S2 in its early forms: it does not wait for a second copy to run, but detects the proof, the plan or the
 /// start that would allow one.
 ///
 /// Hosts are on from the beginning, in a boot that nobody names; a `PowerOn` names each later one.
@@ -176,7 +176,7 @@ impl FenceFirst {
                 self.died.values_mut().filter(|(dead, _)| dead == host).for_each(|(_, proven)| *proven = true);
             }
         } else if let Event::HostRebooted { host, boot } = event {
-            // It moves nothing by itself, so a false one is not convicted. It is only no proof.
+            // It moves nothing by itself, so a false one is not detected. It is only no proof.
             let row = self.hosts.entry(host.clone()).or_default();
             if row.is_newer(*boot) {
                 self.is_proven_dead(host, entry.index);

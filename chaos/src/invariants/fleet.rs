@@ -1,4 +1,4 @@
-//! Where hosts and brakes stand, rebuilt from the committed events alone.
+//! States of hosts and safety limits, rebuilt from the committed events alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -51,7 +51,7 @@ impl Promise for FreshReads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{Story, acquits, convicts};
+    use crate::invariants::sample::{Scenario, assert_holds, assert_violation};
 
     fn written(index: u64) -> Answer {
         Answer::Written(LogIndex(index))
@@ -63,33 +63,33 @@ mod tests {
 
     #[test]
     fn a_read_that_misses_an_acknowledged_change_is_a_breach() {
-        let story = Story::new().answered(1, written(7)).answered(2, written(6)).called(3, Request::Read);
-        convicts::<FreshReads>(&story.clone().answered(3, read(6)), "saw up to #6; #7 was acknowledged");
-        acquits::<FreshReads>(&story.clone().answered(3, read(7)));
-        acquits::<FreshReads>(&story.answered(3, read(9)));
+        let scenario = Scenario::new().answered(1, written(7)).answered(2, written(6)).called(3, Request::Read);
+        assert_violation::<FreshReads>(&scenario.clone().answered(3, read(6)), "saw up to #6; #7 was acknowledged");
+        assert_holds::<FreshReads>(&scenario.clone().answered(3, read(7)));
+        assert_holds::<FreshReads>(&scenario.answered(3, read(9)));
     }
 
     #[test]
     fn what_is_acknowledged_during_a_read_need_not_be_seen() {
-        let story = Story::new().answered(1, written(5)).called(3, Request::Read).answered(2, written(7));
-        acquits::<FreshReads>(&story.clone().answered(3, read(5)));
-        convicts::<FreshReads>(&story.answered(3, read(4)), "saw up to #4; #5 was acknowledged");
+        let scenario = Scenario::new().answered(1, written(5)).called(3, Request::Read).answered(2, written(7));
+        assert_holds::<FreshReads>(&scenario.clone().answered(3, read(5)));
+        assert_violation::<FreshReads>(&scenario.answered(3, read(4)), "saw up to #4; #5 was acknowledged");
     }
 
     #[test]
     fn a_read_does_not_go_back_behind_one_that_was_answered() {
-        let first = Story::new().called(1, Request::Read);
+        let first = Scenario::new().called(1, Request::Read);
         let after = first.clone().answered(1, read(9)).called(2, Request::Read);
-        convicts::<FreshReads>(&after.clone().answered(2, read(8)), "saw up to #8; #9 was acknowledged");
-        acquits::<FreshReads>(&after.answered(2, read(9)));
+        assert_violation::<FreshReads>(&after.clone().answered(2, read(8)), "saw up to #8; #9 was acknowledged");
+        assert_holds::<FreshReads>(&after.answered(2, read(9)));
         let beside = first.called(2, Request::Read).answered(1, read(9)).answered(2, read(8));
-        acquits::<FreshReads>(&beside.called(3, Request::Read).answered(3, read(9)));
+        assert_holds::<FreshReads>(&beside.called(3, Request::Read).answered(3, read(9)));
     }
 
     #[test]
     fn a_read_without_an_answer_proves_nothing() {
-        let story = Story::new().answered(1, written(5)).called(3, Request::Read);
-        let unknown = story.answered(3, Answer::Unknown("timeout".into()));
-        acquits::<FreshReads>(&unknown.called(4, Request::Read).answered(4, read(5)));
+        let scenario = Scenario::new().answered(1, written(5)).called(3, Request::Read);
+        let unknown = scenario.answered(3, Answer::Unknown("timeout".into()));
+        assert_holds::<FreshReads>(&unknown.called(4, Request::Read).answered(4, read(5)));
     }
 }

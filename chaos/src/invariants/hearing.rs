@@ -1,4 +1,4 @@
-//! Whether anything kept a host from being heard when a majority condemned it.
+//! Causes of silence: whether anything kept a host from being heard when a majority declared it lost.
 //!
 //! Votes are the product's own words. What the world did to hosts, controllers and the network between them is not: a
 //! host that lives and was well is condemned for nothing (rule 21 in deploy/docs/safety.md). Judged only in a calm, so
@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorumfence_machine::{BootId, Event, HostId, Millis, Settings};
 
 use crate::fault::{
-    Blow, BmcTrouble, DiskTrouble, Fault, HostAction, HostBlow, HypervisorTrouble, Place, Weather, Which,
+    Blow, BmcTrouble, DiskTrouble, Fault, HostAction, HostBlow, HypervisorTrouble, Impairment, Place, Which,
 };
 use crate::observation::{HostFact, Observation, Seen};
 
-/// How long after the last disturbance nothing of it is left in any vote: several times the longest patience.
+/// How long after the last disturbance nothing of it is left in any vote: several times the longest timeout.
 const CALM: Millis = Millis(20_000);
 
 /// The wait for a host whose storage heartbeat has stopped too.
@@ -36,12 +36,12 @@ const GRACE: Millis = Millis(5000 / 100 * FAST_CLOCK_PERCENT);
 #[derive(Debug, Default)]
 pub(super) struct Hearing {
     pub(super) is_on_a_real_machine: bool,
-    hosts: BTreeMap<HostId, Seat>,
-    /// The segment's share of the patience.
+    hosts: BTreeMap<HostId, HostRecord>,
+    /// The segment's share of the timeout.
     threshold: Millis,
     /// How long a host is silent at least before it is condemned, from when it was cut off, by the least patient settings
     /// of the run: a host may be silent already when they change.
-    patience: Option<Millis>,
+    time_limit: Option<Millis>,
     /// What goes on and may keep anybody from being heard.
     troubles: BTreeSet<String>,
     /// When the last thing happened, or ends, that may keep anybody from being heard.
@@ -51,7 +51,7 @@ pub(super) struct Hearing {
 
 /// What is known of one host.
 #[derive(Debug, Default)]
-struct Seat {
+struct HostRecord {
     /// The boot that it runs, once its power was seen to change.
     boot: Option<Option<BootId>>,
     admitted: Option<BootId>,
@@ -84,12 +84,12 @@ impl Hearing {
         let at = observation.at;
         match &observation.seen {
             Seen::PowerOn { host, boot } => {
-                let seat = self.seat(host);
-                (seat.boot, seat.disturbed) = (Some(Some(*boot)), at);
+                let node = self.node(host);
+                (node.boot, node.disturbed) = (Some(Some(*boot)), at);
             }
             Seen::PowerOff { host, .. } => {
-                let seat = self.seat(host);
-                (seat.boot, seat.disturbed) = (Some(None), at);
+                let node = self.node(host);
+                (node.boot, node.disturbed) = (Some(None), at);
             }
             Seen::Fault { what } => match what.parse() {
                 Ok(fault) => self.fault(&fault, at),
@@ -98,20 +98,20 @@ impl Hearing {
             Seen::Stopped { .. } | Seen::Running { .. } | Seen::Installed { .. } | Seen::Healed => self.disturb(at),
             Seen::Opened { settings, segment, .. } => {
                 self.threshold = segment.check_interval.times(u64::from(segment.failure_threshold));
-                self.patience = Some(self.patience_of(settings));
+                self.time_limit = Some(self.time_limit_of(settings));
             }
             Seen::Host { host, fact: HostFact::AgentStarted } => {
-                let seat = self.seat(host);
-                if seat.troubles.contains("agent") {
-                    seat.turn("agent", true, at);
+                let node = self.node(host);
+                if node.troubles.contains("agent") {
+                    node.turn("agent", true, at);
                 }
             }
             Seen::Host { host, fact: HostFact::Booting | HostFact::StopAnnounced { .. } } => {
-                self.seat(host).turn("agent", false, at)
+                self.node(host).turn("agent", false, at)
             }
             Seen::Host { fact: HostFact::Monitored, .. } => {
                 self.threshold = self.threshold.min(STORAGE_THRESHOLD);
-                self.patience = self.patience.min(Some(self.patience_of(&Settings::default())));
+                self.time_limit = self.time_limit.min(Some(self.time_limit_of(&Settings::default())));
             }
             Seen::Host { .. }
             | Seen::Memory { .. }
@@ -140,13 +140,13 @@ impl Hearing {
     /// Says that a host was condemned although nothing kept it from being heard, or although nobody was heard.
     pub(super) fn take(&mut self, event: &Event, at: Millis) -> Result<(), String> {
         if let Event::HostAdmitted { host, boot } = event {
-            let seat = self.seat(host);
-            (seat.admitted, seat.disturbed) = (Some(*boot), at);
+            let node = self.node(host);
+            (node.admitted, node.disturbed) = (Some(*boot), at);
         } else if let Event::VotersChanged { .. } = event {
             self.disturb(at);
         } else if let Event::SettingsChanged { settings } = event {
-            let patience = settings.as_ref().map(|settings| self.patience_of(settings));
-            self.patience = self.patience.zip(patience).map(|(former, present)| former.min(present));
+            let time_limit = settings.as_ref().map(|settings| self.time_limit_of(settings));
+            self.time_limit = self.time_limit.zip(time_limit).map(|(former, present)| former.min(present));
         } else if let Event::HostLost { host, .. } = event {
             return self.lost(host, at);
         } else if let Event::HostRebooted { host, .. } = event {
@@ -157,10 +157,10 @@ impl Hearing {
 
     /// That a host rebooted is a fact of the hardware, however late it is told, and on any machine.
     fn rebooted(&mut self, host: &HostId) -> Result<(), String> {
-        let Some(seat) = self.hosts.get(host) else { return Ok(()) };
-        let Some(runs) = seat.boot else { return Ok(()) };
+        let Some(node) = self.hosts.get(host) else { return Ok(()) };
+        let Some(runs) = node.boot else { return Ok(()) };
         self.judged += 1;
-        if runs.is_some() && runs == seat.admitted {
+        if runs.is_some() && runs == node.admitted {
             return Err("although it runs the boot that it was admitted in".into());
         }
         Ok(())
@@ -168,19 +168,19 @@ impl Hearing {
 
     fn lost(&mut self, host: &HostId, at: Millis) -> Result<(), String> {
         let is_calm = !self.is_on_a_real_machine && self.troubles.is_empty() && self.disturbed + CALM <= at;
-        let Some(seat) = self.hosts.get(host).filter(|seat| is_calm && seat.is_well(at)) else { return Ok(()) };
+        let Some(node) = self.hosts.get(host).filter(|node| is_calm && node.is_well(at)) else { return Ok(()) };
         self.judged += 1;
-        let Some((cut, back)) = seat.cut else {
+        let Some((cut, back)) = node.cut else {
             return Err("although it lives and nothing kept it from being heard".into());
         };
-        if self.patience.is_some_and(|patience| at < cut + patience) {
+        if self.time_limit.is_some_and(|time_limit| at < cut + time_limit) {
             return Err(format!("although it lives and was cut off for {} only", at - cut));
         }
         if back.is_some_and(|back| back + CALM <= at) {
             return Err("although it lives and is back on the network for long".into());
         }
         // One that is back for a while shows that the controllers can hear, and excuses nobody who stays away.
-        let lost_with_it = |other: &&Seat| {
+        let lost_with_it = |other: &&HostRecord| {
             other.cut.is_some_and(|(since, back)| {
                 (since - cut).max(cut - since) <= TOGETHER && back.is_none_or(|back| at < back + GRACE)
             })
@@ -199,19 +199,19 @@ impl Hearing {
     fn fault(&mut self, fault: &Fault, at: Millis) {
         match fault {
             Fault::Isolate(Place::Host(host)) | Fault::Reject(Place::Host(host)) => {
-                let seat = self.seat(host);
-                if seat.cut.is_none_or(|(_, back)| back.is_some()) {
-                    seat.cut = Some((at, None));
+                let node = self.node(host);
+                if node.cut.is_none_or(|(_, back)| back.is_some()) {
+                    node.cut = Some((at, None));
                 }
             }
-            Fault::Rejoin(Place::Host(host)) => self.seat(host).is_back(at),
+            Fault::Rejoin(Place::Host(host)) => self.node(host).is_back(at),
             Fault::Isolate(place @ Place::Controller(_)) | Fault::Reject(place @ Place::Controller(_)) => {
                 self.troubles.insert(format!("isolate {place}"));
             }
             Fault::Rejoin(place @ Place::Controller(_)) => self.ends(&format!("isolate {place}"), at),
             Fault::Cut { from, to } => drop(self.troubles.insert(format!("{from} -> {to}"))),
             Fault::Join { from, to } => self.ends(&format!("{from} -> {to}"), at),
-            Fault::Weather(weather) if *weather == Weather::default() => self.ends("weather", at),
+            Fault::Weather(impairment) if *impairment == Impairment::default() => self.ends("weather", at),
             Fault::Weather(_) => drop(self.troubles.insert("weather".into())),
             Fault::Disk(id, DiskTrouble::Works) => self.ends(&format!("disk {id}"), at),
             Fault::Disk(id, _) => drop(self.troubles.insert(format!("disk {id}"))),
@@ -219,10 +219,10 @@ impl Hearing {
             Fault::Controller(_, Blow::Pause(time)) => self.disturb(at + *time),
             Fault::Controller(Which::One(id), Blow::Start) => self.ends(&format!("disk {id}"), at),
             Fault::Controller(..) | Fault::Member(_) => self.disturb(at),
-            Fault::Host(host, blow) => self.seat(host).suffer(*blow, at),
-            Fault::Bmc(host, trouble) => self.seat(host).turn("bmc", *trouble == BmcTrouble::Works, at),
+            Fault::Host(host, blow) => self.node(host).suffer(*blow, at),
+            Fault::Bmc(host, trouble) => self.node(host).turn("bmc", *trouble == BmcTrouble::Works, at),
             Fault::Hypervisor(host, trouble) => {
-                self.seat(host).turn("hypervisor", *trouble == HypervisorTrouble::Works, at);
+                self.node(host).turn("hypervisor", *trouble == HypervisorTrouble::Works, at);
             }
             Fault::Lifecycle(
                 host,
@@ -231,15 +231,15 @@ impl Hearing {
                 | HostAction::PlannedRestart
                 | HostAction::PlannedReboot
                 | HostAction::Shutdown,
-            ) => self.seat(host).turn("agent", false, at),
+            ) => self.node(host).turn("agent", false, at),
             // Controllers that are behind know it, and must not hold it against a host. A switch's ports are told one by one.
             Fault::Lifecycle(..) | Fault::LateListener(_) | Fault::Probes { .. } | Fault::SwitchReboot(..) => {}
             Fault::Heal => {
                 self.troubles.clear();
                 self.disturb(at);
-                for seat in self.hosts.values_mut() {
-                    seat.troubles.clear();
-                    seat.is_back(at);
+                for node in self.hosts.values_mut() {
+                    node.troubles.clear();
+                    node.is_back(at);
                 }
             }
             // Wall clocks decide nothing, and what people and tools do is not between a host and its controllers.
@@ -248,9 +248,9 @@ impl Hearing {
         }
     }
 
-    fn patience_of(&self, settings: &Settings) -> Millis {
-        let patience = self.threshold.max(settings.suspect_after) - settings.heartbeat_interval;
-        Millis(patience.0 / 100 * FAST_CLOCK_PERCENT)
+    fn time_limit_of(&self, settings: &Settings) -> Millis {
+        let time_limit = self.threshold.max(settings.suspect_after) - settings.heartbeat_interval;
+        Millis(time_limit.0 / 100 * FAST_CLOCK_PERCENT)
     }
 
     fn ends(&mut self, trouble: &str, at: Millis) {
@@ -262,12 +262,12 @@ impl Hearing {
         self.disturbed = self.disturbed.max(at);
     }
 
-    fn seat(&mut self, host: &HostId) -> &mut Seat {
+    fn node(&mut self, host: &HostId) -> &mut HostRecord {
         self.hosts.entry(host.clone()).or_default()
     }
 }
 
-impl Seat {
+impl HostRecord {
     /// Returns whether the host runs the boot that was admitted, undisturbed for long but for its network.
     fn is_well(&self, at: Millis) -> bool {
         let runs = self.admitted.is_some() && self.boot.is_none_or(|boot| boot == self.admitted);
@@ -310,24 +310,24 @@ mod tests {
     use quorumfence_machine::{ControllerId, Verdict};
 
     use super::*;
-    use crate::invariants::sample::{Story, acquits, admitted, boot, convicts, host, lost, rebooted};
+    use crate::invariants::sample::{Scenario, admitted, assert_holds, assert_violation, boot, host, lost, rebooted};
     use crate::invariants::{Promise, QuorumOnly};
     use crate::observation::Cause;
 
     const HOSTS: [(&str, u8); 3] = [("a", 1), ("b", 2), ("c", 3)];
 
-    fn fault(story: Story, what: &str) -> Story {
-        story.seen(Seen::Fault { what: what.into() })
+    fn fault(scenario: Scenario, what: &str) -> Scenario {
+        scenario.seen(Seen::Fault { what: what.into() })
     }
 
     /// Three hosts are up, and it is calm at 30 s.
-    fn calm() -> Story {
+    fn calm() -> Scenario {
         let admissions = HOSTS.iter().map(|(name, number)| admitted(name, *number)).collect();
         opened().entry(3, vec![voters()]).entry(4, alive()).entry(5, admissions).at(30_000)
     }
 
-    fn opened() -> Story {
-        Story::opened(
+    fn opened() -> Scenario {
+        Scenario::opened(
             Settings::default(),
             quorumfence_machine::Segment { check_interval: Millis(1000), ..Default::default() },
         )
@@ -346,38 +346,38 @@ mod tests {
     }
 
     /// All condemn host a, and it is lost.
-    fn loses_a(story: Story) -> Story {
-        story.entry(8, votes("a", Verdict::Unreachable)).entry(9, vec![lost("a")])
+    fn loses_a(scenario: Scenario) -> Scenario {
+        scenario.entry(8, votes("a", Verdict::Unreachable)).entry(9, vec![lost("a")])
     }
 
     #[test]
     fn a_host_that_runs_its_admitted_boot_has_not_rebooted() {
-        let back = |story: Story| story.power_off("a", Cause::Outside).power_on("a", 5);
+        let back = |scenario: Scenario| scenario.power_off("a", Cause::Outside).power_on("a", 5);
         let heard = votes("a", Verdict::Alive { boot: boot(5) });
         let again = back(calm()).entry(8, vec![rebooted("a", 5)]).entry(9, heard).entry(10, vec![admitted("a", 5)]);
-        acquits::<QuorumOnly>(&again);
+        assert_holds::<QuorumOnly>(&again);
         let late = again.at(60_000).entry(11, vec![rebooted("a", 4)]);
-        convicts::<QuorumOnly>(&late, "although it runs the boot that it was admitted in");
-        acquits::<QuorumOnly>(&calm().power_off("a", Cause::Outside).entry(8, vec![rebooted("a", 5)]));
+        assert_violation::<QuorumOnly>(&late, "although it runs the boot that it was admitted in");
+        assert_holds::<QuorumOnly>(&calm().power_off("a", Cause::Outside).entry(8, vec![rebooted("a", 5)]));
     }
 
     #[test]
     fn a_host_that_was_well_is_not_lost() {
-        convicts::<QuorumOnly>(&loses_a(calm()), "it lives and nothing kept it from being heard");
+        assert_violation::<QuorumOnly>(&loses_a(calm()), "it lives and nothing kept it from being heard");
         let frozen = fault(calm(), "host a freeze 5s").at(34_000);
-        acquits::<QuorumOnly>(&loses_a(frozen.clone()));
-        convicts::<QuorumOnly>(&loses_a(frozen.at(56_000)), "nothing kept it from being heard");
-        acquits::<QuorumOnly>(&loses_a(calm().power_off("a", Cause::Outside).at(33_000)));
-        acquits::<QuorumOnly>(&loses_a(calm().power_on("a", 9).at(60_000)));
+        assert_holds::<QuorumOnly>(&loses_a(frozen.clone()));
+        assert_violation::<QuorumOnly>(&loses_a(frozen.at(56_000)), "nothing kept it from being heard");
+        assert_holds::<QuorumOnly>(&loses_a(calm().power_off("a", Cause::Outside).at(33_000)));
+        assert_holds::<QuorumOnly>(&loses_a(calm().power_on("a", 9).at(60_000)));
     }
 
     #[test]
     fn a_host_that_was_cut_off_alone_is_lost() {
         let alone = fault(calm(), "isolate host a").at(33_000);
-        acquits::<QuorumOnly>(&loses_a(alone.clone()));
-        acquits::<QuorumOnly>(&loses_a(fault(alone.clone(), "rejoin host a").at(34_000)));
+        assert_holds::<QuorumOnly>(&loses_a(alone.clone()));
+        assert_holds::<QuorumOnly>(&loses_a(fault(alone.clone(), "rejoin host a").at(34_000)));
         let later = fault(alone, "isolate host b").at(35_000);
-        acquits::<QuorumOnly>(&loses_a(later));
+        assert_holds::<QuorumOnly>(&loses_a(later));
     }
 
     #[test]
@@ -385,41 +385,45 @@ mod tests {
         let admissions = HOSTS.iter().map(|(name, number)| admitted(name, *number)).collect();
         let calm = opened().entry(3, vec![voters()]).entry(4, alive()).entry(5, admissions).at(30_000);
         let cut = |after: u64| fault(calm.clone(), "isolate host a").at(30_000 + after);
-        convicts::<QuorumOnly>(&loses_a(cut(500)), "was cut off for 0.500 s only");
-        acquits::<QuorumOnly>(&loses_a(cut(30_000)));
+        assert_violation::<QuorumOnly>(&loses_a(cut(500)), "was cut off for 0.500 s only");
+        assert_holds::<QuorumOnly>(&loses_a(cut(30_000)));
         let changed = calm.clone().entry(6, vec![Event::SettingsChanged { settings: None }]).at(60_000);
-        acquits::<QuorumOnly>(&loses_a(fault(changed, "isolate host a").at(60_500)));
+        assert_holds::<QuorumOnly>(&loses_a(fault(changed, "isolate host a").at(60_500)));
 
-        let to = |story: Story, settings: Settings| {
-            story.entry(6, vec![Event::SettingsChanged { settings: Some(Box::new(settings)) }]).at(60_000)
+        let to = |scenario: Scenario, settings: Settings| {
+            scenario.entry(6, vec![Event::SettingsChanged { settings: Some(Box::new(settings)) }]).at(60_000)
         };
         let patient = Settings { suspect_after: Millis(60_000), ..Settings::default() };
-        let cut = |story: Story, at: u64| loses_a(fault(story, "isolate host a").at(60_000 + at));
-        convicts::<QuorumOnly>(&cut(to(calm.clone(), patient.clone()), 500), "was cut off for 0.500 s only");
-        acquits::<QuorumOnly>(&cut(to(calm.clone(), patient), 30_000));
+        let cut = |scenario: Scenario, at: u64| loses_a(fault(scenario, "isolate host a").at(60_000 + at));
+        assert_violation::<QuorumOnly>(&cut(to(calm.clone(), patient.clone()), 500), "was cut off for 0.500 s only");
+        assert_holds::<QuorumOnly>(&cut(to(calm.clone(), patient), 30_000));
         let fast = to(calm, Settings::fast());
-        convicts::<QuorumOnly>(&cut(fast.clone(), 100), "was cut off for 0.100 s only");
-        convicts::<QuorumOnly>(&loses_a(fast), "it lives and nothing kept it from being heard");
+        assert_violation::<QuorumOnly>(&cut(fast.clone(), 100), "was cut off for 0.100 s only");
+        assert_violation::<QuorumOnly>(&loses_a(fast), "it lives and nothing kept it from being heard");
     }
 
     #[test]
     fn nobody_is_lost_while_most_hosts_lost_their_network() {
         let cut = fault(fault(calm(), "isolate host a"), "isolate host b").at(33_000);
-        convicts::<QuorumOnly>(&loses_a(cut.clone()), "2 of 3 hosts lost the network with it");
+        assert_violation::<QuorumOnly>(&loses_a(cut.clone()), "2 of 3 hosts lost the network with it");
         let back = fault(fault(cut.at(50_000), "rejoin host b"), "rejoin host a");
-        convicts::<QuorumOnly>(&loses_a(back.clone().at(52_000)), "2 of 3 hosts lost the network with it");
-        acquits::<QuorumOnly>(&loses_a(back.clone().at(54_000)));
-        convicts::<QuorumOnly>(&loses_a(back.at(71_000)), "is back on the network for long");
+        assert_violation::<QuorumOnly>(&loses_a(back.clone().at(52_000)), "2 of 3 hosts lost the network with it");
+        assert_holds::<QuorumOnly>(&loses_a(back.clone().at(54_000)));
+        assert_violation::<QuorumOnly>(&loses_a(back.at(71_000)), "is back on the network for long");
     }
 
     #[test]
     fn a_host_that_stays_away_is_excused_until_most_are_heard_again() {
-        let all = ["a", "b", "c"].iter().fold(calm(), |story, name| fault(story, &format!("isolate host {name}")));
+        let all =
+            ["a", "b", "c"].iter().fold(calm(), |scenario, name| fault(scenario, &format!("isolate host {name}")));
         let one_is_back = fault(all.at(45_000), "rejoin host b").at(90_000);
-        convicts::<QuorumOnly>(&loses_a(one_is_back.clone()), "2 of 3 hosts lost the network with it");
+        assert_violation::<QuorumOnly>(&loses_a(one_is_back.clone()), "2 of 3 hosts lost the network with it");
         let two_are_back = fault(one_is_back, "rejoin host c");
-        convicts::<QuorumOnly>(&loses_a(two_are_back.clone().at(94_749)), "2 of 3 hosts lost the network with it");
-        acquits::<QuorumOnly>(&loses_a(two_are_back.at(94_750)));
+        assert_violation::<QuorumOnly>(
+            &loses_a(two_are_back.clone().at(94_749)),
+            "2 of 3 hosts lost the network with it",
+        );
+        assert_holds::<QuorumOnly>(&loses_a(two_are_back.at(94_750)));
     }
 
     #[test]
@@ -437,13 +441,13 @@ mod tests {
             "something that nobody can read",
         ];
         for trouble in troubles {
-            acquits::<QuorumOnly>(&loses_a(fault(calm(), trouble).at(45_000)));
+            assert_holds::<QuorumOnly>(&loses_a(fault(calm(), trouble).at(45_000)));
         }
         let over = fault(fault(calm(), "isolate controller 2").at(40_000), "rejoin controller 2");
-        acquits::<QuorumOnly>(&loses_a(over.clone().at(59_000)));
-        convicts::<QuorumOnly>(&loses_a(over.at(60_000)), "nothing kept it from being heard");
+        assert_holds::<QuorumOnly>(&loses_a(over.clone().at(59_000)));
+        assert_violation::<QuorumOnly>(&loses_a(over.at(60_000)), "nothing kept it from being heard");
         let healed = fault(fault(calm(), "bmc a stale").at(40_000), "heal").at(60_000);
-        convicts::<QuorumOnly>(&loses_a(healed), "nothing kept it from being heard");
+        assert_violation::<QuorumOnly>(&loses_a(healed), "nothing kept it from being heard");
     }
 
     #[test]

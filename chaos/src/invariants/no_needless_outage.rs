@@ -94,19 +94,19 @@ impl NoNeedlessOutage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{Story, acquits, convicts, planned, refused};
+    use crate::invariants::sample::{Scenario, assert_holds, assert_violation, planned, refused};
 
     #[test]
     fn only_a_second_copy_of_a_protected_guest_may_be_stopped() {
-        let one = Story::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None);
-        let stopped = |story: Story| story.changed(1, "a", GuestChange::CopyStopped);
+        let one = Scenario::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None);
+        let stopped = |scenario: Scenario| scenario.changed(1, "a", GuestChange::CopyStopped);
         let (two, ordered) =
             (one.clone().started(1, "b", Some(9)), one.clone().entry(9, vec![planned(1, "a", "b", 9)]));
-        acquits::<NoNeedlessOutage>(&stopped(two.clone()));
-        acquits::<NoNeedlessOutage>(&stopped(ordered.clone()));
+        assert_holds::<NoNeedlessOutage>(&stopped(two.clone()));
+        assert_holds::<NoNeedlessOutage>(&stopped(ordered.clone()));
         for alone in [one, two.clone().ended(1, "b"), ordered.entry(10, vec![refused(1, "b", 9)])] {
-            convicts::<NoNeedlessOutage>(&stopped(alone), "the only copy");
+            assert_violation::<NoNeedlessOutage>(&stopped(alone), "the only copy");
         }
-        convicts::<NoNeedlessOutage>(&stopped(two.changed(1, "b", GuestChange::OptedOut)), "has not opted in");
+        assert_violation::<NoNeedlessOutage>(&stopped(two.changed(1, "b", GuestChange::OptedOut)), "has not opted in");
     }
 }

@@ -77,18 +77,18 @@ impl NothingDestroyed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{Story, acquits, armed, convicts};
+    use crate::invariants::sample::{Scenario, armed, assert_holds, assert_violation};
 
-    fn observed() -> Story {
-        Story::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None)
+    fn observed() -> Scenario {
+        Scenario::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None)
     }
 
     #[test]
     fn a_guest_is_changed_only_after_its_opt_in_and_the_first_arm() {
-        let taken = |story: Story, guest| story.changed(guest, "a", GuestChange::AutostartTaken);
-        convicts::<NothingDestroyed>(&taken(observed(), 1), "never armed");
-        convicts::<NothingDestroyed>(&taken(observed().entry(5, vec![armed()]), 2), "never opted in");
-        acquits::<NothingDestroyed>(&taken(observed().entry(5, vec![armed()]), 1));
+        let taken = |scenario: Scenario, guest| scenario.changed(guest, "a", GuestChange::AutostartTaken);
+        assert_violation::<NothingDestroyed>(&taken(observed(), 1), "never armed");
+        assert_violation::<NothingDestroyed>(&taken(observed().entry(5, vec![armed()]), 2), "never opted in");
+        assert_holds::<NothingDestroyed>(&taken(observed().entry(5, vec![armed()]), 1));
     }
 
     #[test]
@@ -100,8 +100,8 @@ mod tests {
             (GuestChange::StartedOnLocalDisk, &saved, &moved, "on another host"),
             (GuestChange::Redefined, &moved, &saved, "newest definition"),
         ] {
-            acquits::<NothingDestroyed>(&right.clone().changed(1, "a", change));
-            convicts::<NothingDestroyed>(&wrong.clone().changed(1, "a", change), why);
+            assert_holds::<NothingDestroyed>(&right.clone().changed(1, "a", change));
+            assert_violation::<NothingDestroyed>(&wrong.clone().changed(1, "a", change), why);
         }
     }
 }

@@ -142,67 +142,73 @@ impl Once {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{Story, acquits, convicts, host, instance, parked, planned, refused, runs};
+    use crate::invariants::sample::{
+        Scenario, assert_holds, assert_violation, host, instance, parked, planned, refused, runs,
+    };
     use crate::observation::Cause;
 
     /// Instance 1 of host a runs on b under token 7, and the log does not know it.
-    fn started() -> Story {
-        Story::new().entry(7, vec![planned(1, "a", "b", 7)]).started(1, "b", Some(7))
+    fn started() -> Scenario {
+        Scenario::new().entry(7, vec![planned(1, "a", "b", 7)]).started(1, "b", Some(7))
     }
 
     #[test]
     fn a_second_start_under_one_token_is_a_breach() {
         let why = "under token #7, which started it on b";
-        convicts::<Once>(&started().started(1, "b", Some(7)), why);
-        convicts::<Once>(&started().ended(1, "b").started(1, "c", Some(7)), why);
-        convicts::<Once>(&started().entry(8, vec![runs(1, "b", 7)]).ended(1, "b").started(1, "b", Some(7)), why);
+        assert_violation::<Once>(&started().started(1, "b", Some(7)), why);
+        assert_violation::<Once>(&started().ended(1, "b").started(1, "c", Some(7)), why);
+        assert_violation::<Once>(
+            &started().entry(8, vec![runs(1, "b", 7)]).ended(1, "b").started(1, "b", Some(7)),
+            why,
+        );
         let cut = started().ended(1, "b").power_off("b", Cause::Outside);
-        convicts::<Once>(&cut.started(1, "b", Some(7)), why);
-        acquits::<Once>(&started().started(2, "b", Some(7)));
-        acquits::<Once>(&started().started(1, "b", None));
+        assert_violation::<Once>(&cut.started(1, "b", Some(7)), why);
+        assert_holds::<Once>(&started().started(2, "b", Some(7)));
+        assert_holds::<Once>(&started().started(1, "b", None));
     }
 
     #[test]
     fn a_second_order_to_nova_waits_for_the_first() {
-        let taken = |story: Story| story.seen(Seen::EvacuationTaken { instance: instance(1), host: host("a") });
-        let ended = |story: Story| story.seen(Seen::EvacuationEnded { instance: instance(1), to: None });
-        convicts::<Once>(&taken(taken(Story::new())), "off a, and is doing so already");
-        acquits::<Once>(&taken(ended(taken(Story::new()))));
+        let taken =
+            |scenario: Scenario| scenario.seen(Seen::EvacuationTaken { instance: instance(1), host: host("a") });
+        let ended = |scenario: Scenario| scenario.seen(Seen::EvacuationEnded { instance: instance(1), to: None });
+        assert_violation::<Once>(&taken(taken(Scenario::new())), "off a, and is doing so already");
+        assert_holds::<Once>(&taken(ended(taken(Scenario::new()))));
     }
 
     #[test]
     fn one_crash_has_one_reboot_and_one_migration() {
         let taken = |at, remedy| Seen::RemedyTaken { instance: instance(1), notification: LogIndex(at), remedy };
-        let rebooted = Story::new().seen(taken(7, Remedy::Reboot));
-        convicts::<Once>(&rebooted.clone().seen(taken(7, Remedy::Reboot)), "Nova is told twice to reboot");
-        acquits::<Once>(&rebooted.seen(taken(7, Remedy::Migrate)).seen(taken(8, Remedy::Reboot)));
+        let rebooted = Scenario::new().seen(taken(7, Remedy::Reboot));
+        assert_violation::<Once>(&rebooted.clone().seen(taken(7, Remedy::Reboot)), "Nova is told twice to reboot");
+        assert_holds::<Once>(&rebooted.seen(taken(7, Remedy::Migrate)).seen(taken(8, Remedy::Reboot)));
     }
 
     #[test]
     fn the_history_tells_of_a_start_once() {
         let told = started().entry(8, vec![runs(1, "b", 7)]);
-        convicts::<Once>(&told.clone().entry(9, vec![runs(1, "b", 7)]), "the history repeats an event");
-        acquits::<Once>(&told.clone().entry(9, vec![runs(2, "b", 7)]));
-        acquits::<Once>(&told.entry(9, vec![runs(1, "b", 9)]));
+        assert_violation::<Once>(&told.clone().entry(9, vec![runs(1, "b", 7)]), "the history repeats an event");
+        assert_holds::<Once>(&told.clone().entry(9, vec![runs(2, "b", 7)]));
+        assert_holds::<Once>(&told.entry(9, vec![runs(1, "b", 9)]));
     }
 
     #[test]
     fn an_open_order_may_start_again_what_ended_by_itself() {
         let again = started().ended(1, "b").started(1, "b", Some(7));
-        acquits::<Once>(&again);
+        assert_holds::<Once>(&again);
         let heard_late = started().ended(1, "b").entry(8, vec![runs(1, "b", 7)]);
-        acquits::<Once>(&heard_late.clone().started(1, "b", Some(7)));
+        assert_holds::<Once>(&heard_late.clone().started(1, "b", Some(7)));
         let twice = heard_late.started(1, "b", Some(7)).ended(1, "b").started(1, "b", Some(7));
-        convicts::<Once>(&twice, "under token #7, which started it on b");
-        convicts::<Once>(&again.started(1, "b", Some(7)), "under token #7, which started it on b");
+        assert_violation::<Once>(&twice, "under token #7, which started it on b");
+        assert_violation::<Once>(&again.started(1, "b", Some(7)), "under token #7, which started it on b");
     }
 
     #[test]
     fn an_older_order_does_not_start_anything_while_a_newer_is_open() {
-        let newer = Story::new().entry(7, vec![planned(1, "a", "b", 7)]).entry(9, vec![planned(1, "a", "c", 9)]);
-        convicts::<Once>(&newer.clone().started(1, "b", Some(7)), "under token #7 while its order #9 is open");
-        acquits::<Once>(&newer.clone().started(1, "c", Some(9)));
-        acquits::<Once>(&newer.clone().entry(10, vec![refused(1, "c", 9)]).started(1, "b", Some(7)));
-        acquits::<Once>(&newer.entry(10, vec![parked(1, "a", 10)]).started(1, "b", Some(7)));
+        let newer = Scenario::new().entry(7, vec![planned(1, "a", "b", 7)]).entry(9, vec![planned(1, "a", "c", 9)]);
+        assert_violation::<Once>(&newer.clone().started(1, "b", Some(7)), "under token #7 while its order #9 is open");
+        assert_holds::<Once>(&newer.clone().started(1, "c", Some(9)));
+        assert_holds::<Once>(&newer.clone().entry(10, vec![refused(1, "c", 9)]).started(1, "b", Some(7)));
+        assert_holds::<Once>(&newer.entry(10, vec![parked(1, "a", 10)]).started(1, "b", Some(7)));
     }
 }

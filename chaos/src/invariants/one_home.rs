@@ -67,29 +67,35 @@ impl Promise for OneHome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{Story, acquits, convicts, host, instance};
+    use crate::invariants::sample::{Scenario, assert_holds, assert_violation, host, instance};
     use crate::observation::Cause;
 
     #[test]
     fn two_homes_at_once_are_a_breach() {
-        let story = Story::new().started(1, "a", None);
-        convicts::<OneHome>(&story.clone().started(1, "b", Some(9)), "on b while it runs on a");
-        convicts::<OneHome>(&story.clone().ended(1, "b").started(1, "b", None), "on b while it runs on a");
-        convicts::<OneHome>(&story.power_off("c", Cause::Bmc).started(1, "b", Some(9)), "on b while it runs on a");
+        let scenario = Scenario::new().started(1, "a", None);
+        assert_violation::<OneHome>(&scenario.clone().started(1, "b", Some(9)), "on b while it runs on a");
+        assert_violation::<OneHome>(&scenario.clone().ended(1, "b").started(1, "b", None), "on b while it runs on a");
+        assert_violation::<OneHome>(
+            &scenario.power_off("c", Cause::Bmc).started(1, "b", Some(9)),
+            "on b while it runs on a",
+        );
     }
 
     #[test]
     fn two_writers_are_a_breach_whatever_the_hypervisors_say() {
         let corrupted = Seen::Corrupted { instance: instance(1), writers: [host("a"), host("b")] };
-        convicts::<OneHome>(&Story::new().started(1, "a", None).seen(corrupted), "a and b write the volume of");
+        assert_violation::<OneHome>(
+            &Scenario::new().started(1, "a", None).seen(corrupted),
+            "a and b write the volume of",
+        );
     }
 
     #[test]
     fn a_home_that_ended_or_lost_its_power_is_none() {
-        let story = Story::new().started(1, "a", None);
-        acquits::<OneHome>(&story.clone().ended(1, "a").started(1, "b", None));
-        acquits::<OneHome>(&story.clone().power_off("a", Cause::Outside).started(1, "b", Some(9)));
-        acquits::<OneHome>(&story.clone().started(1, "a", Some(9)));
-        acquits::<OneHome>(&story.started(2, "b", None));
+        let scenario = Scenario::new().started(1, "a", None);
+        assert_holds::<OneHome>(&scenario.clone().ended(1, "a").started(1, "b", None));
+        assert_holds::<OneHome>(&scenario.clone().power_off("a", Cause::Outside).started(1, "b", Some(9)));
+        assert_holds::<OneHome>(&scenario.clone().started(1, "a", Some(9)));
+        assert_holds::<OneHome>(&scenario.started(2, "b", None));
     }
 }

@@ -131,12 +131,13 @@ mod tests {
 
     use super::*;
     use crate::invariants::sample::{
-        Story, acquits, admitted, boot, convicts, decided, fenced, granted, host, lost, new_boot, off_proof,
+        Scenario, admitted, assert_holds, assert_violation, boot, decided, fenced, granted, host, lost, new_boot,
+        off_proof,
     };
 
     /// Host a is fenced under token 5, and controller 1 got its permit at 1.000 s.
-    fn permitted() -> Story {
-        Story::new()
+    fn permitted() -> Scenario {
+        Scenario::new()
             .entry(4, vec![admitted("a", 1)])
             .entry(5, vec![decided("a", 5)])
             .at(1000)
@@ -145,59 +146,74 @@ mod tests {
 
     #[test]
     fn an_order_without_a_decision_or_a_permit_is_a_breach() {
-        convicts::<QuorumOnly>(&Story::new().sent(1, "a"), "no fence of that host was ever decided");
-        convicts::<QuorumOnly>(&permitted().sent(1, "b"), "no fence of that host was ever decided");
-        convicts::<QuorumOnly>(&permitted().sent(2, "a"), "holding no permit of token #5");
-        let elsewhere = Story::new().entry(5, vec![decided("a", 5)]).entry(6, vec![granted("a", 4, 1)]);
-        convicts::<QuorumOnly>(&elsewhere.sent(1, "a"), "holding no permit of token #5");
-        acquits::<QuorumOnly>(&permitted().sent(1, "a"));
+        assert_violation::<QuorumOnly>(&Scenario::new().sent(1, "a"), "no fence of that host was ever decided");
+        assert_violation::<QuorumOnly>(&permitted().sent(1, "b"), "no fence of that host was ever decided");
+        assert_violation::<QuorumOnly>(&permitted().sent(2, "a"), "holding no permit of token #5");
+        let elsewhere = Scenario::new().entry(5, vec![decided("a", 5)]).entry(6, vec![granted("a", 4, 1)]);
+        assert_violation::<QuorumOnly>(&elsewhere.sent(1, "a"), "holding no permit of token #5");
+        assert_holds::<QuorumOnly>(&permitted().sent(1, "a"));
     }
 
     #[test]
     fn an_order_after_the_permit_ended_is_a_breach() {
-        convicts::<QuorumOnly>(&permitted().at(21_001).sent(1, "a"), "0.001 s after its permit of token #5 ended");
-        acquits::<QuorumOnly>(&permitted().at(21_000).sent(1, "a"));
+        assert_violation::<QuorumOnly>(
+            &permitted().at(21_001).sent(1, "a"),
+            "0.001 s after its permit of token #5 ended",
+        );
+        assert_holds::<QuorumOnly>(&permitted().at(21_000).sent(1, "a"));
         let longer = Settings { permit_life: Millis(30_000), ..Settings::default() };
         let changed = |settings| Event::SettingsChanged { settings: Some(Box::new(settings)) };
-        let story = permitted().entry(7, vec![changed(longer)]);
-        convicts::<QuorumOnly>(&story.clone().at(21_001).sent(1, "a"), "0.001 s after its permit of token #5 ended");
-        let again = story.at(5000).entry(8, vec![granted("a", 5, 1)]).entry(9, vec![changed(Settings::default())]);
-        acquits::<QuorumOnly>(&again.clone().at(35_000).sent(1, "a"));
-        convicts::<QuorumOnly>(&again.clone().at(35_001).sent(1, "a"), "0.001 s after its permit of token #5 ended");
+        let scenario = permitted().entry(7, vec![changed(longer)]);
+        assert_violation::<QuorumOnly>(
+            &scenario.clone().at(21_001).sent(1, "a"),
+            "0.001 s after its permit of token #5 ended",
+        );
+        let again = scenario.at(5000).entry(8, vec![granted("a", 5, 1)]).entry(9, vec![changed(Settings::default())]);
+        assert_holds::<QuorumOnly>(&again.clone().at(35_000).sent(1, "a"));
+        assert_violation::<QuorumOnly>(
+            &again.clone().at(35_001).sent(1, "a"),
+            "0.001 s after its permit of token #5 ended",
+        );
         let short = again.entry(10, vec![granted("a", 5, 2)]).at(25_001);
-        convicts::<QuorumOnly>(&short.sent(2, "a"), "0.001 s after its permit of token #5 ended");
+        assert_violation::<QuorumOnly>(&short.sent(2, "a"), "0.001 s after its permit of token #5 ended");
         let renewed = permitted().at(20_000).entry(7, vec![granted("a", 5, 1)]);
-        acquits::<QuorumOnly>(&renewed.at(39_000).sent(1, "a"));
+        assert_holds::<QuorumOnly>(&renewed.at(39_000).sent(1, "a"));
     }
 
     #[test]
     fn an_order_may_race_with_the_proof_but_not_outlive_the_fence() {
         let proven = permitted().entry(7, vec![fenced("a", 5, new_boot(2))]);
-        acquits::<QuorumOnly>(&proven.clone().at(2000).sent(1, "a"));
+        assert_holds::<QuorumOnly>(&proven.clone().at(2000).sent(1, "a"));
         let admitted_again = proven.entry(8, vec![admitted("a", 2)]).at(2000);
-        convicts::<QuorumOnly>(&admitted_again.clone().sent(1, "a"), "admitted again after its fence, token #5");
+        assert_violation::<QuorumOnly>(
+            &admitted_again.clone().sent(1, "a"),
+            "admitted again after its fence, token #5",
+        );
         let next = admitted_again.entry(9, vec![decided("a", 9)]);
-        convicts::<QuorumOnly>(&next.sent(1, "a"), "holding no permit of token #9");
+        assert_violation::<QuorumOnly>(&next.sent(1, "a"), "holding no permit of token #9");
     }
 
     #[test]
     fn a_power_cut_without_a_decision_or_after_admission_is_a_breach() {
-        let undecided = Story::new().entry(4, vec![admitted("a", 1)]).power_off("a", Cause::Bmc);
-        convicts::<QuorumOnly>(&undecided, "the BMC of a cuts its power, and no fence");
+        let undecided = Scenario::new().entry(4, vec![admitted("a", 1)]).power_off("a", Cause::Bmc);
+        assert_violation::<QuorumOnly>(&undecided, "the BMC of a cuts its power, and no fence");
         let late = permitted().entry(7, vec![fenced("a", 5, off_proof())]).entry(8, vec![admitted("a", 2)]);
-        convicts::<QuorumOnly>(&late.clone().power_off("a", Cause::Bmc), "cuts its power, which was admitted again");
-        acquits::<QuorumOnly>(&permitted().power_off("a", Cause::Bmc).power_off("b", Cause::Outside));
-        acquits::<QuorumOnly>(&permitted().at(50_000).power_off("a", Cause::Bmc).power_off("a", Cause::Outside));
+        assert_violation::<QuorumOnly>(
+            &late.clone().power_off("a", Cause::Bmc),
+            "cuts its power, which was admitted again",
+        );
+        assert_holds::<QuorumOnly>(&permitted().power_off("a", Cause::Bmc).power_off("b", Cause::Outside));
+        assert_holds::<QuorumOnly>(&permitted().at(50_000).power_off("a", Cause::Bmc).power_off("a", Cause::Outside));
     }
 
     #[test]
     fn an_order_that_a_bmc_takes_needs_a_decision_whoever_sent_it() {
-        let taken = |story: Story| story.seen(Seen::OffTaken { host: host("a") });
-        let undecided = Story::new().entry(4, vec![admitted("a", 1)]);
-        convicts::<QuorumOnly>(&taken(undecided), "the BMC of a takes an off order, and no fence of that host");
+        let taken = |scenario: Scenario| scenario.seen(Seen::OffTaken { host: host("a") });
+        let undecided = Scenario::new().entry(4, vec![admitted("a", 1)]);
+        assert_violation::<QuorumOnly>(&taken(undecided), "the BMC of a takes an off order, and no fence of that host");
         let late = permitted().entry(7, vec![fenced("a", 5, off_proof())]).entry(8, vec![admitted("a", 2)]);
-        convicts::<QuorumOnly>(&taken(late), "takes an off order, which was admitted again after its fence");
-        acquits::<QuorumOnly>(&taken(permitted()));
+        assert_violation::<QuorumOnly>(&taken(late), "takes an off order, which was admitted again after its fence");
+        assert_holds::<QuorumOnly>(&taken(permitted()));
     }
 
     fn vote(by: u64, verdict: Verdict) -> Event {
@@ -213,44 +229,47 @@ mod tests {
     }
 
     /// Three voters, two of which hear host a in its boot 1, in which it is admitted; the third saw it dead before.
-    fn three_voters() -> Story {
+    fn three_voters() -> Scenario {
         let voters = vec![ControllerId(1), ControllerId(2), ControllerId(3)];
         let votes =
             vec![Event::VotersChanged { voters }, vote(3, Verdict::Unreachable), vote(1, alive(1)), vote(2, alive(1))];
-        Story::new().entry(3, votes).entry(4, vec![admitted("a", 1)])
+        Scenario::new().entry(3, votes).entry(4, vec![admitted("a", 1)])
     }
 
     #[test]
     fn a_host_is_lost_to_a_majority_that_saw_its_admitted_boot() {
         let one = three_voters().entry(5, vec![vote(1, Verdict::Unreachable)]);
         let two = one.clone().entry(6, vec![vote(2, Verdict::PoweredOff)]);
-        convicts::<QuorumOnly>(
+        assert_violation::<QuorumOnly>(
             &one.entry(7, vec![lost("a")]),
             "at #7 a is lost, and 1 of 3 voters say so, of which it takes 2",
         );
-        acquits::<QuorumOnly>(&two.entry(7, vec![lost("a")]));
+        assert_holds::<QuorumOnly>(&two.entry(7, vec![lost("a")]));
         let reboot = three_voters().entry(5, vec![vote(1, alive(2)), vote(2, alive(2)), lost("a")]);
-        acquits::<QuorumOnly>(&reboot);
+        assert_holds::<QuorumOnly>(&reboot);
         let left = three_voters().entry(5, vec![vote(1, Verdict::Unreachable), vote(3, Verdict::Unreachable)]);
         let left = left.entry(6, vec![Event::VotersChanged { voters: vec![ControllerId(1), ControllerId(2)] }]);
-        convicts::<QuorumOnly>(&left.entry(7, vec![lost("a")]), "1 of 2 voters say so");
+        assert_violation::<QuorumOnly>(&left.entry(7, vec![lost("a")]), "1 of 2 voters say so");
     }
 
     #[test]
     fn a_host_is_admitted_in_the_boot_that_a_majority_hears() {
         let one = three_voters().entry(5, vec![vote(1, alive(2))]);
-        convicts::<QuorumOnly>(&one.clone().entry(6, vec![admitted("a", 2)]), "and 1 of 3 voters say so");
-        acquits::<QuorumOnly>(&one.entry(6, vec![vote(3, alive(2)), admitted("a", 2)]));
+        assert_violation::<QuorumOnly>(&one.clone().entry(6, vec![admitted("a", 2)]), "and 1 of 3 voters say so");
+        assert_holds::<QuorumOnly>(&one.entry(6, vec![vote(3, alive(2)), admitted("a", 2)]));
     }
 
     #[test]
     fn a_decision_is_not_undone_and_one_voice_brings_nobody_back() {
         let dead =
             three_voters().entry(5, vec![vote(1, Verdict::Unreachable), vote(2, Verdict::Unreachable), lost("a")]);
-        convicts::<QuorumOnly>(&dead.clone().entry(6, vec![vote(1, alive(1)), regained()]), "and 1 of 3 voters say so");
+        assert_violation::<QuorumOnly>(
+            &dead.clone().entry(6, vec![vote(1, alive(1)), regained()]),
+            "and 1 of 3 voters say so",
+        );
         let back = vec![vote(1, alive(1)), vote(2, alive(1)), regained()];
-        acquits::<QuorumOnly>(&dead.clone().entry(6, back.clone()));
+        assert_holds::<QuorumOnly>(&dead.clone().entry(6, back.clone()));
         let late = dead.entry(6, vec![decided("a", 6)]).entry(7, back);
-        convicts::<QuorumOnly>(&late, "counts as alive again, although its fence is decided and not proven");
+        assert_violation::<QuorumOnly>(&late, "counts as alive again, although its fence is decided and not proven");
     }
 }

@@ -123,82 +123,94 @@ fn fingerprint(events: &[Event]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{EntryCopy, Story, acquits, armed, convicts, lost};
+    use crate::invariants::sample::{EntryCopy, Scenario, armed, assert_holds, assert_violation, lost};
     use crate::observation::Stop;
 
     fn copy(by: u64, index: u64) -> EntryCopy {
         EntryCopy { by, index, content: index }
     }
 
-    fn digest(story: Story, by: u64, index: u64, digest: &str) -> Story {
+    fn digest(scenario: Scenario, by: u64, index: u64, digest: &str) -> Scenario {
         let (controller, index) = (ControllerId(by), LogIndex(index));
         let digest = Some(digest.into());
-        story.seen(Seen::Applied { controller, index, content: index.0, events: vec![], digest })
+        scenario.seen(Seen::Applied { controller, index, content: index.0, events: vec![], digest })
     }
 
-    fn stopped(story: Story, why: Stop) -> Story {
-        story.seen(Seen::Stopped { controller: ControllerId(1), why })
+    fn stopped(scenario: Scenario, why: Stop) -> Scenario {
+        scenario.seen(Seen::Stopped { controller: ControllerId(1), why })
     }
 
-    fn running(story: Story, by: u64, applied: u64) -> Story {
-        story.seen(Seen::Running { controller: ControllerId(by), applied: LogIndex(applied) })
+    fn running(scenario: Scenario, by: u64, applied: u64) -> Scenario {
+        scenario.seen(Seen::Running { controller: ControllerId(by), applied: LogIndex(applied) })
     }
 
-    fn installed(story: Story, by: u64, index: u64) -> Story {
-        story.seen(Seen::Installed { controller: ControllerId(by), index: LogIndex(index) })
+    fn installed(scenario: Scenario, by: u64, index: u64) -> Scenario {
+        scenario.seen(Seen::Installed { controller: ControllerId(by), index: LogIndex(index) })
     }
 
     #[test]
     fn one_index_with_two_contents_is_a_breach() {
-        let story = Story::new().entry(1, vec![armed()]);
+        let scenario = Scenario::new().entry(1, vec![armed()]);
         let other = EntryCopy { by: 2, index: 1, content: 99 };
-        convicts::<ReplicasAgree>(&story.clone().applied(other, vec![armed()]), "#1 says one thing at controller-1");
-        convicts::<ReplicasAgree>(&story.clone().applied(copy(2, 1), vec![lost("a")]), "#1 changed one thing");
-        acquits::<ReplicasAgree>(&story.applied(copy(2, 1), vec![armed()]));
+        assert_violation::<ReplicasAgree>(
+            &scenario.clone().applied(other, vec![armed()]),
+            "#1 says one thing at controller-1",
+        );
+        assert_violation::<ReplicasAgree>(
+            &scenario.clone().applied(copy(2, 1), vec![lost("a")]),
+            "#1 changed one thing",
+        );
+        assert_holds::<ReplicasAgree>(&scenario.applied(copy(2, 1), vec![armed()]));
     }
 
     #[test]
     fn one_index_with_two_digests_is_a_breach() {
-        let story = digest(Story::new().entry(1, vec![]).applied(copy(3, 1), vec![]), 2, 1, "aa");
-        convicts::<ReplicasAgree>(&digest(story.clone(), 4, 1, "bb"), "is aa at controller-2 and bb at controller-4");
-        acquits::<ReplicasAgree>(&digest(story, 4, 1, "aa"));
+        let scenario = digest(Scenario::new().entry(1, vec![]).applied(copy(3, 1), vec![]), 2, 1, "aa");
+        assert_violation::<ReplicasAgree>(
+            &digest(scenario.clone(), 4, 1, "bb"),
+            "is aa at controller-2 and bb at controller-4",
+        );
+        assert_holds::<ReplicasAgree>(&digest(scenario, 4, 1, "aa"));
     }
 
     #[test]
     fn entries_are_applied_one_by_one() {
-        let story = Story::new().entry(1, vec![]).entry(2, vec![]);
-        convicts::<ReplicasAgree>(&story.clone().entry(4, vec![]), "controller-1 applies #4 right after #2");
-        convicts::<ReplicasAgree>(&story.clone().entry(2, vec![]), "controller-1 applies #2 right after #2");
-        convicts::<ReplicasAgree>(&story.clone().entry(1, vec![]), "controller-1 applies #1 right after #2");
-        acquits::<ReplicasAgree>(&story.entry(3, vec![]));
+        let scenario = Scenario::new().entry(1, vec![]).entry(2, vec![]);
+        assert_violation::<ReplicasAgree>(&scenario.clone().entry(4, vec![]), "controller-1 applies #4 right after #2");
+        assert_violation::<ReplicasAgree>(&scenario.clone().entry(2, vec![]), "controller-1 applies #2 right after #2");
+        assert_violation::<ReplicasAgree>(&scenario.clone().entry(1, vec![]), "controller-1 applies #1 right after #2");
+        assert_holds::<ReplicasAgree>(&scenario.entry(3, vec![]));
     }
 
     #[test]
     fn a_start_sets_where_a_controller_goes_on() {
-        let story = Story::new().entry(1, vec![]).entry(2, vec![]);
-        let cut = running(stopped(story.clone(), Stop::PowerCut), 1, 1);
-        acquits::<ReplicasAgree>(&cut.clone().entry(2, vec![]));
-        convicts::<ReplicasAgree>(&cut.entry(3, vec![]), "applies #3 right after #1");
-        convicts::<ReplicasAgree>(&running(story, 1, 3), "comes up with #3; nobody has applied more than #2");
-        acquits::<ReplicasAgree>(&running(Story::new(), 1, 0).entry(0, vec![]).entry(1, vec![]));
-        acquits::<ReplicasAgree>(&running(Story::new(), 1, 0).entry(1, vec![]));
+        let scenario = Scenario::new().entry(1, vec![]).entry(2, vec![]);
+        let cut = running(stopped(scenario.clone(), Stop::PowerCut), 1, 1);
+        assert_holds::<ReplicasAgree>(&cut.clone().entry(2, vec![]));
+        assert_violation::<ReplicasAgree>(&cut.entry(3, vec![]), "applies #3 right after #1");
+        assert_violation::<ReplicasAgree>(
+            &running(scenario, 1, 3),
+            "comes up with #3; nobody has applied more than #2",
+        );
+        assert_holds::<ReplicasAgree>(&running(Scenario::new(), 1, 0).entry(0, vec![]).entry(1, vec![]));
+        assert_holds::<ReplicasAgree>(&running(Scenario::new(), 1, 0).entry(1, vec![]));
     }
 
     #[test]
     fn a_snapshot_sets_where_a_controller_goes_on() {
-        let story = Story::new().entry(1, vec![]).entry(2, vec![]).entry(3, vec![]).applied(copy(2, 1), vec![]);
-        let caught_up = installed(story.clone(), 2, 2);
-        acquits::<ReplicasAgree>(&caught_up.clone().applied(copy(2, 3), vec![]));
-        convicts::<ReplicasAgree>(&caught_up.applied(copy(2, 2), vec![]), "applies #2 right after #2");
-        convicts::<ReplicasAgree>(&installed(story.clone(), 2, 4), "nobody has applied more than #3");
-        convicts::<ReplicasAgree>(&installed(story, 1, 2), "up to #2 after it applied #3");
+        let scenario = Scenario::new().entry(1, vec![]).entry(2, vec![]).entry(3, vec![]).applied(copy(2, 1), vec![]);
+        let caught_up = installed(scenario.clone(), 2, 2);
+        assert_holds::<ReplicasAgree>(&caught_up.clone().applied(copy(2, 3), vec![]));
+        assert_violation::<ReplicasAgree>(&caught_up.applied(copy(2, 2), vec![]), "applies #2 right after #2");
+        assert_violation::<ReplicasAgree>(&installed(scenario.clone(), 2, 4), "nobody has applied more than #3");
+        assert_violation::<ReplicasAgree>(&installed(scenario, 1, 2), "up to #2 after it applied #3");
     }
 
     #[test]
     fn what_is_applied_again_after_a_power_cut_must_be_what_it_was() {
-        let story = Story::new().entry(1, vec![]).entry(2, vec![armed()]);
-        let cut = running(stopped(story, Stop::PowerCut), 1, 1);
+        let scenario = Scenario::new().entry(1, vec![]).entry(2, vec![armed()]);
+        let cut = running(stopped(scenario, Stop::PowerCut), 1, 1);
         let other = EntryCopy { by: 1, index: 2, content: 99 };
-        convicts::<ReplicasAgree>(&cut.applied(other, vec![]), "#2 says one thing at controller-1 and another");
+        assert_violation::<ReplicasAgree>(&cut.applied(other, vec![]), "#2 says one thing at controller-1 and another");
     }
 }

@@ -65,14 +65,14 @@ impl Restarts {
 mod tests {
     use super::*;
     use crate::invariants::NoNeedlessOutage;
-    use crate::invariants::sample::{Story, acquits, armed, convicts, host, instance};
+    use crate::invariants::sample::{Scenario, armed, assert_holds, assert_violation, host, instance};
 
     #[test]
     fn only_a_guest_that_hangs_may_be_destroyed() {
-        let hung = Story::new().started(1, "a", None).changed(1, "a", GuestChange::Hung);
-        let destroyed = |story: Story| story.changed(1, "a", GuestChange::Destroyed);
-        acquits::<NoNeedlessOutage>(&destroyed(hung.clone()));
-        convicts::<NoNeedlessOutage>(&destroyed(hung.changed(1, "a", GuestChange::Working)), "does not hang");
+        let hung = Scenario::new().started(1, "a", None).changed(1, "a", GuestChange::Hung);
+        let destroyed = |scenario: Scenario| scenario.changed(1, "a", GuestChange::Destroyed);
+        assert_holds::<NoNeedlessOutage>(&destroyed(hung.clone()));
+        assert_violation::<NoNeedlessOutage>(&destroyed(hung.changed(1, "a", GuestChange::Working)), "does not hang");
     }
 
     #[test]
@@ -82,7 +82,7 @@ mod tests {
             host: host("a"),
             what: GuestEvent::Requested(GuestAction::Reset),
         };
-        acquits::<NoNeedlessOutage>(&Story::new().entry(5, vec![armed(), reset()]));
-        convicts::<NoNeedlessOutage>(&Story::new().entry(5, vec![reset()]), "while disarmed");
+        assert_holds::<NoNeedlessOutage>(&Scenario::new().entry(5, vec![armed(), reset()]));
+        assert_violation::<NoNeedlessOutage>(&Scenario::new().entry(5, vec![reset()]), "while disarmed");
     }
 }

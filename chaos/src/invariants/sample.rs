@@ -10,37 +10,37 @@ use crate::observation::{Answer, Cause, GuestChange, Observation, Request, Seen}
 
 /// A history that is told step by step. Every step happens at the time that was set last.
 #[derive(Debug, Clone)]
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     pub(crate) observations: Vec<Observation>,
     now: Millis,
 }
 
-/// Fails unless the judge convicts, and says so in these words.
+/// Fails unless the judge detects, and says so in these words.
 #[track_caller]
-pub(crate) fn convicts<P: Promise + Default>(story: &Story, words: &str) {
+pub(crate) fn assert_violation<P: Promise + Default>(scenario: &Scenario, words: &str) {
     let mut judge = P::default();
-    let verdict = story.observations.iter().try_for_each(|observation| judge.see(observation));
+    let verdict = scenario.observations.iter().try_for_each(|observation| judge.see(observation));
     let why = verdict.expect_err("the judge must convict");
     assert!(why.contains(words), "{why:?} does not say {words:?}");
 }
 
-/// Fails when the judge convicts, or has had nothing to judge.
+/// Fails when the judge detects, or has had nothing to judge.
 #[track_caller]
-pub(crate) fn acquits<P: Promise + Default>(story: &Story) {
+pub(crate) fn assert_holds<P: Promise + Default>(scenario: &Scenario) {
     let mut judge = P::default();
-    let verdict = story.observations.iter().try_for_each(|observation| judge.see(observation));
+    let verdict = scenario.observations.iter().try_for_each(|observation| judge.see(observation));
     assert_eq!(verdict, Ok(()));
     assert!(judge.judged() > 0, "{} has judged nothing", judge.id());
 }
 
-impl Story {
+impl Scenario {
     pub(crate) fn new() -> Self {
         Self::opened(Settings::default(), Segment::default())
     }
 
     pub(crate) fn opened(settings: Settings, segment: Segment) -> Self {
-        let story = Self { observations: Vec::new(), now: Millis::ZERO };
-        story.seen(Seen::Opened { run: "a story".into(), settings, segment })
+        let scenario = Self { observations: Vec::new(), now: Millis::ZERO };
+        scenario.seen(Seen::Opened { run: "a story".into(), settings, segment })
     }
 
     /// Sets the time of the steps that follow.

@@ -115,53 +115,64 @@ impl TokenOrder {
 mod tests {
     use super::*;
     use crate::invariants::sample::{
-        Story, acquits, convicts, decided, fenced, granted, off_proof, parked, planned, runs,
+        Scenario, assert_holds, assert_violation, decided, fenced, granted, off_proof, parked, planned, runs,
     };
 
     #[test]
     fn a_token_is_the_index_of_its_decision() {
-        convicts::<TokenOrder>(&Story::new().entry(5, vec![decided("a", 4)]), "token #4 and is decided at #5");
-        convicts::<TokenOrder>(&Story::new().entry(5, vec![planned(1, "a", "b", 6)]), "token #6 and is decided at #5");
-        acquits::<TokenOrder>(&Story::new().entry(5, vec![decided("a", 5)]).entry(6, vec![decided("b", 6)]));
-        acquits::<TokenOrder>(&Story::new().entry(5, vec![planned(1, "a", "b", 5), planned(2, "a", "b", 5)]));
+        assert_violation::<TokenOrder>(
+            &Scenario::new().entry(5, vec![decided("a", 4)]),
+            "token #4 and is decided at #5",
+        );
+        assert_violation::<TokenOrder>(
+            &Scenario::new().entry(5, vec![planned(1, "a", "b", 6)]),
+            "token #6 and is decided at #5",
+        );
+        assert_holds::<TokenOrder>(&Scenario::new().entry(5, vec![decided("a", 5)]).entry(6, vec![decided("b", 6)]));
+        assert_holds::<TokenOrder>(&Scenario::new().entry(5, vec![planned(1, "a", "b", 5), planned(2, "a", "b", 5)]));
     }
 
     #[test]
     fn a_token_used_twice_is_a_breach() {
-        let fences = Story::new().entry(5, vec![decided("a", 5), decided("b", 5)]);
-        convicts::<TokenOrder>(&fences, "b has token #5 after #5");
-        let plans = Story::new().entry(5, vec![planned(1, "a", "b", 5), parked(1, "a", 5)]);
-        convicts::<TokenOrder>(&plans, "has token #5 after #5");
+        let fences = Scenario::new().entry(5, vec![decided("a", 5), decided("b", 5)]);
+        assert_violation::<TokenOrder>(&fences, "b has token #5 after #5");
+        let plans = Scenario::new().entry(5, vec![planned(1, "a", "b", 5), parked(1, "a", 5)]);
+        assert_violation::<TokenOrder>(&plans, "has token #5 after #5");
     }
 
     #[test]
     fn permits_and_proofs_follow_the_newest_decision() {
-        let story = Story::new().entry(5, vec![decided("a", 5)]);
-        let twice = story.clone().entry(6, vec![decided("a", 6)]);
-        convicts::<TokenOrder>(&twice.clone().entry(7, vec![granted("a", 5, 1)]), "whose newest is #6");
-        convicts::<TokenOrder>(&twice.entry(7, vec![fenced("a", 5, off_proof())]), "whose newest is #6");
-        acquits::<TokenOrder>(&story.entry(6, vec![granted("a", 5, 1)]).entry(7, vec![fenced("a", 5, off_proof())]));
+        let scenario = Scenario::new().entry(5, vec![decided("a", 5)]);
+        let twice = scenario.clone().entry(6, vec![decided("a", 6)]);
+        assert_violation::<TokenOrder>(&twice.clone().entry(7, vec![granted("a", 5, 1)]), "whose newest is #6");
+        assert_violation::<TokenOrder>(&twice.entry(7, vec![fenced("a", 5, off_proof())]), "whose newest is #6");
+        assert_holds::<TokenOrder>(
+            &scenario.entry(6, vec![granted("a", 5, 1)]).entry(7, vec![fenced("a", 5, off_proof())]),
+        );
     }
 
     #[test]
     fn a_start_under_an_older_token_is_a_breach() {
-        let story = Story::new().started(1, "b", Some(9));
-        convicts::<TokenOrder>(&story.clone().started(1, "c", Some(8)), "under token #8 after a start under #9");
-        acquits::<TokenOrder>(&story.clone().started(1, "c", Some(10)));
-        acquits::<TokenOrder>(&story.started(2, "c", Some(8)));
+        let scenario = Scenario::new().started(1, "b", Some(9));
+        assert_violation::<TokenOrder>(
+            &scenario.clone().started(1, "c", Some(8)),
+            "under token #8 after a start under #9",
+        );
+        assert_holds::<TokenOrder>(&scenario.clone().started(1, "c", Some(10)));
+        assert_holds::<TokenOrder>(&scenario.started(2, "c", Some(8)));
     }
 
     #[test]
     fn what_is_said_to_run_has_run_since_its_order() {
-        let ordered = Story::new().entry(7, vec![planned(1, "a", "b", 7)]);
-        let said = |story: Story, token| story.entry(token + 1, vec![runs(1, "b", token)]);
+        let ordered = Scenario::new().entry(7, vec![planned(1, "a", "b", 7)]);
+        let said = |scenario: Scenario, token| scenario.entry(token + 1, vec![runs(1, "b", token)]);
         let why = "runs on b under token #7, and it has not run there since that order";
-        convicts::<TokenOrder>(&said(ordered.clone(), 7), why);
-        convicts::<TokenOrder>(&said(ordered.clone().started(1, "c", Some(7)), 7), why);
-        acquits::<TokenOrder>(&said(ordered.clone().started(1, "b", Some(7)).ended(1, "b"), 7));
-        let again = |story: Story| said(story.entry(9, vec![planned(1, "a", "b", 9)]), 9);
-        acquits::<TokenOrder>(&again(ordered.clone().started(1, "b", Some(7))));
-        convicts::<TokenOrder>(
+        assert_violation::<TokenOrder>(&said(ordered.clone(), 7), why);
+        assert_violation::<TokenOrder>(&said(ordered.clone().started(1, "c", Some(7)), 7), why);
+        assert_holds::<TokenOrder>(&said(ordered.clone().started(1, "b", Some(7)).ended(1, "b"), 7));
+        let again = |scenario: Scenario| said(scenario.entry(9, vec![planned(1, "a", "b", 9)]), 9);
+        assert_holds::<TokenOrder>(&again(ordered.clone().started(1, "b", Some(7))));
+        assert_violation::<TokenOrder>(
             &again(ordered.started(1, "b", Some(7)).ended(1, "b")),
             "under token #9, and it has not run",
         );

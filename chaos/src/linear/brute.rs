@@ -1,4 +1,4 @@
-//! The same question, answered by trying every order on objects that are told in other words: only for small histories.
+//! Brute-force linearizability check with an independent model, for small histories only.
 
 use std::collections::BTreeMap;
 

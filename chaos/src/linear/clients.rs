@@ -22,7 +22,7 @@ use self::ask::{Ask, Heard, Told};
 pub use self::cluster::Cluster;
 use self::workload::Board;
 use super::history::{Answer, History, Object, Operation, Record, Step};
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// What the clients do.
 #[derive(Debug, Clone)]
@@ -46,7 +46,7 @@ pub struct Plan {
 impl Plan {
     /// Returns the plan of a fair trial on a cluster that has nothing else to do.
     pub fn new(seed: u64, clients: u64, time: Duration, workload: Workload) -> Self {
-        Self { seed, clients, time, pause_max: PAUSE_MAX, patience: PATIENCE, workload, shim: None }
+        Self { seed, clients, time, pause_max: PAUSE_MAX, patience: TIMEOUT, workload, shim: None }
     }
 }
 
@@ -91,7 +91,7 @@ pub struct Silent(String);
 const PAUSE_MAX: Duration = Duration::from_millis(80);
 
 /// The longest wait for a cluster that is well, unless a plan says otherwise.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Between two looks of the client that reads what the others left behind.
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
@@ -187,7 +187,7 @@ struct Errand {
 struct Client {
     number: u64,
     cluster: Cluster,
-    chance: Chance,
+    rng: Rng,
     ledger: Arc<Ledger>,
     board: Arc<Board>,
     shim: Option<Shim>,
@@ -200,7 +200,7 @@ impl Client {
         Self {
             number,
             cluster: cluster.clone(),
-            chance: Chance::new(plan.seed, &format!("client {number}")),
+            rng: Rng::new(plan.seed, &format!("client {number}")),
             ledger: Arc::clone(ledger),
             board: Arc::clone(board),
             shim: plan.shim.clone(),
@@ -215,19 +215,19 @@ impl Client {
             if call.is_multiple_of(CALLS_PER_LOOK) {
                 self.follow().await;
             }
-            let errand = self.board.errand(call, &mut self.chance);
+            let errand = self.board.errand(call, &mut self.rng);
             if self.run(call, errand).await.is_break() {
                 // Who has given up is in no hurry to ask again.
                 sleep(Duration::from_millis(200)).await;
             }
             let longest = u64::try_from(self.pause_max.as_millis()).unwrap_or(u64::MAX);
-            sleep(Duration::from_millis(self.chance.between(1, longest))).await;
+            sleep(Duration::from_millis(self.rng.between(1, longest))).await;
         }
     }
 
     /// Looks who the controllers are, for they change.
     async fn follow(&mut self) {
-        if let Some(controller) = self.chance.pick(&self.cluster.controllers()).copied() {
+        if let Some(controller) = self.rng.pick(&self.cluster.controllers()).copied() {
             // One that does not answer says nothing about the others.
             drop(self.cluster.follow(controller, LOOK).await);
         }
@@ -241,7 +241,7 @@ impl Client {
         let mut in_doubt = false;
         let sent_once = operation == Operation::Peek;
         for _ in 0..if sent_once { 1 } else { ATTEMPTS_MAX } {
-            let limit = Duration::from_millis(self.chance.between(150, 2500));
+            let limit = Duration::from_millis(self.rng.between(150, 2500));
             match self.attempt(call, &ask, limit).await {
                 Heard::Told(told) => {
                     let Told { answer, index, .. } = &told;
@@ -249,7 +249,7 @@ impl Client {
                         self.shim.as_ref().map_or_else(|| answer.clone(), |shim| shim.0(&object, answer.clone()));
                     self.ledger.write(self.number, Step::Return { call, answer, index: *index });
                     self.board.learn(call, &object, told);
-                    if ask.is_change() && !sent_once && self.chance.percent(15) {
+                    if ask.is_change() && !sent_once && self.rng.percent(15) {
                         self.attempt(call, &ask, Duration::from_millis(1500)).await;
                     }
                     return ControlFlow::Continue(());
@@ -257,7 +257,7 @@ impl Client {
                 Heard::Nothing(_) => {}
                 Heard::Unknown(_) => in_doubt = true,
             }
-            sleep(Duration::from_millis(self.chance.below(150))).await;
+            sleep(Duration::from_millis(self.rng.below(150))).await;
         }
         let answer = if in_doubt || !ask.is_change() { Answer::Unknown } else { Answer::Nothing };
         self.ledger.write(self.number, Step::Return { call, answer, index: None });
@@ -266,7 +266,7 @@ impl Client {
 
     /// Sends a request once, and writes down what was heard.
     async fn attempt(&mut self, call: u64, ask: &Ask, limit: Duration) -> Heard {
-        let Some(controller) = self.chance.pick(&self.cluster.controllers()).copied() else {
+        let Some(controller) = self.rng.pick(&self.cluster.controllers()).copied() else {
             return Heard::Nothing("no controller is known".into());
         };
         let heard = ask.send(&mut self.cluster, controller, limit).await;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorumfence_machine::Millis;
 
 use super::history::{Answer, History, Object, Operation, Record, Step};
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// How the object behaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,25 +36,25 @@ enum Moment {
 }
 
 /// Returns what clients of a real object write down.
-pub(crate) fn history(shape: Shape, chance: &mut Chance) -> History {
+pub(crate) fn history(shape: Shape, rng: &mut Rng) -> History {
     let mut moments: BTreeMap<(u64, u64, Moment), Operation> = BTreeMap::new();
     for client in 0..shape.clients {
-        let mut now = chance.below(50);
+        let mut now = rng.below(50);
         for number in 0..shape.calls / shape.clients {
             let call = number * shape.clients + client;
-            let operation = operation(shape, call, chance);
-            let happens = now + chance.between(1, 40);
-            let ends = happens + chance.between(1, 40);
+            let operation = operation(shape, call, rng);
+            let happens = now + rng.between(1, 40);
+            let ends = happens + rng.between(1, 40);
             moments.insert((now, call, Moment::Begins), operation.clone());
-            if chance.percent(shape.unknown_percent) {
-                if chance.percent(60) {
-                    moments.insert((now + chance.between(1, 400), call, Moment::Happens), operation);
+            if rng.percent(shape.unknown_percent) {
+                if rng.percent(60) {
+                    moments.insert((now + rng.between(1, 400), call, Moment::Happens), operation);
                 }
             } else {
                 moments.insert((happens, call, Moment::Happens), operation.clone());
                 moments.insert((ends, call, Moment::Ends), operation);
             }
-            now = ends + chance.between(1, 40);
+            now = ends + rng.between(1, 40);
         }
     }
     told(shape, moments)
@@ -76,13 +76,13 @@ fn told(shape: Shape, moments: BTreeMap<(u64, u64, Moment), Operation>) -> Histo
     History { records }
 }
 
-fn operation(shape: Shape, call: u64, chance: &mut Chance) -> Operation {
+fn operation(shape: Shape, call: u64, rng: &mut Rng) -> Operation {
     let value = format!("v{call}");
     match shape.kind {
-        Kind::Register if chance.percent(50) => Operation::Write(value),
-        Kind::Latch if chance.percent(30) => Operation::Take(value),
-        Kind::Latch if chance.percent(30) => Operation::Free,
-        Kind::Unique if chance.percent(60) => Operation::Create(value),
+        Kind::Register if rng.percent(50) => Operation::Write(value),
+        Kind::Latch if rng.percent(30) => Operation::Take(value),
+        Kind::Latch if rng.percent(30) => Operation::Free,
+        Kind::Unique if rng.percent(60) => Operation::Create(value),
         Kind::Ticket if call == 0 => Operation::Issue(2),
         Kind::Ticket => Operation::Use,
         Kind::Register | Kind::Latch | Kind::Unique => Operation::Read,
@@ -90,7 +90,7 @@ fn operation(shape: Shape, call: u64, chance: &mut Chance) -> Operation {
 }
 
 /// Changes one answer into another that the operation could have; false when there is none to change.
-pub(crate) fn corrupt(history: &mut History, chance: &mut Chance) -> bool {
+pub(crate) fn corrupt(history: &mut History, rng: &mut Rng) -> bool {
     let mut values = vec![Answer::Value(None), Answer::Value(Some("never".into()))];
     let mut operations: BTreeMap<u64, Operation> = BTreeMap::new();
     let mut told = Vec::new();
@@ -110,13 +110,13 @@ pub(crate) fn corrupt(history: &mut History, chance: &mut Chance) -> bool {
             Step::Opens { .. } | Step::Attempt { .. } | Step::Log { .. } => {}
         }
     }
-    let Some((line, right)) = chance.pick(&told).cloned() else { return false };
+    let Some((line, right)) = rng.pick(&told).cloned() else { return false };
     let wrong = match right {
         Answer::Done => Answer::Refused,
         Answer::Refused => Answer::Done,
         Answer::Value(_) => {
             values.retain(|value| *value != right);
-            chance.pick(&values).unwrap().clone()
+            rng.pick(&values).unwrap().clone()
         }
         Answer::Nothing | Answer::Unknown => return false,
     };

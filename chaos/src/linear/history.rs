@@ -1,4 +1,4 @@
-//! What clients write down: one line when a call begins, one for each answer. The lines' order is the order of time.
+//! Client histories: one line when a call begins and one for each answer, in the order of time.
 
 use std::fmt;
 use std::io::{self, BufRead, Write};

@@ -9,41 +9,41 @@ use super::history::{Answer, History, Object, Operation, Step};
 
 /// Returns what is broken.
 pub fn judge(history: &History) -> Vec<Breach> {
-    let mut court = Court::default();
+    let mut checker = Checker::default();
     for record in &history.records {
         match &record.step {
             Step::Opens { object, value } => {
-                court.values.entry(object).or_default().extend(value);
+                checker.values.entry(object).or_default().extend(value);
             }
             Step::Invoke { call, object, operation, .. } => {
-                court.calls.insert(
+                checker.calls.insert(
                     *call,
                     Call {
                         object,
                         operation,
-                        floor: court.acknowledged,
+                        floor: checker.acknowledged,
                         controller: None,
-                        floors: court.shown.clone(),
+                        floors: checker.shown.clone(),
                     },
                 );
                 if let Operation::Write(value) | Operation::Take(value) | Operation::Create(value) = operation {
-                    court.values.entry(object).or_default().push(value);
+                    checker.values.entry(object).or_default().push(value);
                 }
             }
             Step::Attempt { call, controller, .. } => {
-                if let Some(call) = court.calls.get_mut(call) {
+                if let Some(call) = checker.calls.get_mut(call) {
                     call.controller = Some(*controller);
                 }
             }
-            Step::Return { call, answer, index } => court.returned(*call, answer, *index),
+            Step::Return { call, answer, index } => checker.returned(*call, answer, *index),
             Step::Log { .. } => {}
         }
     }
-    court.broken
+    checker.broken
 }
 
 #[derive(Default)]
-struct Court<'a> {
+struct Checker<'a> {
     calls: BTreeMap<u64, Call<'a>>,
     /// The highest entry that any client knows, and the call that told.
     acknowledged: (u64, u64),
@@ -65,7 +65,7 @@ struct Call<'a> {
     controller: Option<u64>,
 }
 
-impl Court<'_> {
+impl Checker<'_> {
     fn returned(&mut self, number: u64, answer: &Answer, index: Option<u64>) {
         let Some(call) = self.calls.remove(&number) else { return };
         if *call.operation == Operation::Peek {

@@ -1,4 +1,4 @@
-//! From a history to one small problem for each object, with unknown operations decided where reads decide them.
+//! Partitioning of a history by object. Unknown operations are decided where reads decide them.
 //!
 //! Written values are unique, so a read tells whose value it saw. An unanswered write that was seen took effect before
 //! that read ended: it gets an end. One that nobody ever saw could be taken out of every explanation (no read lies

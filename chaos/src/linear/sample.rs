@@ -6,11 +6,11 @@ use super::history::{Answer, History, Object, Operation, Record, Step};
 
 /// A history that is told line by line; each call is made by the client of its number.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     pub(crate) history: History,
 }
 
-impl Story {
+impl Scenario {
     fn line(mut self, client: u64, step: Step) -> Self {
         let at = Millis(self.history.records.len() as u64);
         self.history.records.push(Record { at, client, step });

@@ -83,37 +83,37 @@ mod tests {
 
     use super::super::Recovered;
     use crate::invariants::sample::{
-        Story, acquits, admitted, convicts, decided, fenced, host, instance, off_proof, token,
+        Scenario, admitted, assert_holds, assert_violation, decided, fenced, host, instance, off_proof, token,
     };
     use crate::observation::{Cause, Seen};
 
     /// Host a is fenced with instance 1 of Nova's on it.
-    fn fenced_a(platform: Platform) -> Story {
-        let story = Story::opened(Settings::default(), Segment { platform, ..Segment::default() });
-        let story =
-            story.entry(1, vec![admitted("a", 1), admitted("b", 1)]).started(1, "a", None).started(2, "b", None);
-        let story = story.entry(10, vec![decided("a", 10)]).power_off("a", Cause::Bmc).ended(1, "a");
-        story.entry(11, vec![fenced("a", 10, off_proof())])
+    fn fenced_a(platform: Platform) -> Scenario {
+        let scenario = Scenario::opened(Settings::default(), Segment { platform, ..Segment::default() });
+        let scenario =
+            scenario.entry(1, vec![admitted("a", 1), admitted("b", 1)]).started(1, "a", None).started(2, "b", None);
+        let scenario = scenario.entry(10, vec![decided("a", 10)]).power_off("a", Cause::Bmc).ended(1, "a");
+        scenario.entry(11, vec![fenced("a", 10, off_proof())])
     }
 
-    fn the_end(story: Story) -> Story {
-        story.at(20_000).seen(Seen::Healed).at(30_000).seen(Seen::Closed)
+    fn the_end(scenario: Scenario) -> Scenario {
+        scenario.at(20_000).seen(Seen::Healed).at(30_000).seen(Seen::Closed)
     }
 
     #[test]
     fn what_stays_on_a_fenced_host_without_a_word_is_a_breach() {
         let why = "is on a, which is fenced, and nobody says why";
-        let story = fenced_a(Platform::Nova);
-        convicts::<Recovered>(&the_end(story.clone()), why);
+        let scenario = fenced_a(Platform::Nova);
+        assert_violation::<Recovered>(&the_end(scenario.clone()), why);
         let stays = quorumfence_machine::Event::InstanceStays {
             instance: instance(1),
             host: host("a"),
             token: token(10),
             why: Stay::LocalDisk,
         };
-        acquits::<Recovered>(&the_end(story.clone().entry(12, vec![stays])));
-        acquits::<Recovered>(&the_end(story.clone().started(1, "b", None).ended(2, "b")));
-        acquits::<Recovered>(&the_end(story.clone().power_on("a", 2).entry(12, vec![admitted("a", 2)])));
-        acquits::<Recovered>(&story.at(20_001).seen(Seen::Healed).at(30_000).seen(Seen::Closed));
+        assert_holds::<Recovered>(&the_end(scenario.clone().entry(12, vec![stays])));
+        assert_holds::<Recovered>(&the_end(scenario.clone().started(1, "b", None).ended(2, "b")));
+        assert_holds::<Recovered>(&the_end(scenario.clone().power_on("a", 2).entry(12, vec![admitted("a", 2)])));
+        assert_holds::<Recovered>(&scenario.at(20_001).seen(Seen::Healed).at(30_000).seen(Seen::Closed));
     }
 }

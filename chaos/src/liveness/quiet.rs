@@ -1,4 +1,4 @@
-//! L3: after that nothing more happens.
+//! L3: once the cluster has converged, nothing more happens.
 
 use quorumfence_machine::{Event, HostId, LogIndex, Millis};
 

@@ -1,4 +1,4 @@
-//! Whether somebody could have carried a fence out all the time, and for long enough.
+//! Device reachability: whether some controller could have carried a fence out, and for long enough.
 //!
 //! A host is fenced when one voter reaches both a quorum and its BMC, whoever leads. How long that may take follows from
 //! the settings: attempts go round the voters, first the quick ones of each level, then one slow round after the other.
@@ -18,7 +18,7 @@ use quorumfence_machine::{
     Verdict, Version,
 };
 
-use crate::fault::{Blow, BmcTrouble, DiskTrouble, Fault, Place, Weather, Which};
+use crate::fault::{Blow, BmcTrouble, DiskTrouble, Fault, Impairment, Place, Which};
 use crate::invariants::committed::Entry;
 use crate::observation::{Observation, Seen};
 
@@ -241,7 +241,7 @@ impl Reach {
             Fault::Join { from, to } => drop(self.cut.remove(&(from.clone(), to.clone()))),
             Fault::Isolate(place) | Fault::Reject(place) => drop(self.isolated.insert(place.clone())),
             Fault::Rejoin(place) => drop(self.isolated.remove(place)),
-            Fault::Weather(weather) => self.turn("weather".into(), *weather == Weather::default(), at),
+            Fault::Weather(impairment) => self.turn("weather".into(), *impairment == Impairment::default(), at),
             Fault::Disk(id, trouble) => self.turn(format!("disk {id}"), *trouble == DiskTrouble::Works, at),
             Fault::Controller(_, Blow::Stall(..)) => self.turn("stall".into(), false, at),
             Fault::Controller(_, Blow::Pause(time)) => self.still = self.still.max(at + *time),

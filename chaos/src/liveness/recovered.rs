@@ -9,8 +9,8 @@ use quorumfence_machine::{
 use super::elsewhere::Elsewhere;
 use super::reports::Reports;
 use super::room::Room;
-use super::{PATIENCE, QUIET};
-use crate::fault::{Fault, GuestStep, Hands};
+use super::{QUIET, TIMEOUT};
+use crate::fault::{Fault, GuestStep, OperatorAction};
 use crate::invariants::Promise;
 use crate::invariants::committed::Committed;
 use crate::invariants::fleet::{Fleet, Standing};
@@ -132,10 +132,10 @@ impl Promise for Recovered {
             row.lost_on_its_way |= *change == GuestChange::Crashed && row.holder.as_ref() != Some(host);
             row.opted_out = (row.opted_out && *change != GuestChange::OptedIn) || *change == GuestChange::OptedOut;
         } else if let Seen::Fault { what } = &observation.seen {
-            if let Ok(Fault::Instance(name, hands)) = what.parse()
+            if let Ok(Fault::Instance(name, operator_action)) = what.parse()
                 && let Some(id) = self.names.get(&name)
             {
-                self.lay_hands(*id, observation.at, hands);
+                self.act_as_operator(*id, observation.at, operator_action);
             }
         } else if let Seen::PowerOff { host, .. } = &observation.seen {
             self.off.insert(host.clone());
@@ -166,12 +166,12 @@ impl Promise for Recovered {
 }
 
 impl Recovered {
-    fn lay_hands(&mut self, id: InstanceId, at: Millis, hands: Hands) {
-        match hands {
-            Hands::End | Hands::Defined(GuestStep::Save) => drop(self.ends.insert(id, at)),
-            Hands::Defined(_) => {}
-            Hands::Move(to) => drop(self.moves.insert(id, to)),
-            Hands::Start(_) | Hands::Migrate(_) => drop(self.moves.remove(&id)),
+    fn act_as_operator(&mut self, id: InstanceId, at: Millis, operator_action: OperatorAction) {
+        match operator_action {
+            OperatorAction::End | OperatorAction::Defined(GuestStep::Save) => drop(self.ends.insert(id, at)),
+            OperatorAction::Defined(_) => {}
+            OperatorAction::Move(to) => drop(self.moves.insert(id, to)),
+            OperatorAction::Start(_) | OperatorAction::Migrate(_) => drop(self.moves.remove(&id)),
         }
     }
 
@@ -259,7 +259,7 @@ impl Recovered {
                 Standing::Up | Standing::Fenced => true,
                 Standing::New | Standing::Lost | Standing::Fencing(_) | Standing::NeedsHuman(_) => false,
             };
-            healed.max(**since) + PATIENCE <= at && is_settled && !self.maintained.contains(*host)
+            healed.max(**since) + TIMEOUT <= at && is_settled && !self.maintained.contains(*host)
         };
         self.on.iter().find(could).map(|(host, _)| host)
     }
@@ -291,7 +291,7 @@ impl Recovered {
                     let home = row
                         .holder
                         .as_ref()
-                        .filter(|home| self.on.get(*home).is_some_and(|since| healed.max(*since) + PATIENCE <= at))?;
+                        .filter(|home| self.on.get(*home).is_some_and(|since| healed.max(*since) + TIMEOUT <= at))?;
                     Some(format!("for want of an eligible host, and its own, {home}, has been on for long"))
                 }
                 Parking::NoRoom => {

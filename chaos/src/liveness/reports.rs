@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::{Event, HostId, LogIndex, Millis, NoticeKind};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use crate::invariants::committed::Entry;
 
 /// The reports that a host stopped which are not settled: of which host, and since when.
@@ -20,7 +20,7 @@ impl Reports {
         }
     }
 
-    /// Convicts a report that is open for long about a host that is well. That about any other waits for its fence, or for a person.
+    /// Detects a report that is open for long about a host that is well. That about any other waits for its fence, or for a person.
     pub(super) fn closed(
         &self,
         at: Millis,
@@ -28,7 +28,7 @@ impl Reports {
         well_since: impl Fn(&HostId) -> Option<Millis>,
     ) -> Result<(), String> {
         for (notification, (host, since)) in &self.0 {
-            if well_since(host).is_some_and(|well| well.max(*since).max(healed) + PATIENCE <= at) {
+            if well_since(host).is_some_and(|well| well.max(*since).max(healed) + TIMEOUT <= at) {
                 return Err(format!(
                     "{host} is well for long, and notification {notification} about it is not settled"
                 ));

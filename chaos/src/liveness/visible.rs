@@ -137,19 +137,19 @@ impl Promise for Visible {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{Story, acquits, convicts, instance};
+    use crate::invariants::sample::{Scenario, assert_holds, assert_violation, instance};
     use crate::observation::Cause;
 
     #[test]
     fn a_guest_that_died_or_runs_twice_must_be_shown() {
-        let runs = Story::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None);
-        let shown = |story: &Story, down, twice| story.clone().at(60_000).seen(Seen::Shown { down, twice });
+        let runs = Scenario::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None);
+        let shown = |scenario: &Scenario, down, twice| scenario.clone().at(60_000).seen(Seen::Shown { down, twice });
         let (died, twice) =
             (runs.clone().power_off("a", Cause::Outside).ended(1, "a"), runs.clone().started(1, "b", None));
-        convicts::<Visible>(&shown(&died, vec![], vec![]), "died with its host");
-        convicts::<Visible>(&shown(&twice, vec![], vec![]), "runs twice");
-        acquits::<Visible>(&shown(&died, vec![instance(1)], vec![]));
-        acquits::<Visible>(&shown(&twice, vec![], vec![instance(1)]));
-        acquits::<Visible>(&shown(&runs.ended(1, "a"), vec![], vec![]));
+        assert_violation::<Visible>(&shown(&died, vec![], vec![]), "died with its host");
+        assert_violation::<Visible>(&shown(&twice, vec![], vec![]), "runs twice");
+        assert_holds::<Visible>(&shown(&died, vec![instance(1)], vec![]));
+        assert_holds::<Visible>(&shown(&twice, vec![], vec![instance(1)]));
+        assert_holds::<Visible>(&shown(&runs.ended(1, "a"), vec![], vec![]));
     }
 }

@@ -1,4 +1,4 @@
-//! The world in which the model begins.
+//! Initial state of the model.
 
 use quorumfence_machine::Change;
 

@@ -1,4 +1,4 @@
-//! What the model asks of one state of the machine, taken from it once.
+//! Facts that the model needs about one state of the machine, computed once.
 
 use std::collections::BTreeSet;
 

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use super::{Beginning, Bounds, promise};
 
 macro_rules! guards {
-    ($($(#[doc = $doc:literal])+ $name:ident, $text:literal, $place:literal, $story:literal, $bounds:expr;)+) => {
+    ($($(#[doc = $doc:literal])+ $name:ident, $text:literal, $place:literal, $scenario:literal, $bounds:expr;)+) => {
         /// A guard of the protocol.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Guard {
@@ -31,10 +31,10 @@ macro_rules! guards {
                 }
             }
 
-            /// Returns the story that does to the product what breaks the model without it.
-            pub fn story(self) -> &'static str {
+            /// Returns the scenario that does to the product what breaks the model without it.
+            pub fn scenario(self) -> &'static str {
                 match self {
-                    $(Self::$name => $story,)+
+                    $(Self::$name => $scenario,)+
                 }
             }
 

@@ -1,4 +1,4 @@
-//! What must hold in every state, and what must be reached in some, so that the first means something.
+//! Properties of the model: invariants, and states that must be reachable so that those mean something.
 
 use stateright::Property;
 

@@ -1,4 +1,4 @@
-//! What one thing that happens makes of the world.
+//! Transition function of the model.
 
 use quorumfence_machine::Token;
 

@@ -9,8 +9,8 @@ use quorumfence_machine::{HostId, Millis};
 use quorumfence_raft::Failpoint;
 
 use super::Sight;
-use crate::chance::Chance;
 use crate::fault::{Blow, BmcTrouble, Fault, HostBlow, HypervisorTrouble, Place, Which};
+use crate::rng::Rng;
 
 /// How long an executor stands before its last look at the permit: long enough to be paused there.
 const LAST_LOOK: Millis = Millis(2000);
@@ -43,36 +43,36 @@ type Sprung = Vec<(Millis, Fault)>;
 
 impl Ambush {
     /// Lays an ambush at some time of the run.
-    pub(super) fn lay(chance: &mut Chance, chaos: Millis) -> Self {
+    pub(super) fn lay(rng: &mut Rng, chaos: Millis) -> Self {
         let moments = [Moment::Permit, Moment::PermitOfADeadLeader, Moment::Start, Moment::StartIsLost];
-        let moment = chance.pick(&moments).copied().unwrap_or(Moment::Permit);
-        let from = Some(chance.time(Millis(3000), chaos - Millis(40_000)));
+        let moment = rng.pick(&moments).copied().unwrap_or(Moment::Permit);
+        let from = Some(rng.time(Millis(3000), chaos - Millis(40_000)));
         Self { moment, from, is_sprung: false }
     }
 
     /// Lays the ambush of a BMC whose order takes two hosts.
-    pub(super) fn shared_chassis(chance: &mut Chance, chaos: Millis) -> Self {
-        Self { moment: Moment::Off, ..Self::lay(chance, chaos) }
+    pub(super) fn shared_chassis(rng: &mut Rng, chaos: Millis) -> Self {
+        Self { moment: Moment::Off, ..Self::lay(rng, chaos) }
     }
 
     /// Returns what happens now, and how much later.
-    pub(super) fn due(&mut self, chance: &mut Chance, now: Millis, sight: &Sight) -> Sprung {
+    pub(super) fn due(&mut self, rng: &mut Rng, now: Millis, sight: &Sight) -> Sprung {
         if self.from.is_some_and(|from| now >= from) {
             self.from = None;
-            return self.prepare(chance, sight);
+            return self.prepare(rng, sight);
         }
         let is_laid = self.from.is_none();
         if !is_laid || self.is_sprung {
             return Sprung::new();
         }
-        let sprung = self.spring(chance, sight);
+        let sprung = self.spring(rng, sight);
         self.is_sprung = !sprung.is_empty();
         sprung
     }
 
     /// A host dies, and what follows is slow enough to be met.
-    fn prepare(&self, chance: &mut Chance, sight: &Sight) -> Sprung {
-        let Some(host) = chance.pick(&sight.hosts).cloned() else { return Sprung::new() };
+    fn prepare(&self, rng: &mut Rng, sight: &Sight) -> Sprung {
+        let Some(host) = rng.pick(&sight.hosts).cloned() else { return Sprung::new() };
         match self.moment {
             Moment::Permit => vec![
                 (Millis::ZERO, Fault::Isolate(Place::Host(host.clone()))),
@@ -81,7 +81,7 @@ impl Ambush {
                     Millis::ZERO,
                     Fault::Controller(Which::Leader, Blow::Stall(Failpoint::FenceBeforePermitCheck, LAST_LOOK)),
                 ),
-                (chance.time(Millis(30_000), Millis(60_000)), Fault::Rejoin(Place::Host(host))),
+                (rng.time(Millis(30_000), Millis(60_000)), Fault::Rejoin(Place::Host(host))),
             ],
             Moment::PermitOfADeadLeader => {
                 // It obeys nobody meanwhile: a host that goes off and comes back would prove the fence by its new boot.
@@ -89,40 +89,40 @@ impl Ambush {
                     (Millis::ZERO, Fault::Isolate(Place::Host(host.clone()))),
                     (Millis::ZERO, Fault::Bmc(host.clone(), BmcTrouble::Silent)),
                     (Millis(25_000), Fault::Bmc(host.clone(), BmcTrouble::Works)),
-                    (chance.time(Millis(30_000), Millis(60_000)), Fault::Rejoin(Place::Host(host))),
+                    (rng.time(Millis(30_000), Millis(60_000)), Fault::Rejoin(Place::Host(host))),
                 ]
             }
-            Moment::Start | Moment::StartIsLost => slow_starts(chance, sight, host),
+            Moment::Start | Moment::StartIsLost => slow_starts(rng, sight, host),
             Moment::Off => vec![
                 (Millis::ZERO, Fault::Isolate(Place::Host(host.clone()))),
-                (chance.time(Millis(10_000), Millis(40_000)), Fault::Rejoin(Place::Host(host))),
+                (rng.time(Millis(10_000), Millis(40_000)), Fault::Rejoin(Place::Host(host))),
             ],
         }
     }
 
-    fn spring(&self, chance: &mut Chance, sight: &Sight) -> Sprung {
+    fn spring(&self, rng: &mut Rng, sight: &Sight) -> Sprung {
         let Some(leader) = sight.leader else { return Sprung::new() };
         let leader = Which::One(leader);
         // One that is off already has nothing more to lose.
         let is_permitted = sight.permitted.iter().any(|host| !sight.off.contains(host));
         match self.moment {
             Moment::Permit if is_permitted => {
-                let still = chance.time(Millis(20_500), Millis(45_000));
-                vec![(chance.time(Millis::ZERO, LAST_LOOK), Fault::Controller(leader, Blow::Pause(still)))]
+                let still = rng.time(Millis(20_500), Millis(45_000));
+                vec![(rng.time(Millis::ZERO, LAST_LOOK), Fault::Controller(leader, Blow::Pause(still)))]
             }
             Moment::PermitOfADeadLeader if is_permitted => {
-                let blow = *chance.pick(&[Blow::Kill, Blow::PowerCut]).unwrap_or(&Blow::Kill);
-                let start = chance.time(Millis(500), Millis(30_000));
+                let blow = *rng.pick(&[Blow::Kill, Blow::PowerCut]).unwrap_or(&Blow::Kill);
+                let start = rng.time(Millis(500), Millis(30_000));
                 vec![(Millis::ZERO, Fault::Controller(leader, blow)), (start, Fault::Controller(leader, Blow::Start))]
             }
             Moment::Start => match sight.targets.first().cloned() {
-                Some(target) => vec![(chance.time(Millis::ZERO, Millis(1500)), Fault::Host(target, HostBlow::Reboot))],
+                Some(target) => vec![(rng.time(Millis::ZERO, Millis(1500)), Fault::Host(target, HostBlow::Reboot))],
                 None => Sprung::new(),
             },
             Moment::StartIsLost => match sight.targets.first().cloned() {
                 Some(target) => {
                     let place = Place::Host(target);
-                    let end = chance.time(Millis(500), Millis(4000));
+                    let end = rng.time(Millis(500), Millis(4000));
                     vec![(Millis::ZERO, Fault::Isolate(place.clone())), (end, Fault::Rejoin(place))]
                 }
                 None => Sprung::new(),
@@ -142,8 +142,8 @@ impl Ambush {
     }
 }
 
-fn slow_starts(chance: &mut Chance, sight: &Sight, host: HostId) -> Sprung {
-    let slow = HypervisorTrouble::Late(chance.time(Millis(2000), Millis(8000)));
+fn slow_starts(rng: &mut Rng, sight: &Sight, host: HostId) -> Sprung {
+    let slow = HypervisorTrouble::Late(rng.time(Millis(2000), Millis(8000)));
     let others = sight.hosts.iter().filter(|other| **other != host);
     let mut prepared: Sprung = vec![(Millis::ZERO, Fault::Host(host.clone(), HostBlow::PowerCut))];
     for other in others {
@@ -178,9 +178,9 @@ mod tests {
     #[test]
     fn the_neighbour_in_a_chassis_goes_off_with_the_host_that_is_fenced() {
         let hosts: Vec<HostId> = ["host1", "host2", "host3"].map(|name| name.parse().unwrap()).into();
-        let mut chance = Chance::new(1, "test");
-        let mut ambush = Ambush::shared_chassis(&mut chance, Millis(120_000));
-        let mut due = |sight: &Sight| ambush.due(&mut chance, Millis(120_000), sight);
+        let mut rng = Rng::new(1, "test");
+        let mut ambush = Ambush::shared_chassis(&mut rng, Millis(120_000));
+        let mut due = |sight: &Sight| ambush.due(&mut rng, Millis(120_000), sight);
         let calm = Sight { leader: Some(ControllerId(1)), hosts: hosts.clone(), ..Sight::default() };
         assert!(matches!(due(&calm).as_slice(), [(_, Fault::Isolate(_)), (_, Fault::Rejoin(_))]));
         let lost = Sight { fenced: vec![hosts[2].clone()], ..calm };

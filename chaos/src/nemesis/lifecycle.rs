@@ -10,41 +10,41 @@ const REMOVAL_HOSTS_MIN: usize = 4;
 
 impl Nemesis {
     pub(super) fn lifecycle(&mut self, now: Millis, sight: &Sight) -> Option<Blowing> {
-        let host = host(&mut self.chance, sight)?;
+        let host = host(&mut self.rng, sight)?;
         let act = |action| Fault::Lifecycle(host.clone(), action);
         let lasts = self.around_the_wait();
         let until = |fault, end| Some((fault, Some((lasts, end))));
-        match self.chance.below(12) {
+        match self.rng.below(12) {
             0 => until(act(HostAction::StopAgent), act(HostAction::StartAgent)),
             1 => until(act(HostAction::KillAgent), act(HostAction::StartAgent)),
             2 => Some((act(HostAction::PlannedRestart), None)),
             3..=6 => {
-                let boot_time = if self.chance.percent(25) { Millis(180_000) } else { lasts };
+                let boot_time = if self.rng.percent(25) { Millis(180_000) } else { lasts };
                 self.pending.push((now, act(HostAction::BootTime(boot_time))));
                 let causes = [
                     act(HostAction::PlannedReboot),
                     act(HostAction::Shutdown),
                     Fault::Host(host.clone(), HostBlow::PowerCut),
                 ];
-                Some((self.chance.pick(&causes)?.clone(), None))
+                Some((self.rng.pick(&causes)?.clone(), None))
             }
             7 | 8 => Some((Fault::SwitchReboot(lasts, self.switch_of(&host, sight)), None)),
             9 => {
-                let of = self.chance.pick(&sight.controllers).copied().filter(|_| self.chance.percent(40));
+                let of = self.rng.pick(&sight.controllers).copied().filter(|_| self.rng.percent(40));
                 self.pending.push((now + Millis(1000), Fault::Host(host, HostBlow::Freeze(lasts))));
                 until(Fault::Probes { of, sendable: false }, Fault::Probes { of, sendable: true })
             }
             10 => until(act(HostAction::StorageDown), act(HostAction::StorageUp)),
-            _ if self.chance.percent(50) => Some((act(HostAction::Unread(lasts)), None)),
+            _ if self.rng.percent(50) => Some((act(HostAction::Unread(lasts)), None)),
             _ => Some((Fault::LateListener(lasts), Some((Millis(1000), Fault::Host(host, HostBlow::RestartAgent))))),
         }
     }
 
     pub(super) fn order(&mut self, now: Millis, sight: &Sight) -> Option<Blowing> {
-        let host = host(&mut self.chance, sight)?;
+        let host = host(&mut self.rng, sight)?;
         let order = |deed| Deed::Host(host.clone(), deed);
-        let after = self.chance.time(Millis(500), Millis(20_000));
-        let (first, then) = match self.chance.below(12) {
+        let after = self.rng.time(Millis(500), Millis(20_000));
+        let (first, then) = match self.rng.below(12) {
             0 => (order(HostDeed::Fence), None),
             1 => (order(HostDeed::ForceFence), Some(order(HostDeed::PowerOn))),
             2 => {
@@ -56,11 +56,10 @@ impl Nemesis {
             3 => (order(HostDeed::Cancel), None),
             4 => (order(HostDeed::PowerOn), Some(order(HostDeed::EndQuarantine))),
             5 => (Deed::Policy(PolicyDeed::SegmentOff), Some(Deed::Policy(PolicyDeed::SegmentOn))),
-            6 => (
-                Deed::Policy(PolicyDeed::PowerOn),
-                self.chance.percent(30).then_some(Deed::Policy(PolicyDeed::LeaveOff)),
-            ),
-            7 => (Deed::Policy(PolicyDeed::StopGrace(self.chance.time(Millis(10_000), Millis(60_000)))), None),
+            6 => {
+                (Deed::Policy(PolicyDeed::PowerOn), self.rng.percent(30).then_some(Deed::Policy(PolicyDeed::LeaveOff)))
+            }
+            7 => (Deed::Policy(PolicyDeed::StopGrace(self.rng.time(Millis(10_000), Millis(60_000)))), None),
             8 => {
                 let steps = [(1, PolicyDeed::LocationOff), (2, PolicyDeed::LocationOn), (3, PolicyDeed::LeaveLocation)];
                 self.pending
@@ -88,14 +87,14 @@ impl Nemesis {
     /// Draws a duration on either side of the segment's wait for a silent host.
     fn around_the_wait(&mut self) -> Millis {
         let (_, segment) = self.plan.shape.policy();
-        self.chance.time(Millis(1000), segment.check_interval.times(segment.failure_threshold.into()) + Millis(25_000))
+        self.rng.time(Millis(1000), segment.check_interval.times(segment.failure_threshold.into()) + Millis(25_000))
     }
 
     /// Draws what is on the same switch as a host: some other hosts, and every second time their BMCs.
     fn switch_of(&mut self, host: &HostId, sight: &Sight) -> Vec<Place> {
-        let has_bmcs = self.chance.percent(50);
+        let has_bmcs = self.rng.percent(50);
         let mut places = Vec::new();
-        for other in sight.hosts.iter().filter(|other| *other == host || self.chance.percent(30)) {
+        for other in sight.hosts.iter().filter(|other| *other == host || self.rng.percent(30)) {
             places.push(Place::Host(other.clone()));
             places.extend(has_bmcs.then(|| Place::Bmc(other.clone())));
         }

@@ -2,25 +2,25 @@
 
 use quorumfence_machine::Millis;
 
-use crate::chance::Chance;
 use crate::fault::{BmcTrouble, Fault, HostBlow, Place};
+use crate::rng::Rng;
 
 /// Returns a fault, or another one that the same repair ends; and, where a host falls silent, a watchdog that runs out within
 /// the next seconds, at any step of its fence or after its return.
-pub(super) fn of(chance: &mut Chance, fault: Fault) -> impl Iterator<Item = Fault> + use<> {
+pub(super) fn of(rng: &mut Rng, fault: Fault) -> impl Iterator<Item = Fault> + use<> {
     let watchdog = if let Fault::Host(host, HostBlow::Freeze(_)) | Fault::Isolate(Place::Host(host)) = &fault
-        && chance.percent(15)
+        && rng.percent(15)
     {
-        Some(Fault::Host(host.clone(), HostBlow::Watchdog(chance.time(Millis(500), Millis(15_000)))))
+        Some(Fault::Host(host.clone(), HostBlow::Watchdog(rng.time(Millis(500), Millis(15_000)))))
     } else {
         None
     };
     let other = if let Fault::Isolate(place) = &fault {
-        chance.percent(25).then(|| Fault::Reject(place.clone()))
+        rng.percent(25).then(|| Fault::Reject(place.clone()))
     } else if let Fault::Bmc(host, BmcTrouble::RefusesLogin) = &fault {
-        chance.percent(50).then(|| Fault::Bmc(host.clone(), BmcTrouble::Swapped))
+        rng.percent(50).then(|| Fault::Bmc(host.clone(), BmcTrouble::Swapped))
     } else if let Fault::Bmc(host, BmcTrouble::Falters | BmcTrouble::Busy) = &fault {
-        chance.percent(35).then(|| Fault::Bmc(host.clone(), BmcTrouble::Slow(chance.time(Millis(200), Millis(4000)))))
+        rng.percent(35).then(|| Fault::Bmc(host.clone(), BmcTrouble::Slow(rng.time(Millis(200), Millis(4000)))))
     } else {
         None
     };

@@ -1,4 +1,4 @@
-//! How the page looks, light and dark, and the little script that follows the pointer.
+//! Style sheet and script of the report.
 
 pub(super) const CSS: &str = r#"
 :root { color-scheme: light dark; --back: #fbfbfa; --text: #1c1e21; --soft: #6b7178; --line: #dcdfe3; --lane: #f2f3f4;

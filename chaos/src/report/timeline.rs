@@ -1,4 +1,4 @@
-//! From what was seen to lanes with bars and marks. Nothing here knows how they are drawn.
+//! Timeline of a run: turns observations into lanes with bars and marks, and does not draw them.
 
 use std::collections::BTreeMap;
 

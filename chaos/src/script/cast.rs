@@ -1,11 +1,11 @@
-//! Whom a script speaks of: a fault of a host that is not there would do nothing, and look like one that was survived.
+//! Names in a script. A fault of an unknown host would do nothing, and look like one that was survived.
 
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{ControllerId, HostId};
 
 use super::Script;
-use crate::fault::{Fault, Hands, Member, Place, Which};
+use crate::fault::{Fault, Member, OperatorAction, Place, Which};
 
 /// The hosts, instances and controllers of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,11 +52,11 @@ impl Cast {
             | Fault::Bmc(name, _)
             | Fault::Hypervisor(name, _)
             | Fault::Explain(name) => host(name),
-            Fault::Instance(name, hands) => {
+            Fault::Instance(name, operator_action) => {
                 let stranger = (!self.instances.contains(name)).then(|| format!("instance {name}"));
-                stranger.or_else(|| match hands {
-                    Hands::Start(to) | Hands::Migrate(to) | Hands::Move(to) => host(to),
-                    Hands::End | Hands::Defined(_) => None,
+                stranger.or_else(|| match operator_action {
+                    OperatorAction::Start(to) | OperatorAction::Migrate(to) | OperatorAction::Move(to) => host(to),
+                    OperatorAction::End | OperatorAction::Defined(_) => None,
                 })
             }
             Fault::Nova(_) => (!self.has_nova).then(|| "Nova".into()),

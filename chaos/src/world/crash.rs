@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     /// Processes say something and end by a signal, one after the other.
-    fn is_convicted(processes: &[(&str, i32)]) -> bool {
+    fn has_violation(processes: &[(&str, i32)]) -> bool {
         let mut log = tempfile::Builder::new().append(true).tempfile().unwrap();
         for (words, signal) in processes {
             writeln!(log, "{words}").unwrap();
@@ -64,15 +64,15 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_and_a_crash_are_convicted_and_a_kill_is_not() {
-        assert!(is_convicted(&[("thread 'main' panicked at src/main.rs:1:1:", libc::SIGKILL)]));
-        assert!(is_convicted(&[("ready", libc::SIGSEGV), ("ready", libc::SIGKILL)]));
-        assert!(!is_convicted(&[("ready", libc::SIGKILL), ("ready", libc::SIGTERM)]));
+    fn a_panic_and_a_crash_are_detected_and_a_kill_is_not() {
+        assert!(has_violation(&[("thread 'main' panicked at src/main.rs:1:1:", libc::SIGKILL)]));
+        assert!(has_violation(&[("ready", libc::SIGSEGV), ("ready", libc::SIGKILL)]));
+        assert!(!has_violation(&[("ready", libc::SIGKILL), ("ready", libc::SIGTERM)]));
     }
 
     #[test]
     fn a_failed_disk_excuses_the_abort_of_its_own_process_only() {
-        assert!(!is_convicted(&[(DISK_FAILED, libc::SIGABRT)]));
-        assert!(is_convicted(&[(DISK_FAILED, libc::SIGABRT), ("ready", libc::SIGABRT)]));
+        assert!(!has_violation(&[(DISK_FAILED, libc::SIGABRT)]));
+        assert!(has_violation(&[(DISK_FAILED, libc::SIGABRT), ("ready", libc::SIGABRT)]));
     }
 }

@@ -1,4 +1,4 @@
-//! Hears the witnesses of all controllers.
+//! Listener for the apply observers of all controllers.
 
 use std::io;
 use std::path::Path;
@@ -60,7 +60,7 @@ pub(super) fn listen(
     Ok(Ears { _accepting: accepting, open })
 }
 
-/// Returns the moment of a line, and what the court sees in it.
+/// Returns the moment of a line, and what the checker sees in it.
 pub(super) fn seen(line: ObserverRecord) -> (u64, Seen) {
     let ObserverRecord { at_ns, controller, said } = line;
     match said {

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   nemesis or script ─▶ inflict ─▶ heal ─▶ converge ─▶ the guests' logs ──▶ S1, from data alone
-//!                                                  └──▶ account ──▶ court    power, QEMU, entries, off orders
+//!                                                  └──▶ account ──▶ checker    power, QEMU, entries, off orders
 //! ```
 //!
 //! Every guest writes its own name to a log on storage that all hosts share, with QEMU's lock on the image off: the
 //! product is judged without a second barrier behind it. What takes too long is not judged but told: this machine's speed
-//! is no promise. Stories are told here, too, as far as [`unable`] finds nothing that this world lacks.
+//! is no promise. Scenarios are told here, too, as far as [`unable`] finds nothing that this world lacks.
 
 mod account;
 mod clients;
@@ -17,7 +17,7 @@ mod inflict;
 mod lacks;
 mod ledger;
 pub mod log;
-mod story;
+mod scenario;
 mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,16 +36,16 @@ use self::facts::{Fact, Facts};
 use self::inflict::Waking;
 pub use self::lacks::{KINDS_LEFT_OUT, lacks, never, unable};
 use self::ledger::Ledger;
-pub use self::story::{Staged, tell};
+pub use self::scenario::{Staged, tell};
 use self::witness::Witness;
-use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::linear;
 use crate::nemesis::{CHAOS_MIN, Nemesis, Sight};
 use crate::observation::{Observation, Seen};
+use crate::rng::Rng;
 use crate::script::{Action, Script};
 use crate::swarm::{Plan, Profile};
-use crate::verdict::{Broken, Court};
+use crate::verdict::{Broken, Checker};
 use crate::world::crash;
 use crate::world::sim::asides::Aside;
 
@@ -70,7 +70,7 @@ const RECORDS_PER_PAGE: u64 = 8;
 /// What is run.
 #[derive(Debug, Clone)]
 pub struct Run {
-    /// Decides what chance decides; the machine decides the rest.
+    /// Decides what the RNG decides; the machine decides the rest.
     pub seed: u64,
     /// How long faults go on.
     pub chaos: Millis,
@@ -98,7 +98,7 @@ pub struct Ended {
     pub judged: BTreeMap<&'static str, u64>,
     /// The runs of each guest in the order of its log, with how many records each wrote.
     pub logs: Logs,
-    /// What concurrent clients were told, judged as one history; a story has none.
+    /// What concurrent clients were told, judged as one history; a scenario has none.
     pub clients: linear::Report,
     /// Why not everything could be judged: something took longer than this world waits.
     pub doubt: Option<String>,
@@ -119,7 +119,7 @@ impl Run {
         plan.shape.room_for = None;
         plan.shape.ping = true;
         plan.kinds.retain(|kind| !KINDS_LEFT_OUT.contains(kind));
-        plan.pause = Chance::new(self.seed, "hosts").time(Millis(6000), Millis(14_000));
+        plan.pause = Rng::new(self.seed, "hosts").time(Millis(6000), Millis(14_000));
         plan.chaos = self.chaos.max(CHAOS_MIN);
         plan
     }
@@ -168,7 +168,7 @@ struct Opening<'a> {
     guests: &'a [(&'a str, u8, u16)],
     /// How long faults go on.
     lasts: Millis,
-    /// What the court hears first.
+    /// What the checker hears first.
     opened: Seen,
 }
 
@@ -178,7 +178,7 @@ struct World {
     cluster: Cluster,
     /// It ends after the controllers, which would abort without it.
     witness: Witness,
-    /// What the court hears first.
+    /// What the checker hears first.
     opening: Seen,
     opened: WallMillis,
     /// When the product took over: no guest is started by hand after that.
@@ -203,7 +203,7 @@ impl World {
         let missing = missing();
         ensure!(missing.is_empty(), "the world of hosts cannot run here: {}", missing.join("; "));
         let opened = wall();
-        let seconds = opening.lasts.0 / 1000 + converge::PATIENCE.0 / 1000 + 300;
+        let seconds = opening.lasts.0 / 1000 + converge::TIMEOUT.0 / 1000 + 300;
         let records = (seconds * RECORDS_PER_SECOND).next_multiple_of(RECORDS_PER_PAGE);
         let records = u32::try_from(records).context("the run is too long")?;
         let Opening { program, profile, guests, .. } = *opening;
@@ -212,7 +212,7 @@ impl World {
         let cluster = Cluster::open(&wanted).map_err(told)?;
         if let Seen::Opened { segment, .. } = &opening.opened {
             let interval = format!("--check-interval={}ms", segment.check_interval.0);
-            cluster.operate(&["segment", "set", "demo", &interval], converge::PATIENCE.into()).map_err(told)?;
+            cluster.operate(&["segment", "set", "demo", &interval], converge::TIMEOUT.into()).map_err(told)?;
         }
         let mut facts = Facts::default();
         let ready = wall();
@@ -349,7 +349,7 @@ impl World {
         Ok(Ended { kept: is_kept.then(|| self.cluster.keep().to_path_buf()), ..ended })
     }
 
-    /// Judges S1 from what the guests wrote, and everything else that was seen until `closed` by the court.
+    /// Judges S1 from what the guests wrote, and everything else that was seen until `closed` by the checker.
     fn judge(&mut self, closed: WallMillis, is_healed: bool) -> anyhow::Result<Ended> {
         let (logs, two_writers) = self.read_logs()?;
         self.facts.look(&self.cluster, wall());
@@ -359,17 +359,17 @@ impl World {
         let seen = self.seen(closed)?.into_iter();
         history.extend(seen.filter(|observation| is_healed || observation.seen != Seen::Healed));
         history.push(Observation { at: end, seen: Seen::Closed });
-        let mut court = Court::on_a_real_machine();
+        let mut checker = Checker::on_a_real_machine();
         for observation in &history {
-            court.see(observation);
+            checker.see(observation);
         }
-        let mut judged = court.judged();
+        let mut judged = checker.judged();
         let records: usize = logs.values().flatten().map(|(_, records)| records).sum();
         *judged.entry("S1").or_default() += u64::try_from(records).unwrap_or(u64::MAX);
         let mute = logs.iter().find(|(_, runs)| runs.is_empty());
         let mute = mute.map(|(guest, _)| format!("{guest} wrote nothing, so nobody knows whether it ran twice"));
         Ok(Ended {
-            broken: two_writers.or_else(|| court.broken().cloned()).or(self.panic(end)?).or(self.crashed.take()),
+            broken: two_writers.or_else(|| checker.broken().cloned()).or(self.panic(end)?).or(self.crashed.take()),
             judged,
             logs,
             clients: linear::Report::default(),
@@ -409,7 +409,7 @@ impl World {
         Ok(seen)
     }
 
-    /// Returns a moment as the court counts it.
+    /// Returns a moment as the checker counts it.
     fn since(&self, at: WallMillis) -> Millis {
         Millis(at.0.saturating_sub(self.opened.0))
     }

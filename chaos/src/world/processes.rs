@@ -6,7 +6,7 @@
 //!                     witness                   hypervisor      power
 //!                        ▼                          ▼              ▼
 //!   this process:     record ◀── facts ──────── laboratory: what really happened
-//!                        └──▶ the court, once the run is over
+//!                        └──▶ the checker, once the run is over
 //! ```
 //!
 //! Everything runs in namespaces that end with this process ([`enclosure`]). Time is real, so a seed repeats the faults
@@ -30,7 +30,7 @@ mod operator;
 mod play;
 mod record;
 mod rounds;
-mod story;
+mod scenario;
 pub mod switch;
 mod uptime;
 mod vocabulary;
@@ -51,12 +51,12 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::nemesis::Sight;
-use crate::story::Scene;
+use crate::scenario::Scene;
 use crate::swarm::Profile;
 use crate::world::sim::asides::Aside;
 use crate::world::sim::homes;
 use clock::Workshop;
-use controllers::Seat;
+use controllers::ControllerNode;
 use hosts::Station;
 pub use inflict::supports;
 use members::Members;
@@ -66,12 +66,12 @@ use operator::{Operator, Statuses};
 pub use play::{Played, Wanted, plan, play};
 use record::{Record, Troubled};
 pub use rounds::rounds;
-pub(super) use story::explained;
-pub use story::{Staging, tell, unable};
+pub(super) use scenario::explained;
+pub use scenario::{Staging, tell, unable};
 pub use vocabulary::never;
 
 /// Longest wait for one step of the founding.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Between two looks at what is waited for.
 const LOOK: Duration = Duration::from_millis(50);
@@ -89,15 +89,15 @@ pub struct Processes {
     net: Net,
     operator: Operator,
     statuses: Statuses,
-    seats: BTreeMap<ControllerId, Seat>,
-    /// Who has a seat, for those who work while seats come and go.
+    nodes: BTreeMap<ControllerId, ControllerNode>,
+    /// Who has a node, for those who work while nodes come and go.
     roll: Roll,
     /// How patient consensus is: the name of a profile.
     patience: &'static str,
     /// Entries between two snapshots of a controller.
     snapshot_after: u64,
     members: Members,
-    /// Where controllers that have no seat yet are to stand still, and for how long.
+    /// Where controllers that have no node yet are to stand still, and for how long.
     stalls_of_newcomers: BTreeMap<ControllerId, BTreeMap<Failpoint, Millis>>,
     /// Makes clocks that can be bent; none where nobody bends any.
     workshop: Option<Workshop>,
@@ -106,7 +106,7 @@ pub struct Processes {
     segment: SegmentId,
     /// The settings in force, as far as nobody refused them.
     settings: Settings,
-    /// The settings that people turn back to once all is healed; none where a story says what they do.
+    /// The settings that people turn back to once all is healed; none where a scenario says what they do.
     usual: Option<Settings>,
     /// Everything that runs at first, by its name.
     domains: BTreeMap<String, Domain>,
@@ -124,13 +124,13 @@ pub struct Processes {
     ears: super::ear::Ears,
 }
 
-/// Controllers that have a seat, and where they are reached. Clones are the same list.
+/// Controllers that have a node, and where they are reached. Clones are the same list.
 #[derive(Debug, Clone, Default)]
 struct Roll(Arc<Mutex<BTreeMap<ControllerId, Ipv4Addr>>>);
 
 impl Roll {
-    fn set(&self, seats: &BTreeMap<ControllerId, Seat>) {
-        let present = seats.iter().map(|(id, seat)| (*id, seat.address()));
+    fn set(&self, nodes: &BTreeMap<ControllerId, ControllerNode>) {
+        let present = nodes.iter().map(|(id, node)| (*id, node.address()));
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = present.collect();
     }
 
@@ -201,7 +201,7 @@ impl Processes {
             net: Net::new(scene.seed).context("the network; it needs root and /dev/net/tun")?,
             operator: Operator::new(place, program),
             statuses: Statuses::default(),
-            seats: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             roll: Roll::default(),
             members: Members::default(),
             stalls_of_newcomers: BTreeMap::new(),
@@ -240,12 +240,12 @@ impl Processes {
 
     /// Returns what the nemesis may see.
     fn sight(&self) -> Sight {
-        let running = self.seats.iter().filter(|(_, seat)| seat.runs()).map(|(id, _)| *id);
+        let running = self.nodes.iter().filter(|(_, node)| node.runs()).map(|(id, _)| *id);
         let Troubled { fenced, permitted, targets } = self.record.troubled();
         let all = self.stations.keys();
         Sight {
             leader: self.leader(),
-            controllers: self.seats.keys().copied().collect(),
+            controllers: self.nodes.keys().copied().collect(),
             running: running.collect(),
             hosts: all.clone().cloned().collect(),
             off: all.filter(|host| !self.laboratory.is_on(host)).cloned().collect(),
@@ -291,7 +291,7 @@ pub fn runtime() -> anyhow::Result<Runtime> {
 async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let began = clock();
     while !holds().await? {
-        anyhow::ensure!(began.elapsed() < PATIENCE, "{what} did not happen within {PATIENCE:?}");
+        anyhow::ensure!(began.elapsed() < TIMEOUT, "{what} did not happen within {TIMEOUT:?}");
         tokio::time::sleep(LOOK).await;
     }
     Ok(())

@@ -4,10 +4,10 @@ mod around;
 pub mod asides;
 mod controllers;
 pub mod disk;
+mod durable_stores;
 mod duties;
 pub mod environment;
 mod guilt;
-mod hands;
 mod hosts;
 mod inflict;
 mod lifecycle;
@@ -15,12 +15,12 @@ mod members;
 mod monitors;
 pub mod network;
 mod nova;
+mod operator_actions;
 mod order;
-mod platters;
 mod play;
 mod record;
 pub mod runtime;
-pub mod story;
+pub mod scenario;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,27 +37,30 @@ use quorumfence_machine::{
 use quorumfence_raft::{Expect, Failpoint, Options, Peer, Term};
 use tokio::time::Instant;
 
-use crate::chance::Chance;
 use crate::nemesis::Sight;
 use crate::observation::{HostFact, Seen};
+use crate::rng::Rng;
 use crate::swarm::{Guests, MEMORY_MIB, Profile};
 use asides::Asides;
-use controllers::{Seat, address};
-pub(super) use hands::{COPY, MOVE_MAX, homes, lay_hands};
-use hosts::{Seated, stands};
+use controllers::{ControllerNode, address};
+use hosts::{HostNode, stands};
 pub(super) use hosts::{described, first_boot, next_boot};
 pub use hosts::{host, instance};
 pub(super) use inflict::{bmc as bmc_mode, hypervisor as hypervisor_mode};
-use network::{Ether, NetworkEvent, Place, wait_until};
+use network::{NetworkEvent, Place, SimNetwork, wait_until};
 use nova::Nova;
+pub(super) use operator_actions::{COPY, MOVE_MAX, act_as_operator, homes};
 pub(super) use play::due;
 pub use play::{Ended, Run, play, play_guilty};
 use record::Record;
 pub(super) use record::told;
 use runtime::{Rate, mix};
 
-/// Patience of every wait in the simulation, in simulated time.
-const PATIENCE: Duration = Duration::from_secs(60);
+#[doc(hidden)]
+pub use self::scenario as story;
+
+/// Timeout of every wait in the simulation, in simulated time.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster with hosts and instances, under one seed.
 #[derive(Debug)]
@@ -65,10 +68,10 @@ pub struct Sim {
     seed: u64,
     opened: Instant,
     options: Options,
-    ether: Arc<Ether>,
+    network: Arc<SimNetwork>,
     record: Record,
-    seats: BTreeMap<ControllerId, Seat>,
-    hosts: BTreeMap<HostId, Seated>,
+    nodes: BTreeMap<ControllerId, ControllerNode>,
+    hosts: BTreeMap<HostId, HostNode>,
     /// The number of the host that a controller runs on; most have a machine of their own.
     below: BTreeMap<ControllerId, u8>,
     /// Memory for instances of each host that a seed adds.
@@ -91,13 +94,13 @@ pub struct Sim {
     host_rates: BTreeMap<u8, Rate>,
     /// What other hands may start and move, by name.
     domains: BTreeMap<String, Domain>,
-    /// The settings that people turn back to once all is healed; none where a story says what they do.
+    /// The settings that people turn back to once all is healed; none where a scenario says what they do.
     usual: Option<Settings>,
     /// Hosts that were taken to another segment, where they may have stayed without a fencing level.
     regrouped: BTreeSet<HostId>,
     /// Hosts whose BMC has refused its password, or has answered for another machine.
     locked_out: BTreeSet<HostId>,
-    moves: hands::Moves,
+    moves: operator_actions::Moves,
     /// Whose the instances are, where they are not libvirt's.
     nova: Option<Nova>,
     asides: Asides,
@@ -107,7 +110,7 @@ pub struct Sim {
     led: BTreeMap<Term, ControllerId>,
     /// Who does what an operator does.
     operator: Person,
-    chance: Chance,
+    rng: Rng,
 }
 
 /// Somebody at the command line, and the reason that they type.
@@ -139,10 +142,10 @@ where
 impl Sim {
     fn new(seed: u64) -> Self {
         let laboratory = Laboratory::open(Latencies::default());
-        let ether = Ether::new(laboratory.clone(), mix(seed));
+        let network = SimNetwork::new(laboratory.clone(), mix(seed));
         let record = Record::new(laboratory.clone());
         let clerk = record.clone();
-        ether.set_witness(Arc::new(move |event| match event {
+        network.set_witness(Arc::new(move |event| match event {
             NetworkEvent::OffSent { controller, host } => clerk.see(Seen::OffSent { controller, host }),
             NetworkEvent::OnSent { controller, host } => {
                 clerk.see(Seen::Host { host, fact: HostFact::OnSent { controller } })
@@ -153,9 +156,9 @@ impl Sim {
             seed,
             opened: Instant::now(),
             options: Options::default(),
-            ether,
+            network,
             record,
-            seats: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             hosts: BTreeMap::new(),
             below: BTreeMap::new(),
             memory_mib: MEMORY_MIB,
@@ -172,57 +175,61 @@ impl Sim {
             usual: None,
             regrouped: BTreeSet::new(),
             locked_out: BTreeSet::new(),
-            moves: hands::Moves::new(),
+            moves: operator_actions::Moves::new(),
             nova: None,
             asides: Asides::default(),
             stood: BTreeMap::new(),
             led: BTreeMap::new(),
             operator: Person { name: "chaos", reason: "chaos" },
-            chance: Chance::new(seed, "world"),
+            rng: Rng::new(seed, "world"),
         }
     }
 
     /// Returns how often a task stood at each point.
     pub fn stood(&self) -> BTreeMap<Failpoint, u64> {
         let mut stood = self.stood.clone();
-        let nodes = self.seats.values().map(|seat| &seat.node).chain(self.hosts.values().map(|seated| &seated.node));
+        let nodes = self
+            .nodes
+            .values()
+            .map(|controller_node| &controller_node.node)
+            .chain(self.hosts.values().map(|host_node| &host_node.node));
         nodes.for_each(|node| add(&mut stood, node.stood()));
         stood
     }
 
     /// Returns the truth about the hardware.
     pub fn laboratory(&self) -> &Laboratory {
-        &self.ether.laboratory
+        &self.network.laboratory
     }
 
     /// Cuts a host off the network; its power and its BMC stay.
     pub fn isolate(&self, host: &HostId) {
-        self.ether.cut_all(Place::Host(host.clone()));
+        self.network.cut_all(Place::Host(host.clone()));
     }
 
     /// Returns the controller that leads, as its own replica sees it.
     pub fn leader(&self) -> Option<ControllerId> {
         self.ids().into_iter().find(|id| {
-            let station = self.ether.station(*id);
+            let station = self.network.station(*id);
             station.is_some_and(|station| station.replica.leadership().borrow().lead_term.is_some())
         })
     }
 
     /// Returns the controllers that run.
     pub fn ids(&self) -> Vec<ControllerId> {
-        self.seats.keys().copied().filter(|id| self.ether.station(*id).is_some()).collect()
+        self.nodes.keys().copied().filter(|id| self.network.station(*id).is_some()).collect()
     }
 
     /// Looks at one controller's state.
     pub fn read<T>(&self, id: ControllerId, look: impl FnOnce(&State) -> T) -> Option<T> {
-        self.ether.station(id).map(|station| station.replica.read(look))
+        self.network.station(id).map(|station| station.replica.read(look))
     }
 
     /// Waits until some running controller's state satisfies `holds`.
     pub async fn wait_for(&self, what: &str, holds: impl Fn(&State) -> bool) -> anyhow::Result<()> {
         let seen =
-            wait_until(PATIENCE, || async { self.ids().into_iter().any(|id| self.read(id, &holds).unwrap_or(false)) });
-        ensure!(seen.await, "{what} did not happen within {PATIENCE:?} of simulated time");
+            wait_until(TIMEOUT, || async { self.ids().into_iter().any(|id| self.read(id, &holds).unwrap_or(false)) });
+        ensure!(seen.await, "{what} did not happen within {TIMEOUT:?} of simulated time");
         Ok(())
     }
 
@@ -234,7 +241,7 @@ impl Sim {
     /// Proposes a change as an operator, through any controller.
     pub async fn propose(&self, change: Change) -> anyhow::Result<(LogIndex, Reply)> {
         let id = self.leader().or_else(|| self.ids().first().copied()).context("no controller runs")?;
-        let station = self.ether.station(id).context("the controller left")?;
+        let station = self.network.station(id).context("the controller left")?;
         let by = Actor::Operator("chaos".into());
         let proposed = station.node.spawn(async move { station.replica.propose(by, None, change).await });
         Ok(proposed.await??)
@@ -289,7 +296,7 @@ impl Sim {
     async fn create_segment(&self, segment: Segment) -> anyhow::Result<()> {
         if self.upgraded || self.nova.is_some() || self.guests != Guests::Transient {
             let upgrade = || async { self.propose(Change::ClusterUpgrade { to: Version::NEWEST }).await.is_ok() };
-            ensure!(wait_until(PATIENCE, upgrade).await, "the cluster is not upgraded");
+            ensure!(wait_until(TIMEOUT, upgrade).await, "the cluster is not upgraded");
         }
         self.propose(Change::SegmentCreate { segment }).await?;
         Ok(())
@@ -302,13 +309,13 @@ impl Sim {
 
     async fn first_controller(&mut self, settings: Settings) -> anyhow::Result<()> {
         let first = ControllerId(1);
-        self.seat(first, Expect::New).await?;
-        let station = self.ether.station(first).context("the first controller ended")?;
+        self.controller_node(first, Expect::New).await?;
+        let station = self.network.station(first).context("the first controller ended")?;
         let replica = station.replica.clone();
         station.node.spawn(async move { replica.initialize_first(address(first)).await }).await??;
-        ensure!(wait_until(PATIENCE, || async { self.leader().is_some() }).await, "the first controller does not lead");
+        ensure!(wait_until(TIMEOUT, || async { self.leader().is_some() }).await, "the first controller does not lead");
         let cluster = ClusterId([7; 16]);
-        // As old as a cluster can be that this release still serves; a story may upgrade it.
+        // As old as a cluster can be that this release still serves; a scenario may upgrade it.
         let version = Version::FIRST;
         let create = Change::ClusterCreate { cluster, name: "sim".into(), address: address(first), settings, version };
         self.propose(create).await?;
@@ -319,11 +326,11 @@ impl Sim {
         let joiner = Joiner::Controller { address: address(ControllerId(number)) };
         let (_, reply) = self.join(&format!("controller-{number}"), Role::Controller, joiner).await?;
         let Reply::Controller(id) = reply else { anyhow::bail!("a controller joins with an id, not with {reply:?}") };
-        self.seat(id, Expect::New).await?;
-        let leader = self.leader().and_then(|id| self.ether.station(id)).context("nobody leads")?;
+        self.controller_node(id, Expect::New).await?;
+        let leader = self.leader().and_then(|id| self.network.station(id)).context("nobody leads")?;
         let (replica, peer) = (leader.replica.clone(), Peer { id, address: address(id) });
         leader.node.spawn(async move { replica.add_learner(peer).await }).await??;
-        let promoted = wait_until(PATIENCE, || async {
+        let promoted = wait_until(TIMEOUT, || async {
             let replica = leader.replica.clone();
             let promoting = leader.node.spawn(async move { replica.promote(id).await.is_ok() });
             promoting.await.unwrap_or(false)
@@ -362,7 +369,7 @@ impl Sim {
         let all = self.hosts.keys();
         Sight {
             leader,
-            controllers: self.seats.keys().copied().collect(),
+            controllers: self.nodes.keys().copied().collect(),
             running: self.ids(),
             hosts: all.clone().cloned().collect(),
             off: all.filter(|host| !self.laboratory().is_on(host)).cloned().collect(),
@@ -377,7 +384,7 @@ impl Sim {
     /// Returns everything that can be compared between two runs: what the network carried, what happened to the
     /// hardware, what the log says.
     pub fn testimony(&self) -> Vec<String> {
-        let mut lines = self.ether.trace();
+        let mut lines = self.network.trace();
         lines.extend(self.laboratory().facts().iter().map(ToString::to_string));
         for id in self.ids() {
             let events: Vec<EventRecord> =

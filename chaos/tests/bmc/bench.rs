@@ -13,7 +13,7 @@ use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{BootId, HostId, Millis, Outcome, Power, SystemUuid};
 use tokio::net::UdpSocket;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 const USER: &str = "fence";
 pub(crate) const PASSWORD: &str = "0perator";
@@ -54,7 +54,7 @@ impl BmcBench {
     }
 
     pub(crate) async fn open(&self) -> Session {
-        match self.device().open(PATIENCE).await {
+        match self.device().open(TIMEOUT).await {
             Outcome::Observed(session) => session,
             Outcome::Refused(refusal) => panic!("no session: {refusal}"),
             Outcome::Unknown(doubt) => panic!("no session: {doubt}"),

@@ -9,7 +9,7 @@ use quorumfence_drivers::order::{DeviceAccess, FenceDevice};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{Doubt, Millis, Outcome, Power, Refusal};
 
-use crate::bench::{BmcBench, PATIENCE, device, machine};
+use crate::bench::{BmcBench, TIMEOUT, device, machine};
 
 #[tokio::test]
 async fn the_driver_passes_in_both_suites() {
@@ -24,12 +24,12 @@ async fn the_driver_passes_with_a_bmc_key() {
 }
 
 #[tokio::test]
-async fn the_driver_passes_in_bad_weather_in_suite_3() {
+async fn the_driver_passes_in_bad_impairment_in_suite_3() {
     conformance::all_with_impairments(&BmcBench::start(3).await).await;
 }
 
 #[tokio::test]
-async fn the_driver_passes_in_bad_weather_in_suite_17() {
+async fn the_driver_passes_in_bad_impairment_in_suite_17() {
     conformance::all_with_impairments(&BmcBench::start(17).await).await;
 }
 
@@ -57,14 +57,14 @@ async fn the_driver_passes_against_damaged_repeated_and_delayed_packets() {
 #[tokio::test]
 async fn a_wrong_key_name_or_level_is_refused_and_tried_once() {
     let bench = BmcBench::start_as(17, Some("a key of the BMC"), Level::Operator).await;
-    let outcome = |access: DeviceAccess| async { device(access).open(PATIENCE).await.map(drop) };
+    let outcome = |access: DeviceAccess| async { device(access).open(TIMEOUT).await.map(drop) };
     let refused = Outcome::Refused(Refusal::Credentials);
     assert_eq!(outcome(DeviceAccess { kg: None, ..bench.access() }).await, refused);
     assert_eq!(outcome(DeviceAccess { user: "nobody".into(), ..bench.access() }).await, refused);
     assert_eq!(outcome(DeviceAccess { password: Secret::new("guessed"), ..bench.access() }).await, refused);
     assert_eq!(bench.server.logins(), 3);
     let reader = BmcBench::start_as(3, None, Level::User).await;
-    assert_eq!(reader.device().open(PATIENCE).await.map(drop), Outcome::Refused(Refusal::Privilege));
+    assert_eq!(reader.device().open(TIMEOUT).await.map(drop), Outcome::Refused(Refusal::Privilege));
     assert_eq!(reader.server.logins(), 1);
 }
 
@@ -72,7 +72,7 @@ async fn a_wrong_key_name_or_level_is_refused_and_tried_once() {
 async fn enrolment_finds_suite_machine_and_power() {
     let bench = BmcBench::start(3).await;
     let probing = device(DeviceAccess { suite: None, ..bench.access() });
-    let enrolment = probing.discover(PATIENCE, PATIENCE).await.unwrap();
+    let enrolment = probing.discover(TIMEOUT, TIMEOUT).await.unwrap();
     assert_eq!((enrolment.options["cipher_suite"].as_str(), enrolment.power), ("17", Power::On));
     let named = enrolment.identity.expect("the machine is named");
     assert!(quorumfence_drivers::fencing::identity::same_machine(named, machine()), "{named}");

@@ -10,7 +10,7 @@ use quorumfence_drivers::fencing::sequence::{ensure_off, read_off_twice};
 use quorumfence_drivers::lab::BmcMode;
 use quorumfence_machine::{Outcome, Power};
 
-use crate::bench::{BmcBench, PASSWORD, PATIENCE, host, order};
+use crate::bench::{BmcBench, PASSWORD, TIMEOUT, host, order};
 
 /// Runs ipmitool beside the BMC, which lives in this runtime.
 async fn run(bench: &BmcBench, password: &'static str, arguments: &str) -> Output {
@@ -46,10 +46,10 @@ async fn it_reads_and_switches_the_power_in_both_suites() {
         ] {
             ipmitool(&bench, &format!("{flags} {command}")).await;
             tokio::time::sleep(Duration::from_millis(60)).await;
-            assert_eq!(read_off_twice(&bench.device(), order(PATIENCE)).await, Outcome::Observed(power));
+            assert_eq!(read_off_twice(&bench.device(), order(TIMEOUT)).await, Outcome::Observed(power));
             assert_eq!(ipmitool(&bench, &format!("{flags} chassis power status")).await, said);
         }
-        let outcome = ensure_off(&bench.device(), order(PATIENCE), || async { true }, |_, _| {}).await;
+        let outcome = ensure_off(&bench.device(), order(TIMEOUT), || async { true }, |_, _| {}).await;
         assert!(matches!(outcome, Outcome::Observed(proof) if proof.ordered));
         assert_eq!(ipmitool(&bench, &format!("{flags} chassis power status")).await, "Chassis Power is off");
         assert_eq!(bench.server.sessions(), 0, "each session was closed");

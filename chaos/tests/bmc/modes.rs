@@ -9,10 +9,10 @@ use quorumfence_drivers::order::FenceSession;
 use quorumfence_machine::{Doubt, Outcome, Power, Refusal};
 use tokio::task::JoinSet;
 
-use crate::bench::{BmcBench, PATIENCE, host, order};
+use crate::bench::{BmcBench, TIMEOUT, host, order};
 
 /// Time for a sequence that may not succeed.
-const IMPATIENCE: Duration = Duration::from_millis(1500);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// What one fence came to.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ struct Fence {
 async fn fence(mode: BmcMode, suite: u8) -> Fence {
     let bench = BmcBench::start(suite).await;
     bench.laboratory.set_bmc(&host(), mode);
-    let outcome = ensure_off(&bench.device(), order(IMPATIENCE), || async { true }, |_, _| {}).await;
+    let outcome = ensure_off(&bench.device(), order(SHORT_TIMEOUT), || async { true }, |_, _| {}).await;
     let truth = bench.truth();
     let was_off = bench.happened(&host()).iter().any(|what| matches!(what, FactKind::PowerOff { .. }));
     if let Outcome::Observed(OffProof { .. }) = outcome {
@@ -80,7 +80,7 @@ async fn who_is_logged_in_stays_so_while_nobody_else_may() {
         let bench = BmcBench::start(17).await;
         let mut session = bench.open().await;
         bench.laboratory.set_bmc(&host(), mode);
-        assert_eq!(session.power(PATIENCE).await, Outcome::Observed(Power::On), "{mode:?}");
+        assert_eq!(session.power(TIMEOUT).await, Outcome::Observed(Power::On), "{mode:?}");
         session.close().await;
     }
 }
@@ -90,7 +90,7 @@ async fn a_late_order_takes_effect_long_after_its_session_and_its_sender() {
     let bench = BmcBench::start(17).await;
     bench.laboratory.set_bmc(&host(), BmcMode::Late(Duration::from_millis(700)));
     let mut session = bench.open().await;
-    assert_eq!(session.power_off(&true.into(), PATIENCE).await, Outcome::Observed(()));
+    assert_eq!(session.power_off(&true.into(), TIMEOUT).await, Outcome::Observed(()));
     session.close().await;
     assert_eq!((bench.truth(), bench.server.sessions()), (Power::On, 0));
     let gone = async {
@@ -98,7 +98,7 @@ async fn a_late_order_takes_effect_long_after_its_session_and_its_sender() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.expect("the order takes effect");
+    tokio::time::timeout(TIMEOUT, gone).await.expect("the order takes effect");
 }
 
 #[tokio::test]
@@ -106,6 +106,6 @@ async fn the_ipmi_driver_powers_a_host_on() {
     let bench = BmcBench::start(17).await;
     bench.laboratory.cut_power(&host());
     let mut session = bench.open().await;
-    assert_eq!((session.power_on(&true.into(), PATIENCE).await, bench.truth()), (Outcome::Observed(()), Power::On));
+    assert_eq!((session.power_on(&true.into(), TIMEOUT).await, bench.truth()), (Outcome::Observed(()), Power::On));
     session.close().await;
 }

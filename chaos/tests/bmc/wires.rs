@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumfence_chaos::chance::Chance;
+use quorumfence_chaos::rng::Rng;
 use quorumfence_chaos::world::processes::bmc::Wire;
 use quorumfence_drivers::fencing::conformance::Bench;
 use quorumfence_drivers::fencing::sequence::{OffOrder, OffStep, ensure_off, read_off_twice};
@@ -10,7 +10,7 @@ use quorumfence_drivers::lab::{BmcMode, FactKind};
 use quorumfence_machine::{Millis, Outcome, Power, Refusal};
 use tokio::task::JoinSet;
 
-use crate::bench::{BmcBench, PATIENCE, host, machine, order, other_host};
+use crate::bench::{BmcBench, TIMEOUT, host, machine, order, other_host};
 
 /// Storms that one test run plays, all at a time.
 const STORMS: u64 = 48;
@@ -21,7 +21,7 @@ const STORM_DEADLINE: Duration = Duration::from_secs(6);
 async fn a_bmc_that_names_another_machine_is_refused_and_gets_no_order() {
     let bench = BmcBench::start(17).await;
     bench.server.set_wire(Wire { wrong_guid: 100, ..Wire::default() });
-    let outcome = ensure_off(&bench.device(), order(PATIENCE), || async { true }, |_, _| {}).await;
+    let outcome = ensure_off(&bench.device(), order(TIMEOUT), || async { true }, |_, _| {}).await;
     assert_eq!(outcome, Outcome::Refused(Refusal::WrongMachine));
     assert_eq!(bench.orders(), []);
 }
@@ -30,7 +30,7 @@ async fn a_bmc_that_names_another_machine_is_refused_and_gets_no_order() {
 async fn a_bmc_that_was_plugged_into_another_port_switches_nobody() {
     let bench = BmcBench::start(3).await;
     bench.server.move_to(other_host());
-    let outcome = ensure_off(&bench.device(), order(PATIENCE), || async { true }, |_, _| {}).await;
+    let outcome = ensure_off(&bench.device(), order(TIMEOUT), || async { true }, |_, _| {}).await;
     assert_eq!(outcome, Outcome::Refused(Refusal::WrongMachine));
     assert_eq!((bench.happened(&host()), bench.happened(&other_host())), (vec![], vec![]));
 }
@@ -43,14 +43,14 @@ async fn another_machine_in_the_second_session_is_no_proof_of_the_first() {
         OffStep::OffRead => bench.server.move_to(other_host()),
         OffStep::OffSent | OffStep::OffAccepted | OffStep::OffConfirmed => {}
     };
-    let outcome = ensure_off(&bench.device(), order(PATIENCE), || async { true }, swap).await;
+    let outcome = ensure_off(&bench.device(), order(TIMEOUT), || async { true }, swap).await;
     assert_eq!(outcome, Outcome::Refused(Refusal::WrongMachine));
 }
 
 /// A mode and a wire of a seed. The deadline is short, so orders are cut off at any point.
 fn storm(seed: u64) -> (BmcMode, Wire) {
-    let mut chance = Chance::new(seed, "storm over a BMC");
-    let mut percent = |most: u64| u8::try_from(chance.below(most + 1)).expect("a percentage");
+    let mut rng = Rng::new(seed, "storm over a BMC");
+    let mut percent = |most: u64| u8::try_from(rng.below(most + 1)).expect("a percentage");
     let wire = Wire {
         seed,
         drop: percent(12),
@@ -66,7 +66,7 @@ fn storm(seed: u64) -> (BmcMode, Wire) {
         node_busy: percent(2),
         forget: percent(2),
     };
-    let after = Duration::from_millis(chance.between(1, 1500));
+    let after = Duration::from_millis(rng.between(1, 1500));
     let modes = [
         BmcMode::Works,
         BmcMode::Works,
@@ -78,7 +78,7 @@ fn storm(seed: u64) -> (BmcMode, Wire) {
         BmcMode::Restarts(after),
         BmcMode::Falters,
     ];
-    (*chance.pick(&modes).expect("there are modes"), wire)
+    (*rng.pick(&modes).expect("there are modes"), wire)
 }
 
 /// Returns whether the machine was proven off.
@@ -132,7 +132,7 @@ async fn no_storm_proves_what_is_not_so() {
 async fn replayed_and_late_readings_of_off_are_no_reading() {
     let bench = BmcBench::start(17).await;
     bench.switch(Power::Off);
-    let order = OffOrder { deadline: PATIENCE, ..order(PATIENCE) };
+    let order = OffOrder { deadline: TIMEOUT, ..order(TIMEOUT) };
     assert_eq!(read_off_twice(&bench.device(), order).await, Outcome::Observed(Power::Off));
     bench.server.set_wire(Wire { seed: 3, replay: 100, duplicate: 100, ..Wire::default() });
     for round in 0..20 {

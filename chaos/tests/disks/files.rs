@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quorumfence_chaos::chance::Chance;
+use quorumfence_chaos::rng::Rng;
 use quorumfence_chaos::world::sim::disk::SimDisk;
 use quorumfence_storage::{Folder, SnapshotFiles};
 use tempfile::TempDir;
@@ -20,7 +20,7 @@ type Files = BTreeMap<String, Vec<u8>>;
 
 struct Run {
     seed: u64,
-    chance: Chance,
+    rng: Rng,
     here: TempDir,
     folder: Folder,
     sim: SimDisk,
@@ -32,9 +32,9 @@ struct Run {
 pub(crate) async fn run(seed: u64) {
     let here = rocks::folder();
     let folder = Folder::open(here.path()).expect("an empty folder");
-    let chance = Chance::new(seed, "snapshot files");
+    let rng = Rng::new(seed, "snapshot files");
     let sim = SimDisk::default();
-    let mut run = Run { seed, chance, here, folder, sim, files: Files::new(), ghosts: Files::new() };
+    let mut run = Run { seed, rng, here, folder, sim, files: Files::new(), ghosts: Files::new() };
     for step in 0..STEPS {
         run.take_a_step().await;
         run.agree(step);
@@ -43,8 +43,8 @@ pub(crate) async fn run(seed: u64) {
 
 impl Run {
     async fn take_a_step(&mut self) {
-        let name = *self.chance.pick(&NAMES).expect("there are names");
-        match self.chance.below(10) {
+        let name = *self.rng.pick(&NAMES).expect("there are names");
+        match self.rng.below(10) {
             0..4 => {
                 let bytes = self.bytes();
                 self.folder.publish(name, bytes.clone()).await.expect("a healthy disk");
@@ -77,8 +77,8 @@ impl Run {
     /// The old bytes or the new ones, and never others.
     async fn lose_power_while_publishing(&mut self, name: &str) {
         let bytes = self.bytes();
-        let renamed = self.chance.percent(50);
-        let written = usize::try_from(self.chance.draw()).unwrap_or(usize::MAX) % (bytes.len() + 1);
+        let renamed = self.rng.percent(50);
+        let written = usize::try_from(self.rng.draw()).unwrap_or(usize::MAX) % (bytes.len() + 1);
         self.cut_power_of_folder(|folder| {
             let aside = folder.join(format!("{name}.aside"));
             fs::write(&aside, if renamed { &bytes } else { &bytes[..written] }).expect("a file aside");
@@ -106,7 +106,7 @@ impl Run {
             fs::copy(self.here.path().join(&name), image.path().join(&name)).expect("a file of ours");
         }
         for (name, bytes) in &self.ghosts {
-            if !self.files.contains_key(name) && self.chance.percent(50) {
+            if !self.files.contains_key(name) && self.rng.percent(50) {
                 fs::write(image.path().join(name), bytes).expect("a temporary directory");
             }
         }
@@ -133,8 +133,8 @@ impl Run {
     }
 
     fn bytes(&mut self) -> Vec<u8> {
-        let length = self.chance.below(2000);
-        (0..length).map(|_| self.chance.draw().to_le_bytes()[0]).collect()
+        let length = self.rng.below(2000);
+        (0..length).map(|_| self.rng.draw().to_le_bytes()[0]).collect()
     }
 }
 

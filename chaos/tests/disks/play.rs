@@ -3,7 +3,7 @@
 use std::ops::AddAssign;
 use std::time::Duration;
 
-use quorumfence_chaos::chance::Chance;
+use quorumfence_chaos::rng::Rng;
 use quorumfence_chaos::world::sim::disk::SimDisk;
 use quorumfence_storage::Kv;
 use tokio::time::sleep;
@@ -37,7 +37,7 @@ impl AddAssign for Played {
 
 struct Run {
     seed: u64,
-    chance: Chance,
+    rng: Rng,
     reference: Reference,
     rocks: OnRocks,
     sim: SimDisk,
@@ -47,14 +47,14 @@ struct Run {
 pub(crate) async fn run(seed: u64) -> Played {
     let mut run = Run {
         seed,
-        chance: Chance::new(seed, "disks"),
+        rng: Rng::new(seed, "disks"),
         reference: Reference::default(),
         rocks: OnRocks::fresh(),
         sim: SimDisk::default(),
         played: Played::default(),
     };
     for number in 0..STEPS {
-        let step = step::draw(&mut run.chance, &run.reference.now());
+        let step = step::draw(&mut run.rng, &run.reference.now());
         let label = label(number, &step);
         run.take(step, &label).await;
     }
@@ -124,7 +124,7 @@ impl Run {
     fn lose(&mut self, percent: usize) -> u64 {
         let (all, of_rocks) = (self.reference.unsynced(), self.rocks.unsynced());
         let kept_of_rocks = of_rocks * percent / 100;
-        self.rocks.lose_all_but(kept_of_rocks, self.chance.draw());
+        self.rocks.lose_all_but(kept_of_rocks, self.rng.draw());
         let kept = all - of_rocks + kept_of_rocks;
         self.reference.lose_all_but(kept);
         self.note_loss(kept, all);
@@ -150,9 +150,9 @@ impl Run {
     fn end(mut self) {
         let of_rocks = self.rocks.unsynced();
         let found_at_start = self.reference.unsynced() - of_rocks;
-        let kept = usize::try_from(self.chance.draw()).unwrap_or(usize::MAX) % (of_rocks + 1);
-        self.rocks.lose_all_but(kept, self.chance.draw());
-        self.sim.cut_power(self.chance.draw());
+        let kept = usize::try_from(self.rng.draw()).unwrap_or(usize::MAX) % (of_rocks + 1);
+        self.rocks.lose_all_but(kept, self.rng.draw());
+        self.sim.cut_power(self.rng.draw());
         let seed = self.seed;
         assert!(
             self.reference.allows(&Image::of(&self.rocks.kv), found_at_start),

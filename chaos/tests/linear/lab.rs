@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use self::port::free_address;
 
 /// Everything here takes far less, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Controllers, their operator's context, and hosts that are only names.
 pub(crate) struct Lab {
@@ -96,7 +96,7 @@ impl Lab {
 
     fn eventually(&self, arguments: &[&str]) {
         let mut last = String::new();
-        for _ in 0..PATIENCE.as_millis() / 200 {
+        for _ in 0..TIMEOUT.as_millis() / 200 {
             let output = self.command(arguments).stdin(Stdio::null()).output().unwrap();
             if output.status.success() {
                 return;
@@ -104,7 +104,7 @@ impl Lab {
             last = String::from_utf8_lossy(&output.stderr).into_owned();
             std::thread::park_timeout(Duration::from_millis(200));
         }
-        panic!("{arguments:?} did not succeed within {PATIENCE:?}: {last}");
+        panic!("{arguments:?} did not succeed within {TIMEOUT:?}: {last}");
     }
 
     fn command(&self, arguments: &[&str]) -> Command {

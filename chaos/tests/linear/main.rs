@@ -11,10 +11,10 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorumfence_chaos::chance::Chance;
 use quorumfence_chaos::linear::clients::{Cluster, Plan, Shim, Workload, run};
 use quorumfence_chaos::linear::history::{Answer, History, Object};
 use quorumfence_chaos::linear::{Report, judge};
+use quorumfence_chaos::rng::Rng;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
@@ -45,16 +45,16 @@ async fn served(lab: &Lab, plan: &Plan) -> (History, Report) {
 
 /// Kills and freezes controllers, sometimes two of three, until the time is over; then all run. Returns what it did.
 async fn break_controllers(lab: &mut Lab, seed: u64, time: Duration) -> BTreeMap<&'static str, u32> {
-    let mut chance = Chance::new(seed, "nemesis");
+    let mut rng = Rng::new(seed, "nemesis");
     let mut done = BTreeMap::new();
     let mut spent = Duration::ZERO;
     while spent < time {
-        let quiet = Duration::from_millis(chance.between(300, 1800));
-        let fault = Duration::from_millis(chance.between(200, 4000));
+        let quiet = Duration::from_millis(rng.between(300, 1800));
+        let fault = Duration::from_millis(rng.between(200, 4000));
         sleep(quiet).await;
-        let first = usize::try_from(chance.between(1, 3)).unwrap();
-        let victims = if chance.percent(25) { vec![first, first % 3 + 1] } else { vec![first] };
-        let kills = chance.percent(50);
+        let first = usize::try_from(rng.between(1, 3)).unwrap();
+        let victims = if rng.percent(25) { vec![first, first % 3 + 1] } else { vec![first] };
+        let kills = rng.percent(50);
         for victim in &victims {
             *done.entry(if kills { "SIGKILL" } else { "SIGSTOP" }).or_default() += 1;
             if kills { lab.kill(*victim) } else { lab.signal(*victim, Signal::STOP) }

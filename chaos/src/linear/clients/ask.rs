@@ -1,4 +1,4 @@
-//! One question to one controller, and what was heard.
+//! Client calls: one request to one controller, and its result.
 
 use std::time::Duration;
 
@@ -235,5 +235,5 @@ pub(super) fn segment_words(segment: &pb::Segment) -> String {
 }
 
 fn folded(secret: &str) -> u64 {
-    secret.bytes().fold(0, |sum, byte| crate::chance::mix(sum ^ u64::from(byte)).wrapping_add(1))
+    secret.bytes().fold(0, |sum, byte| crate::rng::mix(sum ^ u64::from(byte)).wrapping_add(1))
 }

@@ -1,4 +1,4 @@
-//! The way to each controller by itself: the command line asks whichever answers, and a judge wants to know who did.
+//! Connections to single controllers, because a checker must know which one answered.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;

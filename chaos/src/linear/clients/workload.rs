@@ -1,4 +1,4 @@
-//! What clients ask for, and what they know of each other's tokens.
+//! Client workload: the requests, and what clients know of each other's tokens.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use quorumfence_proto::pb;
 use super::super::history::{Object, Operation};
 use super::ask::{Ask, Told, armed, segment_words, settings_words};
 use super::{Errand, Plan, Workload};
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// Tokens that clients still use.
 const TOKENS_KEPT: usize = 6;
@@ -88,28 +88,28 @@ impl Board {
         }
     }
 
-    fn token(&self, chance: &mut Chance) -> Option<Token> {
+    fn token(&self, rng: &mut Rng) -> Option<Token> {
         let tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
         let tokens: Vec<Token> = tokens.iter().cloned().collect();
-        chance.pick(&tokens).cloned()
+        rng.pick(&tokens).cloned()
     }
 
     /// Returns what a call asks for.
-    pub(super) fn errand(&self, call: u64, chance: &mut Chance) -> Errand {
+    pub(super) fn errand(&self, call: u64, rng: &mut Rng) -> Errand {
         match &self.workload {
-            Workload::Full { hosts } => self.full(call, hosts, chance),
-            Workload::Beside if chance.percent(60) => self.work_on_segments(call, chance),
+            Workload::Full { hosts } => self.full(call, hosts, rng),
+            Workload::Beside if rng.percent(60) => self.work_on_segments(call, rng),
             // What a controller shows by itself may go back when its disk is lost, so nobody peeks here.
             Workload::Beside => looks(object("log"), Ask::ReadIndex { local: false }),
-            Workload::Harmless { tokens } => self.harmless(call, *tokens, chance),
+            Workload::Harmless { tokens } => self.harmless(call, *tokens, rng),
         }
     }
 
-    fn full(&self, call: u64, hosts: &[String], chance: &mut Chance) -> Errand {
+    fn full(&self, call: u64, hosts: &[String], rng: &mut Rng) -> Errand {
         let request = self.request(call);
         let mutation = |reason: String| pb::Mutation { request: request.clone(), reason };
-        let host = chance.pick(hosts).cloned();
-        match (chance.below(100), host) {
+        let host = rng.pick(hosts).cloned();
+        match (rng.below(100), host) {
             (0..12, _) => {
                 let settings = self.settings(call);
                 let operation = Operation::Write(settings_words(&settings));
@@ -152,20 +152,20 @@ impl Board {
                 changes(&maintenance(&host).0, Operation::Free, effect, Ask::Maintenance(ask))
             }
             (68..78, Some(host)) => looks(maintenance(&host), Ask::ReadMaintenance(host)),
-            (78..92, _) => self.work_on_segments(call, chance),
+            (78..92, _) => self.work_on_segments(call, rng),
             (92..95, _) => self.issue(call, USES, TOKEN_LIFE_MS),
             (_, _) => self
-                .token(chance)
+                .token(rng)
                 .and_then(|token| self.join(call, &token))
                 .unwrap_or_else(|| self.issue(call, USES, TOKEN_LIFE_MS)),
         }
     }
 
     /// Creates the segment of this call and its neighbours, or reads it.
-    fn work_on_segments(&self, call: u64, chance: &mut Chance) -> Errand {
+    fn work_on_segments(&self, call: u64, rng: &mut Rng) -> Errand {
         let segment = self.segment(call);
         let (id, name) = (segment.id.clone(), format!("segment {}", segment.id));
-        if chance.percent(50) {
+        if rng.percent(50) {
             return looks(object(&name), Ask::ReadSegment(id));
         }
         let operation = Operation::Create(segment_words(&segment));
@@ -174,11 +174,11 @@ impl Board {
         changes(&name, operation, format!("{name} created"), Ask::Segment(Box::new(ask)))
     }
 
-    fn harmless(&self, call: u64, tokens: u64, chance: &mut Chance) -> Errand {
+    fn harmless(&self, call: u64, tokens: u64, rng: &mut Rng) -> Errand {
         let one_more = |issued| (issued < tokens).then_some(issued + 1);
         let issues =
-            chance.percent(20) && self.harmless.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_more).is_ok();
-        match (issues, chance.below(3), self.token(chance)) {
+            rng.percent(20) && self.harmless.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_more).is_ok();
+        match (issues, rng.below(3), self.token(rng)) {
             (true, _, _) => {
                 // It is never used: what is seen of it is that it was created.
                 Errand { operation: Operation::Create(self.reason(call)), ..self.issue(call, 1, HARMLESS_LIFE_MS) }
@@ -271,12 +271,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_chance_creates_more_tokens_than_were_allowed() {
+    fn no_rng_creates_more_tokens_than_were_allowed() {
         for seed in 0..50 {
             let workload = Workload::Harmless { tokens: 20 };
             let plan = Plan::new(seed, 1, Duration::ZERO, workload);
-            let (board, mut chance) = (Board::new(&plan), Chance::new(seed, "a test"));
-            let asked = (0..1000).map(|call| board.errand(call, &mut chance).ask);
+            let (board, mut rng) = (Board::new(&plan), Rng::new(seed, "a test"));
+            let asked = (0..1000).map(|call| board.errand(call, &mut rng).ask);
             assert_eq!(asked.filter(|ask| matches!(ask, Ask::Token(_))).count(), 20, "seed {seed}");
         }
     }

@@ -3,7 +3,7 @@ use quorumfence_machine::{Doubt, Driver, LogIndex, Outcome, Refusal};
 use super::*;
 use crate::invariants::Promise;
 use crate::invariants::sample::{
-    Story, acquits, admitted, armed, convicts, decided, fenced, host, lost, off_proof, token,
+    Scenario, admitted, armed, assert_holds, assert_violation, decided, fenced, host, lost, off_proof, token,
 };
 use crate::liveness::Fenced;
 use crate::observation::{Cause, Stop};
@@ -13,43 +13,43 @@ const WHY: &str = "could reach a quorum and its BMC for more than";
 /// Every quick attempt of three voters, at the default settings.
 const QUICK: u64 = 10_000 + 3 * 14_000 + 4000;
 
-fn fault(story: Story, what: &str) -> Story {
-    story.seen(Seen::Fault { what: what.into() })
+fn fault(scenario: Scenario, what: &str) -> Scenario {
+    scenario.seen(Seen::Fault { what: what.into() })
 }
 
-fn running(story: Story, id: u64) -> Story {
-    story.seen(Seen::Running { controller: ControllerId(id), applied: LogIndex(2) })
+fn running(scenario: Scenario, id: u64) -> Scenario {
+    scenario.seen(Seen::Running { controller: ControllerId(id), applied: LogIndex(2) })
 }
 
 /// Three voters run, and host a is up.
-fn before() -> Story {
+fn before() -> Scenario {
     let voters = Event::VotersChanged { voters: (1..=3).map(ControllerId).collect() };
     let enrolled = Event::HostEnrolled { host: host("a"), levels: vec![vec![Driver::Laboratory]] };
-    let story = (1..=3).fold(Story::new(), running);
-    story.entry(1, vec![voters]).entry(2, vec![enrolled, admitted("a", 1), admitted("b", 1), armed()])
+    let scenario = (1..=3).fold(Scenario::new(), running);
+    scenario.entry(1, vec![voters]).entry(2, vec![enrolled, admitted("a", 1), admitted("b", 1), armed()])
 }
 
 /// At 10 s the fence of host a is decided, after these faults.
-fn decided_after(faults: &[&str]) -> Story {
-    let story = faults.iter().fold(before(), |story, what| fault(story, what));
-    story.at(10_000).entry(3, vec![lost("a")]).entry(4, vec![decided("a", 4)])
+fn decided_after(faults: &[&str]) -> Scenario {
+    let scenario = faults.iter().fold(before(), |scenario, what| fault(scenario, what));
+    scenario.at(10_000).entry(3, vec![lost("a")]).entry(4, vec![decided("a", 4)])
 }
 
 /// Something is seen at this time.
-fn seen_at(story: Story, millis: u64) -> Story {
-    story.at(millis).power_off("b", Cause::Outside)
+fn seen_at(scenario: Scenario, millis: u64) -> Scenario {
+    scenario.at(millis).power_off("b", Cause::Outside)
 }
 
-fn is_late(story: &Story, bound: u64) {
-    convicts::<Fenced>(&seen_at(story.clone(), bound + 1), WHY);
-    is_excused(story, bound);
+fn is_late(scenario: &Scenario, bound: u64) {
+    assert_violation::<Fenced>(&seen_at(scenario.clone(), bound + 1), WHY);
+    is_excused(scenario, bound);
 }
 
 /// Nothing is owed until this time. A proof in the end gives the judge something to judge.
-fn is_excused(story: &Story, until: u64) {
-    let proven = seen_at(story.clone(), until).entry(90, vec![fenced("a", 4, off_proof())]);
+fn is_excused(scenario: &Scenario, until: u64) {
+    let proven = seen_at(scenario.clone(), until).entry(90, vec![fenced("a", 4, off_proof())]);
     let again = proven.entry(91, vec![admitted("a", 2)]).seen(Seen::Healed).seen(Seen::Closed);
-    acquits::<Fenced>(&again);
+    assert_holds::<Fenced>(&again);
 }
 
 const EVER: u64 = 10_000_000;
@@ -65,7 +65,7 @@ fn a_line_that_the_leader_lacks_is_no_excuse_while_another_voter_has_it() {
     ] {
         is_late(&decided_after(&cut), 10_000 + QUICK);
     }
-    convicts::<Fenced>(
+    assert_violation::<Fenced>(
         &seen_at(decided_after(&["cut controller 1 -> bmc a"]), EVER),
         "a is not fenced under token #4, although controller-2 and controller-3 could reach",
     );
@@ -97,7 +97,8 @@ fn what_else_may_keep_somebody_from_acting_is_an_excuse() {
     ] {
         is_excused(&decided_after(&[what]), EVER);
     }
-    let stopped = |story: Story, id| story.seen(Seen::Stopped { controller: ControllerId(id), why: Stop::Killed });
+    let stopped =
+        |scenario: Scenario, id| scenario.seen(Seen::Stopped { controller: ControllerId(id), why: Stop::Killed });
     is_excused(&stopped(stopped(decided_after(&[]), 1), 2), EVER);
 }
 
@@ -129,8 +130,8 @@ fn the_time_begins_anew_when_something_changes() {
         ("controller 1 stall fence-before-permit 2s", "heal"),
         ("cut controller 1 -> controller 2", "heal"),
     ] {
-        let story = decided_after(&[begins]).at(30_000);
-        is_late(&fault(story, ends), 30_000 + LATER);
+        let scenario = decided_after(&[begins]).at(30_000);
+        is_late(&fault(scenario, ends), 30_000 + LATER);
     }
     let paused = fault(decided_after(&[]).at(20_000), "controller 2 pause 10s");
     is_late(&paused, 30_000 + LATER);
@@ -142,17 +143,17 @@ fn the_time_begins_anew_when_something_changes() {
 #[test]
 fn five_voters_that_try_three_times_need_two_slow_rounds() {
     let voters = Event::VotersChanged { voters: (1..=5).map(ControllerId).collect() };
-    let story = (4..=5).fold(before(), running).entry(3, vec![voters]);
-    let story = story.at(10_000).entry(4, vec![lost("a"), decided("a", 4)]);
-    is_late(&story, 10_000 + QUICK + 2 * (30_000 + 14_000));
+    let scenario = (4..=5).fold(before(), running).entry(3, vec![voters]);
+    let scenario = scenario.at(10_000).entry(4, vec![lost("a"), decided("a", 4)]);
+    is_late(&scenario, 10_000 + QUICK + 2 * (30_000 + 14_000));
 }
 
 #[test]
 fn a_new_enrolment_begins_anew_and_the_slowest_settings_count() {
     let levels = vec![vec![Driver::Laboratory], vec![Driver::Laboratory]];
     let enrolled = Event::HostEnrolled { host: host("a"), levels };
-    let story = decided_after(&[]).at(30_000).entry(5, vec![enrolled]);
-    is_late(&story, 30_000 + 10_000 + 2 * (3 * 14_000 + 4000));
+    let scenario = decided_after(&[]).at(30_000).entry(5, vec![enrolled]);
+    is_late(&scenario, 30_000 + 10_000 + 2 * (3 * 14_000 + 4000));
     let taken_away = Event::HostEnrolled { host: host("a"), levels: Vec::new() };
     is_excused(&decided_after(&[]).entry(5, vec![taken_away]), EVER);
 
@@ -168,6 +169,6 @@ fn a_new_enrolment_begins_anew_and_the_slowest_settings_count() {
 #[test]
 fn a_real_machine_may_be_too_busy() {
     let mut judge = Fenced::on_a_real_machine();
-    let story = seen_at(decided_after(&[]), EVER);
-    assert_eq!(story.observations.iter().try_for_each(|observation| judge.see(observation)), Ok(()));
+    let scenario = seen_at(decided_after(&[]), EVER);
+    assert_eq!(scenario.observations.iter().try_for_each(|observation| judge.see(observation)), Ok(()));
 }

@@ -19,7 +19,7 @@ const CLIENTS: u64 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// How long controllers may take to answer before the faults, and after them. It is less than a run has to get well.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Steps of the search for each object.
 const BUDGET: u64 = 10_000_000;
@@ -38,7 +38,7 @@ impl Clients {
         let cluster = Cluster::open(context)?;
         let place = context.parent().context("a context is a file of its run")?.into();
         let fair = Plan::new(seed, CLIENTS, time.into(), Workload::Beside);
-        let plan = Plan { pause_max: PAUSE_MAX, patience: PATIENCE, ..fair };
+        let plan = Plan { pause_max: PAUSE_MAX, patience: TIMEOUT, ..fair };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let work = move || runtime.block_on(run(&cluster, &plan)).map_err(anyhow::Error::from);
         let working = Builder::new().name("clients".into()).spawn(work).context("a thread for the clients")?;

@@ -1,4 +1,4 @@
-//! After the faults: everything is mended, operators do their part, and all must be well again.
+//! Convergence on real hosts: heals all faults, acts as operators would, and waits until all is well.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::fault::{Deed, Fault, HostBlow};
 use crate::observation::Seen;
 
 /// Longest wait until all is well. Guests boot slowly, and this machine may be busy with other things.
-pub(super) const PATIENCE: Millis = Millis(900_000);
+pub(super) const TIMEOUT: Millis = Millis(900_000);
 
 /// Then nothing may happen for this long: more than the quiet that L3 asks for.
 const QUIET: Millis = Millis(12_000);
@@ -33,7 +33,7 @@ impl World {
     /// Heals everything, waits until all is well and quiet, and returns when it was.
     ///
     /// # Errors
-    /// Says what is not well when patience ends. That is no broken promise: nobody knows how slow this machine is.
+    /// Says what is not well when the timeout expires. That is no broken promise: nobody knows how slow this machine is.
     pub(super) fn converge(&mut self) -> Result<WallMillis, String> {
         self.inflict(&Fault::Heal);
         self.tell(Seen::Healed);
@@ -59,9 +59,9 @@ impl World {
             if quiet.is_some_and(|(since, _)| now.0 - since.0 > QUIET.0) {
                 return Ok(now);
             }
-            if now.0 - healed.0 > PATIENCE.0 {
+            if now.0 - healed.0 > TIMEOUT.0 {
                 let why = ill.unwrap_or_else(|| "the controllers do not come to rest".into());
-                return Err(format!("{} s after the last fault {why}", PATIENCE.0 / 1000));
+                return Err(format!("{} s after the last fault {why}", TIMEOUT.0 / 1000));
             }
             if ill.is_some() && now.0 - mended.0 > MEND_AGAIN.0 {
                 mended = now;

@@ -1,4 +1,4 @@
-//! What the rig itself shows: when hosts lost and got power, when QEMU ran for which guest. The product is not asked.
+//! Facts from the rig, not from the product: when hosts had power, and when QEMU ran for which guest.
 //!
 //! ```text
 //!   power         the chassis' own record, written once every process of the host is gone

@@ -1,4 +1,4 @@
-//! From faults to what they do to processes, cables, power and BMCs.
+//! Fault injection into processes, cables, power and BMCs.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What this world cannot do, and why.
+//! Faults and scenarios that real hosts do not support, with the reasons.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use quorumfence_machine::HostId;
 
 use crate::fault::{Blow, BmcTrouble, Deed, Fault, Gear, HostBlow, HypervisorTrouble, Levels, Place};
 use crate::nemesis::vocabulary;
+use crate::scenario::{MEMORY_MIB, Machine, SNAPSHOT_AFTER, Scenario, Scene, Vm};
 use crate::script::Action;
-use crate::story::{MEMORY_MIB, Machine, SNAPSHOT_AFTER, Scene, Story, Vm};
 use crate::swarm::Kind;
 
 /// Kinds of faults that a plan for this world leaves out as a whole.
@@ -18,17 +18,18 @@ pub const KINDS_LEFT_OUT: [Kind; 6] =
 const CONTROLLERS: u8 = 3;
 const HOSTS: usize = 3;
 
-/// Returns why this world cannot play a story; `None` when it can.
+/// Returns why this world cannot play a scenario; `None` when it can.
 #[must_use]
-pub fn unable(story: &Story) -> Option<String> {
-    let mut actions = story.script.actions.iter();
-    let Scene { only_simulated, .. } = &story.scene;
-    let scene =
-        only_simulated.clone().or_else(|| cannot_set(&story.scene).or_else(|| cannot_condemn(story)).map(String::from));
+pub fn unable(scenario: &Scenario) -> Option<String> {
+    let mut actions = scenario.script.actions.iter();
+    let Scene { only_simulated, .. } = &scenario.scene;
+    let scene = only_simulated
+        .clone()
+        .or_else(|| cannot_set(&scenario.scene).or_else(|| cannot_condemn(scenario)).map(String::from));
     scene.or_else(|| actions.find_map(|action| Some(format!("'{action}': {}", lacks(&action.fault)?))))
 }
 
-/// Returns what a story begins with and this world has not.
+/// Returns what a scenario begins with and this world has not.
 fn cannot_set(scene: &Scene) -> Option<&'static str> {
     let Scene { seed: _, armed: _, controllers, clients, founding, drift, snapshot_after, machines, .. } = scene;
     let vms = || machines.iter().flat_map(|machine| &machine.instances);
@@ -55,14 +56,14 @@ fn cannot_set(scene: &Scene) -> Option<&'static str> {
 }
 
 /// A host that answers ping is not condemned for a silent agent, and every host answers here.
-fn cannot_condemn(story: &Story) -> Option<&'static str> {
+fn cannot_condemn(scenario: &Scenario) -> Option<&'static str> {
     let is_pinged = |host: &HostId| {
         let named = |machine: &&Machine| format!("host{}", machine.number) == host.as_str();
-        story.scene.machines.iter().find(named).is_some_and(|machine| machine.ping)
+        scenario.scene.machines.iter().find(named).is_some_and(|machine| machine.ping)
     };
     let is_condemned =
         |action: &Action| matches!(&action.fault, Fault::Host(host, HostBlow::Freeze(_)) if !is_pinged(host));
-    story.script.actions.iter().any(is_condemned).then_some("every host answers ping")
+    scenario.script.actions.iter().any(is_condemned).then_some("every host answers ping")
 }
 
 /// Returns the kinds of faults that a nemesis can do here and that did not happen, sorted.
@@ -178,9 +179,9 @@ mod tests {
     }
 
     #[test]
-    fn a_story_that_cannot_be_played_says_why() {
+    fn a_scenario_that_cannot_be_played_says_why() {
         let scenarios = std::env::current_dir().expect("tests run in their package").join("scenarios");
-        let why = |name: &str| unable(&Story::read(&scenarios.join(name)).unwrap_or_else(|error| panic!("{error}")));
+        let why = |name: &str| unable(&Scenario::read(&scenarios.join(name)).unwrap_or_else(|error| panic!("{error}")));
         assert_eq!(why("fencing/cut-off-host-is-powered-off-first"), None);
         assert_eq!(why("evidence/an-agent-hangs-and-its-host-answers"), None);
         for (name, words) in [

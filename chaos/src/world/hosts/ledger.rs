@@ -1,4 +1,4 @@
-//! What the controllers committed, as their public event lists tell, and what it says about the moment.
+//! Committed events, read from the controllers' public lists, and the state that follows from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use quorumfence_machine::{Destination, Event, EventRecord, HostId, InstanceId, M
 use crate::invariants::committed::Entry;
 use crate::invariants::fleet::{Fleet, Standing};
 
-/// The events so far. It is for the nemesis and for waiting; the court hears the witnesses.
+/// The events so far. It is for the nemesis and for waiting; the checker hears the witnesses.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     /// The number of the last event.

@@ -1,4 +1,4 @@
-//! Keeps what the controllers' witnesses say: each entry that one applies, each off order that one sends.
+//! Records of the controllers' apply observers: each applied entry and each power-off that is sent.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -14,20 +14,20 @@ use tonic::Status;
 use super::operator::Lines;
 use super::record::Record;
 use super::{Processes, Roll};
-use crate::chance::Chance;
 use crate::linear::clients::{Cluster, Plan, Silent, Workload, run};
 use crate::linear::history::History;
 use crate::observation::{Answer, Request, Seen};
+use crate::rng::Rng;
 use crate::swarm;
 
 /// Clients whose calls are judged as one history, object by object.
 const WITNESSES: u64 = 3;
 
 /// After the faults a cluster may take this long to answer them. It is less than a run has to get well, which waits for them.
-const WITNESS_PATIENCE: Duration = Duration::from_secs(150);
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// A client gives up after this long; what it asked for may still happen.
-const PATIENCE: Duration = Duration::from_secs(12);
+const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Clients at work.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl Processes {
             let client = Client {
                 number,
                 workload,
-                chance: Chance::new(self.seed, &format!("client {number}")),
+                rng: Rng::new(self.seed, &format!("client {number}")),
                 roll: self.roll.clone(),
                 lines: self.lines()?,
                 record: self.record.clone(),
@@ -95,7 +95,7 @@ impl Processes {
         let cluster = Cluster::open(&self.operator.context())?;
         let plan = Plan {
             pause_max: Duration::from_secs(1),
-            patience: WITNESS_PATIENCE,
+            patience: WITNESS_TIMEOUT,
             ..Plan::new(self.seed, WITNESSES, time.into(), Workload::Beside)
         };
         Ok(Clients { stop, tasks, witnesses: Some(witness(cluster, plan)) })
@@ -115,7 +115,7 @@ fn witness(cluster: Cluster, plan: Plan) -> JoinHandle<Result<History, Silent>> 
 struct Client {
     number: u64,
     workload: swarm::Workload,
-    chance: Chance,
+    rng: Rng,
     roll: Roll,
     lines: Lines,
     record: Record,
@@ -125,11 +125,11 @@ struct Client {
 impl Client {
     async fn work(mut self, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::SeqCst) {
-            sleep(Duration::from_millis(self.chance.between(50, self.workload.pause_max.0))).await;
-            let Some(controller) = self.chance.pick(&self.roll.present()).copied() else { return };
+            sleep(Duration::from_millis(self.rng.between(50, self.workload.pause_max.0))).await;
+            let Some(controller) = self.rng.pick(&self.roll.present()).copied() else { return };
             self.calls += 1;
             let call = self.calls * self.workload.clients + self.number;
-            if self.chance.percent(self.workload.write_percent.into()) {
+            if self.rng.percent(self.workload.write_percent.into()) {
                 self.write(call, controller).await
             } else {
                 self.read(call, controller).await
@@ -147,17 +147,17 @@ impl Client {
         let request = SegmentCreateRequest { mutation: Some(mutation), segment: Some(segment.into()) };
         let mut answer = Answer::Unknown("nobody was asked".into());
         let mut at = controller;
-        for _ in 0..if self.chance.percent(70) { 3 } else { 1 } {
+        for _ in 0..if self.rng.percent(70) { 3 } else { 1 } {
             let asked = async {
                 let reply = self.lines.to(at).await?.segment_create(request.clone()).await?;
                 Ok(Answer::Written(LogIndex(reply.into_inner().at)))
             };
-            answer = heard(timeout(PATIENCE, asked).await);
+            answer = heard(timeout(TIMEOUT, asked).await);
             if !matches!(answer, Answer::Unknown(_)) {
                 break;
             }
             self.lines.hang_up(at);
-            at = self.chance.pick(&self.roll.present()).copied().unwrap_or(at);
+            at = self.rng.pick(&self.roll.present()).copied().unwrap_or(at);
         }
         self.record.see(Seen::Answered { call, answer });
     }
@@ -168,7 +168,7 @@ impl Client {
             let reply = self.lines.to(controller).await?.status(ReadRequest { local: false }).await?;
             Ok(Answer::Read(LogIndex(reply.into_inner().applied)))
         };
-        let answer = heard(timeout(PATIENCE, asked).await);
+        let answer = heard(timeout(TIMEOUT, asked).await);
         if matches!(answer, Answer::Unknown(_)) {
             self.lines.hang_up(controller);
         }

@@ -16,9 +16,9 @@ use super::clock::Clock;
 use super::disk::{Disk, Survives, Trouble};
 use super::net::{Net, controller};
 use super::{Processes, clock};
-use crate::chance::Chance;
 use crate::fault::{DiskTrouble, Place};
 use crate::observation::{Seen, Stop};
+use crate::rng::Rng;
 use crate::world::crash;
 
 /// A process that was told to stop and does not is killed.
@@ -26,7 +26,7 @@ const STOPS_WITHIN: Duration = Duration::from_secs(15);
 
 /// Where one controller runs.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct ControllerNode {
     address: Ipv4Addr,
     /// Everything of it.
     directory: PathBuf,
@@ -45,11 +45,11 @@ pub(super) struct Seat {
     stopping_until: Option<Instant>,
 }
 
-impl Seat {
+impl ControllerNode {
     /// Makes a machine with an empty disk for a controller, below a directory.
     fn new(place: &Path, id: ControllerId, address: Ipv4Addr) -> anyhow::Result<Self> {
         let mount = place.join(id.to_string());
-        let disk = Disk::mount(&platter(place, id), &mount).context("a controller's disk")?;
+        let disk = Disk::mount(&durable(place, id), &mount).context("a controller's disk")?;
         let (directory, log) = (mount.join("node"), mount.with_extension("log"));
         Ok(Self {
             address,
@@ -67,7 +67,7 @@ impl Seat {
     /// Takes the machine away with all that is on its disk, so that another one may have its name.
     pub(super) fn scrap(self, place: &Path, id: ControllerId) -> anyhow::Result<()> {
         drop(self);
-        fs::remove_dir_all(platter(place, id)).context("the disk of a controller that did not join")
+        fs::remove_dir_all(durable(place, id)).context("the disk of a controller that did not join")
     }
 
     pub(super) fn address(&self) -> Ipv4Addr {
@@ -101,35 +101,35 @@ impl Seat {
 
 impl Processes {
     /// Makes a machine for the next controller, and returns the id that it is expected to be given.
-    pub(super) fn new_seat(&mut self) -> anyhow::Result<(ControllerId, Seat)> {
+    pub(super) fn new_node(&mut self) -> anyhow::Result<(ControllerId, ControllerNode)> {
         let (id, machine) = self.members.clerk.next().context("the network has no address for another controller")?;
-        Ok((id, Seat::new(&self.place, id, controller(machine))?))
+        Ok((id, ControllerNode::new(&self.place, id, controller(machine))?))
     }
 
     /// Starts a controller that does not run.
     pub(super) fn start(&mut self, id: ControllerId) -> anyhow::Result<()> {
-        let Some(seat) = self.seats.get_mut(&id).filter(|seat| !seat.runs()) else { return Ok(()) };
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| !node.runs()) else { return Ok(()) };
         let place = Place::Controller(id);
         if !self.net.has(&place) {
-            self.net.plug(place.clone(), seat.address).context("a controller's network")?;
+            self.net.plug(place.clone(), node.address).context("a controller's network")?;
         }
-        if std::mem::take(&mut seat.sync_fails) {
-            seat.disk.evict().context("a controller's disk")?;
+        if std::mem::take(&mut node.sync_fails) {
+            node.disk.evict().context("a controller's disk")?;
         }
-        seat.disk.set_trouble(Trouble::None);
-        let config = seat.config();
+        node.disk.set_trouble(Trouble::None);
+        let config = node.config();
         let mut command = Command::new(&self.program);
         command.args(["controller", "run", "--config"]).arg(config);
-        if let Some(clock) = &seat.clock {
+        if let Some(clock) = &node.clock {
             clock.rule(&mut command);
         }
-        seat.process = Some(spawn(&self.net, &place, &mut command, seat.log())?);
+        node.process = Some(spawn(&self.net, &place, &mut command, node.log())?);
         Ok(())
     }
 
     /// Kills a controller's process; the kernel keeps what it wrote.
     pub(super) fn kill(&mut self, id: ControllerId) {
-        if self.seats.get_mut(&id).is_some_and(Seat::kill) {
+        if self.nodes.get_mut(&id).is_some_and(ControllerNode::kill) {
             self.record.see(Seen::Stopped { controller: id, why: Stop::Killed });
         }
     }
@@ -139,9 +139,9 @@ impl Processes {
         self.net.unplug(&Place::Controller(id)).context("a controller's network")?;
         self.power_cuts += 1;
         let name = format!("power cut {} of {id}", self.power_cuts);
-        let Some(seat) = self.seats.get_mut(&id) else { return Ok(()) };
-        let ran = seat.kill();
-        seat.disk.cut_power(Survives::Some(Chance::new(self.seed, &name))).context("a controller's disk")?;
+        let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
+        let ran = node.kill();
+        node.disk.cut_power(Survives::Some(Rng::new(self.seed, &name))).context("a controller's disk")?;
         if ran {
             self.record.see(Seen::Stopped { controller: id, why: Stop::PowerCut });
         }
@@ -150,14 +150,14 @@ impl Processes {
 
     /// Changes how a controller's disk behaves.
     pub(super) fn trouble_disk(&mut self, id: ControllerId, trouble: DiskTrouble) {
-        let Some(seat) = self.seats.get_mut(&id) else { return };
+        let Some(node) = self.nodes.get_mut(&id) else { return };
         match trouble {
-            DiskTrouble::Works => seat.disk.set_trouble(Trouble::None),
-            DiskTrouble::Slow(time) => seat.disk.set_trouble(Trouble::Slow(time.into())),
-            DiskTrouble::Full => seat.disk.set_trouble(Trouble::Full),
+            DiskTrouble::Works => node.disk.set_trouble(Trouble::None),
+            DiskTrouble::Slow(time) => node.disk.set_trouble(Trouble::Slow(time.into())),
+            DiskTrouble::Full => node.disk.set_trouble(Trouble::Full),
             DiskTrouble::FailSync => {
-                seat.sync_fails = true;
-                seat.disk.fail_sync(1);
+                node.sync_fails = true;
+                node.disk.fail_sync(1);
             }
             DiskTrouble::Flip(_) => {}
         }
@@ -165,14 +165,14 @@ impl Processes {
 
     /// Flips one bit of a controller's newest snapshot.
     pub(super) fn flip_snapshot(&self, id: ControllerId) -> anyhow::Result<()> {
-        let (Some(seat), Some(file)) = (self.seats.get(&id), self.newest_snapshot(id)) else { return Ok(()) };
-        let bit = Chance::new(self.seed, &file.display().to_string()).draw();
-        seat.disk.flip_bit(&file, bit).map(drop).context("a controller's snapshot")
+        let (Some(node), Some(file)) = (self.nodes.get(&id), self.newest_snapshot(id)) else { return Ok(()) };
+        let bit = Rng::new(self.seed, &file.display().to_string()).draw();
+        node.disk.flip_bit(&file, bit).map(drop).context("a controller's snapshot")
     }
 
     /// Returns where on its disk a controller's newest snapshot is. One that has none may lack their folder too.
     pub(super) fn newest_snapshot(&self, id: ControllerId) -> Option<PathBuf> {
-        let files = self.seats.get(&id)?.disk.files(Path::new("node/store/snapshots")).ok()?;
+        let files = self.nodes.get(&id)?.disk.files(Path::new("node/store/snapshots")).ok()?;
         files.into_iter().filter(|file| file.extension().is_some_and(|kind| kind == "snapshot")).max()
     }
 
@@ -180,8 +180,8 @@ impl Processes {
     ///
     /// A controller that has yet to join finds the file at its first start, so before its first snapshot arrives.
     pub(super) fn stall(&mut self, id: ControllerId, point: Failpoint, time: Millis) -> anyhow::Result<()> {
-        if let Some(seat) = self.seats.get(&id) {
-            return stall(seat.directory(), point, time);
+        if let Some(node) = self.nodes.get(&id) {
+            return stall(node.directory(), point, time);
         }
         self.stalls_of_newcomers.entry(id).or_default().insert(point, time);
         Ok(())
@@ -189,31 +189,31 @@ impl Processes {
 
     /// Sets a controller's wall clock ahead, or back.
     pub(super) fn jump(&mut self, id: ControllerId, millis: i64) -> anyhow::Result<()> {
-        let clock = self.seats.get_mut(&id).and_then(|seat| seat.clock.as_mut());
+        let clock = self.nodes.get_mut(&id).and_then(|node| node.clock.as_mut());
         clock.map_or(Ok(()), |clock| clock.jump(millis))
     }
 
     /// Sets every wall clock right.
     pub(super) fn mend_clocks(&mut self) -> anyhow::Result<()> {
-        self.seats.values_mut().filter_map(|seat| seat.clock.as_mut()).try_for_each(Clock::mend)
+        self.nodes.values_mut().filter_map(|node| node.clock.as_mut()).try_for_each(Clock::mend)
     }
 
     /// Stops a controller's process for a while.
     pub(super) fn hold(&mut self, id: ControllerId, time: Duration) -> anyhow::Result<()> {
-        let Some(seat) = self.seats.get_mut(&id) else { return Ok(()) };
-        if let Some(process) = &seat.process {
+        let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
+        if let Some(process) = &node.process {
             signal(process, Signal::STOP)?;
-            seat.still_until = seat.still_until.max(Some(clock() + time));
+            node.still_until = node.still_until.max(Some(clock() + time));
         }
         Ok(())
     }
 
     /// Tells a controller to stop, which hands its leadership over, and starts it again afterwards.
     pub(super) fn restart_in_order(&mut self, id: ControllerId) -> anyhow::Result<()> {
-        let Some(seat) = self.seats.get_mut(&id) else { return Ok(()) };
-        if let (Some(process), None) = (&seat.process, seat.stopping_until) {
+        let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
+        if let (Some(process), None) = (&node.process, node.stopping_until) {
             signal(process, Signal::TERM)?;
-            seat.stopping_until = Some(clock() + STOPS_WITHIN);
+            node.stopping_until = Some(clock() + STOPS_WITHIN);
         }
         Ok(())
     }
@@ -221,32 +221,32 @@ impl Processes {
     /// Lets every controller that stands still go on.
     pub(super) fn resume_controllers(&mut self) -> anyhow::Result<()> {
         let now = clock();
-        self.seats.values_mut().for_each(|seat| seat.still_until = seat.still_until.map(|_| now));
+        self.nodes.values_mut().for_each(|node| node.still_until = node.still_until.map(|_| now));
         self.tend_controllers()
     }
 
     /// Lets controllers go on that stood still long enough, notes those that ended, starts those that were to stop only.
     pub(super) fn tend_controllers(&mut self) -> anyhow::Result<()> {
         let (now, mut again) = (clock(), Vec::new());
-        for (id, seat) in &mut self.seats {
-            let Some(process) = &mut seat.process else { continue };
-            if seat.still_until.is_some_and(|until| until <= now) {
+        for (id, node) in &mut self.nodes {
+            let Some(process) = &mut node.process else { continue };
+            if node.still_until.is_some_and(|until| until <= now) {
                 signal(process, Signal::CONT)?;
-                seat.still_until = None;
+                node.still_until = None;
             }
-            if seat.stopping_until.is_some_and(|until| until <= now) {
+            if node.stopping_until.is_some_and(|until| until <= now) {
                 process.kill().context("a controller that does not stop")?;
             }
             let Some(status) = process.try_wait().context("a controller's process")? else { continue };
-            let why = match seat.stopping_until.take() {
+            let why = match node.stopping_until.take() {
                 Some(_) => {
                     again.push(*id);
                     "it was told to stop".into()
                 }
-                None => format!("{status}: {}", last_line(seat.log())),
+                None => format!("{status}: {}", last_line(node.log())),
             };
-            seat.process = None;
-            crash::note(seat.log(), status)?;
+            node.process = None;
+            crash::note(node.log(), status)?;
             self.record.see(Seen::Stopped { controller: *id, why: Stop::Itself(why) });
         }
         again.into_iter().try_for_each(|id| self.start(id))
@@ -267,7 +267,7 @@ pub(super) fn stall(directory: &Path, point: Failpoint, time: Millis) -> anyhow:
     }
 }
 
-fn platter(place: &Path, id: ControllerId) -> PathBuf {
+fn durable(place: &Path, id: ControllerId) -> PathBuf {
     place.join(format!("disk-{}", id.0))
 }
 

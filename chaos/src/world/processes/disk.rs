@@ -1,11 +1,11 @@
 //! A disk that forgets: a FUSE file system over a folder, in which what was not synced can be lost.
 //!
 //! ```text
-//!   process -- write --> cache = the folder's files     fsync: the platter has it too
+//!   process -- write --> cache = the folder's files     fsync: durable storage has it too
 //!                        what they covered is kept  --> power cut: put back, newest first
 //! ```
 //!
-//! The folder always holds what a reader sees. What the platter would hold is kept in memory as what to put back, so a
+//! The folder always holds what a reader sees. What durable storage would hold is kept in memory as what to put back, so a
 //! process that is killed loses nothing, as with a kernel's page cache, and a power cut is a call of this module.
 //!
 //! What is volatile, until a sync of the file or (for names) of any file or folder, as on a journaling file system:
@@ -42,7 +42,7 @@ use place::Place;
 pub use trap::Harm;
 use trap::Trap;
 
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// More than the threads of one process that sync at once.
 const SYNCS_QUEUED_MAX: usize = 64;
@@ -54,7 +54,7 @@ const UNSYNCED_BYTES_MAX: usize = 256 << 20;
 /// The processes that use it MUST be others: one that is killed while it waits for its own disk never ends.
 pub struct Disk {
     shared: Arc<Shared>,
-    platter: PathBuf,
+    durable: PathBuf,
     place: Option<Place>,
     syncer: Option<JoinHandle<()>>,
 }
@@ -79,7 +79,7 @@ pub enum Survives {
     /// Nothing.
     Nothing,
     /// Of each file, and of the names, as many changes as the kernel had written back by itself; the next one in part.
-    Some(Chance),
+    Some(Rng),
 }
 
 /// What happened on a disk so far.
@@ -106,7 +106,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// Files with changes that the platter does not have, by their inode.
+    /// Files with changes that durable storage does not have, by their inode.
     pages: BTreeMap<u64, Pages>,
     /// The newest number of a change in files that are clean. A sync that waits means no later one.
     numbered: u64,
@@ -126,8 +126,8 @@ impl Disk {
     /// Mounts a disk at `at`, on top of `folder`, which holds nothing else. A dead mount that a killed process has left
     /// there is cleared first. Needs the right to mount.
     pub fn mount(folder: &Path, at: &Path) -> io::Result<Self> {
-        let (platter, removed) = (folder.join("platter"), folder.join("removed"));
-        std::fs::create_dir_all(&platter)?;
+        let (durable, removed) = (folder.join("platter"), folder.join("removed"));
+        std::fs::create_dir_all(&durable)?;
         if removed.exists() {
             std::fs::remove_dir_all(&removed)?;
         }
@@ -135,12 +135,12 @@ impl Disk {
         let state = State { journal: Journal::new(&removed)?, ..State::default() };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() });
         let (syncs, queue) = mpsc::sync_channel(SYNCS_QUEUED_MAX);
-        let place = Place::mount(Passthrough::new(&platter, Arc::clone(&shared), syncs)?, at)?;
+        let place = Place::mount(Passthrough::new(&durable, Arc::clone(&shared), syncs)?, at)?;
         let syncer = std::thread::Builder::new().name("disk-sync".to_owned()).spawn({
             let shared = Arc::clone(&shared);
             move || shared.answer_syncs(&queue)
         })?;
-        Ok(Self { shared, platter, place: Some(place), syncer: Some(syncer) })
+        Ok(Self { shared, durable, place: Some(place), syncer: Some(syncer) })
     }
 
     /// Sets what is wrong from here on; those who wait follow it at once.
@@ -151,7 +151,7 @@ impl Disk {
 
     /// Lets the `nth` sync of a file from here on fail, once; 1 is the next one.
     ///
-    /// Its unsynced changes will never reach the platter: they count as written, reads still show them, and the next sync
+    /// Its unsynced changes will never reach durable storage: they count as written, reads still show them, and the next sync
     /// succeeds without them (Rebello et al., ATC'20).
     pub fn fail_sync(&self, nth: u64) {
         self.shared.lock().failing = Some(nth.max(1));
@@ -194,7 +194,7 @@ impl Disk {
         result
     }
 
-    /// Drops the clean pages of files whose sync failed: readers see from here on what the platter has.
+    /// Drops the clean pages of files whose sync failed: readers see from here on what durable storage has.
     ///
     /// What was written to such a file after the failure is lost too: a disk that refused once refuses again.
     pub fn evict(&self) -> io::Result<()> {
@@ -211,15 +211,15 @@ impl Disk {
 
     /// Returns what is in a folder, by its place on the disk, whatever is wrong with that.
     pub fn files(&self, folder: &Path) -> io::Result<Vec<PathBuf>> {
-        std::fs::read_dir(self.platter.join(folder))?.map(|file| Ok(folder.join(file?.file_name()))).collect()
+        std::fs::read_dir(self.durable.join(folder))?.map(|file| Ok(folder.join(file?.file_name()))).collect()
     }
 
-    /// Flips a bit of a file, in the cache and on the platter. The number wraps around at the file's end.
+    /// Flips a bit of a file, in the cache and on durable storage. The number wraps around at the file's end.
     ///
     /// Returns which byte it was, or `None` when the file is empty.
     pub fn flip_bit(&self, file: &Path, bit: u64) -> io::Result<Option<u64>> {
         let _state = self.shared.lock();
-        let file = std::fs::File::options().read(true).write(true).open(self.platter.join(file))?;
+        let file = std::fs::File::options().read(true).write(true).open(self.durable.join(file))?;
         let bits = file.metadata()?.len().saturating_mul(8);
         let Some(bit) = bit.checked_rem(bits) else { return Ok(None) };
         let mut byte = [0];
@@ -258,7 +258,7 @@ impl Drop for Disk {
 
 impl fmt::Debug for Disk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Disk").field("platter", &self.platter).finish_non_exhaustive()
+        f.debug_struct("Disk").field("platter", &self.durable).finish_non_exhaustive()
     }
 }
 
@@ -347,13 +347,13 @@ impl State {
     fn cut_power(&mut self, survives: Survives) -> io::Result<()> {
         self.power_cuts += 1;
         self.counts.power_cuts += 1;
-        let mut chance = match survives {
+        let mut rng = match survives {
             Survives::Nothing => None,
-            Survives::Some(chance) => Some(chance),
+            Survives::Some(rng) => Some(rng),
         };
         let mut draw = |bound: usize| {
             let bound = u64::try_from(bound).unwrap_or(u64::MAX);
-            let drawn = chance.as_mut().map_or(0, |chance| chance.below(bound.max(1)));
+            let drawn = rng.as_mut().map_or(0, |rng| rng.below(bound.max(1)));
             usize::try_from(drawn).unwrap_or(0)
         };
         for pages in self.pages.values_mut() {

@@ -1,4 +1,4 @@
-//! From nothing to a cluster that is green and armed, with the commands that an operator uses.
+//! Cluster bootstrap, up to arming, with the commands that an operator uses.
 
 use std::fs;
 use std::io::Write;
@@ -10,13 +10,13 @@ use quorumfence_machine::{ControllerId, HostId, Segment, Settings};
 use quorumfence_node_server::config;
 use quorumfence_proto::pb;
 
-use super::controllers::Seat;
+use super::controllers::ControllerNode;
 use super::hosts::{BMC_PORT, PASSWORD, USER};
 use super::net::{bmc, endpoint};
 use super::{Processes, wait_until};
 use crate::fault::{Gear, Levels, Place};
 use crate::observation::Seen;
-use crate::story::{Machine, Scene};
+use crate::scenario::{Machine, Scene};
 use crate::swarm::Profile;
 use crate::world::sim::host;
 
@@ -39,7 +39,7 @@ impl Processes {
         self.join_agents(&scene.machines)?;
         // It also writes the controllers' addresses into the operator's context.
         self.operator.run(&["status"])?;
-        for id in self.seats.keys() {
+        for id in self.nodes.keys() {
             let lines = self.lines()?;
             self.tasks.spawn(self.statuses.clone().follow(lines, *id));
         }
@@ -63,29 +63,29 @@ impl Processes {
     }
 
     async fn first_controller(&mut self) -> anyhow::Result<()> {
-        let (id, seat) = self.new_seat()?;
-        let (directory, address) = (path(seat.directory()), endpoint(seat.address()));
+        let (id, node) = self.new_node()?;
+        let (directory, address) = (path(node.directory()), endpoint(node.address()));
         let init = ["cluster", "init", "--name", "chaos", "--data-dir", &directory, "--profile", self.patience];
         let places = ["--listen", &address, "--advertise", &address, "--laboratory"];
         self.operator.run(&[&init[..], &places].concat())?;
-        self.begin(id, seat)?;
+        self.begin(id, node)?;
         let operator = &self.operator;
         wait_until("the founding of the cluster", async || Ok(operator.run(&["status"]).is_ok())).await
     }
 
     fn join_controller(&mut self) -> anyhow::Result<()> {
         let token = self.operator.run(&["token", "create", "--role", "controller"])?;
-        let (id, seat) = self.new_seat()?;
-        self.operator.run(&words(&self.join_words(&seat, &token)))?;
-        self.begin(id, seat)?;
+        let (id, node) = self.new_node()?;
+        self.operator.run(&words(&self.join_words(&node, &token)))?;
+        self.begin(id, node)?;
         self.operator.run(&["member", "add", &id.0.to_string(), "--promote", "--wait"]).map(drop)
     }
 
     /// Returns the command by which a controller joins.
-    pub(super) fn join_words(&self, seat: &Seat, token: &str) -> Vec<String> {
-        let (directory, address) = (path(seat.directory()), endpoint(seat.address()));
-        let leader = self.leader().and_then(|leader| self.seats.get(&leader));
-        let known = leader.or_else(|| self.seats.values().next()).unwrap_or(seat);
+    pub(super) fn join_words(&self, node: &ControllerNode, token: &str) -> Vec<String> {
+        let (directory, address) = (path(node.directory()), endpoint(node.address()));
+        let leader = self.leader().and_then(|leader| self.nodes.get(&leader));
+        let known = leader.or_else(|| self.nodes.values().next()).unwrap_or(node);
         let known = endpoint(known.address());
         let join = ["controller", "join", "--token", token, "--controller", &known, "--data-dir", &directory];
         let places = ["--listen", &address, "--advertise", &address, "--profile", self.patience, "--laboratory"];
@@ -93,27 +93,27 @@ impl Processes {
     }
 
     /// Tells a controller where its witness listens and how often it takes snapshots, and starts it.
-    pub(super) fn begin(&mut self, id: ControllerId, mut seat: Seat) -> anyhow::Result<()> {
+    pub(super) fn begin(&mut self, id: ControllerId, mut node: ControllerNode) -> anyhow::Result<()> {
         let text = toml::to_string(&config::Controller {
             laboratory_socket: Some(self.place.join("witness")),
             snapshot_after: self.snapshot_after,
             log_kept: self.snapshot_after / 4,
-            ..config::Controller::load(&seat.config()).context("a controller's configuration")?
+            ..config::Controller::load(&node.config()).context("a controller's configuration")?
         })
         .context("a controller's configuration")?;
         // Synced, or the first power cut takes a part of it.
-        let mut file = fs::File::create(seat.config()).context("a controller's configuration")?;
+        let mut file = fs::File::create(node.config()).context("a controller's configuration")?;
         file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).context("a controller's configuration")?;
-        self.net.plug(Place::Controller(id), seat.address()).context("a controller's network")?;
+        self.net.plug(Place::Controller(id), node.address()).context("a controller's network")?;
         if let Some(workshop) = &self.workshop {
             let nth = usize::try_from(id.0).unwrap_or(0).saturating_sub(1);
             let (clock, bend) = workshop.clock(id, self.rates.get(nth).copied().unwrap_or(0))?;
             self.record.bend(id, bend);
-            seat.clock = Some(clock);
+            node.clock = Some(clock);
         }
         self.members.clerk.given(id);
-        self.seats.insert(id, seat);
-        self.roll.set(&self.seats);
+        self.nodes.insert(id, node);
+        self.roll.set(&self.nodes);
         for (point, time) in self.stalls_of_newcomers.remove(&id).unwrap_or_default() {
             self.stall(id, point, time)?;
         }
@@ -139,7 +139,7 @@ impl Processes {
     fn join_agents(&mut self, machines: &[Machine]) -> anyhow::Result<()> {
         let uses = machines.len().to_string();
         let token = self.operator.run(&["token", "create", "--role", "agent", "--uses", &uses])?;
-        let known = endpoint(self.seats.get(&FIRST).context("the first controller")?.address());
+        let known = endpoint(self.nodes.get(&FIRST).context("the first controller")?.address());
         for Machine { number, memory_mib, .. } in machines {
             let host = &host(*number);
             let directory = self.place.join(host.as_str());
@@ -219,7 +219,7 @@ impl Processes {
             if holds(self).await.unwrap_or(false) {
                 return Ok(());
             }
-            ensure!(began.elapsed() < super::PATIENCE, "{what} did not happen within {:?}", super::PATIENCE);
+            ensure!(began.elapsed() < super::TIMEOUT, "{what} did not happen within {:?}", super::TIMEOUT);
             tokio::time::sleep(super::LOOK).await;
         }
     }

@@ -18,7 +18,7 @@ use super::net::{bmc, bmc_of, host as address_of};
 use super::uptime::Booted;
 use super::{Processes, clock};
 use crate::fault::{BmcTrouble, Place};
-use crate::story::{INSTANCES, Machine};
+use crate::scenario::{INSTANCES, Machine};
 use crate::world::crash;
 use crate::world::sim::{bmc_mode, described, first_boot, host, next_boot};
 

@@ -1,4 +1,4 @@
-//! From faults to what they do to processes.
+//! Fault injection into real processes.
 
 use std::time::Duration;
 
@@ -9,9 +9,11 @@ use quorumfence_machine::{ControllerId, HostId};
 use super::Processes;
 use super::controllers::stall;
 use super::found::words;
-use crate::fault::{Blow, BmcTrouble, Deed, DiskTrouble, Fault, Gear, Hands, HostBlow, Kept, Levels, Weather, Which};
+use crate::fault::{
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, Gear, HostBlow, Impairment, Kept, Levels, OperatorAction, Which,
+};
 use crate::observation::Seen;
-use crate::world::sim::{hypervisor_mode, lay_hands};
+use crate::world::sim::{act_as_operator, hypervisor_mode};
 
 /// Says why this world cannot do a fault, where it cannot.
 pub fn supports(fault: &Fault) -> Result<(), &'static str> {
@@ -29,7 +31,7 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         Fault::Operator(Deed::Enrol(_, levels)) => drives(levels),
         Fault::Operator(Deed::RevokeToken(_)) => Err("the product draws the names of its join tokens"),
         Fault::Operator(Deed::Upgrade) => Err("the product founds a cluster with the newest version"),
-        Fault::Instance(_, Hands::Defined(_)) | Fault::Operator(Deed::Overcommit(_)) => {
+        Fault::Instance(_, OperatorAction::Defined(_)) | Fault::Operator(Deed::Overcommit(_)) => {
             Err("only the simulation has defined guests")
         }
         Fault::Operator(Deed::LetIn(_) | Deed::Rotate) => Err("one person operates this world"),
@@ -101,10 +103,10 @@ impl Processes {
     pub(super) fn inflict(&mut self, fault: &Fault) -> anyhow::Result<bool> {
         supports(fault).map_err(|why| anyhow::anyhow!("'{fault}' cannot be done to processes: {why}"))?;
         let word = Seen::Fault { what: fault.to_string() };
-        if let Fault::Instance(name, hands @ Hands::End) = fault
+        if let Fault::Instance(name, operator_action @ OperatorAction::End) = fault
             && let Some(domain) = self.domains.get(name)
         {
-            let end = || lay_hands(&self.laboratory, domain, hands);
+            let end = || act_as_operator(&self.laboratory, domain, operator_action);
             self.record.see_end(&self.laboratory, domain.instance, word, end);
             return Ok(true);
         }
@@ -120,12 +122,14 @@ impl Processes {
             Fault::Disk(id, trouble) => self.trouble_disk(*id, *trouble),
             Fault::WallClock(id, millis) => self.jump(*id, *millis)?,
             Fault::Member(change) => self.change_members(*change),
-            Fault::Instance(name, hands) => {
+            Fault::Instance(name, operator_action) => {
                 let Some(domain) = self.domains.get(name) else { return Ok(false) };
-                match hands {
-                    Hands::Move(to) => self.move_by_hand(domain.instance, to)?,
-                    Hands::Defined(_) => bail!("this world cannot do it"),
-                    Hands::End | Hands::Start(_) | Hands::Migrate(_) => lay_hands(&self.laboratory, domain, hands),
+                match operator_action {
+                    OperatorAction::Move(to) => self.move_by_hand(domain.instance, to)?,
+                    OperatorAction::Defined(_) => bail!("this world cannot do it"),
+                    OperatorAction::End | OperatorAction::Start(_) | OperatorAction::Migrate(_) => {
+                        act_as_operator(&self.laboratory, domain, operator_action)
+                    }
                 }
             }
             Fault::Explain(host) => self.explain(host)?,
@@ -134,7 +138,7 @@ impl Processes {
             Fault::Isolate(place) => self.net.isolate(place.clone()),
             Fault::Reject(place) => self.net.reject(place.clone()).context("a firewall")?,
             Fault::Rejoin(place) => self.net.rejoin(place).context("a firewall")?,
-            Fault::Weather(weather) => self.net.set_weather(*weather),
+            Fault::Weather(impairment) => self.net.set_impairment(*impairment),
             Fault::Host(host, blow) => self.strike_host(host, *blow)?,
             Fault::Bmc(host, trouble) => self.trouble_bmc(host, *trouble),
             Fault::Hypervisor(host, trouble) => self.laboratory.set_hypervisor(host, hypervisor_mode(*trouble)),
@@ -156,8 +160,8 @@ impl Processes {
             Fault::Controller(which, Blow::Wipe) => !self.chosen(*which).into_iter().any(|id| self.may_wipe(id)),
             Fault::Controller(which, _) => self.chosen(*which).is_empty(),
             Fault::Disk(id, DiskTrouble::Flip(_)) => self.newest_snapshot(*id).is_none(),
-            Fault::Disk(id, _) => !self.seats.contains_key(id),
-            Fault::WallClock(id, _) => self.seats.get(id).is_none_or(|seat| seat.clock.is_none()),
+            Fault::Disk(id, _) => !self.nodes.contains_key(id),
+            Fault::WallClock(id, _) => self.nodes.get(id).is_none_or(|node| node.clock.is_none()),
             Fault::Member(change) => !self.may_change(*change),
             // A BMC that goes on telling Off of a host that is on again lies. Against a liar there is no defence but a
             // second witness, which no level has here.
@@ -189,7 +193,7 @@ impl Processes {
         match which {
             Which::One(id) => vec![id],
             Which::Leader => self.leader().into_iter().collect(),
-            Which::All => self.seats.keys().copied().collect(),
+            Which::All => self.nodes.keys().copied().collect(),
         }
     }
 
@@ -266,13 +270,13 @@ impl Processes {
     /// Mends everything, starts whoever stopped, and opens the brakes.
     fn heal(&mut self) -> anyhow::Result<()> {
         self.net.heal().context("a firewall")?;
-        self.net.set_weather(Weather::default());
+        self.net.set_impairment(Impairment::default());
         for host in self.stations.keys() {
             self.trouble_bmc(host, BmcTrouble::Works);
             self.laboratory.feed_watchdog(host);
             self.laboratory.set_hypervisor(host, HypervisorMode::Works);
         }
-        for id in self.seats.keys().copied().collect::<Vec<_>>() {
+        for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.trouble_disk(id, DiskTrouble::Works);
         }
         self.mend_clocks()?;
@@ -284,7 +288,7 @@ impl Processes {
 
     /// Starts every controller that does not run and is whole, as its service manager would.
     pub(super) fn start_all(&mut self) -> anyhow::Result<()> {
-        let whole: Vec<ControllerId> = self.seats.keys().copied().filter(|id| !self.is_broken(*id)).collect();
+        let whole: Vec<ControllerId> = self.nodes.keys().copied().filter(|id| !self.is_broken(*id)).collect();
         whole.into_iter().try_for_each(|id| self.start(id))
     }
 }

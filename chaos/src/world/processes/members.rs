@@ -1,4 +1,4 @@
-//! Who belongs to the group of controllers, and how that changes: joined, promoted, demoted, removed, replaced.
+//! Membership changes of the controllers: join, promote, demote, remove and replace.
 //!
 //! Changes are wishes that are tried until they are true, with the commands that a person has, one after the other. The
 //! world refuses what no person should do: to take away a voter whose loss, beside the broken ones, would leave no
@@ -15,7 +15,7 @@ use quorumfence_node_pki::directory::ControllerDirectory;
 use quorumfence_proto::pb::MemberRole;
 
 use super::Processes;
-use super::controllers::Seat;
+use super::controllers::ControllerNode;
 use super::operator::said;
 use crate::fault::{Member, Place};
 
@@ -51,7 +51,7 @@ enum Step {
     /// A join token is made.
     Token(Child),
     /// A machine joins, for which a name and an address were put aside.
-    Join(Child, ControllerId, Box<Seat>),
+    Join(Child, ControllerId, Box<ControllerNode>),
     /// A change of the group; whether it came true shows in the members.
     Change(Child),
 }
@@ -68,7 +68,7 @@ impl Processes {
     /// Returns whether a wish leaves the group its majority, and not more members than it can have.
     pub(super) fn may_change(&self, change: Member) -> bool {
         match change {
-            Member::Add => self.seats.len() + self.members.joins < GROUP_MAX,
+            Member::Add => self.nodes.len() + self.members.joins < GROUP_MAX,
             Member::Promote(id) => self.may_promote(id),
             Member::Demote(id) | Member::Remove(id) => self.may_lose(id),
         }
@@ -91,8 +91,8 @@ impl Processes {
             return Ok(());
         }
         self.kill(id);
-        let Some(seat) = self.seats.get(&id) else { return Ok(()) };
-        let store = ControllerDirectory::open(seat.directory()).context("a controller's directory")?.store();
+        let Some(node) = self.nodes.get(&id) else { return Ok(()) };
+        let store = ControllerDirectory::open(node.directory()).context("a controller's directory")?.store();
         fs::remove_dir_all(store).context("a controller's store")?;
         self.members.wiped.insert(id);
         Ok(())
@@ -148,13 +148,13 @@ impl Processes {
             Some(Step::Change(child)) => drop(self.heard(said(child))),
             Some(Step::Token(child)) => {
                 let Some(token) = self.heard(said(child)) else { return Ok(true) };
-                let (id, seat) = self.new_seat()?;
-                let join = self.operator.spawn(&self.join_words(&seat, &token))?;
-                self.members.step = Some(Step::Join(join, id, Box::new(seat)));
+                let (id, node) = self.new_node()?;
+                let join = self.operator.spawn(&self.join_words(&node, &token))?;
+                self.members.step = Some(Step::Join(join, id, Box::new(node)));
                 return Ok(false);
             }
-            Some(Step::Join(child, id, seat)) => {
-                let joined = self.heard(said(child)).and_then(|_| ControllerDirectory::open(seat.directory()).ok());
+            Some(Step::Join(child, id, node)) => {
+                let joined = self.heard(said(child)).and_then(|_| ControllerDirectory::open(node.directory()).ok());
                 let given = joined.and_then(|directory| directory.description().ok()).map(|joined| joined.controller);
                 // An id that got lost on the way is never used, and neither is one that came to a machine of another name.
                 if let Some(given) = given {
@@ -163,11 +163,11 @@ impl Processes {
                 if given == Some(id) {
                     self.members.joins = self.members.joins.saturating_sub(1);
                     self.members.wishes.insert(id, Wish::Voter);
-                    self.begin(id, *seat)?;
+                    self.begin(id, *node)?;
                     let lines = self.lines()?;
                     self.tasks.spawn(self.statuses.clone().follow(lines, id));
                 } else {
-                    seat.scrap(&self.place, id)?;
+                    node.scrap(&self.place, id)?;
                 }
             }
         }
@@ -199,8 +199,8 @@ impl Processes {
             }
             if wish == Wish::Gone {
                 self.kill(id);
-                self.seats.remove(&id);
-                self.roll.set(&self.seats);
+                self.nodes.remove(&id);
+                self.roll.set(&self.nodes);
                 self.net.unplug(&Place::Controller(id)).context("a controller's network")?;
             }
             // It writes the controllers' addresses into the operator's context.
@@ -226,7 +226,7 @@ impl Processes {
 
     /// What lost its store is replaced, and never votes again.
     fn may_promote(&self, id: ControllerId) -> bool {
-        self.seats.contains_key(&id) && !self.members.wiped.contains(&id)
+        self.nodes.contains_key(&id) && !self.members.wiped.contains(&id)
     }
 
     fn may_lose(&self, id: ControllerId) -> bool {
@@ -320,9 +320,9 @@ mod tests {
     fn a_machine_finds_its_name_again_whatever_became_of_others() {
         let all = [Join::NeverAsked, Join::AnswerLost, Join::Answered];
         for number in 0..all.len().pow(6) {
-            let story: Vec<Join> = (0..6_u32).map(|step| all[number / all.len().pow(step) % all.len()]).collect();
+            let scenario: Vec<Join> = (0..6_u32).map(|step| all[number / all.len().pow(step) % all.len()]).collect();
             let (mut clerk, mut log) = (Clerk::default(), Log::default());
-            for join in &story {
+            for join in &scenario {
                 let (_, machine) = clerk.next().unwrap();
                 match join {
                     Join::NeverAsked => {}
@@ -336,7 +336,7 @@ mod tests {
                 clerk.given(given);
                 given == expected
             });
-            assert!(meets, "after {story:?} the clerk expects {:?}", clerk.next());
+            assert!(meets, "after {scenario:?} the clerk expects {:?}", clerk.next());
         }
     }
 }

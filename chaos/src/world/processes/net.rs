@@ -1,4 +1,4 @@
-//! Who is plugged in where: one namespace and one port of the switch for each controller, host and BMC.
+//! Network topology: one namespace and one port of the switch for each controller, host and BMC.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,14 +10,14 @@ use quorumfence_machine::{HostId, Millis};
 
 use super::firewall;
 use super::switch::{self, Device, Namespace, Port, Switch};
-use crate::fault::{Place, Weather};
+use crate::fault::{Impairment, Place};
 
 /// The operator's and the clients' address. Nothing cuts it off but what cuts off the other end.
 pub const OPERATOR: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 
 const PREFIX_LENGTH: u8 = 16;
 
-/// Frames that are held back in bad weather until others have passed.
+/// Frames that are held back in network impairment until others have passed.
 const REORDERED_PERCENT: u8 = 5;
 
 /// The network and what is wrong with it.
@@ -130,14 +130,14 @@ impl Net {
         rejected.map_or(Ok(()), |plug| firewall::open(&plug.namespace))
     }
 
-    pub(super) fn set_weather(&self, weather: Weather) {
-        self.switch.set_weather(switch::Weather {
-            loss_percent: weather.loss_percent,
-            duplicate_percent: weather.duplicate_percent,
-            jitter_max: weather.delay_max.into(),
+    pub(super) fn set_impairment(&self, impairment: Impairment) {
+        self.switch.set_impairment(switch::Impairment {
+            loss_percent: impairment.loss_percent,
+            duplicate_percent: impairment.duplicate_percent,
+            jitter_max: impairment.delay_max.into(),
             // Where frames are delayed, some overtake others.
-            reorder_percent: if weather.delay_max == Millis::ZERO { 0 } else { REORDERED_PERCENT },
-            ..switch::Weather::FAIR
+            reorder_percent: if impairment.delay_max == Millis::ZERO { 0 } else { REORDERED_PERCENT },
+            ..switch::Impairment::FAIR
         });
     }
 

@@ -16,8 +16,8 @@ use crate::fault::{Deed, Fault, HostBlow};
 use crate::journal::Journal;
 use crate::linear;
 use crate::observation::Seen;
+use crate::scenario::Scene;
 use crate::script::{Action, Script};
-use crate::story::Scene;
 use crate::swarm::{Kind, Plan, Profile};
 use crate::world::crash;
 use crate::world::sim::{Ended, Run};
@@ -37,15 +37,15 @@ const CONVERGENCE: Millis = Millis(240_000);
 
 /// How long the end of a run is waited for.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct Timeouts {
     /// Everything must be well within this long.
     pub(super) whole: Millis,
     /// Where nothing has happened for this long nothing will, well or not.
     pub(super) still: Millis,
 }
 
-/// The patience of a run: it must get well, and waits for that.
-const PATIENCE: Patience = Patience { whole: CONVERGENCE, still: CONVERGENCE };
+/// The timeout of a run: it must get well, and waits for that.
+const TIMEOUT: Timeouts = Timeouts { whole: CONVERGENCE, still: CONVERGENCE };
 
 /// Then nothing may happen for this long.
 const QUIET: Millis = Millis(12_000);
@@ -53,7 +53,7 @@ const QUIET: Millis = Millis(12_000);
 /// A host without power is switched on after this long once faults are over.
 const POWER_ON_AFTER: Millis = Millis(5000);
 
-/// Between two looks of the court at a run that goes on.
+/// Between two looks of the checker at a run that goes on.
 const LOOK_PAUSE: Millis = Millis(4000);
 
 /// Between two tries of an operator to open what holds fences back.
@@ -63,7 +63,7 @@ const BRAKES_PAUSE: Millis = Millis(3000);
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
 /// How long a line of a script waits until the controllers are such that it can be done.
-const SCRIPT_PATIENCE: Millis = Millis(45_000);
+const SCRIPT_TIMEOUT: Millis = Millis(45_000);
 
 /// Hosts that a run of processes has at most: two cores carry this many with their BMCs.
 const HOSTS_MAX: u8 = 5;
@@ -77,7 +77,7 @@ pub struct Wanted {
     pub place: PathBuf,
     /// The `quorumfence` program.
     pub program: PathBuf,
-    /// A host whose BMC says off while it runs, so that the court can be seen to convict.
+    /// A host whose BMC says off while it runs, so that the checker can be seen to detect.
     pub lie: Option<HostId>,
 }
 
@@ -128,7 +128,7 @@ pub async fn play(wanted: &Wanted) -> anyhow::Result<Played> {
     let Done { script, declined, left_out } = processes.chaos(run).await?;
     clients.send_home();
     processes.usual = Some(scene.settings.clone());
-    processes.converge(&clients, PATIENCE).await?;
+    processes.converge(&clients, TIMEOUT).await?;
     let is_suspected = processes.suspicion.is_confirmed;
     let history = clients.history().await;
     let mut ended = Ended { declined, ..processes.close(script).await? };
@@ -230,7 +230,7 @@ impl Processes {
                 }
                 done.script.actions.push(Action { at: now, fault });
             }
-            if now >= run.chaos || self.is_convicted()? {
+            if now >= run.chaos || self.has_violation()? {
                 return Ok(done);
             }
             self.tick().await?;
@@ -239,7 +239,7 @@ impl Processes {
 
     /// Lets a script wait for a leader, or for the change of members before: how long they take is the machine's matter.
     async fn wait_until_possible(&mut self, fault: &Fault) -> anyhow::Result<()> {
-        let until = self.record.now() + SCRIPT_PATIENCE;
+        let until = self.record.now() + SCRIPT_TIMEOUT;
         let takes_time = matches!(fault, Fault::Controller(..) | Fault::Member(_));
         while takes_time && self.declines(fault) && self.record.now() < until {
             self.tick().await?;
@@ -247,14 +247,14 @@ impl Processes {
         Ok(())
     }
 
-    /// Heals everything, does what operators do, and waits until all is well and quiet, or patience ends.
-    pub(super) async fn converge(&mut self, clients: &Clients, patience: Patience) -> anyhow::Result<()> {
+    /// Heals everything, does what operators do, and waits until all is well and quiet, or the timeout expires.
+    pub(super) async fn converge(&mut self, clients: &Clients, patience: Timeouts) -> anyhow::Result<()> {
         self.inflict(&Fault::Heal)?;
         self.record.see(Seen::Healed);
         let healed = self.record.now();
         let mut dark: BTreeMap<_, Millis> = BTreeMap::new();
         let mut brakes = healed;
-        while self.record.now() - healed < patience.whole && !self.is_convicted()? {
+        while self.record.now() - healed < patience.whole && !self.has_violation()? {
             let now = self.record.now();
             let off: Vec<_> = self.sight().off.into_iter().collect();
             dark.retain(|host, _| off.contains(host));
@@ -279,7 +279,7 @@ impl Processes {
     }
 
     /// Looks from time to time whether a promise is broken, so that nobody waits for the end of a run that is lost.
-    pub(super) fn is_convicted(&mut self) -> anyhow::Result<bool> {
+    pub(super) fn has_violation(&mut self) -> anyhow::Result<bool> {
         let (now, (at, was_broken)) = (self.record.now(), self.suspicion.last);
         if now - at > LOOK_PAUSE && !self.suspicion.is_confirmed {
             let is_broken = self.record.judge(&self.laboratory)?.broken.is_some();
@@ -313,7 +313,7 @@ impl Processes {
             picked.len() == 1
         };
         self.members_are_settled()
-            && said.len() == self.seats.len()
+            && said.len() == self.nodes.len()
             && same(|status| status.applied)
             && same(|status| status.leader.as_ref().map_or(0, |leader| leader.id))
             && self.leader().is_some()
@@ -325,7 +325,7 @@ impl Processes {
     pub(super) async fn close(mut self, script: Script) -> anyhow::Result<Ended> {
         self.record.see(Seen::Closed);
         let simulated = self.record.now();
-        for id in self.seats.keys().copied().collect::<Vec<_>>() {
+        for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.kill(id);
         }
         let heard = timeout(LAST_WORDS, async {

@@ -1,4 +1,4 @@
-//! The clerk of the court: keeps what was seen with its time, and has it judged in the order of that.
+//! The recorder: keeps what was seen with its time, and has it judged in the order of that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,7 +13,7 @@ use quorumfence_node_server::telemetry::apply_observer::{ObserverEvent, Observer
 
 use super::clock::Bend;
 use crate::observation::{Observation, Seen};
-use crate::verdict::{Broken, Court};
+use crate::verdict::{Broken, Checker};
 use crate::world::ear::{self, Ears, NANOS_PER_MILLI, end_of_milli};
 use crate::world::sim::told;
 
@@ -178,14 +178,14 @@ impl Record {
         seen.sort_by_key(|(at, seen)| (!matches!(seen, Seen::Opened { .. }), *at));
         let end = seen.iter().rposition(|(_, seen)| *seen == Seen::Closed).map_or(seen.len(), |end| end + 1);
         seen.truncate(end);
-        let mut court = Court::on_a_real_machine();
+        let mut checker = Checker::on_a_real_machine();
         let mut history = Vec::with_capacity(seen.len());
         for (at, seen) in seen {
             let observation = Observation { at: self.millis(at), seen };
-            court.see(&observation);
+            checker.see(&observation);
             history.push(observation);
         }
-        Ok(Judged { history, broken: court.broken().cloned(), judged: court.judged() })
+        Ok(Judged { history, broken: checker.broken().cloned(), judged: checker.judged() })
     }
 
     fn millis(&self, at: u64) -> Millis {
@@ -256,7 +256,7 @@ mod tests {
     use quorumfence_machine::SystemUuid;
 
     use super::*;
-    use crate::story::Vm;
+    use crate::scenario::Vm;
     use crate::world::sim::{described, host, instance};
 
     /// Seed 1798040754: the hand that ended a guest was written down a millisecond before the guest's end.

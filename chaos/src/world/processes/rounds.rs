@@ -1,4 +1,4 @@
-//! Where the faults of a run come from: a script, or a nemesis whose plan changes from round to round.
+//! Fault sources of a run: a script, or a nemesis whose plan changes from round to round.
 //!
 //! A nemesis has one mix of faults, one storm and one ambush. A run of ten minutes is several rounds, each with a mix of
 //! its own; between two of them everything is healed, and the controllers are restarted one after the other, as for an

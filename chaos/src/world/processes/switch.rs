@@ -1,4 +1,4 @@
-//! A network between namespaces, in bad weather: a user-space switch on TAP devices.
+//! User-space switch on TAP devices, which connects namespaces and impairs their network.
 //!
 //! ```text
 //!   namespace a                    this process                    namespace b
@@ -8,7 +8,7 @@
 //!
 //! Every directed pair of ports is a [`Line`](line::Line) with its own stream of chance, so one seed decides the fate
 //! of the nth frame of each line. Which frame is the nth is up to the kernels and processes that send: a seed repeats the
-//! weather, not a run.
+//! network impairment, not a run.
 //!
 //! The TAP devices and the namespaces belong to open files of this process. When it ends, in whatever way, they are gone.
 
@@ -28,8 +28,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
 use line::Line;
-pub use line::{Counts, Weather};
+pub use line::{Counts, Impairment};
 pub use namespace::Namespace;
+
+#[doc(hidden)]
+pub use self::Impairment as Weather;
 
 /// Of all that learned addresses are for, no laboratory has more guests than this. Frames to others are flooded.
 const STATIONS_MAX: usize = 1024;
@@ -71,22 +74,22 @@ struct Shared {
     taps: Vec<Option<Arc<File>>>,
     lines: BTreeMap<(Port, Port), Line>,
     stations: BTreeMap<[u8; 6], Port>,
-    weather: Weather,
-    line_weather: BTreeMap<(Port, Port), Weather>,
+    impairment: Impairment,
+    line_impairment: BTreeMap<(Port, Port), Impairment>,
     cut: BTreeSet<(Port, Port)>,
     isolated: BTreeSet<Port>,
 }
 
 impl Switch {
-    /// Starts a switch without ports, in fair weather.
+    /// Starts a switch without ports, in a clean network.
     pub fn new(seed: u64) -> io::Result<Self> {
         let shared = Arc::new(Mutex::new(Shared {
             seed,
             taps: Vec::new(),
             lines: BTreeMap::new(),
             stations: BTreeMap::new(),
-            weather: Weather::FAIR,
-            line_weather: BTreeMap::new(),
+            impairment: Impairment::FAIR,
+            line_impairment: BTreeMap::new(),
             cut: BTreeSet::new(),
             isolated: BTreeSet::new(),
         }));
@@ -142,27 +145,27 @@ impl Switch {
         self.lock().isolated.remove(&port);
     }
 
-    /// Sets the weather on all lines that have none of their own. Frames under way keep their time.
-    pub fn set_weather(&self, weather: Weather) {
-        self.lock().weather = weather;
+    /// Sets the network impairment on all lines that have none of their own. Frames under way keep their time.
+    pub fn set_impairment(&self, impairment: Impairment) {
+        self.lock().impairment = impairment;
     }
 
-    /// Sets the weather of one line, or lets it have everybody's again.
-    pub fn set_line_weather(&self, from: Port, to: Port, weather: Option<Weather>) {
+    /// Sets the network impairment of one line, or lets it have everybody's again.
+    pub fn set_line_impairment(&self, from: Port, to: Port, impairment: Option<Impairment>) {
         let mut shared = self.lock();
-        match weather {
-            Some(weather) => shared.line_weather.insert((from, to), weather),
-            None => shared.line_weather.remove(&(from, to)),
+        match impairment {
+            Some(impairment) => shared.line_impairment.insert((from, to), impairment),
+            None => shared.line_impairment.remove(&(from, to)),
         };
     }
 
-    /// Mends all lines and ports, and makes the weather fair everywhere.
+    /// Mends all lines and ports, and makes the network impairment fair everywhere.
     pub fn heal(&self) {
         let mut shared = self.lock();
         shared.cut.clear();
         shared.isolated.clear();
-        shared.line_weather.clear();
-        shared.weather = Weather::FAIR;
+        shared.line_impairment.clear();
+        shared.impairment = Impairment::FAIR;
     }
 
     /// Returns what happened on a line so far.
@@ -212,8 +215,8 @@ impl Shared {
         self.isolated.contains(&from) || self.isolated.contains(&to) || self.cut.contains(&(from, to))
     }
 
-    fn weather_of(&self, from: Port, to: Port) -> Weather {
-        self.line_weather.get(&(from, to)).copied().unwrap_or(self.weather)
+    fn impairment_of(&self, from: Port, to: Port) -> Impairment {
+        self.line_impairment.get(&(from, to)).copied().unwrap_or(self.impairment)
     }
 
     fn line(&mut self, from: Port, to: Port) -> &mut Line {

@@ -1,4 +1,4 @@
-//! Runs around known ones: what went wrong once, under another seed and told a little otherwise.
+//! Variations of known cases: a run that once failed, with another seed and small changes.
 //!
 //! It took thousands of seeds, or a thought, to find the corner where it happened, and chance rarely comes back there. A
 //! run that begins in the corner finds what else is in it.
@@ -6,8 +6,8 @@
 use quorumfence_machine::Millis;
 
 use super::Run;
-use crate::chance::Chance;
-use crate::fault::{Deed, Fault, Hands};
+use crate::fault::{Deed, Fault, OperatorAction};
+use crate::rng::Rng;
 use crate::script::{Action, Script};
 use crate::swarm::Plan;
 
@@ -20,13 +20,13 @@ const AGAIN: Millis = Millis(15_000);
 impl Run {
     /// Returns what a seed makes of one of the known runs; nothing where none is known.
     pub fn around(seed: u64, known: &[Self]) -> Option<Self> {
-        let mut chance = Chance::new(seed, "around");
+        let mut rng = Rng::new(seed, "around");
         let known: Vec<&Self> = known.iter().filter(|run| run.may_be_bent()).collect();
-        let mut run = Self { seed, ..(*chance.pick(&known)?).clone() };
+        let mut run = Self { seed, ..(*rng.pick(&known)?).clone() };
         if let Some(script) = &mut run.script {
-            bend(&mut chance, script);
+            bend(&mut rng, script);
         }
-        if chance.percent(20) {
+        if rng.percent(20) {
             let Plan { shape, .. } = Plan::of(seed);
             run.shape.snapshot_after = shape.snapshot_after;
             run.shape.outage = shape.outage;
@@ -41,7 +41,8 @@ impl Run {
             let fault = &action.fault;
             matches!(
                 fault,
-                Fault::Instance(_, Hands::Start(_) | Hands::Migrate(_)) | Fault::Operator(Deed::InsistDead(_))
+                Fault::Instance(_, OperatorAction::Start(_) | OperatorAction::Migrate(_))
+                    | Fault::Operator(Deed::InsistDead(_))
             )
         };
         !self.script.iter().flat_map(|script| &script.actions).any(blind)
@@ -49,21 +50,21 @@ impl Run {
 }
 
 /// Three times in ten only the seed is another.
-fn bend(chance: &mut Chance, script: &mut Script) {
+fn bend(rng: &mut Rng, script: &mut Script) {
     let actions = &mut script.actions;
-    let nth = chance.below(actions.len().max(1) as u64);
+    let nth = rng.below(actions.len().max(1) as u64);
     let nth = usize::try_from(nth).unwrap_or_default();
-    match chance.below(10) {
+    match rng.below(10) {
         0..=2 => {}
         3 if actions.len() > 1 => drop(actions.remove(nth)),
         4 => {
             let again = actions.get(nth).cloned();
-            actions.extend(again.map(|action| Action { at: action.at + chance.time(Millis::ZERO, AGAIN), ..action }));
+            actions.extend(again.map(|action| Action { at: action.at + rng.time(Millis::ZERO, AGAIN), ..action }));
         }
         _ => {
             for action in actions.iter_mut() {
-                if chance.percent(50) {
-                    action.at = action.at + chance.time(Millis::ZERO, Millis(2 * BEND.0)) - BEND;
+                if rng.percent(50) {
+                    action.at = action.at + rng.time(Millis::ZERO, Millis(2 * BEND.0)) - BEND;
                 }
             }
         }

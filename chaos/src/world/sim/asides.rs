@@ -1,4 +1,4 @@
-//! What people would see and ask in a simulation, beside what the court sees.
+//! Operator output in a simulation: what people would see and ask, which the checkers do not use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -72,7 +72,7 @@ impl Sim {
 
     /// Asks the leader of the newest term about a host.
     pub(super) fn explain(&self, host: &HostId) {
-        let leader = self.leaders().max_by_key(|(_, term)| *term).and_then(|(id, _)| self.ether.station(id));
+        let leader = self.leaders().max_by_key(|(_, term)| *term).and_then(|(id, _)| self.network.station(id));
         let told = leader.and_then(|station| {
             let controller = station.controller?;
             let reasons = controller.report().borrow().hosts.get(host).cloned().unwrap_or_default();
@@ -88,7 +88,7 @@ impl Sim {
 
     pub(super) fn leaders(&self) -> impl Iterator<Item = (ControllerId, Term)> {
         self.ids().into_iter().filter_map(|id| {
-            let station = self.ether.station(id)?;
+            let station = self.network.station(id)?;
             let term = station.replica.leadership().borrow().lead_term?;
             Some((id, term))
         })

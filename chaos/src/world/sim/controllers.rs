@@ -14,16 +14,16 @@ use tokio::time::Instant;
 use super::disk::{SimDisk, Trouble};
 use super::environment::{SimClock, SimDevices, SimEnvironment, SimProbes, clock_offset};
 use super::hosts::{first_boot, host};
-use super::network::{Ether, SimNova, SimTransport, Station, wait_until};
+use super::network::{SimNetwork, SimNova, SimTransport, Station, wait_until};
 use super::nova::Nova;
 use super::record::Record;
 use super::runtime::{Node, Rate, in_the_world, mix};
-use super::{PATIENCE, Sim, add};
+use super::{Sim, TIMEOUT, add};
 use crate::observation::{Seen, Stop};
 
 /// Where one controller runs.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct ControllerNode {
     pub(super) disk: SimDisk,
     /// Its process; a dead one when it does not run.
     pub(super) node: Arc<Node>,
@@ -42,26 +42,26 @@ pub(super) struct Seat {
 impl Sim {
     /// Cuts a controller's power. What its disk had not synced is lost, but for what `keep` says.
     pub fn crash(&self, id: ControllerId, keep: u64) {
-        self.ether.note(format_args!("crash {id}"));
+        self.network.note(format_args!("crash {id}"));
         self.stop(id, Stop::PowerCut);
-        if let Some(seat) = self.seats.get(&id) {
-            seat.disk.cut_power(keep);
+        if let Some(controller_node) = self.nodes.get(&id) {
+            controller_node.disk.cut_power(keep);
         }
     }
 
     /// Kills a controller's process; the kernel keeps what it wrote.
     pub(super) fn kill(&self, id: ControllerId) {
-        self.ether.note(format_args!("kill {id}"));
+        self.network.note(format_args!("kill {id}"));
         self.stop(id, Stop::Killed);
-        if let Some(seat) = self.seats.get(&id) {
-            seat.disk.kill();
+        if let Some(controller_node) = self.nodes.get(&id) {
+            controller_node.disk.kill();
         }
     }
 
     fn stop(&self, id: ControllerId, why: Stop) {
-        self.ether.remove(id);
-        if let Some(seat) = self.seats.get(&id).filter(|seat| !seat.node.is_dead()) {
-            seat.node.kill();
+        self.network.remove(id);
+        if let Some(controller_node) = self.nodes.get(&id).filter(|controller_node| !controller_node.node.is_dead()) {
+            controller_node.node.kill();
             self.record.see(Seen::Stopped { controller: id, why });
         }
     }
@@ -75,16 +75,16 @@ impl Sim {
 
     /// The same, without waiting for the end.
     pub(super) fn hold(&self, id: ControllerId, time: Duration) {
-        let Some(seat) = self.seats.get(&id) else { return };
-        self.ether.note(format_args!("pause {id} for {time:?}"));
-        seat.node.pause();
+        let Some(controller_node) = self.nodes.get(&id) else { return };
+        self.network.note(format_args!("pause {id} for {time:?}"));
+        controller_node.node.pause();
         let until = Instant::now() + time;
-        let held_until = Arc::clone(&seat.held_until);
+        let held_until = Arc::clone(&controller_node.held_until);
         {
             let mut held_until = held_until.lock().unwrap_or_else(PoisonError::into_inner);
             *held_until = until.max(*held_until);
         }
-        let node = Arc::clone(&seat.node);
+        let node = Arc::clone(&controller_node.node);
         in_the_world(async move {
             tokio::time::sleep_until(until).await;
             if *held_until.lock().unwrap_or_else(PoisonError::into_inner) <= until {
@@ -96,15 +96,15 @@ impl Sim {
     /// Starts a crashed controller again from its disk, and waits until it runs.
     pub async fn restart(&mut self, id: ControllerId) -> anyhow::Result<()> {
         self.start(id, Expect::Existing);
-        let runs = wait_until(PATIENCE, || async { self.ether.station(id).is_some() });
+        let runs = wait_until(TIMEOUT, || async { self.network.station(id).is_some() });
         ensure!(runs.await, "{id} does not start");
         Ok(())
     }
 
     /// Gives a new controller a machine, starts it and waits until it runs.
-    pub(super) async fn seat(&mut self, id: ControllerId, expect: Expect) -> anyhow::Result<()> {
+    pub(super) async fn controller_node(&mut self, id: ControllerId, expect: Expect) -> anyhow::Result<()> {
         self.start(id, expect);
-        let runs = wait_until(PATIENCE, || async { self.ether.station(id).is_some() });
+        let runs = wait_until(TIMEOUT, || async { self.network.station(id).is_some() });
         ensure!(runs.await, "{id} does not start");
         Ok(())
     }
@@ -112,9 +112,9 @@ impl Sim {
     /// Lets the controllers on a host lose their power with it, and start in the host's next boot.
     pub(super) fn tend_controller_on(&mut self, name: &HostId, is_on: bool) {
         let runs_there = |(id, number): (&ControllerId, &u8)| (host(*number) == *name).then_some(*id);
-        let ids: Vec<_> = self.below.iter().filter_map(runs_there).filter(|id| self.seats.contains_key(id)).collect();
+        let ids: Vec<_> = self.below.iter().filter_map(runs_there).filter(|id| self.nodes.contains_key(id)).collect();
         for id in ids {
-            let keep = self.chance.draw();
+            let keep = self.rng.draw();
             self.crash(id, keep);
             if is_on {
                 self.start(id, Expect::Existing);
@@ -135,7 +135,7 @@ impl Sim {
             return;
         }
         let rate = self.rates.get(&id).copied().unwrap_or(Rate::TRUE);
-        let seat = self.seats.entry(id).or_insert_with(|| Seat {
+        let controller_node = self.nodes.entry(id).or_insert_with(|| ControllerNode {
             disk: SimDisk::default(),
             node: dead(),
             starts: 0,
@@ -144,26 +144,27 @@ impl Sim {
             wall_offset_ms: 0,
             opened: Arc::default(),
         });
-        if !seat.node.is_dead() {
+        if !controller_node.node.is_dead() {
             return;
         }
-        self.ether.note(format_args!("start {id}"));
-        seat.starts += 1;
-        seat.disk.set_trouble(Trouble::None);
-        seat.disk.recover();
-        add(&mut self.stood, seat.node.stood());
-        seat.node = Node::with_rate(mix(self.seed ^ (id.0 << 32) ^ (seat.starts << 40)), seat.rate);
-        seat.node.jump_wall(seat.wall_offset_ms);
-        seat.held_until = Arc::new(Mutex::new(Instant::now()));
-        let (node, disk) = (Arc::clone(&seat.node), seat.disk.clone());
+        self.network.note(format_args!("start {id}"));
+        controller_node.starts += 1;
+        controller_node.disk.set_trouble(Trouble::None);
+        controller_node.disk.recover();
+        add(&mut self.stood, controller_node.node.stood());
+        controller_node.node =
+            Node::with_rate(mix(self.seed ^ (id.0 << 32) ^ (controller_node.starts << 40)), controller_node.rate);
+        controller_node.node.jump_wall(controller_node.wall_offset_ms);
+        controller_node.held_until = Arc::new(Mutex::new(Instant::now()));
+        let (node, disk) = (Arc::clone(&controller_node.node), controller_node.disk.clone());
         let clock = SimClock { opened: self.opened, offset: clock_offset(id), node: Arc::clone(&node) };
-        let (ether, record) = (Arc::clone(&self.ether), self.record.clone());
-        let transport = SimTransport { ether: Arc::clone(&ether), record: record.clone(), me: id };
-        let opened = Arc::clone(&seat.opened);
+        let (network, record) = (Arc::clone(&self.network), self.record.clone());
+        let transport = SimTransport { network: Arc::clone(&network), record: record.clone(), me: id };
+        let opened = Arc::clone(&controller_node.opened);
         let expect = if opened.load(Ordering::SeqCst) { expect } else { Expect::New };
         let boot = boot.flatten();
         let nova = self.nova.clone();
-        let process = Process { id, node: Arc::clone(&node), disk: disk.clone(), ether, record, opened, boot, nova };
+        let process = Process { id, node: Arc::clone(&node), disk: disk.clone(), network, record, opened, boot, nova };
         let dying = process.clone();
         let setup = quorumfence_raft::Setup {
             identity: Identity { cluster: ClusterId([7; 16]).to_string(), node: id.0 },
@@ -181,16 +182,16 @@ impl Sim {
 
     /// Changes how a controller's disk behaves.
     pub(super) fn set_disk(&self, id: ControllerId, trouble: Trouble) {
-        if let Some(seat) = self.seats.get(&id) {
-            seat.disk.set_trouble(trouble);
+        if let Some(controller_node) = self.nodes.get(&id) {
+            controller_node.disk.set_trouble(trouble);
         }
     }
 
     /// Lets a controller's wall clock jump.
     pub(super) fn jump_wall(&mut self, id: ControllerId, millis: i64) {
-        if let Some(seat) = self.seats.get_mut(&id) {
-            seat.wall_offset_ms = seat.wall_offset_ms.saturating_add(millis);
-            seat.node.jump_wall(seat.wall_offset_ms);
+        if let Some(controller_node) = self.nodes.get_mut(&id) {
+            controller_node.wall_offset_ms = controller_node.wall_offset_ms.saturating_add(millis);
+            controller_node.node.jump_wall(controller_node.wall_offset_ms);
         }
     }
 }
@@ -201,7 +202,7 @@ struct Process {
     id: ControllerId,
     node: Arc<Node>,
     disk: SimDisk,
-    ether: Arc<Ether>,
+    network: Arc<SimNetwork>,
     record: Record,
     opened: Arc<AtomicBool>,
     /// The boot of the host that it runs on.
@@ -219,9 +220,9 @@ impl Process {
         };
         self.opened.store(true, Ordering::SeqCst);
         let applied = replica.status().applied.unwrap_or(LogIndex(0));
-        let devices = SimDevices { ether: Arc::clone(&self.ether), me: self.id };
-        let probes = SimProbes { ether: Arc::clone(&self.ether), me: self.id };
-        let nova = self.nova.clone().map(|nova| Arc::new(SimNova::new(Arc::clone(&self.ether), self.id, nova)));
+        let devices = SimDevices { network: Arc::clone(&self.network), me: self.id };
+        let probes = SimProbes { network: Arc::clone(&self.network), me: self.id };
+        let nova = self.nova.clone().map(|nova| Arc::new(SimNova::new(Arc::clone(&self.network), self.id, nova)));
         let setup = controller::Setup { replica: replica.clone(), devices, probes, clock, boot: self.boot, nova };
         let Ok(controller) = self.node.spawn(async move { Controller::start(setup) }).await else { return };
         if self.node.is_dead() {
@@ -229,7 +230,7 @@ impl Process {
         }
         self.record.see(Seen::Running { controller: self.id, applied });
         let station = Station { node: Arc::clone(&self.node), replica: replica.clone(), controller: Some(controller) };
-        self.ether.install(self.id, station);
+        self.network.install(self.id, station);
         // As `controller run` does: a replica that stopped by itself ends its process.
         if let Ok(why) = self.node.spawn(async move { replica.wait_for_fatal().await }).await {
             self.end(&why);
@@ -239,7 +240,7 @@ impl Process {
     /// A process ends itself. What it had under way on the network arrives.
     fn end(&self, why: &str) {
         if !self.node.is_dead() {
-            self.ether.remove(self.id);
+            self.network.remove(self.id);
             self.node.kill();
             self.disk.kill();
             self.record.see(Seen::Stopped { controller: self.id, why: Stop::Itself(why.into()) });

@@ -34,14 +34,14 @@ pub enum Trouble {
 
 #[derive(Debug, Default)]
 struct Disk {
-    /// What readers see: page cache over platter.
+    /// What readers see: page cache over durable storage.
     cache: Image,
     /// What a power cut leaves.
-    platter: Image,
-    /// Batches that are not on the platter yet, oldest first, with their numbers.
+    durable: Image,
+    /// Batches that are not on durable storage yet, oldest first, with their numbers.
     pending: VecDeque<(u64, Batch)>,
     written: u64,
-    /// Published files: on the platter, all of them.
+    /// Published files: on durable storage, all of them.
     files: BTreeMap<String, Vec<u8>>,
     trouble: Trouble,
     /// It says that it has synced, and has not.
@@ -58,12 +58,12 @@ impl SimDisk {
     /// Ends the process that uses the disk. The page cache outlives it, so nothing is lost.
     ///
     /// But for a process whose sync failed: the kernel took its pages for clean and has dropped them since, so the next
-    /// one reads what the platter has.
+    /// one reads what durable storage has.
     pub fn kill(&self) {
         let mut disk = self.lock();
         if disk.sync_failed {
             disk.pending.clear();
-            disk.cache = disk.platter.clone();
+            disk.cache = disk.durable.clone();
         }
         disk.end_process();
     }
@@ -71,9 +71,9 @@ impl SimDisk {
     /// Makes durable what a killed process left in the page cache, as RocksDB does when it opens: a replica answers for all
     /// that it finds in its log.
     pub fn recover(&self) {
-        let Disk { platter, pending, lies, .. } = &mut *self.lock();
+        let Disk { durable, pending, lies, .. } = &mut *self.lock();
         if !*lies {
-            pending.drain(..).for_each(|(_, batch)| apply(platter, &batch));
+            pending.drain(..).for_each(|(_, batch)| apply(durable, &batch));
         }
     }
 
@@ -85,9 +85,9 @@ impl SimDisk {
         let survivors = usize::try_from(keep % (disk.pending.len() as u64 + 1)).unwrap_or(0);
         let kept: Vec<(u64, Batch)> = disk.pending.drain(..).take(survivors).collect();
         for (_, batch) in kept {
-            apply(&mut disk.platter, &batch);
+            apply(&mut disk.durable, &batch);
         }
-        disk.cache = disk.platter.clone();
+        disk.cache = disk.durable.clone();
         disk.end_process();
     }
 
@@ -95,7 +95,7 @@ impl SimDisk {
     pub fn wipe(&self) {
         let mut disk = self.lock();
         disk.cache.clear();
-        disk.platter.clear();
+        disk.durable.clear();
         disk.pending.clear();
         disk.files.clear();
         disk.end_process();
@@ -111,7 +111,7 @@ impl SimDisk {
         self.lock().trouble = trouble;
     }
 
-    /// Flips one bit of the `nth` value of a column, on the platter and in the cache; both numbers wrap around. Returns
+    /// Flips one bit of the `nth` value of a column, on durable storage and in the cache; both numbers wrap around. Returns
     /// the value's key, or `None` when the column has no value to damage.
     pub fn flip(&self, column: Column, nth: u64, bit: u64) -> Option<Vec<u8>> {
         let mut disk = self.lock();
@@ -122,10 +122,10 @@ impl SimDisk {
                 .map(|(key, _)| key.clone())
                 .collect()
         };
-        let keys = of_column(&disk.platter);
+        let keys = of_column(&disk.durable);
         let key = keys.get(wrapped(nth, keys.len())?)?;
-        let Disk { cache, platter, .. } = &mut *disk;
-        let damaged = platter.get_mut(key)?;
+        let Disk { cache, durable, .. } = &mut *disk;
+        let damaged = durable.get_mut(key)?;
         // A newer value that waits in the cache is another page.
         let cached = cache.get_mut(key).filter(|cached| *cached == damaged);
         let bit = wrapped(bit, damaged.len() * 8)?;
@@ -145,8 +145,8 @@ impl SimDisk {
     }
 
     /// Returns the value that every power cut leaves.
-    pub fn on_platter(&self, column: Column, key: &[u8]) -> Option<Vec<u8>> {
-        self.lock().platter.get(&(column, key.to_vec())).cloned()
+    pub fn durable_value(&self, column: Column, key: &[u8]) -> Option<Vec<u8>> {
+        self.lock().durable.get(&(column, key.to_vec())).cloned()
     }
 
     fn lock(&self) -> MutexGuard<'_, Disk> {
@@ -239,7 +239,7 @@ impl Kv for SimDisk {
         apply(&mut disk.cache, &batch);
         disk.written += 1;
         let number = disk.written;
-        // After a failed sync nothing of this process reaches the platter: what follows a hole is of no use.
+        // After a failed sync nothing of this process reaches durable storage: what follows a hole is of no use.
         if !disk.sync_failed {
             disk.pending.push_back((number, batch));
         }
@@ -254,7 +254,7 @@ impl Kv for SimDisk {
         }
         while disk.pending.front().is_some_and(|(number, _)| *number <= upto) {
             if let Some((_, batch)) = disk.pending.pop_front() {
-                apply(&mut disk.platter, &batch);
+                apply(&mut disk.durable, &batch);
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! What operators do once everything is healed.
+//! Operator actions after all faults are healed.
 
 use quorumfence_machine::{Change, Host, HostId, State, Trust};
 
@@ -28,7 +28,7 @@ impl Sim {
             drop(self.propose(Change::HostEnrol { host, enrolment }).await);
         }
         for host in self.locked_out.clone() {
-            // A story says what people do.
+            // A scenario says what people do.
             if self.usual.is_some() && self.change_passwords(&host).await {
                 self.locked_out.remove(&host);
             }

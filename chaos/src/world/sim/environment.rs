@@ -1,4 +1,4 @@
-//! What the production loops see of the simulation.
+//! Environment of the production loops in the simulation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use quorumfence_raft::{Clock, Failpoint};
 use tokio::time::Instant;
 
 use super::disk::SimDisk;
-use super::network::{Ether, SimBmc, SimLink, SimNova, SimTransport};
+use super::network::{SimBmc, SimLink, SimNetwork, SimNova, SimTransport};
 use super::runtime::{Node, SimRuntime};
 
 /// Controllers and agents of the simulation.
@@ -93,7 +93,7 @@ impl Clock for SimClock {
 /// Makes drivers of the laboratory's BMCs, as one controller reaches them.
 #[derive(Debug, Clone)]
 pub struct SimDevices {
-    pub(super) ether: Arc<Ether>,
+    pub(super) network: Arc<SimNetwork>,
     pub(super) me: ControllerId,
 }
 
@@ -102,7 +102,7 @@ impl Devices for SimDevices {
 
     fn device(&self, host: &HostId, device: &Device) -> Outcome<SimBmc> {
         match device.driver {
-            Driver::Laboratory => Outcome::Observed(SimBmc::behind(Arc::clone(&self.ether), self.me, host, device)),
+            Driver::Laboratory => Outcome::Observed(SimBmc::behind(Arc::clone(&self.network), self.me, host, device)),
             Driver::Ipmi | Driver::Named => Outcome::Refused(Refusal::Unsupported),
         }
     }
@@ -111,13 +111,13 @@ impl Devices for SimDevices {
 /// Asks hosts as one controller reaches them.
 #[derive(Debug, Clone)]
 pub struct SimProbes {
-    pub(super) ether: Arc<Ether>,
+    pub(super) network: Arc<SimNetwork>,
     pub(super) me: ControllerId,
 }
 
 impl Probes for SimProbes {
     async fn ping(&self, address: &str, deadline: Duration) -> Outcome<bool> {
-        self.ether.ping(self.me, address, deadline).await
+        self.network.ping(self.me, address, deadline).await
     }
 
     /// Nobody is enrolled with a health endpoint.

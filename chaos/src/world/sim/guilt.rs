@@ -1,4 +1,4 @@
-//! Worlds that break the rules: what a canary needs.
+//! Lying hardware for canaries.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ impl Sim {
     pub(super) async fn be_guilty(&mut self, guilt: Guilt) {
         match guilt {
             Guilt::DisksLie => {
-                for (id, seat) in &self.seats {
-                    seat.disk.lie();
-                    // A look at the platters would convict this canary while every judge sleeps.
+                for (id, node) in &self.nodes {
+                    node.disk.lie();
+                    // A look at the durable stores would detect this canary while every judge sleeps.
                     self.record.excuse(*id);
                 }
             }

@@ -39,7 +39,7 @@ pub(super) const STRANGER: SystemUuid = SystemUuid([0xee; 16]);
 
 /// One host of the simulation.
 #[derive(Debug)]
-pub(super) struct Seated {
+pub(super) struct HostNode {
     pub(super) number: u8,
     /// The agent's process.
     pub(super) node: Arc<Node>,
@@ -63,17 +63,17 @@ pub(super) struct Seated {
 impl Sim {
     /// Cuts a host's power: its tasks end where they stand.
     pub fn cut_power(&mut self, host: &HostId) {
-        self.ether.note(format_args!("power cut {host}"));
+        self.network.note(format_args!("power cut {host}"));
         self.laboratory().cut_power(host);
         self.tend();
     }
 
     /// Gives a host its power back; its agent starts a little later.
     pub(super) fn restore_power(&mut self, host: &HostId) {
-        let Some(seated) = self.hosts.get_mut(host) else { return };
-        seated.boots += 1;
-        let boot = next_boot(seated.number, seated.boots);
-        self.ether.note(format_args!("power on {host}"));
+        let Some(host_node) = self.hosts.get_mut(host) else { return };
+        host_node.boots += 1;
+        let boot = next_boot(host_node.number, host_node.boots);
+        self.network.note(format_args!("power on {host}"));
         self.laboratory().restore_power(host, boot);
     }
 
@@ -91,20 +91,20 @@ impl Sim {
             controllers: Vec::new(),
             instances: Vec::new(),
         };
-        self.seat_host(&machine, domains).await
+        self.add_host_node(&machine, domains).await
     }
 
-    /// Adds a host as a story describes it.
+    /// Adds a host as a scenario describes it.
     pub(super) async fn add_machine(&mut self, machine: &Machine) -> anyhow::Result<()> {
         let mut domains = Vec::new();
         for vm in &machine.instances {
             let id = InstanceId([INSTANCES + u8::try_from(self.domains.len() + domains.len())?; 16]);
             domains.push(if self.guests == Guests::Transient { described(id, vm) } else { defined(id, vm) });
         }
-        self.seat_host(machine, domains).await
+        self.add_host_node(machine, domains).await
     }
 
-    async fn seat_host(&mut self, machine: &Machine, domains: Vec<Domain>) -> anyhow::Result<()> {
+    async fn add_host_node(&mut self, machine: &Machine, domains: Vec<Domain>) -> anyhow::Result<()> {
         let Machine { number, memory_mib, ping, storage_ping, .. } = *machine;
         let (host, boot) = (host(number), first_boot(number));
         self.laboratory().add_host(host.clone(), SystemUuid([number; 16]), boot);
@@ -147,9 +147,9 @@ impl Sim {
         let node = Node::new(0);
         node.kill();
         let (known, refused) = (Arc::default(), Arc::default());
-        let seated =
-            Seated { number, node, boot: None, starts: 0, boots: 0, known, refused, memory_mib, pings, stop: None };
-        self.hosts.insert(host.clone(), seated);
+        let host_node =
+            HostNode { number, node, boot: None, starts: 0, boots: 0, known, refused, memory_mib, pings, stop: None };
+        self.hosts.insert(host.clone(), host_node);
         self.start_agent(&host, boot, Duration::ZERO);
         Ok(())
     }
@@ -163,7 +163,7 @@ impl Sim {
         let changed: Vec<(HostId, Option<BootId>)> = self
             .hosts
             .iter()
-            .map(|(host, seated)| (host.clone(), seated.boot, self.running_boot(host)))
+            .map(|(host, host_node)| (host.clone(), host_node.boot, self.running_boot(host)))
             .filter(|(_, runs, is)| runs != is)
             .map(|(host, _, is)| (host, is))
             .collect();
@@ -201,18 +201,18 @@ impl Sim {
     /// Names the present members to agents that know none of them any more, as a person would in their configuration. A
     /// controller that is no member tells an agent nothing.
     pub(super) fn guide_agents(&mut self) {
-        let leader = self.leader().and_then(|id| self.ether.station(id));
+        let leader = self.leader().and_then(|id| self.network.station(id));
         let Some(members) = leader.map(|leader| leader.replica.applied_members().peers) else { return };
-        let is_lost = |seated: &Seated| {
-            let known = seated.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_lost = |host_node: &HostNode| {
+            let known = host_node.known.lock().unwrap_or_else(PoisonError::into_inner);
             let is_there = |peer: &Peer| members.iter().any(|member| member.id == peer.id);
             known.as_ref().is_some_and(|known| !known.peers.iter().any(is_there))
         };
         let lost: Vec<HostId> =
-            self.hosts.iter().filter(|(_, seated)| is_lost(seated)).map(|(host, _)| host.clone()).collect();
+            self.hosts.iter().filter(|(_, host_node)| is_lost(host_node)).map(|(host, _)| host.clone()).collect();
         for host in lost {
-            if let Some(seated) = self.hosts.get(&host)
-                && let Some(known) = &mut *seated.known.lock().unwrap_or_else(PoisonError::into_inner)
+            if let Some(host_node) = self.hosts.get(&host)
+                && let Some(known) = &mut *host_node.known.lock().unwrap_or_else(PoisonError::into_inner)
             {
                 known.peers.clone_from(&members);
             }
@@ -222,9 +222,9 @@ impl Sim {
 
     /// Holds a host's agent for a while.
     pub(super) fn freeze(&self, host: &HostId, time: Duration) {
-        let Some(seated) = self.hosts.get(host) else { return };
-        seated.node.pause();
-        let node = Arc::clone(&seated.node);
+        let Some(host_node) = self.hosts.get(host) else { return };
+        host_node.node.pause();
+        let node = Arc::clone(&host_node.node);
         in_the_world(async move {
             tokio::time::sleep(time).await;
             node.resume();
@@ -248,35 +248,35 @@ impl Sim {
     }
 
     fn end_agent(&mut self, host: &HostId) {
-        if let Some(seated) = self.hosts.get_mut(host) {
-            seated.node.kill();
-            seated.boot = None;
+        if let Some(host_node) = self.hosts.get_mut(host) {
+            host_node.node.kill();
+            host_node.boot = None;
         }
     }
 
     fn start_agent(&mut self, host: &HostId, boot: BootId, after: Duration) {
-        let seats = self.seats.keys().map(|id| Peer { id: *id, address: address(*id) }).collect();
+        let nodes = self.nodes.keys().map(|id| Peer { id: *id, address: address(*id) }).collect();
         let (hypervisor, monitors) = (self.laboratory().hypervisor(host), self.monitors_of(host));
-        let link = SimLink { ether: Arc::clone(&self.ether), host: host.clone() };
-        let Some(seated) = self.hosts.get_mut(host) else { return };
-        seated.node.kill();
-        seated.starts += 1;
-        seated.boot = Some(boot);
-        let number = u64::from(seated.number);
-        let (known, refused) = (Arc::clone(&seated.known), Arc::clone(&seated.refused));
+        let link = SimLink { network: Arc::clone(&self.network), host: host.clone() };
+        let Some(host_node) = self.hosts.get_mut(host) else { return };
+        host_node.node.kill();
+        host_node.starts += 1;
+        host_node.boot = Some(boot);
+        let number = u64::from(host_node.number);
+        let (known, refused) = (Arc::clone(&host_node.known), Arc::clone(&host_node.refused));
         let refusals = refused.lock().unwrap_or_else(PoisonError::into_inner).get(&boot).cloned().unwrap_or_default();
         let remembered = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let controllers = remembered.unwrap_or(Controllers { at: LogIndex(0), peers: seats });
-        let rate = self.host_rates.get(&seated.number).copied().unwrap_or(Rate::TRUE);
-        let node = Node::with_rate(mix(self.seed ^ (number << 48) ^ (seated.starts << 56)), rate);
-        add(&mut self.stood, seated.node.stood());
-        seated.node = Arc::clone(&node);
+        let controllers = remembered.unwrap_or(Controllers { at: LogIndex(0), peers: nodes });
+        let rate = self.host_rates.get(&host_node.number).copied().unwrap_or(Rate::TRUE);
+        let node = Node::with_rate(mix(self.seed ^ (number << 48) ^ (host_node.starts << 56)), rate);
+        add(&mut self.stood, host_node.node.stood());
+        host_node.node = Arc::clone(&node);
         let setup = agent::Setup {
             bmc_address: Box::new(|| None),
             host: host.clone(),
             boot,
-            system_uuid: Some(SystemUuid([seated.number; 16])),
-            memory_mib: seated.memory_mib,
+            system_uuid: Some(SystemUuid([host_node.number; 16])),
+            memory_mib: host_node.memory_mib,
             lease: agent::LEASE,
             controllers,
             hypervisor,
@@ -295,7 +295,7 @@ impl Sim {
             monitors,
         };
         let (stop, stopped) = oneshot::channel();
-        seated.stop = Some(stop);
+        host_node.stop = Some(stop);
         let (starting, record) = (Arc::clone(&node), self.record.clone());
         node.spawn(async move {
             tokio::time::sleep(after).await;
@@ -363,7 +363,7 @@ pub(in crate::world) fn next_boot(number: u8, boots: u64) -> BootId {
 impl Sim {
     /// Returns the enrolment of a host with these levels.
     pub(super) fn enrolled_with(&self, host: &HostId, levels: &Levels) -> Option<Enrolment> {
-        self.hosts.get(host).map(|seated| enrolment(seated.number, levels, &seated.pings))
+        self.hosts.get(host).map(|host_node| enrolment(host_node.number, levels, &host_node.pings))
     }
 }
 

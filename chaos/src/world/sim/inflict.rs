@@ -1,4 +1,4 @@
-//! From faults to what they do in the simulation.
+//! Fault injection into the simulation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use super::asides::Aside;
 use super::disk::Trouble;
 use super::environment::WALL;
 use super::lifecycle::policy_changes;
-use super::network::{Place as Spot, Weather as Sky};
+use super::network::{Impairment as Sky, Place as Spot};
 use super::nova::Nova;
 use super::workload::hand_over;
 use super::{Person, Sim};
 use crate::cluster;
 use crate::fault::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Kept, Place, Weather, Which,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Impairment, Kept, Place, Which,
 };
 use crate::observation::Seen;
 use crate::swarm::Profile;
@@ -47,21 +47,21 @@ impl Sim {
             }
             Fault::Disk(id, trouble) => self.trouble_disk(*id, *trouble),
             Fault::WallClock(id, millis) => self.jump_wall(*id, *millis),
-            Fault::Cut { from, to } => self.ether.cut(spot(from), spot(to)),
-            Fault::Join { from, to } => self.ether.heal(&spot(from), &spot(to)),
-            Fault::Isolate(place) => self.ether.cut_all(spot(place)),
-            Fault::Reject(place) => self.ether.reject(spot(place)),
-            Fault::Rejoin(place) => self.ether.heal_place(&spot(place)),
-            Fault::Weather(weather) => self.ether.set_weather(sky(*weather)),
+            Fault::Cut { from, to } => self.network.cut(spot(from), spot(to)),
+            Fault::Join { from, to } => self.network.heal(&spot(from), &spot(to)),
+            Fault::Isolate(place) => self.network.cut_all(spot(place)),
+            Fault::Reject(place) => self.network.reject(spot(place)),
+            Fault::Rejoin(place) => self.network.heal_place(&spot(place)),
+            Fault::Weather(impairment) => self.network.set_impairment(sky(*impairment)),
             Fault::Host(host, blow) => self.strike_host(host, *blow),
             Fault::Lifecycle(host, action) => self.act_on_host(host, *action),
             Fault::SwitchReboot(lasts, places) => self.reboot_switch(*lasts, places),
-            Fault::Probes { of, sendable } => self.ether.set_probes(*of, *sendable),
-            Fault::LateListener(lasts) => self.ether.delay_listeners((*lasts).into()),
+            Fault::Probes { of, sendable } => self.network.set_probes(*of, *sendable),
+            Fault::LateListener(lasts) => self.network.delay_listeners((*lasts).into()),
             Fault::Bmc(host, trouble) => self.trouble_bmc(host, *trouble),
             Fault::Hypervisor(host, trouble) => self.laboratory().set_hypervisor(host, hypervisor(*trouble)),
             Fault::Nova(trouble) => self.nova.iter().for_each(|nova| nova.set_trouble(*trouble)),
-            Fault::Instance(name, hands) => self.lay_hands_on(name, hands),
+            Fault::Instance(name, operator_action) => self.lay_hands_on(name, operator_action),
             Fault::Operator(deed) => self.act(deed),
             Fault::Member(change) => self.change_members(*change),
             Fault::Explain(host) => self.explain(host),
@@ -108,7 +108,7 @@ impl Sim {
         match which {
             Which::One(id) => vec![id],
             Which::Leader => self.leader().into_iter().collect(),
-            Which::All => self.seats.keys().copied().collect(),
+            Which::All => self.nodes.keys().copied().collect(),
         }
     }
 
@@ -116,11 +116,11 @@ impl Sim {
         match blow {
             Blow::Kill => self.kill(id),
             Blow::PowerCut => {
-                let keep = self.chance.draw();
+                let keep = self.rng.draw();
                 self.crash(id, keep);
             }
             // Whoever was removed left with the machine: another one under that id, with an empty disk, would vote.
-            Blow::Start if self.seats.contains_key(&id) => self.start(id, Expect::Existing),
+            Blow::Start if self.nodes.contains_key(&id) => self.start(id, Expect::Existing),
             Blow::Start => {}
             Blow::Pause(time) => self.hold(id, time.into()),
             Blow::Snapshot => self.on(id, |replica| async move { replica.snapshot().await }),
@@ -131,8 +131,8 @@ impl Sim {
     }
 
     fn stall(&self, id: ControllerId, point: Failpoint, time: Millis) {
-        if let Some(seat) = self.seats.get(&id) {
-            seat.node.stall(point, time.into());
+        if let Some(controller_node) = self.nodes.get(&id) {
+            controller_node.node.stall(point, time.into());
         }
     }
 
@@ -151,9 +151,9 @@ impl Sim {
 
     fn trouble_bmc(&self, host: &HostId, trouble: BmcTrouble) {
         if trouble == BmcTrouble::Swapped {
-            self.ether.swap_bmc(host.clone());
+            self.network.swap_bmc(host.clone());
         } else {
-            self.ether.restore_bmc(host);
+            self.network.restore_bmc(host);
         }
         self.laboratory().set_bmc(host, bmc(trouble));
     }
@@ -170,8 +170,8 @@ impl Sim {
             HostBlow::Watchdog(time) => self.laboratory().starve_watchdog(host, time.into()),
             HostBlow::RestartAgent => self.restart_agent(host),
             HostBlow::Stall(point, time) => {
-                if let Some(seated) = self.hosts.get(host) {
-                    seated.node.stall(point, time.into());
+                if let Some(host_node) = self.hosts.get(host) {
+                    host_node.node.stall(point, time.into());
                 }
             }
         }
@@ -259,10 +259,10 @@ impl Sim {
 
     /// Mends everything, starts whoever stopped, and opens the brakes.
     fn heal(&mut self) {
-        self.ether.heal_all();
+        self.network.heal_all();
         self.heal_lifecycle();
         self.heal_monitored();
-        self.ether.set_weather(Sky::FAIR);
+        self.network.set_impairment(Sky::FAIR);
         let hosts: Vec<HostId> = self.hosts.keys().cloned().collect();
         for host in &hosts {
             self.trouble_bmc(host, BmcTrouble::Works);
@@ -270,14 +270,14 @@ impl Sim {
             self.laboratory().set_hypervisor(host, HypervisorMode::Works);
         }
         self.nova.iter().for_each(Nova::mend);
-        for seated in self.hosts.values() {
-            seated.node.resume();
-            seated.node.end_stalls();
+        for host_node in self.hosts.values() {
+            host_node.node.resume();
+            host_node.node.end_stalls();
         }
-        for id in self.seats.keys().copied().collect::<Vec<_>>() {
+        for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.set_disk(id, Trouble::None);
-            self.seats[&id].node.resume();
-            self.seats[&id].node.end_stalls();
+            self.nodes[&id].node.resume();
+            self.nodes[&id].node.end_stalls();
             self.start(id, Expect::Existing);
         }
         self.heal_members();
@@ -292,9 +292,9 @@ fn spot(place: &Place) -> Spot {
     }
 }
 
-fn sky(weather: Weather) -> Sky {
-    let delay_max = Duration::from(weather.delay_max.max(Millis(3)));
-    Sky { loss_percent: weather.loss_percent, duplicate_percent: weather.duplicate_percent, delay_max }
+fn sky(impairment: Impairment) -> Sky {
+    let delay_max = Duration::from(impairment.delay_max.max(Millis(3)));
+    Sky { loss_percent: impairment.loss_percent, duplicate_percent: impairment.duplicate_percent, delay_max }
 }
 
 pub(in crate::world) fn bmc(trouble: BmcTrouble) -> BmcMode {

@@ -53,9 +53,9 @@ impl Sim {
             HostAction::Shutdown => self.begin_stop(host, StopKind::Host, AfterStop::PowerOff),
             HostAction::KillAgent => self.kill_agent(host),
             HostAction::StartAgent => self.ensure_agent(host),
-            HostAction::StorageDown => self.ether.set_storage_link(host, false),
-            HostAction::StorageUp => self.ether.set_storage_link(host, true),
-            HostAction::Unread(time) => self.ether.delay_reads(host, time.into()),
+            HostAction::StorageDown => self.network.set_storage_link(host, false),
+            HostAction::StorageUp => self.network.set_storage_link(host, true),
+            HostAction::Unread(time) => self.network.delay_reads(host, time.into()),
             HostAction::ServiceFails => self.laboratory().set_service(host, ServiceMode::Failed),
             HostAction::ServiceBreaks => self.laboratory().set_service(host, ServiceMode::Broken),
             HostAction::ServiceWorks => self.laboratory().set_service(host, ServiceMode::Works),
@@ -67,7 +67,7 @@ impl Sim {
 
     fn begin_stop(&mut self, host: &HostId, kind: StopKind, then: AfterStop) {
         let Some(boot) = self.running_boot(host) else { return };
-        if let Some(stop) = self.hosts.get_mut(host).and_then(|seated| seated.stop.take()) {
+        if let Some(stop) = self.hosts.get_mut(host).and_then(|host_node| host_node.stop.take()) {
             // An agent that has ended announces nothing.
             stop.send(kind).unwrap_or_default();
         }
@@ -81,7 +81,7 @@ impl Sim {
         }
         match stop.then {
             // An agent that was started meanwhile got no signal.
-            AfterStop::Stay if self.hosts.get(host).is_some_and(|seated| seated.stop.is_some()) => {}
+            AfterStop::Stay if self.hosts.get(host).is_some_and(|host_node| host_node.stop.is_some()) => {}
             AfterStop::Stay => self.kill_agent(host),
             AfterStop::StartAgent => self.restart_agent(host),
             AfterStop::PowerOff => self.cut_power(host),
@@ -93,15 +93,15 @@ impl Sim {
     }
 
     fn kill_agent(&mut self, host: &HostId) {
-        if let Some(seated) = self.hosts.get_mut(host) {
-            seated.node.kill();
-            seated.stop = None;
+        if let Some(host_node) = self.hosts.get_mut(host) {
+            host_node.node.kill();
+            host_node.stop = None;
         }
     }
 
     fn ensure_agent(&mut self, host: &HostId) {
         let boot = self.running_boot(host);
-        if self.hosts.get(host).is_some_and(|seated| seated.stop.is_none() && seated.boot == boot) {
+        if self.hosts.get(host).is_some_and(|host_node| host_node.stop.is_none() && host_node.boot == boot) {
             self.restart_agent(host);
         }
     }
@@ -122,8 +122,8 @@ impl Sim {
         for (place, _) in self.pending.links.extract_if(.., |_, until| *until <= now).collect::<Vec<_>>() {
             self.inflict(&Fault::Rejoin(place));
         }
-        for host in self.hosts.keys().filter(|host| !self.ether.laboratory.is_up(host)) {
-            if self.ether.laboratory.boot(host).is_some_and(|boot| self.pending.boots.insert(boot)) {
+        for host in self.hosts.keys().filter(|host| !self.network.laboratory.is_up(host)) {
+            if self.network.laboratory.boot(host).is_some_and(|boot| self.pending.boots.insert(boot)) {
                 self.record.see(Seen::Host { host: host.clone(), fact: HostFact::Booting });
             }
         }
@@ -139,8 +139,8 @@ impl Sim {
     /// Completes every stop and boot, and starts the agents that were stopped.
     pub(super) fn heal_lifecycle(&mut self) {
         self.pending.links.clear();
-        self.ether.set_probes(None, true);
-        self.ether.end_overload();
+        self.network.set_probes(None, true);
+        self.network.end_overload();
         for (host, stop) in std::mem::take(&mut self.pending.stops) {
             self.finish_stop(&host, &stop);
         }

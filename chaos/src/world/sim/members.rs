@@ -1,4 +1,4 @@
-//! Who belongs to the group of controllers, and how that changes: joined, promoted, demoted, removed, replaced.
+//! Membership changes of the controllers: join, promote, demote, remove and replace.
 //!
 //! Changes are wishes that are tried until they are true, as a person at a terminal would. The world refuses what no
 //! person should do: to take away a voter whose loss, beside the damaged ones, would leave no majority.
@@ -53,7 +53,7 @@ impl Sim {
     /// Returns whether a change of the members leaves the group its majority, and within its limits.
     pub(super) fn may_change(&self, change: Member) -> bool {
         match change {
-            Member::Add => self.seats.len() + usize::try_from(self.members.joins).unwrap_or(GROUP_MAX) < GROUP_MAX,
+            Member::Add => self.nodes.len() + usize::try_from(self.members.joins).unwrap_or(GROUP_MAX) < GROUP_MAX,
             Member::Promote(id) => self.may_promote(id),
             Member::Demote(id) | Member::Remove(id) => self.may_lose(id),
         }
@@ -75,8 +75,8 @@ impl Sim {
             self.kill(id);
             self.members.damaged.insert(id);
             self.record.excuse(id);
-            if let Some(seat) = self.seats.get(&id) {
-                seat.disk.wipe();
+            if let Some(controller_node) = self.nodes.get(&id) {
+                controller_node.disk.wipe();
             }
         }
     }
@@ -86,8 +86,8 @@ impl Sim {
         if !self.may_damage(id) {
             return;
         }
-        let (nth, bit) = (self.chance.draw(), self.chance.draw());
-        let flipped = self.seats.get(&id).and_then(|seat| seat.disk.flip(column, nth, bit));
+        let (nth, bit) = (self.rng.draw(), self.rng.draw());
+        let flipped = self.nodes.get(&id).and_then(|controller_node| controller_node.disk.flip(column, nth, bit));
         if flipped.is_some() {
             self.members.damaged.insert(id);
             self.record.excuse(id);
@@ -96,9 +96,9 @@ impl Sim {
 
     /// Flips one bit of a controller's newest snapshot. Nobody is excused or replaced for it: the records hold the same.
     pub(super) fn flip_snapshot(&mut self, id: ControllerId) {
-        let bit = self.chance.draw();
-        if let Some(seat) = self.seats.get(&id) {
-            seat.disk.flip_newest_file(bit);
+        let bit = self.rng.draw();
+        if let Some(controller_node) = self.nodes.get(&id) {
+            controller_node.disk.flip_newest_file(bit);
         }
     }
 
@@ -163,7 +163,7 @@ impl Sim {
                 self.members.wishes.insert(id, wish);
             } else if wish == Wish::Gone {
                 self.kill(id);
-                self.seats.remove(&id);
+                self.nodes.remove(&id);
                 self.members.damaged.remove(&id);
             }
         }
@@ -192,7 +192,7 @@ impl Sim {
     /// Returns the leader and the group as it knows it, if a majority of its voters are in its term: only then has nobody
     /// changed the members since. A leader that sleeps takes itself for the leader long after it was deposed.
     fn led(&self) -> Option<(Station, Status)> {
-        let stations = self.ids().into_iter().filter_map(|id| self.ether.station(id));
+        let stations = self.ids().into_iter().filter_map(|id| self.network.station(id));
         let known: Vec<(Station, Status)> =
             stations.map(|station| (station.clone(), station.replica.status())).collect();
         let terms: BTreeMap<ControllerId, Term> = known.iter().map(|(_, status)| (status.id, status.term)).collect();
@@ -204,7 +204,7 @@ impl Sim {
 
     /// What lost or changed its disk's contents is replaced, and never votes again.
     fn may_promote(&self, id: ControllerId) -> bool {
-        self.seats.contains_key(&id) && !self.members.damaged.contains(&id)
+        self.nodes.contains_key(&id) && !self.members.damaged.contains(&id)
     }
 
     fn may_lose(&self, id: ControllerId) -> bool {

@@ -39,9 +39,9 @@ impl Sim {
     }
 
     pub(super) fn send_kdump(&self, host: &HostId) {
-        let Some(number) = self.hosts.get(host).map(|seated| seated.number) else { return };
+        let Some(number) = self.hosts.get(host).map(|host_node| host_node.number) else { return };
         let address = IpAddr::from([192, 0, 2, number]);
-        for controller in self.ids().into_iter().filter_map(|id| self.ether.station(id)?.controller) {
+        for controller in self.ids().into_iter().filter_map(|id| self.network.station(id)?.controller) {
             controller.note_address(host, address);
             controller.note_dump(address);
         }

@@ -1,4 +1,4 @@
-//! A simulated network: every message takes its own time, bad weather loses and doubles some, and cut lines carry none.
+//! A simulated network: every message takes its own time, network impairment loses and doubles some, and cut lines carry none.
 //!
 //! What was sent is the network's: it arrives even when its sender dies, or stopped waiting, meanwhile.
 
@@ -34,6 +34,9 @@ pub use transport::SimTransport;
 use super::environment::SimEnvironment;
 use super::runtime::{Node, SimRuntime, in_the_world, mix};
 
+#[doc(hidden)]
+pub use self::{Impairment as Weather, SimNetwork as Ether};
+
 /// Somebody who sends and receives.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
@@ -51,7 +54,7 @@ pub enum Place {
 
 /// What the network does to messages on lines that are not cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Weather {
+pub struct Impairment {
     /// Of a hundred messages, how many are lost. A stream sends them again, so there they are only late.
     pub loss_percent: u8,
     /// Of a hundred requests that may arrive twice (between replicas, and questions for holders), how many do.
@@ -60,7 +63,7 @@ pub struct Weather {
     pub delay_max: Duration,
 }
 
-impl Weather {
+impl Impairment {
     /// Nothing is lost or doubled, and everything is quick.
     pub const FAIR: Self = Self { loss_percent: 0, duplicate_percent: 0, delay_max: Duration::from_millis(3) };
 }
@@ -96,7 +99,7 @@ pub(super) struct Station {
 }
 
 /// What everything in one simulation shares.
-pub struct Ether {
+pub struct SimNetwork {
     pub(super) laboratory: Laboratory,
     opened: Instant,
     delays: Arc<Node>,
@@ -119,12 +122,12 @@ struct Inner {
     unsendable: BTreeSet<Option<ControllerId>>,
     /// Set from the first overload of a run on.
     overload: Option<overload::Overload>,
-    weather: Weather,
+    impairment: Impairment,
     witness: Option<Witness>,
     trace: Vec<String>,
 }
 
-impl Ether {
+impl SimNetwork {
     pub(super) fn new(laboratory: Laboratory, seed: u64) -> Arc<Self> {
         let inner = Inner {
             stations: BTreeMap::new(),
@@ -132,7 +135,7 @@ impl Ether {
             rejecting: BTreeSet::new(),
             swapped: BTreeSet::new(),
             cut: BTreeSet::new(),
-            weather: Weather::FAIR,
+            impairment: Impairment::FAIR,
             witness: None,
             unsendable: BTreeSet::new(),
             overload: None,
@@ -208,7 +211,7 @@ impl Ether {
         inner.rejecting.remove(place);
     }
 
-    /// Mends every line and every place. The weather stays.
+    /// Mends every line and every place. The network impairment stays.
     pub fn heal_all(&self) {
         self.note(format_args!("heal all"));
         let mut inner = self.lock();
@@ -218,9 +221,13 @@ impl Ether {
     }
 
     /// Sets what happens to messages from here on; those under way keep their time.
-    pub fn set_weather(&self, weather: Weather) {
-        self.note(format_args!("{weather:?}"));
-        self.lock().weather = weather;
+    pub fn set_impairment(&self, impairment: Impairment) {
+        // This text is part of the trace, whose hash identifies a run.
+        let Impairment { loss_percent: loss, duplicate_percent: duplicate, delay_max: delay } = impairment;
+        self.note(format_args!(
+            "Weather {{ loss_percent: {loss}, duplicate_percent: {duplicate}, delay_max: {delay:?} }}"
+        ));
+        self.lock().impairment = impairment;
     }
 
     /// Sets who hears of what controllers send.
@@ -276,10 +283,10 @@ impl Ether {
 
     /// Lets a message leave, at once; `None` when it cannot.
     fn depart(&self, from: &Place, to: &Place) -> Option<Passage> {
-        let weather = self.lock().weather;
-        let longest = u64::try_from(weather.delay_max.as_millis()).unwrap_or(u64::MAX).max(1);
+        let impairment = self.lock().impairment;
+        let longest = u64::try_from(impairment.delay_max.as_millis()).unwrap_or(u64::MAX).max(1);
         let delay = Duration::from_millis(1 + self.delays.draw() % longest);
-        let is_lost = self.losses.draw() % 100 < u64::from(weather.loss_percent);
+        let is_lost = self.losses.draw() % 100 < u64::from(impairment.loss_percent);
         let can_leave = !self.is_dark(from) && !self.is_cut(from, to);
         can_leave.then_some(Passage { delay, is_lost })
     }
@@ -316,19 +323,19 @@ impl Ether {
     {
         let is_doubled = match errand.arrives {
             Arrives::Once => false,
-            Arrives::PerhapsTwice => self.duplicates.draw() % 100 < u64::from(self.lock().weather.duplicate_percent),
+            Arrives::PerhapsTwice => self.duplicates.draw() % 100 < u64::from(self.lock().impairment.duplicate_percent),
         };
         let (answer, answers) = mpsc::channel(2);
         for _ in 0..=u8::from(is_doubled) {
-            let (ether, answer, serving) = (Arc::clone(self), answer.clone(), serve());
+            let (network, answer, serving) = (Arc::clone(self), answer.clone(), serve());
             let Errand { from, to, what, arrives: _ } = errand.clone();
             let Some(passage) = self.depart(&from, &to) else { continue };
             in_the_world(async move {
-                if !ether.arrive(&from, &to, &what, passage).await {
+                if !network.arrive(&from, &to, &what, passage).await {
                     return;
                 }
                 let Some(served) = serving.await else { return };
-                if ether.carry(&to, &from, &format!("{what} answered")).await {
+                if network.carry(&to, &from, &format!("{what} answered")).await {
                     // The caller may have given up; then nobody wants the answer.
                     drop(answer.try_send(served));
                 }
@@ -338,7 +345,7 @@ impl Ether {
     }
 }
 
-impl fmt::Debug for Ether {
+impl fmt::Debug for SimNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ether").finish_non_exhaustive()
     }

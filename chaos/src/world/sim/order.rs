@@ -1,4 +1,4 @@
-//! What must be so in the group of replicas at every moment, and what openraft does not look at in this build (`Cargo.toml`
+//! Raft invariants that must hold at every moment, and that openraft does not check in this build (`Cargo.toml`
 //! says why): a term has one leader, and the borders of a log stand in their order.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ impl Sim {
             }
         }
         for id in self.ids() {
-            let status = self.ether.station(id).map(|station| station.replica.status());
+            let status = self.network.station(id).map(|station| station.replica.status());
             if let Some(why) = status.as_ref().and_then(disorder) {
                 self.record.doubt("state", format!("the log of {id} is out of order: {why}"));
             }

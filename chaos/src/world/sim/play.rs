@@ -53,7 +53,7 @@ const APART: Millis = Millis(1000);
 /// What is run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Decides everything that chance decides.
+    /// Decides everything that the RNG decides.
     pub seed: u64,
     /// The cluster.
     pub shape: Shape,
@@ -217,7 +217,7 @@ impl Sim {
         }
     }
 
-    /// Heals everything, does what operators do, and waits until all is well or patience ends. When there is an outage
+    /// Heals everything, does what operators do, and waits until all is well or the timeout expires. When there is an outage
     /// or one more blow to come, it comes then, and all is well again when a host that stays off is fenced and nothing of
     /// it waits.
     pub(super) async fn converge(&mut self, clients: &Clients, mut outage: Option<Outage>, last: LastBlow) {
@@ -226,8 +226,8 @@ impl Sim {
         let healed = self.laboratory().now();
         let mut dark: BTreeMap<_, Millis> = BTreeMap::new();
         let mut stays_off: Option<Dark> = None;
-        let patience = if self.nova.is_some() { CONVERGENCE + NOVA_LATE } else { CONVERGENCE };
-        while self.laboratory().now() - healed < patience && self.record.broken().is_none() {
+        let time_limit = if self.nova.is_some() { CONVERGENCE + NOVA_LATE } else { CONVERGENCE };
+        while self.laboratory().now() - healed < time_limit && self.record.broken().is_none() {
             self.tend();
             self.look_at_the_group();
             self.note_leaders();
@@ -264,8 +264,8 @@ impl Sim {
         if self.leader().is_none() {
             self.record.doubt("L1", "nobody leads, although everything was healed long ago".into());
         }
-        // A story may leave something for people to do.
-        if self.usual.is_some() && self.laboratory().now() - healed >= patience {
+        // A scenario may leave something for people to do.
+        if self.usual.is_some() && self.laboratory().now() - healed >= time_limit {
             self.record.doubt("L2", "everything was healed long ago, and not everything is as it should be".into());
         }
         sleep(QUIET).await;
@@ -277,11 +277,11 @@ impl Sim {
         let hosts: Vec<HostId> = self.hosts.keys().cloned().collect();
         for host in &hosts {
             self.inflict(&Fault::Host(host.clone(), HostBlow::RestartAgent));
-            sleep(self.chance.time(Millis::ZERO, APART).into()).await;
+            sleep(self.rng.time(Millis::ZERO, APART).into()).await;
         }
         self.wait(CALM).await;
         let (silent, time) = match outage {
-            Outage::OneHost(time) => (self.chance.pick(&hosts).cloned().into_iter().collect(), time),
+            Outage::OneHost(time) => (self.rng.pick(&hosts).cloned().into_iter().collect(), time),
             Outage::EveryHost(time) => (hosts, time),
         };
         for host in &silent {
@@ -306,7 +306,7 @@ impl Sim {
     /// BMC at the same moment.
     fn lose_one(&mut self, since_healed: Millis, last: LastBlow) -> Option<Dark> {
         let hosts: Vec<HostId> = self.hosts.keys().cloned().collect();
-        let host = self.chance.pick(&hosts).filter(|_| since_healed >= SEEN_AFTER)?.clone();
+        let host = self.rng.pick(&hosts).filter(|_| since_healed >= SEEN_AFTER)?.clone();
         // Another level, which a person enrolled meanwhile, would do without that line.
         let has_bmc_only = |state: &State| {
             let levels = state.host(&host).and_then(|row| row.enrolment.as_ref()).map(|enrolment| &enrolment.levels);
@@ -327,7 +327,7 @@ impl Sim {
     /// instance runs; and the hardware says so too.
     fn is_well(&self, stays_off: Option<&Dark>) -> bool {
         let ids = self.ids();
-        let last = ids.iter().filter_map(|id| Some(*self.ether.station(*id)?.replica.applied().borrow())).max();
+        let last = ids.iter().filter_map(|id| Some(*self.network.station(*id)?.replica.applied().borrow())).max();
         let stands = |host: &HostId| {
             if stays_off.is_some_and(|dark| dark.host == *host) {
                 let is_fenced =
@@ -342,12 +342,12 @@ impl Sim {
         };
         self.members_are_settled()
             && self.nova.as_ref().is_none_or(|nova| nova.is_well(stays_off.map(|dark| &dark.host)))
-            && ids.len() == self.seats.len()
+            && ids.len() == self.nodes.len()
             && self.hosts.keys().all(stands)
             && self.leader().is_some()
             && ids.iter().all(|id| self.read(*id, |state| is_settled(state, stays_off)).unwrap_or(false))
             && ids.iter().all(|id| {
-                self.ether.station(*id).is_some_and(|station| Some(*station.replica.applied().borrow()) == last)
+                self.network.station(*id).is_some_and(|station| Some(*station.replica.applied().borrow()) == last)
             })
     }
 }

@@ -1,4 +1,4 @@
-//! The clerk of the court: writes down what the simulation's hardware, controllers and clients do, in order.
+//! The recorder: writes down what the simulation's hardware, controllers and clients do, in order.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,11 +9,11 @@ use quorumfence_proto::pb;
 use quorumfence_raft::{AppliedEntry, ApplyObserver};
 
 use super::disk::SimDisk;
-use super::platters::Platters;
-use crate::chance::mix;
+use super::durable_stores::DurableStores;
 use crate::journal::Journal;
 use crate::observation::{Cause, Observation, Seen};
-use crate::verdict::{Broken, Court};
+use crate::rng::mix;
+use crate::verdict::{Broken, Checker};
 
 /// The state is fingerprinted after every so many entries.
 const DIGEST_EVERY: u64 = 16;
@@ -30,14 +30,14 @@ struct Inner {
     history: Vec<Observation>,
     /// Facts of the laboratory that are in the history.
     facts: usize,
-    court: Court,
+    checker: Checker,
     broken: Option<Broken>,
     /// The first state that contradicted itself.
     flawed: Option<Broken>,
     /// The newest entry that anybody applied, and the cluster's clock behind it.
     clock: (LogIndex, ClusterTime),
     journal: Journal,
-    platters: Platters,
+    durable_stores: DurableStores,
 }
 
 impl Record {
@@ -87,15 +87,15 @@ impl Record {
 
     /// Hears that a controller grants a vote.
     pub(super) fn granted(&self, voter: ControllerId, vote: &pb::RaftVote) {
-        let why = self.lock().platters.lacks_vote(voter, vote);
+        let why = self.lock().durable_stores.lacks_vote(voter, vote);
         if let Some(why) = why {
             self.doubt("S6", why);
         }
     }
 
-    /// Asks nothing more of a controller's platter: what it lacks is the world's doing.
+    /// Asks nothing more of a controller's durable storage: what it lacks is the world's doing.
     pub(super) fn excuse(&self, controller: ControllerId) {
-        self.lock().platters.excused.insert(controller);
+        self.lock().durable_stores.excused.insert(controller);
     }
 
     /// Returns the first broken promise.
@@ -108,7 +108,7 @@ impl Record {
         self.see(Seen::Closed);
         let mut inner = self.lock();
         inner.broken = inner.broken.take().or(inner.flawed.take());
-        let judged = inner.court.judged();
+        let judged = inner.checker.judged();
         (std::mem::take(&mut inner.history), judged)
     }
 
@@ -119,7 +119,7 @@ impl Record {
 
     /// Returns the witness of one controller, which has this disk.
     pub(super) fn clerk(&self, controller: ControllerId, disk: SimDisk) -> Arc<dyn ApplyObserver> {
-        self.lock().platters.disks.insert(controller, disk);
+        self.lock().durable_stores.disks.insert(controller, disk);
         Arc::new(Clerk { record: self.clone(), controller })
     }
 
@@ -131,7 +131,7 @@ impl Record {
 impl Inner {
     fn take(&mut self, observation: Observation) {
         if self.broken.is_none() {
-            self.broken = self.court.see(&observation);
+            self.broken = self.checker.see(&observation);
         }
         self.history.push(observation);
     }
@@ -161,7 +161,7 @@ impl ApplyObserver for Clerk {
     fn applied(&self, passage: &AppliedEntry<'_>) {
         let AppliedEntry { at, term, entry, events, state } = passage;
         self.record.lock().journal.note(*at, *entry);
-        let why = self.record.lock().platters.lacks_entry(*at, *term);
+        let why = self.record.lock().durable_stores.lacks_entry(*at, *term);
         if let Some(why) = why {
             self.record.doubt("S6", why);
         }

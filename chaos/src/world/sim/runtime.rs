@@ -35,7 +35,7 @@ pub struct Node {
     /// Tasks that wanted to run while the node was paused.
     held: Mutex<Vec<Waker>>,
     tasks: Mutex<Vec<AbortHandle>>,
-    chance: AtomicU64,
+    rng: AtomicU64,
     born: Instant,
     rate: Rate,
     wall_offset_ms: AtomicI64,
@@ -64,7 +64,7 @@ impl Node {
             paused: AtomicBool::new(false),
             held: Mutex::default(),
             tasks: Mutex::default(),
-            chance: AtomicU64::new(seed),
+            rng: AtomicU64::new(seed),
             born: Instant::now(),
             rate,
             wall_offset_ms: AtomicI64::new(0),
@@ -150,7 +150,7 @@ impl Node {
     /// Returns the next random number of this node.
     pub fn draw(&self) -> u64 {
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-        mix(self.chance.fetch_add(STEP, Ordering::SeqCst).wrapping_add(STEP))
+        mix(self.rng.fetch_add(STEP, Ordering::SeqCst).wrapping_add(STEP))
     }
 
     /// Spawns a task on this node.

@@ -13,15 +13,15 @@ use tokio::time::{sleep, timeout};
 
 use super::Sim;
 use super::environment::SimEnvironment;
-use super::network::Ether;
+use super::network::SimNetwork;
 use super::record::Record;
 use super::runtime::in_the_world;
-use crate::chance::Chance;
 use crate::observation::{Answer, Request, Seen};
+use crate::rng::Rng;
 use crate::swarm::Workload;
 
 /// A client gives up after this long; what it asked for may still happen.
-const PATIENCE: Duration = Duration::from_secs(12);
+const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Clients at work.
 #[derive(Debug)]
@@ -55,9 +55,9 @@ impl Sim {
             let client = Client {
                 number,
                 workload,
-                chance: Chance::new(self.seed, &format!("client {number}")),
-                controllers: self.seats.keys().copied().collect(),
-                ether: Arc::clone(&self.ether),
+                rng: Rng::new(self.seed, &format!("client {number}")),
+                controllers: self.nodes.keys().copied().collect(),
+                network: Arc::clone(&self.network),
                 record: self.record.clone(),
                 calls: 0,
             };
@@ -72,7 +72,7 @@ impl Sim {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if let Some(station) = self.ether.station(id) {
+        if let Some(station) = self.network.station(id) {
             drop(station.node.spawn(task(station.replica.clone())));
         }
     }
@@ -81,9 +81,9 @@ impl Sim {
 struct Client {
     number: u64,
     workload: Workload,
-    chance: Chance,
+    rng: Rng,
     controllers: Vec<ControllerId>,
-    ether: Arc<Ether>,
+    network: Arc<SimNetwork>,
     record: Record,
     calls: u64,
 }
@@ -91,11 +91,11 @@ struct Client {
 impl Client {
     async fn work(mut self, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::SeqCst) {
-            sleep(Duration::from_millis(self.chance.between(100, self.workload.pause_max.0))).await;
-            let Some(controller) = self.chance.pick(&self.controllers).copied() else { return };
+            sleep(Duration::from_millis(self.rng.between(100, self.workload.pause_max.0))).await;
+            let Some(controller) = self.rng.pick(&self.controllers).copied() else { return };
             self.calls += 1;
             let call = self.calls * self.workload.clients + self.number;
-            if self.chance.percent(self.workload.write_percent.into()) {
+            if self.rng.percent(self.workload.write_percent.into()) {
                 self.write(call, controller).await
             } else {
                 self.read(call, controller).await
@@ -110,7 +110,7 @@ impl Client {
         let Ok(id) = text.parse::<SegmentId>() else { return };
         let mut bytes = [0xcc; 16];
         bytes[..8].copy_from_slice(&call.to_be_bytes());
-        let request = self.chance.percent(70).then_some(RequestId(bytes));
+        let request = self.rng.percent(70).then_some(RequestId(bytes));
         let mut answer = Answer::Unknown("nobody was asked".into());
         let mut at = controller;
         for _ in 0..if request.is_some() { 3 } else { 1 } {
@@ -127,7 +127,7 @@ impl Client {
             if !matches!(answer, Answer::Unknown(_)) {
                 break;
             }
-            at = self.chance.pick(&self.controllers).copied().unwrap_or(at);
+            at = self.rng.pick(&self.controllers).copied().unwrap_or(at);
         }
         self.record.see(Seen::Answered { call, answer });
     }
@@ -142,11 +142,11 @@ impl Client {
     where
         F: Future<Output = Answer> + Send + 'static,
     {
-        let Some(station) = self.ether.station(at) else {
+        let Some(station) = self.network.station(at) else {
             return Answer::Unknown("connection refused".into());
         };
         let asked = station.node.spawn(task(station.replica.clone()));
-        match timeout(PATIENCE, asked).await {
+        match timeout(TIMEOUT, asked).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Answer::Unknown("the connection was lost".into()),
             Err(_) => Answer::Unknown("no answer in time".into()),

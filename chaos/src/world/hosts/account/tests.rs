@@ -5,7 +5,7 @@ use crate::invariants::sample::{
     admitted, armed, boot, decided, fenced, host, instance, off_proof, planned, runs, token,
 };
 use crate::observation::Cause;
-use crate::verdict::Court;
+use crate::verdict::Checker;
 
 /// What a controller applied: the wall clock's milliseconds, the entry, what it changed.
 type List = Vec<(u64, u64, Event)>;
@@ -47,11 +47,11 @@ fn cut(at: u64) -> Fact {
 }
 
 fn judged(facts: Vec<Fact>, lists: &[List]) -> Option<String> {
-    let mut court = Court::default();
+    let mut checker = Checker::default();
     let opened = Seen::Opened { run: "test".into(), settings: Settings::default(), segment: Segment::default() };
     let opened = Observation { at: Millis(0), seen: opened };
     let history = heard(facts, lists);
-    std::iter::once(&opened).chain(&history).find_map(|seen| court.see(seen)).map(|broken| broken.to_string())
+    std::iter::once(&opened).chain(&history).find_map(|seen| checker.see(seen)).map(|broken| broken.to_string())
 }
 
 #[test]
@@ -60,13 +60,13 @@ fn a_host_that_was_off_before_its_guest_started_elsewhere_breaks_nothing() {
 }
 
 #[test]
-fn a_start_while_the_host_has_power_is_convicted_although_its_fence_is_committed() {
+fn a_start_while_the_host_has_power_is_detected_although_its_fence_is_committed() {
     let broken = judged(vec![started(300, "a"), started(1500, "b")], &[recovery()]);
     assert!(broken.as_ref().is_some_and(|broken| broken.starts_with("S2 is broken at 1.200 s")), "{broken:?}");
 }
 
 #[test]
-fn a_start_that_no_plan_ordered_is_convicted() {
+fn a_start_that_no_plan_ordered_is_detected() {
     let broken = judged(vec![started(300, "a"), cut(1000), started(1500, "c")], &[recovery()]);
     assert!(broken.as_ref().is_some_and(|broken| broken.contains("ordered it to b")), "{broken:?}");
     let none = vec![(100, 3, armed())];
@@ -75,42 +75,46 @@ fn a_start_that_no_plan_ordered_is_convicted() {
 }
 
 #[track_caller]
-fn convicts(later: Vec<Fact>, lists: &[List], [promise, why]: [&str; 2]) {
+fn assert_violation(later: Vec<Fact>, lists: &[List], [promise, why]: [&str; 2]) {
     let facts = [started(300, "a"), cut(1000)].into_iter().chain(later).collect();
     let broken = judged(facts, lists).unwrap_or_default();
     assert!(broken.starts_with(promise) && broken.contains(why), "{broken:?}");
 }
 
 #[test]
-fn a_start_that_the_log_tells_of_and_no_host_saw_is_convicted() {
-    convicts(Vec::new(), &[recovery()], ["S3", "it has not run there since that order"]);
+fn a_start_that_the_log_tells_of_and_no_host_saw_is_detected() {
+    assert_violation(Vec::new(), &[recovery()], ["S3", "it has not run there since that order"]);
 }
 
 #[test]
-fn a_token_that_is_not_the_index_of_its_decision_is_convicted() {
+fn a_token_that_is_not_the_index_of_its_decision_is_detected() {
     let mut list = recovery();
     list[5].2 = planned(1, "a", "b", 9);
-    convicts(Vec::new(), &[list], ["S3", "has token #9 and is decided at #10"]);
+    assert_violation(Vec::new(), &[list], ["S3", "has token #9 and is decided at #10"]);
 }
 
 #[test]
-fn a_bmc_that_cuts_the_power_without_a_decision_is_convicted() {
+fn a_bmc_that_cuts_the_power_without_a_decision_is_detected() {
     let off = fact(1050, Seen::PowerOff { host: host("b"), cause: Cause::Bmc });
-    convicts(vec![off], &[recovery()], ["S4", "no fence of that host was ever decided"]);
+    assert_violation(vec![off], &[recovery()], ["S4", "no fence of that host was ever decided"]);
 }
 
 #[test]
-fn a_second_start_on_one_plan_is_convicted() {
+fn a_second_start_on_one_plan_is_detected() {
     let ended = fact(2000, Seen::Ended { instance: instance(1), host: host("b") });
-    convicts(vec![started(1500, "b"), ended, started(2100, "b")], &[recovery()], ["S9", "which started it on b"]);
+    assert_violation(
+        vec![started(1500, "b"), ended, started(2100, "b")],
+        &[recovery()],
+        ["S9", "which started it on b"],
+    );
 }
 
 #[test]
-fn lists_that_differ_are_convicted() {
+fn lists_that_differ_are_detected() {
     assert_eq!(judged(vec![started(300, "a"), cut(1000), started(1500, "b")], &[recovery(), recovery()]), None);
     let mut other = recovery();
     other[2].2 = admitted("c", 1);
-    convicts(Vec::new(), &[recovery(), other], ["S8", "#7 changed one thing at controller-1 and another"]);
+    assert_violation(Vec::new(), &[recovery(), other], ["S8", "#7 changed one thing at controller-1 and another"]);
 }
 
 #[test]
@@ -124,9 +128,9 @@ fn a_start_by_the_worlds_own_hand_has_no_token_and_a_later_one_has_that_of_its_p
 }
 
 #[test]
-fn an_off_order_without_a_permit_is_convicted() {
+fn an_off_order_without_a_permit_is_detected() {
     let sent = fact(1150, Seen::OffSent { controller: ControllerId(2), host: host("a") });
-    convicts(vec![sent], &[recovery()], ["S4", "holding no permit of token #8"]);
+    assert_violation(vec![sent], &[recovery()], ["S4", "holding no permit of token #8"]);
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn a_record_that_was_written_twice_because_its_answer_was_lost_is_innocent() {
 }
 
 #[test]
-fn a_run_that_writes_behind_another_is_convicted() {
+fn a_run_that_writes_behind_another_is_detected() {
     assert_eq!(judged("A0 A1 B0 A2"), Some("A 3 2".into()));
     assert_eq!(judged("A0 A1 B0 A2 B1 A3"), Some("A 3 2".into()));
     assert_eq!(judged("A0 B0 C0 B1"), Some("B 3 1".into()));
@@ -48,7 +48,7 @@ fn a_run_that_writes_behind_another_is_convicted() {
 }
 
 #[test]
-fn a_run_whose_record_somebody_wrote_over_is_convicted() {
+fn a_run_whose_record_somebody_wrote_over_is_detected() {
     // B took the place of A2 and died.
     assert_eq!(judged("A0 A1 B0 A3"), Some("A 3 2".into()));
     // A took the place of all that B wrote but its second record.
@@ -69,7 +69,7 @@ fn a_log_that_is_no_log_proves_nothing() {
 }
 
 #[test]
-fn a_conviction_names_both_runs_and_the_place() {
+fn a_violation_names_both_runs_and_the_place() {
     let breach = |words: &str| two_writers(&read(&image(&format!("{words} -")), guest()).unwrap()).unwrap().to_string();
     assert_eq!(breach("A0 B0 A1"), "run A writes at place 2, behind run B, its record 1 or later");
     assert_eq!(breach("A0 A2"), "record 1 of run A is gone before place 1: somebody wrote over it");

@@ -1,4 +1,4 @@
-//! What a BMC makes of each datagram: a question to the laboratory, and then an answer. It waits for nothing.
+//! Request handling of a BMC: turns a datagram into a call of the laboratory and an answer, without waiting.
 
 use std::net::SocketAddr;
 
@@ -10,8 +10,8 @@ use super::keys::{Handshake, Suite};
 use super::message::{self, Purpose, Request};
 use super::packet::{self, Datagram, Sealed};
 use super::session::{Active, Session, Slots, Stage};
-use super::wire::{Sending, Weather, Wire};
-use crate::chance::Chance;
+use super::wire::{Impairment, Sending, Wire};
+use crate::rng::Rng;
 
 /// Status codes of the handshake (table 13-15).
 const NO_RESOURCES: u8 = 0x01;
@@ -108,8 +108,8 @@ pub(super) struct Desk {
     /// Whose BMC it is.
     pub(super) host: HostId,
     pub(super) slots: Slots,
-    weather: Weather,
-    chance: Chance,
+    impairment: Impairment,
+    rng: Rng,
     /// How often somebody named a user.
     pub(super) logins: usize,
     /// How often somebody ordered anything but off.
@@ -118,17 +118,17 @@ pub(super) struct Desk {
 
 impl Desk {
     pub(super) fn new(host: HostId, account: Account) -> Self {
-        let chance = Chance::new(0, &format!("BMC of {host}"));
-        let weather = Weather::new(Wire::default());
-        Self { account, host, slots: Slots::default(), weather, chance, logins: 0, other_orders: 0 }
+        let rng = Rng::new(0, &format!("BMC of {host}"));
+        let impairment = Impairment::new(Wire::default());
+        Self { account, host, slots: Slots::default(), impairment, rng, logins: 0, other_orders: 0 }
     }
 
     pub(super) fn set_wire(&mut self, wire: Wire) {
-        self.weather = Weather::new(wire);
+        self.impairment = Impairment::new(wire);
     }
 
     pub(super) fn spoil(&mut self, answer: Vec<u8>) -> Vec<Sending> {
-        self.weather.spoil(answer)
+        self.impairment.spoil(answer)
     }
 
     /// Returns what has to be asked before this datagram can be answered; `None` for what gets no answer.
@@ -193,12 +193,12 @@ impl Desk {
         }
         let request = Request::parse(&active.keys.decrypt(sealed.payload)?)?;
         let least = request.purpose().least_level().unwrap_or_default();
-        let refusal = if self.weather.is_busy() {
+        let refusal = if self.impairment.is_busy() {
             Some(message::NODE_BUSY)
         } else {
             (active.level < least).then_some(message::INSUFFICIENT_PRIVILEGE)
         };
-        if self.weather.forgets() {
+        if self.impairment.forgets() {
             self.slots.free(sealed.session);
             return None;
         }
@@ -264,7 +264,7 @@ impl Desk {
         if let Some(id) = self.slots.given_to(session.peer, session.tag, session.console) {
             return Ok(id);
         }
-        let id = u32::try_from(self.chance.between(1, u32::MAX.into())).expect("it was drawn from that range");
+        let id = u32::try_from(self.rng.between(1, u32::MAX.into())).expect("it was drawn from that range");
         if self.slots.take(id, session) { Ok(id) } else { Err(NO_RESOURCES) }
     }
 
@@ -307,7 +307,7 @@ impl Desk {
 
     /// RAKP 3: returns the console's name of the session, and the code that shows that both have the same key.
     fn admit(&mut self, now: Instant, id: u32, said: Said, proof: &[u8]) -> (u32, Result<Vec<u8>, u8>) {
-        let is_of_another = self.weather.names_another();
+        let is_of_another = self.impairment.names_another();
         let Some(session) = self.slots.get(id, now) else { return (0, Err(INVALID_SESSION)) };
         let console = session.console;
         let handshake = match &session.stage {
@@ -416,7 +416,7 @@ impl Desk {
     }
 
     fn draw(&mut self) -> [u8; 16] {
-        (u128::from(self.chance.draw()) << 64 | u128::from(self.chance.draw())).to_le_bytes()
+        (u128::from(self.rng.draw()) << 64 | u128::from(self.rng.draw())).to_le_bytes()
     }
 }
 

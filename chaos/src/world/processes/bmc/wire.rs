@@ -1,11 +1,11 @@
-//! What becomes of a BMC's answers on their way, beyond what its mode says.
+//! Network impairment of a BMC's answers, beyond what its mode says.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorumfence_machine::Millis;
 
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// Answers that may come again.
 const PAST: usize = 64;
@@ -44,9 +44,9 @@ pub struct Wire {
 
 /// The state of a wire.
 #[derive(Debug)]
-pub(super) struct Weather {
+pub(super) struct Impairment {
     wire: Wire,
-    chance: Chance,
+    rng: Rng,
     kept: Option<Vec<u8>>,
     past: VecDeque<Vec<u8>>,
 }
@@ -58,21 +58,21 @@ pub(super) struct Sending {
     pub(super) bytes: Vec<u8>,
 }
 
-impl Weather {
+impl Impairment {
     pub(super) fn new(wire: Wire) -> Self {
-        Self { wire, chance: Chance::new(wire.seed, "wire of a BMC"), kept: None, past: VecDeque::new() }
+        Self { wire, rng: Rng::new(wire.seed, "wire of a BMC"), kept: None, past: VecDeque::new() }
     }
 
     pub(super) fn forgets(&mut self) -> bool {
-        self.chance.percent(self.wire.forget.into())
+        self.rng.percent(self.wire.forget.into())
     }
 
     pub(super) fn is_busy(&mut self) -> bool {
-        self.chance.percent(self.wire.node_busy.into())
+        self.rng.percent(self.wire.node_busy.into())
     }
 
     pub(super) fn names_another(&mut self) -> bool {
-        self.chance.percent(self.wire.wrong_guid.into())
+        self.rng.percent(self.wire.wrong_guid.into())
     }
 
     /// Returns what is sent in place of an answer.
@@ -82,7 +82,7 @@ impl Weather {
             sent.push(self.noise());
         }
         if self.happens(self.wire.replay) {
-            sent.extend(self.chance.pick(self.past.make_contiguous()).cloned());
+            sent.extend(self.rng.pick(self.past.make_contiguous()).cloned());
         }
         self.past.push_back(answer.clone());
         if self.past.len() > PAST {
@@ -102,7 +102,7 @@ impl Weather {
     }
 
     fn happens(&mut self, percent: u8) -> bool {
-        self.chance.percent(percent.into())
+        self.rng.percent(percent.into())
     }
 
     fn damage(&mut self, mut answer: Vec<u8>) -> Vec<u8> {
@@ -112,24 +112,24 @@ impl Weather {
         }
         if self.happens(self.wire.garble) && !answer.is_empty() {
             let place = self.place_in(&answer);
-            answer[place] ^= 1 << self.chance.below(8);
+            answer[place] ^= 1 << self.rng.below(8);
         }
         answer
     }
 
     fn noise(&mut self) -> Vec<u8> {
-        let words = self.chance.between(1, 12);
-        (0..words).flat_map(|_| self.chance.draw().to_le_bytes()).collect()
+        let words = self.rng.between(1, 12);
+        (0..words).flat_map(|_| self.rng.draw().to_le_bytes()).collect()
     }
 
     fn place_in(&mut self, bytes: &[u8]) -> usize {
         let length = u64::try_from(bytes.len()).expect("a datagram is short");
-        usize::try_from(self.chance.below(length.max(1))).expect("it is below a length")
+        usize::try_from(self.rng.below(length.max(1))).expect("it is below a length")
     }
 
     fn delay(&mut self) -> Duration {
         let Wire { delay_min, delay_max, .. } = self.wire;
-        self.chance.time(delay_min, delay_max.max(delay_min)).into()
+        self.rng.time(delay_min, delay_max.max(delay_min)).into()
     }
 }
 
@@ -138,12 +138,12 @@ mod tests {
     use super::*;
 
     fn sent(wire: Wire, answers: u8) -> Vec<Vec<u8>> {
-        let mut weather = Weather::new(wire);
-        (0..answers).flat_map(|answer| weather.spoil(vec![answer; 4])).map(|sending| sending.bytes).collect()
+        let mut impairment = Impairment::new(wire);
+        (0..answers).flat_map(|answer| impairment.spoil(vec![answer; 4])).map(|sending| sending.bytes).collect()
     }
 
     #[test]
-    fn each_kind_of_weather_does_what_it_says() {
+    fn each_kind_of_impairment_does_what_it_says() {
         let four = |number: u8| vec![number; 4];
         assert_eq!(sent(Wire::default(), 2), [four(0), four(1)]);
         assert!(sent(Wire { drop: 100, ..Wire::default() }, 2).is_empty());
@@ -158,12 +158,12 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_decides_the_weather() {
+    fn a_seed_decides_the_impairment() {
         let wire = Wire { seed: 1, drop: 30, duplicate: 30, reorder: 30, garble: 10, ..Wire::default() };
         assert_eq!(sent(wire, 40), sent(wire, 40));
         assert_ne!(sent(wire, 40), sent(Wire { seed: 2, ..wire }, 40));
         let late = Wire { delay_min: Millis(5), delay_max: Millis(9), ..Wire::default() };
-        let after = Weather::new(late).spoil(vec![1])[0].after;
+        let after = Impairment::new(late).spoil(vec![1])[0].after;
         assert!((5..=9).contains(&after.as_millis()), "{after:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of names that the platter does not have, and how to take them back.
+//! Changes of names that durable storage does not have, and how to take them back.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};

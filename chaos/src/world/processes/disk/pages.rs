@@ -1,4 +1,4 @@
-//! One file's changes that the platter does not have, with what they covered.
+//! One file's changes that durable storage does not have, with what they covered.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -14,7 +14,7 @@ pub(super) struct Pages {
     numbered: u64,
     /// What the changes take of the memory, about.
     bytes: usize,
-    /// Set when a sync failed: how the platter differs from the file below its unsynced changes.
+    /// Set when a sync failed: how durable storage differs from the file below its unsynced changes.
     lost: Option<Lost>,
 }
 
@@ -37,14 +37,14 @@ impl Change {
 }
 
 struct Lost {
-    /// The length of the file on the platter.
+    /// The length of the file on durable storage.
     length: u64,
     /// Where its bytes differ, and what they are.
     bytes: Extents,
 }
 
 impl Pages {
-    /// Takes a file, open for reading and writing, that the platter has as it is. Numbers begin after `numbered`.
+    /// Takes a file, open for reading and writing, that durable storage has as it is. Numbers begin after `numbered`.
     pub(super) fn new(file: File, numbered: u64) -> Self {
         Self { file, changes: VecDeque::new(), numbered, bytes: 0, lost: None }
     }
@@ -139,7 +139,7 @@ impl Pages {
         self.lost = Some(Lost { length: earlier.length, bytes });
     }
 
-    /// Leaves in the file what the platter has: `kept` changes that wait, and of the next one so many bytes.
+    /// Leaves in the file what durable storage has: `kept` changes that wait, and of the next one so many bytes.
     pub(super) fn cut(&mut self, kept: usize, torn: usize) -> io::Result<()> {
         if let Some(last) = kept.checked_sub(1).and_then(|last| self.changes.get(last)) {
             self.commit(last.number);
@@ -182,7 +182,7 @@ impl Pages {
 }
 
 impl Lost {
-    /// Lets a later change of the file reach the platter.
+    /// Lets a later change of the file reach durable storage.
     fn write(&mut self, change: &Change) {
         if change.length_after < change.length_before {
             self.bytes.remove(change.length_after, u64::MAX);

@@ -1,4 +1,4 @@
-//! What each request does in the folder, and the note that it leaves of what it changed.
+//! Passthrough file system: carries each request out in the folder, and notes what it changed.
 
 mod requests;
 

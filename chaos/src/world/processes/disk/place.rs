@@ -1,4 +1,4 @@
-//! Where a disk is mounted, until it is dropped.
+//! Mount point of a disk, which is unmounted when it is dropped.
 
 #![expect(unsafe_code, reason = "unmounting is one system call")]
 

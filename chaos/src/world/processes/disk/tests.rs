@@ -1,4 +1,4 @@
-//! On real mounts, so as root.
+//! Disk tests on real mounts, which need root.
 
 mod replica;
 mod rocks;
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const MS: Duration = Duration::from_millis(1);
 
 struct Bench {
@@ -65,7 +65,7 @@ impl Bench {
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = now();
     while !holds() {
-        assert!(now() - began < PATIENCE, "{what}: not within {PATIENCE:?}");
+        assert!(now() - began < TIMEOUT, "{what}: not within {TIMEOUT:?}");
         std::thread::yield_now();
     }
 }
@@ -124,7 +124,7 @@ fn a_descriptor_that_syncs_each_write_needs_no_sync() {
 }
 
 #[test]
-fn chance_leaves_a_prefix_of_a_files_changes_and_tears_the_last() {
+fn a_power_cut_leaves_a_prefix_of_a_files_changes_and_tears_the_last() {
     let bench = bench();
     let lines: Vec<String> = (10..30).map(|number| format!("line {number}\n")).collect();
     let whole = lines.concat();
@@ -133,7 +133,7 @@ fn chance_leaves_a_prefix_of_a_files_changes_and_tears_the_last() {
         for line in &lines {
             bench.append("log", line);
         }
-        bench.disk.cut_power(Survives::Some(Chance::new(seed, "disk"))).unwrap();
+        bench.disk.cut_power(Survives::Some(Rng::new(seed, "disk"))).unwrap();
         if bench.path("log").exists() {
             let left = bench.text("log");
             assert!(whole.starts_with(&left), "{left}");
@@ -258,7 +258,7 @@ fn a_stalled_disk_syncs_when_the_stall_is_over() {
         assert_eq!(wait.recv_timeout(200 * MS), Err(mpsc::RecvTimeoutError::Timeout));
         bench.append("other", "written to the cache meanwhile");
         bench.disk.set_trouble(Trouble::None);
-        assert_eq!(wait.recv_timeout(PATIENCE), Ok(true));
+        assert_eq!(wait.recv_timeout(TIMEOUT), Ok(true));
     });
     bench.lose_all();
     assert_eq!((bench.text("file").as_str(), bench.names()), ("text", vec!["file".to_owned()]));
@@ -275,7 +275,7 @@ fn a_power_cut_fails_the_syncs_that_wait() {
         scope.spawn(move || done.send(file.sync_all().map_err(|error| error.raw_os_error())).unwrap());
         assert_eq!(wait.recv_timeout(100 * MS), Err(mpsc::RecvTimeoutError::Timeout));
         bench.lose_all();
-        let answer = wait.recv_timeout(PATIENCE);
+        let answer = wait.recv_timeout(TIMEOUT);
         // Whoever still waits would hold this test up.
         bench.disk.set_trouble(Trouble::None);
         assert_eq!(answer, Ok(Err(Some(libc::EIO))));

@@ -89,14 +89,14 @@ impl Forwarder<'_> {
         let mut shared = lock(self.shared);
         let whole: Arc<[u8]> = frame.into();
         for to in shared.route(from, frame) {
-            let (weather, is_cut) = (shared.weather_of(from, to), shared.is_cut(from, to));
+            let (impairment, is_cut) = (shared.impairment_of(from, to), shared.is_cut(from, to));
             let line = shared.line(from, to);
             if is_cut {
                 line.counts.sent += 1;
                 line.counts.cut += 1;
                 continue;
             }
-            for passage in line.depart(&weather, time, frame.len()) {
+            for passage in line.depart(&impairment, time, frame.len()) {
                 let frame = passage.flip.map_or_else(|| Arc::clone(&whole), |bit| with_flipped(frame, bit));
                 self.numbered += 1;
                 let waiting = Waiting { arrival: passage.arrival, number: self.numbered, from, to, frame };

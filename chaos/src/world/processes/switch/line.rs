@@ -1,10 +1,10 @@
-//! What becomes of the frames of one direction between two ports: decided from chance, weather and time alone.
+//! Impairment of one direction between two ports, decided from the RNG, its settings and the time alone.
 
 use std::ops::Add;
 use std::time::Duration;
 
 use super::Port;
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// As many frames as a device's own queue takes.
 const WAITING_MAX: usize = 1000;
@@ -13,7 +13,7 @@ const HELD_MAX: Duration = Duration::from_millis(10);
 
 /// What the network does to frames on lines that are not cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Weather {
+pub struct Impairment {
     /// Of a hundred frames, how many are lost.
     pub loss_percent: u8,
     /// Of a hundred frames, how many arrive twice.
@@ -30,7 +30,7 @@ pub struct Weather {
     pub bytes_per_second_max: Option<u64>,
 }
 
-impl Weather {
+impl Impairment {
     /// Everything arrives, at once and as it was sent.
     pub const FAIR: Self = Self {
         loss_percent: 0,
@@ -50,7 +50,7 @@ pub struct Counts {
     pub sent: u64,
     /// Given to the device at its end, doubles included.
     pub delivered: u64,
-    /// Lost to the weather.
+    /// Lost to the network impairment.
     pub lost: u64,
     /// Sent a second time.
     pub duplicated: u64,
@@ -83,7 +83,7 @@ impl Add for Counts {
 
 /// One direction between two ports.
 pub(super) struct Line {
-    chance: Chance,
+    rng: Rng,
     /// When the last frame in order arrives. Times count from the switch's start.
     last_arrival: Duration,
     /// When the last frame has left, where a limit holds it up.
@@ -103,7 +103,7 @@ pub(super) struct Passage {
 impl Line {
     pub(super) fn new(seed: u64, from: Port, to: Port) -> Self {
         Self {
-            chance: Chance::new(seed, &format!("frames from {} to {}", from.0, to.0)),
+            rng: Rng::new(seed, &format!("frames from {} to {}", from.0, to.0)),
             last_arrival: Duration::ZERO,
             free_at: Duration::ZERO,
             waiting: 0,
@@ -113,17 +113,17 @@ impl Line {
 
     /// Lets a frame leave. Every copy that is returned MUST be ended with [`Self::arrive`].
     ///
-    /// Each frame draws the same number of times, so the weather of one does not change the chance of the next.
-    pub(super) fn depart(&mut self, weather: &Weather, now: Duration, length: usize) -> Vec<Passage> {
-        let mut happens = |percent: u8| self.chance.percent(u64::from(percent));
-        let is_lost = happens(weather.loss_percent);
-        let is_doubled = happens(weather.duplicate_percent);
-        let is_held = happens(weather.reorder_percent);
-        let is_corrupted = happens(weather.corrupt_percent);
-        let jitter = draw(&mut self.chance, weather.jitter_max);
-        let held = draw(&mut self.chance, HELD_MAX);
-        let doubled = draw(&mut self.chance, HELD_MAX);
-        let bit = self.chance.draw();
+    /// Each frame draws the same number of times, so the network impairment of one does not change the chance of the next.
+    pub(super) fn depart(&mut self, impairment: &Impairment, now: Duration, length: usize) -> Vec<Passage> {
+        let mut happens = |percent: u8| self.rng.percent(u64::from(percent));
+        let is_lost = happens(impairment.loss_percent);
+        let is_doubled = happens(impairment.duplicate_percent);
+        let is_held = happens(impairment.reorder_percent);
+        let is_corrupted = happens(impairment.corrupt_percent);
+        let jitter = draw(&mut self.rng, impairment.jitter_max);
+        let held = draw(&mut self.rng, HELD_MAX);
+        let doubled = draw(&mut self.rng, HELD_MAX);
+        let bit = self.rng.draw();
 
         self.counts.sent += 1;
         if is_lost {
@@ -134,8 +134,8 @@ impl Line {
             self.counts.overflowed += 1;
             return Vec::new();
         }
-        let left = self.leave(weather, now, length);
-        let in_order = self.last_arrival.max(left + weather.delay + jitter);
+        let left = self.leave(impairment, now, length);
+        let in_order = self.last_arrival.max(left + impairment.delay + jitter);
         let arrival = if is_held {
             self.counts.held += 1;
             in_order + held
@@ -159,8 +159,8 @@ impl Line {
     }
 
     /// Returns when a frame has left, behind those that the limit holds up.
-    fn leave(&mut self, weather: &Weather, now: Duration, length: usize) -> Duration {
-        let Some(rate) = weather.bytes_per_second_max else { return now };
+    fn leave(&mut self, impairment: &Impairment, now: Duration, length: usize) -> Duration {
+        let Some(rate) = impairment.bytes_per_second_max else { return now };
         let length = u64::try_from(length).unwrap_or(u64::MAX);
         let nanos = length.saturating_mul(1_000_000_000) / rate.max(1);
         self.free_at = self.free_at.max(now) + Duration::from_nanos(nanos);
@@ -169,9 +169,9 @@ impl Line {
 }
 
 /// Returns a time up to `most`, and not zero when `most` is not.
-fn draw(chance: &mut Chance, most: Duration) -> Duration {
+fn draw(rng: &mut Rng, most: Duration) -> Duration {
     let most = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
-    let drawn = chance.draw();
+    let drawn = rng.draw();
     Duration::from_nanos(drawn.checked_rem(most).map_or(0, |nanos| nanos + 1))
 }
 
@@ -182,10 +182,10 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     /// Sends so many frames of 1000 bytes, one each millisecond, and returns what became of each.
-    fn passages(seed: u64, weather: &Weather, frames: u32) -> (Vec<Vec<Passage>>, Counts) {
+    fn passages(seed: u64, impairment: &Impairment, frames: u32) -> (Vec<Vec<Passage>>, Counts) {
         let mut line = Line::new(seed, Port(0), Port(1));
         let passages = (0..frames).map(|number| {
-            let passages = line.depart(weather, number * MS, 1000);
+            let passages = line.depart(impairment, number * MS, 1000);
             for _ in &passages {
                 line.arrive();
             }
@@ -195,8 +195,8 @@ mod tests {
     }
 
     #[test]
-    fn fair_weather_changes_nothing() {
-        let (passages, counts) = passages(1, &Weather::FAIR, 3);
+    fn no_impairment_changes_nothing() {
+        let (passages, counts) = passages(1, &Impairment::FAIR, 3);
         let straight = |number| vec![Passage { arrival: number * MS, flip: None }];
         assert_eq!(passages, [straight(0), straight(1), straight(2)]);
         assert_eq!(counts, Counts { sent: 3, ..Counts::default() });
@@ -204,17 +204,17 @@ mod tests {
 
     #[test]
     fn a_seed_decides_the_fate_of_every_frame() {
-        let foul = Weather {
+        let foul = Impairment {
             loss_percent: 20,
             duplicate_percent: 20,
             reorder_percent: 20,
             corrupt_percent: 20,
             jitter_max: 5 * MS,
-            ..Weather::FAIR
+            ..Impairment::FAIR
         };
         assert_eq!(passages(1, &foul, 200), passages(1, &foul, 200));
         assert_ne!(passages(1, &foul, 200), passages(2, &foul, 200));
-        let drier = Weather { loss_percent: 0, ..foul };
+        let drier = Impairment { loss_percent: 0, ..foul };
         let (foul, drier) = (passages(1, &foul, 200).0, passages(1, &drier, 200).0);
         let flips = |frame: &[Passage]| frame.first().and_then(|passage| passage.flip);
         for (frame, same) in foul.iter().zip(&drier).filter(|(frame, _)| !frame.is_empty()) {
@@ -224,8 +224,8 @@ mod tests {
 
     #[test]
     fn jitter_keeps_the_order_and_its_bounds() {
-        let weather = Weather { delay: 50 * MS, jitter_max: 20 * MS, ..Weather::FAIR };
-        let (passages, _) = passages(1, &weather, 500);
+        let impairment = Impairment { delay: 50 * MS, jitter_max: 20 * MS, ..Impairment::FAIR };
+        let (passages, _) = passages(1, &impairment, 500);
         let arrivals: Vec<Duration> = passages.iter().flatten().map(|passage| passage.arrival).collect();
         assert!(arrivals.is_sorted());
         for (arrival, number) in arrivals.iter().zip(0..) {
@@ -236,8 +236,8 @@ mod tests {
 
     #[test]
     fn held_frames_are_overtaken() {
-        let weather = Weather { reorder_percent: 10, ..Weather::FAIR };
-        let (passages, counts) = passages(1, &weather, 1000);
+        let impairment = Impairment { reorder_percent: 10, ..Impairment::FAIR };
+        let (passages, counts) = passages(1, &impairment, 1000);
         let arrivals: Vec<Duration> = passages.iter().flatten().map(|passage| passage.arrival).collect();
         let overtaken = arrivals.windows(2).filter(|pair| pair[1] < pair[0]).count();
         assert!((60..140).contains(&counts.held), "{counts:?}");
@@ -246,10 +246,10 @@ mod tests {
 
     #[test]
     fn a_limit_lets_frames_leave_one_after_another_and_a_full_queue_loses_the_rest() {
-        let weather = Weather { bytes_per_second_max: Some(1_000_000), ..Weather::FAIR };
+        let impairment = Impairment { bytes_per_second_max: Some(1_000_000), ..Impairment::FAIR };
         let mut line = Line::new(1, Port(0), Port(1));
         let arrivals: Vec<Duration> = (0..1200)
-            .flat_map(|_| line.depart(&weather, Duration::ZERO, 1000))
+            .flat_map(|_| line.depart(&impairment, Duration::ZERO, 1000))
             .map(|passage| passage.arrival)
             .collect();
         let expect: Vec<Duration> = (1..=1000).map(|number| number * MS).collect();

@@ -1,4 +1,4 @@
-//! On real devices in namespaces that each test makes, so as root.
+//! Switch tests on real devices in their own namespaces, which need root.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read};
@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 
 use super::forward::now;
 use super::*;
-use crate::chance::Chance;
+use crate::rng::Rng;
 use std::net::UdpSocket;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const MS: Duration = Duration::from_millis(1);
 
 struct Net {
@@ -38,7 +38,7 @@ fn net(seed: u64, count: usize) -> Net {
         let device = Device { name: "eth0", address: address(number), prefix_length: 24 };
         ports.push(switch.attach(&namespace, &device).unwrap());
         let socket = namespace.run(|| UdpSocket::bind(place(number)).unwrap()).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         sockets.push(socket);
         namespaces.push(namespace);
     }
@@ -130,17 +130,17 @@ impl Net {
     fn carry(&self, from: usize, to: usize, length: usize) -> Duration {
         let listener = self.namespaces[to].run(|| TcpListener::bind((address(to), 0)).unwrap()).unwrap();
         let place = listener.local_addr().unwrap();
-        let mut chance = Chance::new(1, "payload");
-        let payload: Vec<u8> = (0..length).map(|_| chance.draw().to_le_bytes()[0]).collect();
+        let mut rng = Rng::new(1, "payload");
+        let payload: Vec<u8> = (0..length).map(|_| rng.draw().to_le_bytes()[0]).collect();
         let began = now();
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let mut stream = self.namespaces[from].run(|| TcpStream::connect(place).unwrap()).unwrap();
-                stream.set_write_timeout(Some(PATIENCE)).unwrap();
+                stream.set_write_timeout(Some(TIMEOUT)).unwrap();
                 stream.write_all(&payload).unwrap();
             });
             let (mut stream, _) = listener.accept().unwrap();
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             let mut received = Vec::new();
             stream.read_to_end(&mut received).unwrap();
             assert!(received == payload, "the bytes arrive as they were sent");
@@ -152,7 +152,7 @@ impl Net {
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = now();
     while !holds() {
-        assert!(now() - began < PATIENCE, "{what}: not within {PATIENCE:?}");
+        assert!(now() - began < TIMEOUT, "{what}: not within {TIMEOUT:?}");
         std::thread::yield_now();
     }
 }
@@ -195,7 +195,7 @@ fn a_line_is_cut_in_one_direction_until_it_is_joined() {
 #[test]
 fn a_cut_loses_what_is_under_way() {
     let net = net(1, 2);
-    net.switch.set_weather(Weather { delay: 200 * MS, ..Weather::FAIR });
+    net.switch.set_impairment(Impairment { delay: 200 * MS, ..Impairment::FAIR });
     let sent = net.counts(0, 1).sent;
     net.send(0, 1, 1);
     wait_until("the frame has left", || net.counts(0, 1).sent > sent);
@@ -221,14 +221,14 @@ fn an_isolated_port_hears_nothing_and_is_not_heard() {
 fn delay_is_at_least_what_was_asked_for() {
     let net = net(1, 3);
     let before = net.quickest_round_trip(0, 1);
-    net.switch.set_weather(Weather { delay: 30 * MS, jitter_max: 10 * MS, ..Weather::FAIR });
+    net.switch.set_impairment(Impairment { delay: 30 * MS, jitter_max: 10 * MS, ..Impairment::FAIR });
     let after = net.quickest_round_trip(0, 1);
     assert!(after >= 60 * MS, "{after:?}");
     assert!(after > 4 * before, "{after:?} with delay, {before:?} without");
 
-    let slow = Weather { delay: 100 * MS, ..Weather::FAIR };
-    net.switch.set_weather(Weather::FAIR);
-    net.switch.set_line_weather(net.ports[0], net.ports[1], Some(slow));
+    let slow = Impairment { delay: 100 * MS, ..Impairment::FAIR };
+    net.switch.set_impairment(Impairment::FAIR);
+    net.switch.set_line_impairment(net.ports[0], net.ports[1], Some(slow));
     assert!(net.quickest_round_trip(0, 1) >= 100 * MS, "one direction is slow");
     let elsewhere = net.quickest_round_trip(1, 2);
     assert!(elsewhere < 50 * MS, "the others are not: {elsewhere:?}");
@@ -240,7 +240,7 @@ fn delay_is_at_least_what_was_asked_for() {
 #[test]
 fn loss_and_doubles_are_as_often_as_was_asked_for() {
     let net = net(1, 2);
-    net.switch.set_weather(Weather { loss_percent: 20, duplicate_percent: 10, ..Weather::FAIR });
+    net.switch.set_impairment(Impairment { loss_percent: 20, duplicate_percent: 10, ..Impairment::FAIR });
     let (received, counts) = net.send_many(0, 1, 2000);
     let mut times: BTreeMap<u32, u32> = BTreeMap::new();
     for number in &received {
@@ -257,7 +257,7 @@ fn loss_and_doubles_are_as_often_as_was_asked_for() {
 #[test]
 fn frames_that_are_held_are_overtaken_and_none_is_missing() {
     let net = net(1, 2);
-    net.switch.set_weather(Weather { reorder_percent: 20, ..Weather::FAIR });
+    net.switch.set_impairment(Impairment { reorder_percent: 20, ..Impairment::FAIR });
     let (mut received, counts) = net.send_many(0, 1, 500);
     let overtaken = received.windows(2).filter(|pair| pair[1] < pair[0]).count();
     assert!(overtaken > 20, "{overtaken} of {counts:?}");
@@ -268,7 +268,7 @@ fn frames_that_are_held_are_overtaken_and_none_is_missing() {
 #[test]
 fn a_flipped_bit_is_caught_by_a_checksum() {
     let net = net(1, 2);
-    net.switch.set_weather(Weather { corrupt_percent: 30, ..Weather::FAIR });
+    net.switch.set_impairment(Impairment { corrupt_percent: 30, ..Impairment::FAIR });
     let (received, counts) = net.send_many(0, 1, 300);
     assert!((60..120).contains(&counts.corrupted), "{counts:?}");
     assert_eq!(u64::try_from(received.len()).unwrap(), counts.sent - counts.corrupted);
@@ -279,16 +279,16 @@ fn a_flipped_bit_is_caught_by_a_checksum() {
 fn a_line_carries_no_more_than_its_limit() {
     let net = net(1, 2);
     let without = net.carry(0, 1, 200_000);
-    net.switch.set_weather(Weather { bytes_per_second_max: Some(400_000), ..Weather::FAIR });
+    net.switch.set_impairment(Impairment { bytes_per_second_max: Some(400_000), ..Impairment::FAIR });
     let with = net.carry(0, 1, 200_000);
     assert!(with >= 500 * MS, "{with:?}");
     assert!(with > 2 * without, "{with:?} with a limit, {without:?} without");
 }
 
 #[test]
-fn tcp_gets_through_foul_weather_unharmed() {
+fn tcp_gets_through_heavy_impairment_unharmed() {
     let net = net(7, 2);
-    net.switch.set_weather(Weather {
+    net.switch.set_impairment(Impairment {
         loss_percent: 3,
         duplicate_percent: 5,
         reorder_percent: 5,
@@ -312,7 +312,7 @@ fn a_port_that_is_unplugged_is_gone_and_its_place_can_be_taken() {
     net.namespaces[1] = Namespace::new().unwrap();
     net.ports[1] = net.switch.attach(&net.namespaces[1], &device).unwrap();
     net.sockets[1] = net.namespaces[1].run(|| UdpSocket::bind(place(1)).unwrap()).unwrap();
-    net.sockets[1].set_read_timeout(Some(PATIENCE)).unwrap();
+    net.sockets[1].set_read_timeout(Some(TIMEOUT)).unwrap();
     net.round_trip(0, 1);
 }
 

@@ -132,7 +132,7 @@ async fn a_wiped_disk_is_empty() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flipped_bit_is_flipped_on_the_platter_and_in_the_cache() {
+async fn a_flipped_bit_is_flipped_on_the_durable_and_in_the_cache() {
     let disk = written(["a", "b", "c"]).await;
     disk.sync().await.unwrap();
     assert_eq!(disk.flip(Column::Log, 4, 40), Some(b"b".to_vec()), "the second of three, the first bit of five bytes");
@@ -144,7 +144,7 @@ async fn a_flipped_bit_is_flipped_on_the_platter_and_in_the_cache() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flipped_bit_spares_a_newer_value_that_is_not_on_the_platter() {
+async fn a_flipped_bit_spares_a_newer_value_that_is_not_on_the_durable() {
     let disk = written(["a", "a", "b"]).await;
     disk.write(put("a", "newer")).unwrap();
     assert_eq!(disk.flip(Column::Log, 0, 0), Some(b"a".to_vec()));

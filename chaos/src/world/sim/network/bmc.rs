@@ -9,11 +9,11 @@ use quorumfence_machine::{ControllerId, Device, Doubt, HostId, Outcome, Power, S
 use quorumfence_raft::Runtime;
 
 use super::wired::Wired;
-use super::{Arrives, Errand, Ether, NetworkEvent, Place};
+use super::{Arrives, Errand, NetworkEvent, Place, SimNetwork};
 use crate::world::sim::runtime::SimRuntime;
 
 /// How long a BMC has for one request. The caller's deadline is not known to it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A login that has no answer yet is sent again this often, as the real drivers do. The first answer counts.
 const RESEND_AFTER: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const RESEND_AFTER: Duration = Duration::from_secs(2);
 /// A request that was sent takes effect when it arrives, even if the controller gave up or died meanwhile.
 #[derive(Debug, Clone)]
 pub struct SimBmc {
-    ether: Arc<Ether>,
+    network: Arc<SimNetwork>,
     controller: ControllerId,
     /// Where the network takes a request.
     place: HostId,
@@ -34,20 +34,20 @@ pub struct SimBmc {
 
 impl SimBmc {
     #[cfg(test)]
-    pub(in crate::world::sim) fn new(ether: Arc<Ether>, controller: ControllerId, host: HostId) -> Self {
-        let device = Wired::Bmc(ether.laboratory.bmc(&host));
-        Self { ether, controller, place: host.clone(), host, device }
+    pub(in crate::world::sim) fn new(network: Arc<SimNetwork>, controller: ControllerId, host: HostId) -> Self {
+        let device = Wired::Bmc(network.laboratory.bmc(&host));
+        Self { network, controller, place: host.clone(), host, device }
     }
 
     /// Returns the device of a host that is behind an enrolled device's address.
     pub(in crate::world::sim) fn behind(
-        ether: Arc<Ether>,
+        network: Arc<SimNetwork>,
         controller: ControllerId,
         host: &HostId,
         device: &Device,
     ) -> Self {
-        let (place, device) = Wired::behind(&ether.laboratory, host, device);
-        Self { ether, controller, place, host: host.clone(), device }
+        let (place, device) = Wired::behind(&network.laboratory, host, device);
+        Self { network, controller, place, host: host.clone(), device }
     }
 
     async fn ask<T, F>(&self, what: &str, deadline: Duration, serve: impl Fn(Wired) -> F + Send + Sync) -> Outcome<T>
@@ -71,7 +71,7 @@ impl SimBmc {
                 }
             }
         };
-        self.ether.ask(errand, deadline, serve).await.unwrap_or(Outcome::Unknown(Doubt::Timeout))
+        self.network.ask(errand, deadline, serve).await.unwrap_or(Outcome::Unknown(Doubt::Timeout))
     }
 }
 
@@ -79,8 +79,8 @@ impl FenceDevice for SimBmc {
     type Session = Self;
 
     async fn open(&self, deadline: Duration) -> Outcome<Self> {
-        let is_swapped = self.ether.lock().swapped.contains(&self.place);
-        let open = |bmc: Wired| if is_swapped { Wired::Stranger } else { bmc }.open(PATIENCE);
+        let is_swapped = self.network.lock().swapped.contains(&self.place);
+        let open = |bmc: Wired| if is_swapped { Wired::Stranger } else { bmc }.open(TIMEOUT);
         let mut logins = FuturesUnordered::new();
         let mut left = deadline;
         loop {
@@ -99,22 +99,22 @@ impl FenceDevice for SimBmc {
 
 impl FenceSession for SimBmc {
     async fn identity(&mut self, deadline: Duration) -> Outcome<Option<SystemUuid>> {
-        self.ask("identity", deadline, |bmc| async move { bmc.identity(PATIENCE).await }).await
+        self.ask("identity", deadline, |bmc| async move { bmc.identity(TIMEOUT).await }).await
     }
 
     async fn power(&mut self, deadline: Duration) -> Outcome<Power> {
-        self.ask("power", deadline, |bmc| async move { bmc.power(PATIENCE).await }).await
+        self.ask("power", deadline, |bmc| async move { bmc.power(TIMEOUT).await }).await
     }
 
     async fn power_off(&mut self, _: &SendDeadline, deadline: Duration) -> Outcome<()> {
-        self.ether.note(format_args!("{} sends off to the BMC of {}", self.controller, self.host));
-        self.ether.tell(NetworkEvent::OffSent { controller: self.controller, host: self.host.clone() });
-        self.ask("off", deadline, |bmc| async move { bmc.power_off(PATIENCE).await }).await
+        self.network.note(format_args!("{} sends off to the BMC of {}", self.controller, self.host));
+        self.network.tell(NetworkEvent::OffSent { controller: self.controller, host: self.host.clone() });
+        self.ask("off", deadline, |bmc| async move { bmc.power_off(TIMEOUT).await }).await
     }
 
     async fn power_on(&mut self, _: &SendDeadline, deadline: Duration) -> Outcome<()> {
-        self.ether.tell(NetworkEvent::OnSent { controller: self.controller, host: self.host.clone() });
-        self.ask("on", deadline, |bmc| async move { bmc.power_on(PATIENCE).await }).await
+        self.network.tell(NetworkEvent::OnSent { controller: self.controller, host: self.host.clone() });
+        self.ask("on", deadline, |bmc| async move { bmc.power_on(TIMEOUT).await }).await
     }
 
     async fn close(self) {}

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use super::super::environment::SimEnvironment;
 use super::super::runtime::{Node, in_the_world};
-use super::{Arrives, Errand, Ether, Place, Station};
+use super::{Arrives, Errand, Place, SimNetwork, Station};
 
 /// Messages that wait on a line, in each direction.
 const LINE_MAX: usize = 64;
@@ -41,7 +41,7 @@ const HALF_OPEN: Duration = Duration::from_secs(3600);
 /// Reaches controllers from one host.
 #[derive(Debug, Clone)]
 pub struct SimLink {
-    pub(in crate::world::sim) ether: Arc<Ether>,
+    pub(in crate::world::sim) network: Arc<SimNetwork>,
     pub(in crate::world::sim) host: HostId,
 }
 
@@ -53,22 +53,22 @@ impl Link for SimLink {
         inbound: mpsc::Sender<ControllerMessage>,
     ) -> Result<(), LinkError> {
         let (here, there) = (Place::Host(self.host.clone()), Place::Controller(controller.id));
-        let boot = self.ether.laboratory.boot(&self.host);
-        if !self.ether.carry(&here, &there, "connect").await {
+        let boot = self.network.laboratory.boot(&self.host);
+        if !self.network.carry(&here, &there, "connect").await {
             return Err(LinkError("no route".into()));
         }
-        self.ether.wait_for_listener().await;
-        self.ether.wait_for_reader(&self.host).await;
-        let station = self.ether.station(controller.id).filter(|station| station.controller.is_some());
+        self.network.wait_for_listener().await;
+        self.network.wait_for_reader(&self.host).await;
+        let station = self.network.station(controller.id).filter(|station| station.controller.is_some());
         let Some(Station { node, controller: Some(attended), .. }) = station else {
             return Err(LinkError("connection refused".into()));
         };
         let (to_controller, heard) = mpsc::channel(LINE_MAX);
         let (to_agent, said) = mpsc::channel(LINE_MAX);
         node.spawn(self.clone().serve(attended, heard, to_agent));
-        let ether = Arc::clone(&self.ether);
+        let network = Arc::clone(&self.network);
         let stream =
-            Arc::new(Stream { ether, host: self.host.clone(), boot, here, there, node, closed: Notify::new() });
+            Arc::new(Stream { network, host: self.host.clone(), boot, here, there, node, closed: Notify::new() });
         in_the_world(Arc::clone(&stream).rise(outbound, to_controller));
         in_the_world(Arc::clone(&stream).fall(said, inbound));
         stream.closed.notified().await;
@@ -84,14 +84,14 @@ impl Link for SimLink {
             arrives: Arrives::PerhapsTwice,
         };
         let serve = || {
-            let (ether, host) = (Arc::clone(&self.ether), self.host.clone());
+            let (network, host) = (Arc::clone(&self.network), self.host.clone());
             async move {
-                let station = ether.station(to)?;
+                let station = network.station(to)?;
                 let attended = station.controller?;
                 station.node.spawn(async move { attended.holding(instance, Some(host)).await }).await.ok()
             }
         };
-        match self.ether.ask(errand, deadline, serve).await {
+        match self.network.ask(errand, deadline, serve).await {
             Some(Ok(holder)) => Outcome::Observed(holder),
             Some(Err(_)) => Outcome::Unknown(Doubt::Unreachable),
             None => Outcome::Unknown(Doubt::Timeout),
@@ -121,7 +121,7 @@ impl SimLink {
                 message = heard.recv() => {
                     let Some(message) = message else { break };
                     has_unread.store(true, Ordering::SeqCst);
-                    self.ether.wait_for_reader(&self.host).await;
+                    self.network.wait_for_reader(&self.host).await;
                     has_unread.store(false, Ordering::SeqCst);
                     session.receive(message)
                 }
@@ -132,7 +132,7 @@ impl SimLink {
                 break;
             }
         }
-        if heard.is_closed() && self.ether.reports_hang_ups() {
+        if heard.is_closed() && self.network.reports_hang_ups() {
             session.closed_by_agent();
         }
     }
@@ -140,7 +140,7 @@ impl SimLink {
 
 /// One connection between an agent and a controller.
 struct Stream {
-    ether: Arc<Ether>,
+    network: Arc<SimNetwork>,
     host: HostId,
     /// The boot of the host in which the agent opened it.
     boot: Option<BootId>,
@@ -170,7 +170,7 @@ impl Stream {
             }
             if heard.send(message).await.is_err() {
                 // Nobody listens there any more: whoever runs there says so.
-                if self.ether.carry(&self.there, &self.here, "reset").await {
+                if self.network.carry(&self.there, &self.here, "reset").await {
                     self.closed.notify_one();
                 }
                 return;
@@ -208,7 +208,7 @@ impl Stream {
         };
         let end = Instant::now() + BROKEN_AFTER;
         while Instant::now() < end && self.has_sender(way) {
-            if self.ether.carry(from, to, what).await {
+            if self.network.carry(from, to, what).await {
                 return true;
             }
             sleep(RESEND).await;
@@ -220,7 +220,7 @@ impl Stream {
     /// a new process, knows nothing of the stream.
     fn has_sender(&self, way: Way) -> bool {
         match way {
-            Way::ToController => self.ether.laboratory.boot(&self.host) == self.boot,
+            Way::ToController => self.network.laboratory.boot(&self.host) == self.boot,
             Way::ToAgent => !self.node.is_dead(),
         }
     }

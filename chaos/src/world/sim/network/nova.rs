@@ -12,21 +12,21 @@ use quorumfence_machine::{
 };
 
 use super::super::nova::Nova;
-use super::{Arrives, Errand, Ether, Place};
+use super::{Arrives, Errand, Place, SimNetwork};
 
 /// Nova as one controller reaches it.
 ///
 /// An order that was sent takes effect when it arrives, even if the controller gave up or died meanwhile.
 #[derive(Debug, Clone)]
 pub struct SimNova {
-    ether: Arc<Ether>,
+    network: Arc<SimNetwork>,
     controller: ControllerId,
     nova: Nova,
 }
 
 impl SimNova {
-    pub(in crate::world::sim) fn new(ether: Arc<Ether>, controller: ControllerId, nova: Nova) -> Self {
-        Self { ether, controller, nova }
+    pub(in crate::world::sim) fn new(network: Arc<SimNetwork>, controller: ControllerId, nova: Nova) -> Self {
+        Self { network, controller, nova }
     }
 
     async fn send<T, F>(&self, what: &str, deadline: Duration, serve: impl Fn(Nova) -> F + Send + Sync) -> Option<T>
@@ -36,7 +36,7 @@ impl SimNova {
     {
         let (from, to) = (Place::Controller(self.controller), Place::Nova);
         let errand = Errand { from, to, what: what.into(), arrives: Arrives::Once };
-        self.ether.ask(errand, deadline, || serve(self.nova.clone())).await
+        self.network.ask(errand, deadline, || serve(self.nova.clone())).await
     }
 
     async fn ask<T: Send + 'static>(

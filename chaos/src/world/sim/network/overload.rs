@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorumfence_machine::HostId;
 use tokio::time::{Instant, sleep};
 
-use super::{Ether, Station};
+use super::{SimNetwork, Station};
 
 /// Between two turns of a listener, and two checks of a task that is held.
 const TURN: Duration = Duration::from_millis(100);
@@ -22,7 +22,7 @@ pub(super) struct Overload {
     listeners: Option<Instant>,
 }
 
-impl Ether {
+impl SimNetwork {
     /// Leaves what a host's agent sends unread for a while.
     pub fn delay_reads(&self, host: &HostId, time: Duration) {
         self.lock().overload.get_or_insert_default().reads.insert(host.clone(), Instant::now() + time);
@@ -33,12 +33,12 @@ impl Ether {
         self.lock().overload.get_or_insert_default().listeners = Some(Instant::now() + time);
         let stations: Vec<Station> = self.lock().stations.values().cloned().collect();
         for Station { node, controller, .. } in stations {
-            let (Some(controller), ether) = (controller, Arc::clone(self)) else { continue };
+            let (Some(controller), network) = (controller, Arc::clone(self)) else { continue };
             node.spawn(async move {
                 loop {
                     controller.note_acceptor_ran();
                     sleep(TURN).await;
-                    ether.wait_for_listener().await;
+                    network.wait_for_listener().await;
                 }
             });
         }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use quorumfence_machine::{ControllerId, Doubt, HostId, Outcome, Refusal};
 
-use super::{Arrives, Errand, Ether, Place};
+use super::{Arrives, Errand, Place, SimNetwork};
 
 /// A host's management address is its name. Its storage address has this suffix.
 pub(in crate::world::sim) const STORAGE: &str = ".storage";
 
-impl Ether {
+impl SimNetwork {
     /// Pings an address. A host's kernel answers once it has booted, whatever its agent does.
     pub(in crate::world::sim) async fn ping(
         self: &Arc<Self>,

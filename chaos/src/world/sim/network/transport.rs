@@ -7,7 +7,7 @@ use openraft_rt::AsyncRuntime;
 use quorumfence_machine::ControllerId;
 use quorumfence_raft::{CallError, HandleError, Lane, Peer, Request, Response, Transport};
 
-use super::{Arrives, Errand, Ether, Place};
+use super::{Arrives, Errand, Place, SimNetwork};
 use crate::world::sim::record::Record;
 use crate::world::sim::runtime::SimRuntime;
 
@@ -17,7 +17,7 @@ const RESET: Duration = Duration::from_millis(2);
 /// Calls replicas over the simulated network. What is under way arrives even when its sender dies meanwhile.
 #[derive(Debug, Clone)]
 pub struct SimTransport {
-    pub(in crate::world::sim) ether: Arc<Ether>,
+    pub(in crate::world::sim) network: Arc<SimNetwork>,
     pub(in crate::world::sim) record: Record,
     pub(in crate::world::sim) me: ControllerId,
 }
@@ -31,15 +31,15 @@ impl Transport for SimTransport {
             what: format!("{lane:?} {}", name(&request)),
             arrives: arrives(&request),
         };
-        if self.ether.is_rejected(&errand.from, &errand.to) {
+        if self.network.is_rejected(&errand.from, &errand.to) {
             SimRuntime::sleep(RESET).await;
             return Err(CallError::Unreachable("connection refused".into()));
         }
         let vote = if let Request::Vote(asked) = &request { asked.vote } else { None };
         let serve = || {
-            let (ether, record, request) = (Arc::clone(&self.ether), self.record.clone(), request.clone());
+            let (network, record, request) = (Arc::clone(&self.network), self.record.clone(), request.clone());
             async move {
-                let station = ether.station(to)?;
+                let station = network.station(to)?;
                 let handling = station.node.spawn(async move {
                     let answer = station.replica.handle(from, request).await;
                     if let (Some(vote), Ok(Response::Vote(reply))) = (vote, &answer)
@@ -52,7 +52,7 @@ impl Transport for SimTransport {
                 handling.await.ok()
             }
         };
-        match self.ether.ask(errand, deadline, serve).await {
+        match self.network.ask(errand, deadline, serve).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) => Err(refusal(&error)),
             None => Err(CallError::TimedOut),

@@ -1,4 +1,4 @@
-//! What stands at the end of a fencing line: a BMC, or the outlet that its host draws its power from.
+//! Simulated fencing devices: a BMC, or the outlet that feeds a host.
 
 use std::time::Duration;
 

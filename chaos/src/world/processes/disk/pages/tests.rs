@@ -1,13 +1,13 @@
 //! The bookkeeping against a plain model: two vectors, and the changes between them.
 
 use super::*;
-use crate::chance::Chance;
+use crate::rng::Rng;
 
-/// What readers see, what the platter has, and what is between.
+/// What readers see, what durable storage has, and what is between.
 #[derive(Default)]
 struct Model {
     view: Vec<u8>,
-    platter: Vec<u8>,
+    durable: Vec<u8>,
     waiting: Vec<ModelChange>,
 }
 
@@ -53,7 +53,7 @@ impl Model {
 
     fn commit(&mut self, count: usize) {
         for change in self.waiting.drain(..count) {
-            change.apply(&mut self.platter);
+            change.apply(&mut self.durable);
         }
     }
 
@@ -62,17 +62,17 @@ impl Model {
         if let Some(ModelChange::Write { at, data }) = self.waiting.first() {
             let data = data[..torn.min(data.len())].to_vec();
             if !data.is_empty() {
-                ModelChange::Write { at: *at, data }.apply(&mut self.platter);
+                ModelChange::Write { at: *at, data }.apply(&mut self.durable);
             }
         }
         self.waiting.clear();
-        self.view = self.platter.clone();
+        self.view = self.durable.clone();
     }
 }
 
 fn run(seed: u64) {
-    let mut chance = Chance::new(seed, "pages");
-    let mut draw = |bound: usize| usize::try_from(chance.below(u64::try_from(bound).unwrap())).unwrap();
+    let mut rng = Rng::new(seed, "pages");
+    let mut draw = |bound: usize| usize::try_from(rng.below(u64::try_from(bound).unwrap())).unwrap();
     let folder = tempfile::TempDir::new().unwrap();
     let path = folder.path().join("file");
     let file = File::options().read(true).write(true).create_new(true).open(&path).unwrap();
@@ -109,7 +109,7 @@ fn run(seed: u64) {
         assert_eq!(std::fs::read(&path).unwrap(), model.view, "seed {seed}, step {step}");
     }
     pages.cut(0, 0).unwrap();
-    assert_eq!(std::fs::read(&path).unwrap(), model.platter, "seed {seed}, the platter");
+    assert_eq!(std::fs::read(&path).unwrap(), model.durable, "seed {seed}, the platter");
 }
 
 #[test]

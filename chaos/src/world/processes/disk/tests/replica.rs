@@ -314,7 +314,7 @@ fn live(part: &str, folder: &Path) {
                 _ => vote(folder).await,
             }
         };
-        tokio::time::timeout(PATIENCE, life).await.expect("a replica works or stops, and does not hang");
+        tokio::time::timeout(TIMEOUT, life).await.expect("a replica works or stops, and does not hang");
     });
 }
 

@@ -62,7 +62,7 @@ fn rocksdb_keeps_every_synced_entry_over_kills_and_power_cuts() {
         writer.kill().unwrap();
         writer.wait().unwrap();
         let last = *fs::read(&acknowledged).unwrap().as_chunks::<8>().0.last().unwrap();
-        let survives = if round == 0 { Survives::Nothing } else { Survives::Some(Chance::new(round, "power cut")) };
+        let survives = if round == 0 { Survives::Nothing } else { Survives::Some(Rng::new(round, "power cut")) };
         bench.disk.cut_power(survives).unwrap();
         let db = Rocks::open(&bench.path("db")).unwrap();
         let (stored, last) = (stored(&db), u64::from_be_bytes(last));

@@ -8,11 +8,11 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::super::super::runtime::{Node, in_the_world};
-use super::super::{Ether, Place, Weather};
+use super::super::{Impairment, Place, SimNetwork};
 use super::{BROKEN_AFTER, Stream};
 
 const BOOT: BootId = BootId([1; 16]);
-const RAIN: Weather = Weather { loss_percent: 30, duplicate_percent: 30, delay_max: Duration::from_millis(400) };
+const RAIN: Impairment = Impairment { loss_percent: 30, duplicate_percent: 30, delay_max: Duration::from_millis(400) };
 
 /// Both ends of a stream. The controller is played by another host: the network asks it for no replica.
 struct Ends {
@@ -34,7 +34,7 @@ fn open() -> Ends {
         laboratory.add_host(name, SystemUuid([number; 16]), BOOT);
     }
     let stream = Arc::new(Stream {
-        ether: Ether::new(laboratory, 5),
+        network: SimNetwork::new(laboratory, 5),
         host: agent(),
         boot: Some(BOOT),
         here: Place::Host(agent()),
@@ -93,38 +93,38 @@ async fn all<T>(receiver: &mut mpsc::Receiver<T>) -> Vec<T> {
 #[tokio::test(start_paused = true)]
 async fn a_stream_in_the_rain_is_late_and_loses_nothing_and_keeps_its_order() {
     let mut ends = open();
-    ends.stream.ether.set_weather(RAIN);
+    ends.stream.network.set_impairment(RAIN);
     for sequence in 0..50 {
         ends.say.send(beat(sequence)).await.unwrap();
         ends.answer.send(ack(sequence)).await.unwrap();
     }
     assert_eq!(all(&mut ends.heard).await, (0..50).map(beat).collect::<Vec<_>>());
     assert_eq!(all(&mut ends.answered).await, (0..50).map(ack).collect::<Vec<_>>());
-    assert!(ends.stream.ether.trace().iter().any(|line| line.ends_with("from agent lost")));
+    assert!(ends.stream.network.trace().iter().any(|line| line.ends_with("from agent lost")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_outlives_a_short_cut() {
     let mut ends = open();
     let (here, there) = (ends.stream.here.clone(), ends.stream.there.clone());
-    ends.stream.ether.cut(here.clone(), there.clone());
+    ends.stream.network.cut(here.clone(), there.clone());
     ends.say.send(beat(1)).await.unwrap();
     ends.say.send(beat(2)).await.unwrap();
     ends.answer.send(ack(1)).await.unwrap();
     assert_eq!(timeout(Duration::from_secs(1), ends.answered.recv()).await, Ok(Some(ack(1))), "the other way is whole");
     sleep(BROKEN_AFTER / 2).await;
-    ends.stream.ether.heal(&here, &there);
+    ends.stream.network.heal(&here, &there);
     assert_eq!(all(&mut ends.heard).await, [beat(1), beat(2)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_that_a_long_cut_broke_carries_no_more_and_neither_end_is_told() {
     let mut ends = open();
-    ends.stream.ether.cut_all(ends.stream.here.clone());
+    ends.stream.network.cut_all(ends.stream.here.clone());
     ends.say.send(beat(1)).await.unwrap();
     ends.answer.send(ack(1)).await.unwrap();
     sleep(BROKEN_AFTER * 2).await;
-    ends.stream.ether.heal_all();
+    ends.stream.network.heal_all();
     assert!(ends.say.send(beat(2)).await.is_err());
     assert!(ends.answer.send(ack(2)).await.is_err());
     assert!(timeout(Duration::from_secs(60), ends.heard.recv()).await.is_err(), "half open");
@@ -134,13 +134,13 @@ async fn a_stream_that_a_long_cut_broke_carries_no_more_and_neither_end_is_told(
 #[tokio::test(start_paused = true)]
 async fn a_new_boot_sends_nothing_of_the_old_one_and_closes_nothing() {
     let mut ends = open();
-    ends.stream.ether.cut(ends.stream.here.clone(), ends.stream.there.clone());
+    ends.stream.network.cut(ends.stream.here.clone(), ends.stream.there.clone());
     ends.say.send(beat(1)).await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    ends.stream.ether.laboratory.cut_power(&agent());
+    ends.stream.network.laboratory.cut_power(&agent());
     drop(ends.say);
-    ends.stream.ether.laboratory.restore_power(&agent(), BootId([2; 16]));
-    ends.stream.ether.heal_all();
+    ends.stream.network.laboratory.restore_power(&agent(), BootId([2; 16]));
+    ends.stream.network.heal_all();
     assert!(timeout(Duration::from_secs(60), ends.heard.recv()).await.is_err());
 }
 

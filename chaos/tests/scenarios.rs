@@ -1,10 +1,10 @@
-//! Every story is told as it is written; together they show every event, every reason and every rule.
+//! Every scenario is told as it is written; together they show every event, every reason and every rule.
 //!
 //! `QUORUMFENCE_BLESS=1` rewrites the logs that differ. Read them as if a customer had written them.
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
-#[path = "stories/overload.rs"]
+#[path = "scenarios/overload.rs"]
 mod overload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,50 +13,50 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use quorumfence_chaos::story::cover::{EVENTS, PARKINGS, REASONS, Shown};
-use quorumfence_chaos::story::{self, BLESS, RULES, Story};
+use quorumfence_chaos::scenario::cover::{EVENTS, PARKINGS, REASONS, Shown};
+use quorumfence_chaos::scenario::{self, BLESS, RULES, Scenario};
 
-/// Fewer stories than this is a loss that somebody should notice.
-const STORIES_MIN: usize = 60;
+/// Fewer scenarios than this is a loss that somebody should notice.
+const SCENARIOS_MIN: usize = 60;
 
-fn scenarios() -> PathBuf {
+fn topics() -> PathBuf {
     std::env::current_dir().expect("tests run in their package").join("scenarios")
 }
 
-/// Plays one story; returns what it shows, or how it is told otherwise.
-fn play(story: &Story) -> Result<Shown, String> {
-    let played = story.play().map_err(|error| format!("{}: {error:#}", story.name))?;
+/// Plays one scenario; returns what it shows, or how it is told otherwise.
+fn play(scenario: &Scenario) -> Result<Shown, String> {
+    let played = scenario.play().map_err(|error| format!("{}: {error:#}", scenario.name))?;
     if let Some(broken) = &played.broken {
-        return Err(format!("{}: {broken}\n{}", story.name, played.log));
+        return Err(format!("{}: {broken}\n{}", scenario.name, played.log));
     }
-    if let Some(difference) = story.difference(&played) {
+    if let Some(difference) = scenario.difference(&played) {
         if std::env::var_os(BLESS).is_none_or(|value| value != "1") {
-            return Err(format!("{}: {difference}", story.name));
+            return Err(format!("{}: {difference}", scenario.name));
         }
-        story.bless(&played).unwrap();
+        scenario.bless(&played).unwrap();
     }
     let judged = |promise: &String| played.told.judged.get(promise.as_str()).is_some_and(|times| *times > 0);
-    if let Some(promise) = story.promises.iter().find(|promise| !judged(promise)) {
-        return Err(format!("{}: it is said to show {promise}, which it does not put to the test", story.name));
+    if let Some(promise) = scenario.promises.iter().find(|promise| !judged(promise)) {
+        return Err(format!("{}: it is said to show {promise}, which it does not put to the test", scenario.name));
     }
     let mut shown = Shown::default();
-    shown.take(&played.told, story.scene.founding);
+    shown.take(&played.told, scenario.scene.founding);
     Ok(shown)
 }
 
 #[test]
-fn every_story_is_told_as_it_is_written_and_together_they_show_every_event_and_reason() {
-    let mut stories = story::all(&scenarios()).unwrap();
-    stories.extend(stories.iter().filter_map(Story::upgraded).collect::<Vec<_>>());
-    assert!(stories.len() >= STORIES_MIN, "{} stories", stories.len());
+fn every_scenario_is_told_as_it_is_written_and_together_they_show_every_event_and_reason() {
+    let mut scenarios = scenario::all(&topics()).unwrap();
+    scenarios.extend(scenarios.iter().filter_map(Scenario::upgraded).collect::<Vec<_>>());
+    assert!(scenarios.len() >= SCENARIOS_MIN, "{} stories", scenarios.len());
     let next = AtomicUsize::new(0);
     let results = Mutex::new((Shown::default(), Vec::new()));
     std::thread::scope(|scope| {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         for _ in 0..cores {
             scope.spawn(|| {
-                while let Some(story) = stories.get(next.fetch_add(1, Ordering::SeqCst)) {
-                    let played = play(story);
+                while let Some(scenario) = scenarios.get(next.fetch_add(1, Ordering::SeqCst)) {
+                    let played = play(scenario);
                     let mut results = results.lock().unwrap();
                     match played {
                         Ok(shown) => results.0.add(shown),
@@ -82,48 +82,48 @@ fn every_story_is_told_as_it_is_written_and_together_they_show_every_event_and_r
 
 #[test]
 fn a_word_that_changed_is_found() {
-    let mut story = story::all(&scenarios()).unwrap().remove(0);
-    let expect = story.expect.clone().unwrap();
-    let played = story.play().unwrap();
-    assert_eq!(story.difference(&played), None);
-    story.expect = Some(expect.replacen("votes", "thinks", 1));
-    let difference = story.difference(&played).unwrap();
+    let mut scenario = scenario::all(&topics()).unwrap().remove(0);
+    let expect = scenario.expect.clone().unwrap();
+    let played = scenario.play().unwrap();
+    assert_eq!(scenario.difference(&played), None);
+    scenario.expect = Some(expect.replacen("votes", "thinks", 1));
+    let difference = scenario.difference(&played).unwrap();
     assert!(difference.starts_with("the logs differ at line "), "{difference}");
     assert!(difference.contains("thinks") && difference.contains("votes"), "{difference}");
-    story.expect = Some(expect.lines().take(3).map(|line| format!("{line}\n")).collect());
-    assert!(story.difference(&played).unwrap().starts_with("the logs differ at line 4\n"));
+    scenario.expect = Some(expect.lines().take(3).map(|line| format!("{line}\n")).collect());
+    assert!(scenario.difference(&played).unwrap().starts_with("the logs differ at line 4\n"));
 }
 
 #[test]
-fn a_missed_deadline_fails_a_story_whose_log_is_as_written() {
-    let mut story = Story::read(&scenarios().join("fencing/cut-off-host-is-powered-off-first")).unwrap();
+fn a_missed_deadline_fails_a_scenario_whose_log_is_as_written() {
+    let mut scenario = Scenario::read(&topics().join("fencing/cut-off-host-is-powered-off-first")).unwrap();
     let deadline = "from = '> isolate host host2'\nto = 'host host2 lost'\nmax = '100ms'";
-    story.deadlines = vec![toml::from_str(deadline).unwrap()];
-    let played = story.play().unwrap();
-    assert_eq!(story.difference(&played), None);
+    scenario.deadlines = vec![toml::from_str(deadline).unwrap()];
+    let played = scenario.play().unwrap();
+    assert_eq!(scenario.difference(&played), None);
     let broken = played.broken.unwrap();
     assert!(broken.promise == "story" && broken.why.ends_with("at most 0.100 s are allowed"), "{broken}");
 }
 
-/// S1 rests on true lists as S2 rests on a BMC that does not lie. Where neither host tells of a move, the court says so.
+/// S1 rests on true lists as S2 rests on a BMC that does not lie. Where neither host tells of a move, the checker says so.
 #[test]
-fn a_move_that_two_stale_hypervisors_hide_is_convicted() {
-    let mut story = Story::read(&scenarios().join("recovery/a-stale-list-names-a-guest-that-has-left")).unwrap();
-    story.script = format!("1s hypervisor host3 stale\n{}", story.script).parse().unwrap();
-    let played = story.play().unwrap();
+fn a_move_that_two_stale_hypervisors_hide_is_detected() {
+    let mut scenario = Scenario::read(&topics().join("recovery/a-stale-list-names-a-guest-that-has-left")).unwrap();
+    scenario.script = format!("1s hypervisor host3 stale\n{}", scenario.script).parse().unwrap();
+    let played = scenario.play().unwrap();
     assert_eq!(played.broken.map(|broken| broken.promise), Some("S1"), "{}", played.log);
 }
 
 #[test]
-fn every_rule_has_its_stories_or_a_sentence() {
-    let stories = story::all(&scenarios()).unwrap();
+fn every_rule_has_its_scenarios_or_a_sentence() {
+    let scenarios = scenario::all(&topics()).unwrap();
     let mut told: BTreeMap<u8, BTreeSet<String>> = BTreeMap::new();
-    for story in &stories {
-        for rule in &story.rules {
-            told.entry(*rule).or_default().insert(story.name.clone());
+    for scenario in &scenarios {
+        for rule in &scenario.rules {
+            told.entry(*rule).or_default().insert(scenario.name.clone());
         }
     }
-    let page = fs::read_to_string(scenarios().join("README.md")).unwrap();
+    let page = fs::read_to_string(topics().join("README.md")).unwrap();
     let mut rules = Vec::new();
     for line in page.lines().filter(|line| line.starts_with("| ")) {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();

@@ -1,4 +1,4 @@
-//! The log of a story: what was seen, in the words of an operator.
+//! The log of a scenario: what was seen, in the words of an operator.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::Scene;
 use crate::observation::{Answer, HostFact, Observation, Seen};
 use crate::verdict::Broken;
 use crate::world::sim::asides::Aside;
-use crate::world::sim::story::Told;
+use crate::world::sim::scenario::Told;
 
 /// Writes the log.
 pub(super) fn write(scene: &Scene, told: &Told, broken: Option<&Broken>) -> String {

@@ -1,11 +1,11 @@
-//! Stories: directories of small text files that an operator can read, and that are tests.
+//! Scenarios: directories of small text files that an operator can read, and that are tests.
 //!
 //! ```text
 //! README.md      what happens, what the product does and why; its rules and promises in deploy/docs/safety.md
 //! cluster.toml   the cluster when the script begins
 //! script.txt     what goes wrong and what people do; the last line says how it ends
 //! log.expect     what is seen, line by line; compared without times and log indexes
-//! deadlines.toml bounds on the time between two lines, where the story is about a time
+//! deadlines.toml bounds on the time between two lines, where the scenario is about a time
 //! ```
 
 mod compare;
@@ -20,18 +20,19 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorumfence_machine::Millis;
-
 use crate::fault;
 use crate::script::{self, Script};
 use crate::verdict::Broken;
-use crate::world::sim::story::{Told, tell};
+use crate::world::sim::scenario::{Told, tell};
 
 pub use crate::cluster::{Error as ClusterError, INSTANCES, Machine, SNAPSHOT_AFTER, Scene, Vm, changed};
 pub use crate::script::Ending;
 pub use crate::swarm::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB};
 pub use deadline::Deadline;
 pub use prompter::{Cue, Prompter};
+
+#[doc(hidden)]
+pub use self::Scenario as Story;
 
 /// The variable that makes a play write `log.expect` anew.
 pub const BLESS: &str = "QUORUMFENCE_BLESS";
@@ -46,9 +47,9 @@ pub const RULES: u8 = 49;
 const PROMISES: [&str; 15] =
     ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4"];
 
-/// A story as its directory holds it.
+/// A scenario as its directory holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Story {
+pub struct Scenario {
     /// `<topic>/<name>`.
     pub name: String,
     /// Its directory.
@@ -73,7 +74,7 @@ pub struct Story {
     pub deadlines: Vec<Deadline>,
 }
 
-/// A story that was played.
+/// A scenario that was played.
 #[derive(Debug)]
 pub struct Played {
     /// What is seen.
@@ -84,7 +85,7 @@ pub struct Played {
     pub told: Told,
 }
 
-/// Why a story cannot be read.
+/// Why a scenario cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file cannot be read.
@@ -114,7 +115,7 @@ pub enum Error {
         #[source]
         source: script::Error,
     },
-    /// The script does not say how the story ends, the page does not say what it shows, or a deadline is malformed.
+    /// The script does not say how the scenario ends, the page does not say what it shows, or a deadline is malformed.
     #[error("{}: {why}", path.display())]
     Text {
         /// Which file.
@@ -124,8 +125,8 @@ pub enum Error {
     },
 }
 
-impl Story {
-    /// Reads the story of a directory.
+impl Scenario {
+    /// Reads the scenario of a directory.
     ///
     /// # Errors
     /// Names the file and what is wrong in it.
@@ -211,7 +212,7 @@ impl Story {
     }
 
     /// Returns where a log tells something else than what is expected, or in another order; `None` where it does not.
-    /// Times, and what chance decides in a world that is real, are not compared.
+    /// Times, and what the RNG decides in a world that is real, are not compared.
     pub fn disorder(&self, log: &str) -> Option<String> {
         self.expected_of_real_worlds().and_then(|expect| order::disorder(expect, log))
     }
@@ -221,7 +222,7 @@ impl Story {
         self.expected_of_real_worlds().is_none_or(|expect| order::is_ready(expect, nth, log))
     }
 
-    /// Returns the story for a world that does not see when a BMC takes an order, only what comes of it.
+    /// Returns the scenario for a world that does not see when a BMC takes an order, only what comes of it.
     #[must_use]
     pub fn without_orders(self) -> Self {
         let expect = self.expected_of_real_worlds().map(order::without_orders);
@@ -246,18 +247,18 @@ impl Story {
     }
 }
 
-/// Returns every story below a directory of topics, sorted.
+/// Returns every scenario below a directory of topics, sorted.
 ///
 /// # Errors
 /// Names the first that cannot be read.
-pub fn all(scenarios: &Path) -> Result<Vec<Story>, Error> {
-    let mut stories = Vec::new();
-    for topic in folders(scenarios)? {
+pub fn all(topics: &Path) -> Result<Vec<Scenario>, Error> {
+    let mut scenarios = Vec::new();
+    for topic in folders(topics)? {
         for place in folders(&topic)? {
-            stories.push(Story::read(&place)?);
+            scenarios.push(Scenario::read(&place)?);
         }
     }
-    Ok(stories)
+    Ok(scenarios)
 }
 
 fn folders(place: &Path) -> Result<Vec<PathBuf>, Error> {
@@ -324,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_names_what_the_story_shows() {
+    fn a_page_names_what_the_scenario_shows() {
         let page = "It shows.\n\nRules: 12, 38\nPromises: S2, L1\n";
         let (rules, promises) = shown(page).unwrap();
         assert_eq!((rules, promises), ([12, 38].into(), ["S2".to_string(), "L1".into()].into()));

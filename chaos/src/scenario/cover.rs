@@ -1,4 +1,4 @@
-//! Which events and reasons a story's log shows: none may be without a story.
+//! Scenario coverage: every kind of event and reason must appear in some scenario's log.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Plays a story against real binaries: judged are the promises and the order of what is expected, not the times.
+//! Scenario runner for real binaries: checks the promises and the order of events, not their times.
 
 use std::path::{Path, PathBuf};
 
@@ -15,43 +15,43 @@ use tonic::Status;
 use super::clients::Clients;
 use super::inflict::{drives, supports};
 use super::operator::ANSWER;
-use super::play::{Patience, WARM_UP};
+use super::play::{Timeouts, WARM_UP};
 use super::{Opening, Processes};
 use crate::fault::Fault;
 use crate::journal::Journal;
-use crate::story::{self, Cue, Ending, Prompter, Story};
+use crate::scenario::{self, Cue, Ending, Prompter, Scenario};
 use crate::swarm::{Profile, Workload};
 use crate::world::sim::asides::Aside;
-use crate::world::sim::story::Told;
+use crate::world::sim::scenario::Told;
 
-/// After the healing, what a story leaves waiting for a person keeps the cluster from being well. It ends when nothing
+/// After the healing, what a scenario leaves waiting for a person keeps the cluster from being well. It ends when nothing
 /// has happened for so long, which is longer than any pause between two tries.
 const STILL: Millis = Millis(45_000);
 
-/// Everything must be well within this long after the healing: the nominal bounds of a story are those of the product's
+/// Everything must be well within this long after the healing: the nominal bounds of a scenario are those of the product's
 /// own settings, and slower than a run's.
 const CONVERGENCE: Millis = Millis(240_000);
 
-/// A story and where it is played.
+/// A scenario and where it is played.
 #[derive(Debug)]
 pub struct Staging<'a> {
-    /// The story.
-    pub story: &'a Story,
+    /// The scenario.
+    pub story: &'a Scenario,
     /// An empty directory with a short name.
     pub place: PathBuf,
     /// The `quorumfence` program.
     pub program: &'a Path,
 }
 
-/// Says why this world cannot play a story, where it cannot.
-pub fn unable(story: &Story) -> Option<String> {
-    if story.scene.segment.platform.is_nova() {
+/// Says why this world cannot play a scenario, where it cannot.
+pub fn unable(scenario: &Scenario) -> Option<String> {
+    if scenario.scene.segment.platform.is_nova() {
         return Some("the instances of this world are libvirt's".into());
     }
-    if let Some(why) = &story.scene.only_simulated {
+    if let Some(why) = &scenario.scene.only_simulated {
         return Some(why.clone());
     }
-    let machine = story.scene.machines.iter().find_map(|machine| {
+    let machine = scenario.scene.machines.iter().find_map(|machine| {
         let why = match &machine.levels {
             _ if machine.ping => Err("this machine's kernel answers for it, also when it has no power"),
             _ if !machine.controllers.is_empty() => Err("the controllers run beside the hosts, and not on them"),
@@ -61,21 +61,21 @@ pub fn unable(story: &Story) -> Option<String> {
         Some(format!("host{}: {}", machine.number, why.err()?))
     });
     machine.or_else(|| {
-        let mut actions = story.script.actions.iter();
+        let mut actions = scenario.script.actions.iter();
         actions.find_map(|action| Some(format!("'{action}': {}", supports(&action.fault).err()?)))
     })
 }
 
-/// Plays a story to its end or to the first broken promise. Must be called as [`Processes::open`] must.
+/// Plays a scenario to its end or to the first broken promise. Must be called as [`Processes::open`] must.
 ///
 /// # Errors
 ///
 /// This world cannot play it, it could not be made or driven, or it lost sight of something: then nothing is judged.
 pub async fn tell(staging: &Staging<'_>) -> anyhow::Result<Told> {
-    let Staging { story, place, program } = staging;
-    let unable = unable(story);
-    ensure!(unable.is_none(), "{} cannot run against processes: {}", story.name, unable.unwrap_or_default());
-    let Story { scene, script, ending, .. } = story;
+    let Staging { story: scenario, place, program } = staging;
+    let unable = unable(scenario);
+    ensure!(unable.is_none(), "{} cannot run against processes: {}", scenario.name, unable.unwrap_or_default());
+    let Scenario { scene, script, ending, .. } = scenario;
     let is_of_clocks = script.actions.iter().any(|action| matches!(action.fault, Fault::WallClock(..)));
     let bends_clocks = is_of_clocks || scene.drift.iter().any(|drift| *drift != 0);
     let patience = Profile::Default;
@@ -85,10 +85,10 @@ pub async fn tell(staging: &Staging<'_>) -> anyhow::Result<Told> {
     let began = processes.record.now();
     let workload = Workload { pause_max: Millis(1000), ..Workload::default() };
     let clients = if scene.clients { processes.open_for_clients(workload, None)? } else { Clients::none() };
-    processes.perform(story).await?;
+    processes.perform(scenario).await?;
     clients.send_home();
     match ending {
-        Ending::Heal(_) => processes.converge(&clients, Patience { whole: CONVERGENCE, still: STILL }).await?,
+        Ending::Heal(_) => processes.converge(&clients, Timeouts { whole: CONVERGENCE, still: STILL }).await?,
         Ending::End(_) => {}
     }
     let (asides, ended) = (processes.asides.so_far(), processes.record.now());
@@ -99,26 +99,26 @@ pub async fn tell(staging: &Staging<'_>) -> anyhow::Result<Told> {
 
 impl Processes {
     /// Does what the script says, when the prompter says so.
-    async fn perform(&mut self, story: &Story) -> anyhow::Result<()> {
+    async fn perform(&mut self, scenario: &Scenario) -> anyhow::Result<()> {
         let began = self.record.now();
-        let mut prompter = Prompter::begin(story, began);
+        let mut prompter = Prompter::begin(scenario, began);
         loop {
-            match prompter.cue(self.record.now(), || self.log_so_far(story, began))? {
+            match prompter.cue(self.record.now(), || self.log_so_far(scenario, began))? {
                 Cue::Act(fault) => drop(self.inflict(fault)?),
                 Cue::Wait => self.tick().await?,
                 Cue::End => return Ok(()),
             }
-            if self.is_convicted()? {
+            if self.has_violation()? {
                 return Ok(());
             }
         }
     }
 
-    fn log_so_far(&self, story: &Story, began: Millis) -> anyhow::Result<String> {
+    fn log_so_far(&self, scenario: &Scenario, began: Millis) -> anyhow::Result<String> {
         let judged = self.record.judge(&self.laboratory)?;
         let (history, asides, ended) = (judged.history, self.asides.so_far(), self.record.now());
         let (judged, journal) = (judged.judged, Journal::default());
-        Ok(story.log(&Told { history, asides, began, ended, broken: None, judged, journal }, None))
+        Ok(scenario.log(&Told { history, asides, began, ended, broken: None, judged, journal }, None))
     }
 
     /// Asks the leader about a host. The answer is an aside.
@@ -138,7 +138,7 @@ impl Processes {
 
     /// Changes one of the settings, as a line of TOML says.
     pub(super) fn change_settings(&mut self, line: &str) -> anyhow::Result<()> {
-        match story::changed(&self.settings, line) {
+        match scenario::changed(&self.settings, line) {
             Ok(settings) => self.set_settings(settings),
             Err(why) => {
                 self.asides.tell(self.record.now(), Aside::Refused(why.to_string()));

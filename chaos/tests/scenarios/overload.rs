@@ -1,8 +1,8 @@
 //! The overload rules of `node/core/src/controller/failure_detector/overload_guard.rs`: each delays the loss of a host, compared with a run without the overload.
 
 use quorumfence_chaos::observation::Seen;
-use quorumfence_chaos::story::{Ending, Scene};
-use quorumfence_chaos::world::sim::{host, story::tell};
+use quorumfence_chaos::scenario::{Ending, Scene};
+use quorumfence_chaos::world::sim::{host, scenario::tell};
 use quorumfence_machine::{Event, Millis};
 
 /// Enough hosts that the 32 of a reconnect storm are a minority. A silent majority is excused by another rule.

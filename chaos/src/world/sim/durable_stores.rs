@@ -1,4 +1,4 @@
-//! The early form of S6: a vote that is granted is on its voter's platter, and an entry that is applied is on those of a
+//! The early form of S6: a vote that is granted is on its voter's durable storage, and an entry that is applied is on those of a
 //! quorum. No power cut has to fall into the gap for a missing sync to show.
 //!
 //! The bytes are read here and not by the store that is judged. They are frozen, and what cannot be read counts as absent.
@@ -25,7 +25,7 @@ const INDEX_BYTES: usize = 8;
 
 /// The disks of all controllers that ever ran.
 #[derive(Debug, Default)]
-pub(super) struct Platters {
+pub(super) struct DurableStores {
     pub(super) disks: BTreeMap<ControllerId, SimDisk>,
     /// Whose disk the world has damaged. It may have held anything.
     pub(super) excused: BTreeSet<ControllerId>,
@@ -35,7 +35,7 @@ pub(super) struct Platters {
     voters: Vec<Vec<u64>>,
 }
 
-impl Platters {
+impl DurableStores {
     /// Says so when a power cut would leave a voter free to vote for another one in the same term.
     pub(super) fn lacks_vote(&self, voter: ControllerId, vote: &pb::RaftVote) -> Option<String> {
         let kept: Option<pb::RaftVote> = self.read(voter, Column::Meta, &VOTE_KEY, SEAL_BYTES);
@@ -78,7 +78,7 @@ impl Platters {
     }
 
     fn read<M: Message + Default>(&self, id: ControllerId, column: Column, key: &[u8], skip: usize) -> Option<M> {
-        let value = self.disks.get(&id)?.on_platter(column, key)?;
+        let value = self.disks.get(&id)?.durable_value(column, key)?;
         // What does not decode is of no use after a power cut either.
         M::decode(value.get(skip..)?).ok()
     }

@@ -1,4 +1,4 @@
-//! A way through the model, in plain words.
+//! Paths through the model, in plain words.
 
 use std::fmt;
 
@@ -14,13 +14,13 @@ use super::{Protocol, Way};
 
 /// A way through the model, in plain words.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Story {
+pub struct Scenario {
     /// How many things happen in it.
     pub steps: usize,
     text: String,
 }
 
-impl Story {
+impl Scenario {
     pub(super) fn of(protocol: &Protocol, name: &'static str, way: Way) -> Self {
         let first = protocol.first.clone();
         let actions = shortened(protocol, name, &first, way.into_actions());
@@ -71,7 +71,7 @@ fn leads_there(protocol: &Protocol, name: &'static str, first: &World, actions: 
     }
 }
 
-impl fmt::Display for Story {
+impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }

@@ -1,4 +1,4 @@
-//! Plays a story on real hosts: judged are the promises, S1 by what the guests wrote, and the order of what is expected,
+//! Scenario runner for real hosts: checks the promises, S1 by what the guests wrote, and the order of what is expected,
 //! not the times.
 
 use std::collections::BTreeMap;
@@ -13,41 +13,41 @@ use super::{Ended, Opening, TICK, World, pause, profile, program, unable, wall};
 use crate::fault::{Deed, Fault};
 use crate::journal::Journal;
 use crate::observation::{Observation, Seen};
-use crate::story::{Cue, Ending, Prompter, Scene, Story};
+use crate::scenario::{Cue, Ending, Prompter, Scenario, Scene};
 use crate::world::processes::explained;
 use crate::world::sim::asides::Aside;
-use crate::world::sim::story::Told;
+use crate::world::sim::scenario::Told;
 
 /// Before the script begins, so that every controller has seen every host.
 const WARM_UP: Duration = Duration::from_secs(5);
 
-/// How a story went.
+/// How a scenario went.
 #[derive(Debug)]
 pub struct Staged {
     /// As of any run here.
     pub ended: Ended,
-    /// The story's log as this world saw it.
+    /// The scenario's log as this world saw it.
     pub log: String,
     /// Where it tells something else than what is written, or in another order.
     pub disorder: Option<String>,
 }
 
-/// Plays a story to its end. It blocks for minutes, as [`super::play`] does. `program` is the `quorumfence` program, the one
+/// Plays a scenario to its end. It blocks for minutes, as [`super::play`] does. `program` is the `quorumfence` program, the one
 /// beside this program when nothing is said.
 ///
 /// # Errors
 ///
 /// This world cannot play it, the machine lacks something, or the rig could not be built.
-pub fn tell(story: &Story, program: Option<&Path>) -> anyhow::Result<Staged> {
-    if let Some(why) = unable(story) {
-        return Err(anyhow!("{} cannot run on hosts: {why}", story.name));
+pub fn tell(scenario: &Scenario, program: Option<&Path>) -> anyhow::Result<Staged> {
+    if let Some(why) = unable(scenario) {
+        return Err(anyhow!("{} cannot run on hosts: {why}", scenario.name));
     }
     // Nobody sees a BMC take an order here, only who sends it and what comes of it.
-    let story = story.clone().without_orders();
-    let mut world = World::set(&story, program)?;
+    let scenario = scenario.clone().without_orders();
+    let mut world = World::set(&scenario, program)?;
     let began = wall();
-    world.perform(&story, began).map_err(|error| world.failed(error))?;
-    let (closed, doubt) = match story.ending {
+    world.perform(&scenario, began).map_err(|error| world.failed(error))?;
+    let (closed, doubt) = match scenario.ending {
         Ending::End(_) => (wall(), None),
         Ending::Heal(_) => match world.converge() {
             Ok(closed) => (closed, None),
@@ -55,28 +55,30 @@ pub fn tell(story: &Story, program: Option<&Path>) -> anyhow::Result<Staged> {
         },
     };
     let ended = world.conclude(closed, doubt).map_err(|error| world.failed(error))?;
-    let ended = Ended { script: story.script.clone(), ..ended };
+    let ended = Ended { script: scenario.script.clone(), ..ended };
     let told = Told { broken: ended.broken.clone(), ..world.told(&ended.history, began, closed) };
     let told = Told { judged: ended.judged.clone(), ..told };
-    let log = story.log(&told, ended.broken.as_ref());
+    let log = scenario.log(&told, ended.broken.as_ref());
     // What a slow machine did not come to is no disorder.
-    let disorder = story.disorder(&log).filter(|_| ended.doubt.is_none());
+    let disorder = scenario.disorder(&log).filter(|_| ended.doubt.is_none());
     let kept = disorder.as_ref().map(|_| world.cluster.keep().to_path_buf());
     Ok(Staged { ended: Ended { kept: ended.kept.or(kept), ..ended }, log, disorder })
 }
 
 impl World {
-    /// Opens the world that a story begins with.
-    fn set(story: &Story, named: Option<&Path>) -> anyhow::Result<Self> {
-        let Scene { settings, segment, machines, armed, .. } = story.scene.clone();
+    /// Opens the world that a scenario begins with.
+    fn set(scenario: &Scenario, named: Option<&Path>) -> anyhow::Result<Self> {
+        let Scene { settings, segment, machines, armed, .. } = scenario.scene.clone();
         let program = named.map_or_else(program, |named| Ok(named.into()))?;
-        let Some(timing) = story.scene.profile() else { return Err(anyhow!("{} has settings of its own", story.name)) };
+        let Some(timing) = scenario.scene.profile() else {
+            return Err(anyhow!("{} has settings of its own", scenario.name));
+        };
         let guests = machines
             .iter()
             .flat_map(|machine| machine.instances.iter().map(|vm| (vm.name.as_str(), machine.number, vm.priority)));
         let guests: Vec<_> = guests.collect();
-        let opened = Seen::Opened { run: story.name.clone(), settings, segment };
-        let (profile, lasts) = (profile(timing), story.ending.at());
+        let opened = Seen::Opened { run: scenario.name.clone(), settings, segment };
+        let (profile, lasts) = (profile(timing), scenario.ending.at());
         let mut world = Self::open(&Opening { program: &program, profile, guests: &guests, lasts, opened })?;
         if !armed {
             world.inflict(&Fault::Operator(Deed::Disarm));
@@ -91,11 +93,11 @@ impl World {
     }
 
     /// Does what the script says, when the prompter says so.
-    fn perform(&mut self, story: &Story, began: WallMillis) -> anyhow::Result<()> {
-        let mut prompter = Prompter::begin(story, self.since(began));
+    fn perform(&mut self, scenario: &Scenario, began: WallMillis) -> anyhow::Result<()> {
+        let mut prompter = Prompter::begin(scenario, self.since(began));
         loop {
             self.look()?;
-            match prompter.cue(self.since(wall()), || self.log_so_far(story, began))? {
+            match prompter.cue(self.since(wall()), || self.log_so_far(scenario, began))? {
                 Cue::Act(fault) => self.inflict(fault),
                 Cue::Wait => pause(TICK),
                 Cue::End => return Ok(()),
@@ -103,13 +105,13 @@ impl World {
         }
     }
 
-    fn log_so_far(&self, story: &Story, began: WallMillis) -> anyhow::Result<String> {
+    fn log_so_far(&self, scenario: &Scenario, began: WallMillis) -> anyhow::Result<String> {
         let now = wall();
         let history = self.seen(now)?;
-        Ok(story.log(&self.told(&history, began, now), None))
+        Ok(scenario.log(&self.told(&history, began, now), None))
     }
 
-    /// Returns what a story's log is written from. Its hosts are in their first boot when it begins, as in every world.
+    /// Returns what a scenario's log is written from. Its hosts are in their first boot when it begins, as in every world.
     fn told(&self, history: &[Observation], began: WallMillis, ended: WallMillis) -> Told {
         let (began, ended) = (self.since(began), self.since(ended));
         let is_first_boot = |row: &&Observation| row.at < began && matches!(row.seen, Seen::PowerOn { .. });

@@ -6,8 +6,8 @@ use quorumfence_storage::{Batch, Kv};
 use super::*;
 use crate::world::sim::run;
 
-impl Platters {
-    /// Lets a value reach a controller's platter.
+impl DurableStores {
+    /// Lets a value reach a controller's durable storage.
     fn put(&mut self, id: u64, column: Column, key: &[u8], value: Vec<u8>) {
         let mut batch = Batch::default();
         batch.put(column, key, [vec![0; SEAL_BYTES], value].concat());
@@ -16,7 +16,7 @@ impl Platters {
         disk.cut_power(1);
     }
 
-    /// Gives these platters an entry of term 1: one that says who votes, or a blank one.
+    /// Gives these durable stores an entry of term 1: one that says who votes, or a blank one.
     fn with(mut self, index: u64, sets: &[&[u64]], holders: &[u64]) -> Self {
         let configs = sets.iter().map(|voters| pb::membership::Config { voters: voters.to_vec() }).collect();
         let payload = match sets {
@@ -31,7 +31,7 @@ impl Platters {
         self
     }
 
-    fn convicts(&mut self, index: u64) -> bool {
+    fn assert_violation(&mut self, index: u64) -> bool {
         self.lacks_entry(LogIndex(index), Term(1)).is_some()
     }
 }
@@ -39,15 +39,15 @@ impl Platters {
 const THREE: &[&[u64]] = &[&[1, 2, 3]];
 const JOINT: &[&[u64]] = &[&[1, 2, 3, 4], &[1, 2, 3]];
 
-fn group(sets: &[&[u64]]) -> Platters {
-    let mut platters = Platters::default().with(1, sets, &[1, 2, 3, 4]);
-    assert!(!platters.convicts(1));
-    platters
+fn group(sets: &[&[u64]]) -> DurableStores {
+    let mut durable_stores = DurableStores::default().with(1, sets, &[1, 2, 3, 4]);
+    assert!(!durable_stores.assert_violation(1));
+    durable_stores
 }
 
 #[test]
-fn an_applied_entry_is_on_the_platters_of_most_voters() {
-    assert!(!group(THREE).with(2, &[], &[1, 3]).convicts(2));
+fn an_applied_entry_is_on_the_durable_stores_of_most_voters() {
+    assert!(!group(THREE).with(2, &[], &[1, 3]).assert_violation(2));
     let why = group(THREE).with(2, &[], &[1, 4]).lacks_entry(LogIndex(2), Term(1));
     assert_eq!(
         why.as_deref(),
@@ -59,28 +59,28 @@ fn an_applied_entry_is_on_the_platters_of_most_voters() {
 
 #[test]
 fn a_change_of_voters_needs_both_sets_and_what_follows_it_one() {
-    assert!(group(THREE).with(2, JOINT, &[1, 2]).convicts(2));
-    assert!(!group(THREE).with(2, JOINT, &[1, 2, 4]).convicts(2));
-    assert!(!group(JOINT).with(2, &[], &[1, 2]).convicts(2));
-    assert!(group(JOINT).with(2, &[], &[1, 4]).convicts(2));
+    assert!(group(THREE).with(2, JOINT, &[1, 2]).assert_violation(2));
+    assert!(!group(THREE).with(2, JOINT, &[1, 2, 4]).assert_violation(2));
+    assert!(!group(JOINT).with(2, &[], &[1, 2]).assert_violation(2));
+    assert!(group(JOINT).with(2, &[], &[1, 4]).assert_violation(2));
 }
 
 #[test]
 fn a_damaged_disk_stands_for_itself_and_for_no_other() {
-    let damaged = || Platters { excused: [ControllerId(2)].into(), ..group(THREE) };
-    assert!(!damaged().with(2, &[], &[1]).convicts(2));
-    assert!(damaged().with(2, &[], &[2]).convicts(2));
+    let damaged = || DurableStores { excused: [ControllerId(2)].into(), ..group(THREE) };
+    assert!(!damaged().with(2, &[], &[1]).assert_violation(2));
+    assert!(damaged().with(2, &[], &[2]).assert_violation(2));
 }
 
 #[test]
 fn who_applies_an_entry_late_may_find_it_purged() {
-    let mut platters = group(THREE);
-    platters.disks.values().for_each(SimDisk::wipe);
-    assert!(!platters.convicts(1));
+    let mut durable_stores = group(THREE);
+    durable_stores.disks.values().for_each(SimDisk::wipe);
+    assert!(!durable_stores.assert_violation(1));
 }
 
 #[test]
-fn a_granted_vote_is_on_the_platter_or_a_later_one_is() {
+fn a_granted_vote_is_on_the_durable_or_a_later_one_is() {
     let granted = pb::RaftVote { term: 5, node_id: 2, committed: false };
     for (kept, is_guilty) in [
         (granted, false),
@@ -89,9 +89,9 @@ fn a_granted_vote_is_on_the_platter_or_a_later_one_is() {
         (pb::RaftVote { node_id: 3, ..granted }, true),
         (pb::RaftVote { term: 4, committed: true, ..granted }, true),
     ] {
-        let mut platters = Platters::default();
-        platters.put(1, Column::Meta, &VOTE_KEY, kept.encode_to_vec());
-        assert_eq!(platters.lacks_vote(ControllerId(1), &granted).is_some(), is_guilty, "{kept:?}");
+        let mut durable_stores = DurableStores::default();
+        durable_stores.put(1, Column::Meta, &VOTE_KEY, kept.encode_to_vec());
+        assert_eq!(durable_stores.lacks_vote(ControllerId(1), &granted).is_some(), is_guilty, "{kept:?}");
     }
 }
 
@@ -100,7 +100,7 @@ fn verdict(liars: &[u64], killed: Option<u64>) -> Option<String> {
     let played = run(1, |mut sim| async move {
         sim.bootstrap(3, Settings::default()).await?;
         sim.pass(Duration::from_secs(1)).await;
-        liars.iter().for_each(|id| sim.seats[&ControllerId(*id)].disk.lie());
+        liars.iter().for_each(|id| sim.nodes[&ControllerId(*id)].disk.lie());
         killed.into_iter().for_each(|id| sim.kill(ControllerId(id)));
         sim.pass(Duration::from_secs(10)).await;
         sim.propose(Change::Arm { reason: "once more".into() }).await?;
@@ -111,7 +111,7 @@ fn verdict(liars: &[u64], killed: Option<u64>) -> Option<String> {
 }
 
 #[test]
-fn replicas_that_answer_what_is_not_synced_are_convicted_without_a_power_cut() {
+fn replicas_that_answer_what_is_not_synced_are_detected_without_a_power_cut() {
     for (killed, why) in
         [(None, "is in the durable storage of [1]: no quorum"), (Some(1), "which is not in its durable storage")]
     {

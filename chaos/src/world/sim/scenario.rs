@@ -1,4 +1,4 @@
-//! Plays a story: its cluster, its script, and then either the end or the healing.
+//! Scenario runner of the simulation: the cluster, the script, and then the end or the healing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::verdict::Broken;
 /// Scripts begin at a multiple of this, so that their times are easy to find in a trace.
 const ROUND: Millis = Millis(10_000);
 
-/// How a story went.
+/// How a scenario went.
 #[derive(Debug)]
 pub struct Told {
     /// Everything that was seen.
@@ -74,7 +74,7 @@ pub fn tell(scene: &Scene, script: &Script, ending: Ending) -> anyhow::Result<To
 }
 
 impl Sim {
-    /// Founds the cluster of a story.
+    /// Founds the cluster of a scenario.
     async fn set(&mut self, scene: &Scene) -> anyhow::Result<()> {
         let log_kept = scene.snapshot_after / 4;
         self.options = Options { snapshot_after: scene.snapshot_after, log_kept, ..Options::default() };

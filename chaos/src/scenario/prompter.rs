@@ -1,8 +1,8 @@
-//! The prompter: says when the next line of a story's script is due in a world that runs in real time.
+//! Script pacing: says when the next line of a scenario is due in a world that runs in real time.
 
 use quorumfence_machine::Millis;
 
-use super::Story;
+use super::Scenario;
 use crate::fault::Fault;
 
 /// The next line of a script waits so long for what it comes after. What has not happened by then will not.
@@ -11,7 +11,7 @@ const LATE: Millis = Millis(20_000);
 /// The clock of a script. It stands still while something is late that the next line comes after.
 #[derive(Debug)]
 pub struct Prompter<'a> {
-    story: &'a Story,
+    scenario: &'a Scenario,
     began: Millis,
     /// The next line, from 0.
     nth: usize,
@@ -34,12 +34,12 @@ pub enum Cue<'a> {
 }
 
 impl<'a> Prompter<'a> {
-    /// Begins a story at this time of its world.
-    pub fn begin(story: &'a Story, now: Millis) -> Self {
-        Self { story, began: now, nth: 0, behind: Millis::ZERO, waited: Millis::ZERO, stands: None }
+    /// Begins a scenario at this time of its world.
+    pub fn begin(scenario: &'a Scenario, now: Millis) -> Self {
+        Self { scenario, began: now, nth: 0, behind: Millis::ZERO, waited: Millis::ZERO, stands: None }
     }
 
-    /// Returns what is to be done now. `log` is what the story's log would be so far; it is asked for when a line is due.
+    /// Returns what is to be done now. `log` is what the scenario's log would be so far; it is asked for when a line is due.
     ///
     /// # Errors
     /// The log could not be written.
@@ -47,12 +47,12 @@ impl<'a> Prompter<'a> {
         if let Some(since) = self.stands.take() {
             (self.behind, self.waited) = (self.behind + (now - since), self.waited + (now - since));
         }
-        let next = self.story.script.actions.get(self.nth);
-        let due = next.map_or(self.story.ending.at(), |action| action.at);
+        let next = self.scenario.script.actions.get(self.nth);
+        let due = next.map_or(self.scenario.ending.at(), |action| action.at);
         if now - self.began - self.behind < due {
             return Ok(Cue::Wait);
         }
-        if self.waited < LATE && !self.story.is_ready_for(self.nth, &log()?) {
+        if self.waited < LATE && !self.scenario.is_ready_for(self.nth, &log()?) {
             self.stands = Some(now);
             return Ok(Cue::Wait);
         }
@@ -66,18 +66,18 @@ impl<'a> Prompter<'a> {
 mod tests {
 
     use super::*;
-    use crate::story::Ending;
+    use crate::scenario::Ending;
 
     /// A host is fenced, and ten seconds later another one loses its power.
-    fn story() -> Story {
+    fn scenario() -> Scenario {
         let place = std::env::current_dir()
             .expect("tests run in their package")
             .join("scenarios/fencing/power-cut-needs-no-order");
         let expect = "   1.000  > host host2 power-cut\n   3.000  #9  fence host2 decided, token #9\n\
                       \u{20} 11.000  > host host3 power-cut\n";
         let script = "1s host host2 power-cut\n11s host host3 power-cut\n".parse().unwrap();
-        let story = Story::read(&place).unwrap();
-        Story { script, ending: Ending::End(Millis(20_000)), expect: Some(expect.into()), ..story }
+        let scenario = Scenario::read(&place).unwrap();
+        Scenario { script, ending: Ending::End(Millis(20_000)), expect: Some(expect.into()), ..scenario }
     }
 
     fn cue<'a>(prompter: &mut Prompter<'a>, now: u64, log: &str) -> Cue<'a> {
@@ -86,9 +86,9 @@ mod tests {
 
     #[test]
     fn the_clock_of_a_script_stands_still_while_something_is_late() {
-        let story = story();
-        let [first, second] = [0, 1].map(|nth| Cue::Act(&story.script.actions[nth].fault));
-        let mut prompter = Prompter::begin(&story, Millis(5000));
+        let scenario = scenario();
+        let [first, second] = [0, 1].map(|nth| Cue::Act(&scenario.script.actions[nth].fault));
+        let mut prompter = Prompter::begin(&scenario, Millis(5000));
         let cut = "   1.000  > host host2 power-cut\n";
         let fenced = format!("{cut}  14.000  #9  fence host2 decided, token #9\n");
         let told = [
@@ -108,11 +108,11 @@ mod tests {
 
     #[test]
     fn what_never_comes_is_not_waited_for_for_ever() {
-        let story = story();
-        let mut prompter = Prompter::begin(&story, Millis::ZERO);
-        assert_eq!(cue(&mut prompter, 1000, ""), Cue::Act(&story.script.actions[0].fault));
+        let scenario = scenario();
+        let mut prompter = Prompter::begin(&scenario, Millis::ZERO);
+        assert_eq!(cue(&mut prompter, 1000, ""), Cue::Act(&scenario.script.actions[0].fault));
         assert_eq!(cue(&mut prompter, 11_000, ""), Cue::Wait);
         assert_eq!(cue(&mut prompter, 30_999, ""), Cue::Wait);
-        assert_eq!(cue(&mut prompter, 31_000, ""), Cue::Act(&story.script.actions[1].fault));
+        assert_eq!(cue(&mut prompter, 31_000, ""), Cue::Act(&scenario.script.actions[1].fault));
     }
 }

@@ -1,15 +1,18 @@
-//! Chance that one seed decides. Each purpose has a stream of its own, so that a draw more in one does not change another.
+//! Seeded RNG. Each purpose has its own stream, so that an extra draw in one does not change another.
 
 use quorumfence_machine::Millis;
 
+#[doc(hidden)]
+pub use self::Rng as Chance;
+
 /// A stream of random numbers (SplitMix64).
 #[derive(Debug, Clone)]
-pub struct Chance(u64);
+pub struct Rng(u64);
 
 /// SplitMix64's step.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-impl Chance {
+impl Rng {
     /// Opens the stream of a seed for one purpose.
     pub fn new(seed: u64, purpose: &str) -> Self {
         let fold = |state: u64, byte: u8| mix(state ^ u64::from(byte)).wrapping_add(STEP);
@@ -65,8 +68,8 @@ mod tests {
     #[test]
     fn a_seed_and_a_purpose_are_one_stream() {
         let draws = |seed, purpose| -> Vec<u64> {
-            let mut chance = Chance::new(seed, purpose);
-            (0..8).map(|_| chance.draw()).collect()
+            let mut rng = Rng::new(seed, purpose);
+            (0..8).map(|_| rng.draw()).collect()
         };
         assert_eq!(draws(1, "network"), draws(1, "network"));
         assert_ne!(draws(1, "network"), draws(2, "network"));
@@ -75,11 +78,11 @@ mod tests {
 
     #[test]
     fn draws_keep_to_their_bounds_and_reach_them() {
-        let mut chance = Chance::new(1, "bounds");
-        let drawn: std::collections::BTreeSet<u64> = (0..200).map(|_| chance.between(3, 6)).collect();
+        let mut rng = Rng::new(1, "bounds");
+        let drawn: std::collections::BTreeSet<u64> = (0..200).map(|_| rng.between(3, 6)).collect();
         assert_eq!(drawn, (3..=6).collect());
-        let often = (0..1000).filter(|_| chance.percent(25)).count();
+        let often = (0..1000).filter(|_| rng.percent(25)).count();
         assert!((180..320).contains(&often), "{often} of 1000");
-        assert_eq!(chance.pick::<u8>(&[]), None);
+        assert_eq!(rng.pick::<u8>(&[]), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Whether a log tells what another one tells, in the same order: for worlds in which times and leaders are real.
+//! Order comparison of logs, for worlds in which times and leaders are real.
 //!
 //! Compared is what happens to each host, each instance and the cluster, one after the other. What a world in real time
 //! decides by chance has no place in it: times, log indexes, who leads, which two of three votes came first, how often
@@ -200,7 +200,7 @@ const NAMED: [(&str, &str); 3] =
 const OFF_TAKEN: &str = " takes an off order";
 
 /// What is told many times, by whoever is first, or by one world only.
-const CHANCE: [&str; 16] = [
+const RNG: [&str; 16] = [
     // A BMC may be read just before the wait for a silent host ends, or just after.
     " reads off, so ",
     // Of two hosts between which an instance moved, either may list first.
@@ -221,9 +221,9 @@ const CHANCE: [&str; 16] = [
     "nobody leads, and nobody answers",
 ];
 
-/// Returns a line without what chance decides; `None` when nothing is left.
+/// Returns a line without what the RNG decides; `None` when nothing is left.
 fn plain(told: &str) -> Option<String> {
-    if CHANCE.iter().any(|part| told.contains(part)) {
+    if RNG.iter().any(|part| told.contains(part)) {
         return None;
     }
     // Only the simulation adds a host's condition to an explanation.
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_chance_decides_is_not_compared() {
+    fn what_rng_decides_is_not_compared() {
         let attempt = "   7.324  #43  controller-1 may fence host2, token #42, level 1, attempt 1\n";
         let again = format!("{attempt}   7.400  #99  controller-2 may fence host2, token #42, level 1, attempt 2\n");
         assert_eq!(with(&[]), None);

@@ -1,4 +1,4 @@
-//! Hands: what somebody with a shell on the hosts does to instances.
+//! Operator actions: what somebody with a shell on the hosts does to instances.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use quorumfence_machine::{
 
 use super::Sim;
 use super::environment::{WALL, clock_offset};
-use crate::fault::{GuestStep, Hands};
+use crate::fault::{GuestStep, OperatorAction};
 use crate::swarm::Guests;
 
 /// To copy an instance's memory takes at least this long.
@@ -23,18 +23,22 @@ pub(in crate::world) const MOVE_MAX: Millis = Millis(10_000);
 pub(super) type Moves = BTreeMap<InstanceId, (Millis, LogIndex)>;
 
 impl Sim {
-    pub(super) fn lay_hands_on(&mut self, name: &str, hands: &Hands) {
+    pub(super) fn lay_hands_on(&mut self, name: &str, operator_action: &OperatorAction) {
         let Some(domain) = self.domains.get(name).cloned() else { return };
-        match hands {
-            Hands::Move(to) => {
+        match operator_action {
+            OperatorAction::Move(to) => {
                 let known = self.newest().map_or(LogIndex::default(), |(_, applied)| applied);
                 self.laboratory().begin_move(domain.instance, to);
                 self.moves.insert(domain.instance, (self.laboratory().now(), known));
             }
-            Hands::Defined(step) => self.take_step(domain.instance, *step),
-            Hands::Start(host) if self.guests != Guests::Transient => self.laboratory().start_by_hand(host, domain),
-            Hands::End if self.nova.is_some() => self.crash_guest(domain.instance),
-            Hands::End | Hands::Start(_) | Hands::Migrate(_) => lay_hands(self.laboratory(), &domain, hands),
+            OperatorAction::Defined(step) => self.take_step(domain.instance, *step),
+            OperatorAction::Start(host) if self.guests != Guests::Transient => {
+                self.laboratory().start_by_hand(host, domain)
+            }
+            OperatorAction::End if self.nova.is_some() => self.crash_guest(domain.instance),
+            OperatorAction::End | OperatorAction::Start(_) | OperatorAction::Migrate(_) => {
+                act_as_operator(self.laboratory(), &domain, operator_action)
+            }
         }
     }
 
@@ -85,7 +89,7 @@ impl Sim {
 
     /// Returns the running controller that has applied most, and how far it is.
     fn newest(&self) -> Option<(ControllerId, LogIndex)> {
-        let applied = |id| Some((id, *self.ether.station(id)?.replica.applied().borrow()));
+        let applied = |id| Some((id, *self.network.station(id)?.replica.applied().borrow()));
         self.ids().into_iter().filter_map(applied).max_by_key(|(_, applied)| *applied)
     }
 
@@ -115,16 +119,18 @@ pub(in crate::world) fn homes(laboratory: &Laboratory, domains: &BTreeMap<String
 }
 
 /// Does what somebody does who asks nobody.
-pub(in crate::world) fn lay_hands(laboratory: &Laboratory, domain: &Domain, hands: &Hands) {
+pub(in crate::world) fn act_as_operator(laboratory: &Laboratory, domain: &Domain, operator_action: &OperatorAction) {
     let instance = domain.instance;
-    match hands {
-        Hands::Start(host) => laboratory.seed_instance(host, domain.clone()),
-        Hands::Migrate(host) => {
+    match operator_action {
+        OperatorAction::Start(host) => laboratory.seed_instance(host, domain.clone()),
+        OperatorAction::Migrate(host) => {
             laboratory.begin_move(instance, host);
             laboratory.finish_move(instance);
         }
-        Hands::Move(host) => laboratory.begin_move(instance, host),
-        Hands::Defined(_) => unreachable!("the simulation takes these steps itself, and other worlds refuse them"),
-        Hands::End => laboratory.end_instance(instance),
+        OperatorAction::Move(host) => laboratory.begin_move(instance, host),
+        OperatorAction::Defined(_) => {
+            unreachable!("the simulation takes these steps itself, and other worlds refuse them")
+        }
+        OperatorAction::End => laboratory.end_instance(instance),
     }
 }
