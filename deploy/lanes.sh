@@ -5,7 +5,8 @@
 # that a real timeout does not fire (an election's, a BMC's), or draws fresh seeds. CONTRIBUTING.md says when to run which.
 
 unoptimised_lanes="consensus fencing cli web hosts storage openstack processes security soak"
-lanes="$unoptimised_lanes upgrade install package deploy"
+optimised_lanes="upgrade package deploy"
+lanes="$unoptimised_lanes $optimised_lanes install"
 
 # Prints a filter for the tests of a binary whose names begin with one of the words.
 tests_of() {

@@ -62,7 +62,8 @@ step() {
 }
 
 nextest() {
-    ./deploy/cargo.sh nextest run --locked --workspace --profile gate --test-threads $(($(nproc) + 1)) --filterset "$1"
+    ./deploy/cargo.sh nextest run --locked --workspace --profile gate --run-ignored all \
+        --test-threads $(($(nproc) + 1)) --filterset "$1"
 }
 
 # Runs the tests of those of these lanes that were chosen, in one run, so that tests which mostly wait go on beside the others.
@@ -143,6 +144,7 @@ if runs gate; then
     step format cargo fmt --all --check
     step "script linters" ./deploy/lint.sh
     step clippy ./deploy/cargo.sh clippy --locked --workspace --all-targets -- -D warnings
+    step "lanes" ./deploy/check-lanes.sh
 fi
 # shellcheck disable=SC2086
 run_lanes gate $unoptimised_lanes
@@ -169,7 +171,8 @@ fi
 if runs package deploy; then
     step "packaging tools" ./deploy/packages.sh package
 fi
-run_lanes upgrade package deploy
+# shellcheck disable=SC2086
+run_lanes $optimised_lanes
 
 if [ -n "$failed" ]; then
     echo "test: FAILED: ${failed#, }" >&2

@@ -49,6 +49,7 @@ fn wait_for_runs(log: &Path, count: usize) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_that_runs_on_two_hosts_is_detected_by_its_log_and_one_that_moved_is_not() {
     let directory = tempfile::tempdir().unwrap();
     let options = Options { hosts: 2, bmc_user: "admin".into(), bmc_password: Secret::new("s3cret") };
@@ -81,6 +82,7 @@ fn a_guest_that_runs_on_two_hosts_is_detected_by_its_log_and_one_that_moved_is_n
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_power_cut_and_a_partition_break_no_promise() {
     let script: Script = "1s host host1 power-cut\n2s controller leader kill\n15s host host1 power-on\n\
                           15s controller all start\n35s isolate host host2\n"
@@ -125,6 +127,7 @@ fn a_score_of_scenarios_can_be_played_on_hosts() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_scenario_is_told_by_hosts_in_its_order() {
     let scenario = Scenario::read(&scenarios().join("fencing/cut-off-host-is-powered-off-first")).unwrap();
     let Staged { ended, log, disorder } = tell(&scenario, None).unwrap_or_else(|error| panic!("{error:#}"));

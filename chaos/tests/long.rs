@@ -11,6 +11,7 @@ use serde_json::Value;
 const SECONDS: u64 = 600;
 
 #[test]
+#[ignore = "needs root, FUSE and nft"]
 fn ten_minutes_of_processes_under_a_fresh_seed_keep_every_promise() {
     let seed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().to_string();
     let place = tempfile::tempdir().unwrap();

@@ -65,6 +65,7 @@ fn every_bug_stands_in_the_table_and_nothing_else_does() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn all_bugs_apply_together_to_this_tree() {
     let source = std::env::current_dir().expect("tests run in their package").join("..");
     let copy = std::env::temp_dir().join(format!("quorumfence-mutants-{}", std::process::id()));

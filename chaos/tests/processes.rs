@@ -176,6 +176,7 @@ fn never_done(script: &str, report: &Value) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs root, FUSE and nft"]
 fn every_promise_holds_while_processes_suffer_every_kind_of_fault() {
     let history = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     let (code, report) = play(EVERYTHING, "25", &["--history", history.to_str().unwrap()]);
@@ -189,6 +190,7 @@ fn every_promise_holds_while_processes_suffer_every_kind_of_fault() {
 }
 
 #[test]
+#[ignore = "needs root, FUSE and nft"]
 fn the_other_faults_and_every_stall_point_keep_every_promise() {
     // The power cut of all takes the stalls off their disks, whether or not a snapshot, a fence and a start came before it.
     let (before, after) = EVERYTHING_ELSE.split_at(EVERYTHING_ELSE.find("19s controller all start").unwrap());
@@ -211,6 +213,7 @@ fn the_other_faults_and_every_stall_point_keep_every_promise() {
 }
 
 #[test]
+#[ignore = "needs root, FUSE and nft"]
 fn a_bmc_that_says_off_of_a_running_host_is_detected() {
     let script = "0s operator confirm-dead host1\n1s isolate host host2\n";
     let (code, report) = play(script, "20", &["--lie", "host2"]);
@@ -222,6 +225,7 @@ fn a_bmc_that_says_off_of_a_running_host_is_detected() {
 }
 
 #[test]
+#[ignore = "needs root, FUSE and nft"]
 fn an_agent_that_crashes_once_is_detected_although_it_is_started_again() {
     let place = tempfile::tempdir().unwrap();
     let program = place.path().join("crashing");
@@ -279,6 +283,7 @@ fn most_scenarios_can_be_played_against_processes() {
 
 /// All at once: they mostly wait.
 #[test]
+#[ignore = "needs root, FUSE and nft"]
 fn short_scenarios_are_told_by_processes_in_their_order() {
     let place = tempfile::tempdir().unwrap();
     let tell = |name| {

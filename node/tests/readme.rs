@@ -19,6 +19,7 @@ use quorumfence_drivers::hypervisor::definition::{self, Tag};
 use rehearsal::Rehearsal;
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn every_command_of_the_readme_succeeds_in_its_order() {
     let commands = page::commands(PAGES, &verbs());
     assert_eq!(without_a_way(&commands), Vec::<&String>::new(), "add them to WAYS in node/tests/readme/rehearsal.rs");

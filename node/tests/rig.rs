@@ -71,6 +71,7 @@ fn processes_naming(text: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_power_off_at_the_bmc_kills_everything_on_the_host_and_its_guest_starts_elsewhere() {
     let directory = tempfile::tempdir().unwrap();
     let rig = rig(&directory, 2);
@@ -127,6 +128,7 @@ fn a_power_off_at_the_bmc_kills_everything_on_the_host_and_its_guest_starts_else
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn the_judge_sees_an_instance_that_runs_on_two_hosts() {
     let directory = tempfile::tempdir().unwrap();
     let rig = rig(&directory, 2);
@@ -143,6 +145,7 @@ fn the_judge_sees_an_instance_that_runs_on_two_hosts() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn an_isolated_host_runs_on_and_its_bmc_stays_reachable() {
     let directory = tempfile::tempdir().unwrap();
     let rig = rig(&directory, 1);
@@ -173,6 +176,7 @@ fn an_isolated_host_runs_on_and_its_bmc_stays_reachable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, libvirt and QEMU"]
 async fn libvirt_with_qemu_passes_the_conformance_suite() {
     let directory = tempfile::tempdir().unwrap();
     let rig = rig(&directory, 1);
@@ -209,6 +213,7 @@ async fn lists(hypervisor: &Libvirt, states: &[InstanceState]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, libvirt and QEMU"]
 async fn what_a_live_migration_took_away_is_told_from_what_was_shut_down() {
     let directory = tempfile::tempdir().unwrap();
     let rig = rig(&directory, 2);
@@ -249,6 +254,7 @@ async fn what_a_live_migration_took_away_is_told_from_what_was_shut_down() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_dropped_rig_leaves_nothing_but_its_files() {
     let directory = tempfile::tempdir().unwrap();
     let rig = rig(&directory, 1);
@@ -262,6 +268,7 @@ fn a_dropped_rig_leaves_nothing_but_its_files() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_killed_process_is_cleaned_up_after_by_its_supervisor() {
     let directory = tempfile::tempdir().unwrap();
     let mut child = killed_with_a_rig(&directory);
@@ -272,6 +279,7 @@ fn a_killed_process_is_cleaned_up_after_by_its_supervisor() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn what_a_killed_supervisor_left_is_cleaned_up_by_the_next_rig() {
     let directory = tempfile::tempdir().unwrap();
     let mut child = killed_with_a_rig(&directory);
@@ -291,6 +299,7 @@ fn what_a_killed_supervisor_left_is_cleaned_up_by_the_next_rig() {
 
 /// Not a test of its own: what the tests above kill.
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_process_with_a_rig_waits_to_be_killed() {
     let Ok(directory) = std::env::var(KILL_ME) else { return };
     let options = Options { hosts: 1, bmc_user: "admin".into(), bmc_password: Secret::new("s3cret") };
@@ -305,7 +314,7 @@ const KILL_ME: &str = "QUORUMFENCE_TEST_RIG";
 
 fn killed_with_a_rig(directory: &tempfile::TempDir) -> std::process::Child {
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "a_process_with_a_rig_waits_to_be_killed"])
+        .args(["--ignored", "--exact", "a_process_with_a_rig_waits_to_be_killed"])
         .env(KILL_ME, directory.path())
         .spawn()
         .unwrap();
@@ -331,6 +340,7 @@ fn pid_of(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_power_cut_sends_no_farewell_to_open_connections() {
     let directory = tempfile::tempdir().unwrap();
     let rig = rig(&directory, 1);

@@ -37,6 +37,7 @@ async fn ipmitool(bench: &BmcBench, arguments: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmitool"]
 async fn it_reads_and_switches_the_power_in_both_suites() {
     for (suite, flags) in [(3, "-L OPERATOR -C 3"), (17, "-L OPERATOR -C 17")] {
         let bench = BmcBench::start(suite).await;
@@ -57,6 +58,7 @@ async fn it_reads_and_switches_the_power_in_both_suites() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmitool"]
 async fn it_finds_the_strong_suite_by_itself() {
     let bench = BmcBench::start_as(17, None, Level::Administrator).await;
     let output = run(&bench, PASSWORD, "-vv chassis power status").await;
@@ -66,6 +68,7 @@ async fn it_finds_the_strong_suite_by_itself() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmitool"]
 async fn it_reads_device_and_guid() {
     let bench = BmcBench::start(17).await;
     let described = ipmitool(&bench, "-L OPERATOR -C 17 mc info").await;
@@ -76,6 +79,7 @@ async fn it_reads_device_and_guid() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmitool"]
 async fn it_is_refused_where_the_driver_is() {
     let bench = BmcBench::start(17).await;
     let status = "-L OPERATOR -C 17 chassis power status";
@@ -95,6 +99,7 @@ async fn it_is_refused_where_the_driver_is() {
 
 /// The ping of the Alerting Standards Forum, as discovery tools send it.
 #[tokio::test]
+#[ignore = "needs ipmitool"]
 async fn a_ping_is_answered_unless_it_is_silent() {
     let bench = BmcBench::start(3).await;
     let ping = [0x06, 0x00, 0xff, 0x06, 0x00, 0x00, 0x11, 0xbe, 0x80, 0x2a, 0x00, 0x00];

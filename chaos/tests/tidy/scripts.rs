@@ -25,6 +25,7 @@ fn lint(name: &str, text: &str) -> Option<String> {
 }
 
 #[test]
+#[ignore = "needs the script linters"]
 fn new_scripts_are_linted_and_those_of_the_release_are_not() {
     let found = |linter: &str| Some(format!("lint: findings of: {linter}"));
     let (unquoted, untyped) = ("#!/bin/sh\nrm $1\n", "def double(number):\n    return 2 * number\n");

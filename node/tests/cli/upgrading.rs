@@ -136,6 +136,7 @@ fn host(lab: &mut Lab, known: &str, host: &str, machine: &str) -> (Bmc, u32) {
 }
 
 #[test]
+#[ignore = "needs the programs of earlier releases"]
 fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     let mut lab = Lab::empty();
     let known = lab.found();
@@ -196,6 +197,7 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
 }
 
 #[test]
+#[ignore = "needs the programs of earlier releases"]
 fn an_older_release_does_not_come_back_behind_an_upgrade() {
     let (mut lab, known) = Lab::with_one_controller();
     assert_eq!(lab.items(&["status"])[0]["clusterVersion"], json!(5), "a cluster begins with what its founder speaks");

@@ -5,6 +5,7 @@ use serde_json::json;
 use crate::site::{NAMESPACE, Site, guest, has, until};
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_is_protected_or_named_however_it_was_tagged() {
     let site = Site::armed();
     let tagged = |name, tag| site.start(1, name, &guest(name, "").replace("enabled='true'", tag));
@@ -27,6 +28,7 @@ fn a_guest_is_protected_or_named_however_it_was_tagged() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_thousand_guests_and_a_megabyte_are_protected_and_what_is_past_that_is_named() {
     let site = Site::armed();
     let padded = |name: &str, bytes| {
@@ -53,6 +55,7 @@ fn a_thousand_guests_and_a_megabyte_are_protected_and_what_is_past_that_is_named
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_is_set_stopped_started_exported_and_forgotten_by_name() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", "<graphics type='vnc' passwd='s3cret'><listen type='none'/></graphics>"));

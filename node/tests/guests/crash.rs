@@ -47,6 +47,7 @@ fn inside(site: &Site, name: &str, script: &str) {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_killed_guest_is_restarted_then_moved_then_parked_and_a_destroyed_one_stays_down() {
     let site = Site::armed();
     for name in ["web", "ended"] {
@@ -69,6 +70,7 @@ fn a_killed_guest_is_restarted_then_moved_then_parked_and_a_destroyed_one_stays_
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_transient_guest_is_restarted_and_one_that_an_io_error_paused_is_only_shown() {
     let site = Site::armed();
     std::fs::write(site.shared("web.xml"), guest("web", "")).unwrap();
@@ -86,6 +88,7 @@ fn a_transient_guest_is_restarted_and_one_that_an_io_error_paused_is_only_shown(
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_is_restarted_after_a_panic_and_after_its_watchdog_fires() {
     let site = Site::armed();
     let panic = "insmod /modules/pvpanic.ko; insmod /modules/pvpanic-mmio.ko; echo c >/proc/sysrq-trigger";
@@ -105,6 +108,7 @@ fn a_guest_is_restarted_after_a_panic_and_after_its_watchdog_fires() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn only_a_guest_that_is_silent_and_does_no_io_is_reset() {
     let site = Site::armed();
     site.configure_agent(1, "instance_check_interval = 1");

@@ -65,6 +65,7 @@ fn has_the_data(site: &Site, host: u8) {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_on_shared_storage_moves_there_and_back_with_its_tpm_and_uefi_variables() {
     let site = connected(Site::armed());
     let (image, variables) = (site.shared("web.qcow2"), "/var/lib/libvirt/qemu/nvram/web_VARS.fd");
@@ -103,6 +104,7 @@ fn a_guest_on_shared_storage_moves_there_and_back_with_its_tpm_and_uefi_variable
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_local_disk_is_copied_but_never_over_a_file_and_the_old_definition_does_not_autostart() {
     let site = connected(Site::observing());
     let shared = site.shared("data.qcow2");
@@ -126,6 +128,7 @@ fn a_local_disk_is_copied_but_never_over_a_file_and_the_old_definition_does_not_
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_runs_on_at_its_source_after_a_failure_and_after_a_timeout() {
     let site = connected(Site::armed());
     start_local(&site, "");
@@ -150,6 +153,7 @@ fn a_guest_runs_on_at_its_source_after_a_failure_and_after_a_timeout() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_migration_holds_no_other_request_back_and_outlives_the_command_and_the_agent() {
     let site = connected(Site::armed());
     start_local(&site, "");

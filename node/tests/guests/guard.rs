@@ -3,6 +3,7 @@
 use crate::site::{LIBVIRT_GUESTS, PROGRAM, Site, guest, has, until};
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn an_old_definition_and_its_saved_image_are_kept_and_do_not_start() {
     let mut site = Site::armed();
     site.start(1, "web", &guest("web", ""));
@@ -38,6 +39,7 @@ fn an_old_definition_and_its_saved_image_are_kept_and_do_not_start() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_live_migration_passes_and_its_source_stays_closed_also_without_an_agent() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
@@ -63,6 +65,7 @@ fn a_live_migration_passes_and_its_source_stays_closed_also_without_an_agent() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_broken_guard_kills_no_guest_and_holds_back_only_tagged_ones() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
@@ -75,6 +78,7 @@ fn a_broken_guard_kills_no_guest_and_holds_back_only_tagged_ones() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn without_the_guard_a_copy_whose_start_hung_is_stopped_before_its_host_is_admitted() {
     let site = Site::armed();
     let file = "/var/lib/libvirt/firmware-file";
@@ -100,6 +104,7 @@ fn without_the_guard_a_copy_whose_start_hung_is_stopped_before_its_host_is_admit
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn guests_come_back_after_a_reboot_before_and_after_the_first_arm() {
     let site = Site::observing();
     let reboot = || {

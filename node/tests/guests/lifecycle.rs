@@ -5,6 +5,7 @@ use quorumfence_machine::Power;
 use crate::site::{Site, guest, has, until};
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_living_host_is_fenced_only_by_force_and_rejoins_after_power_on() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
@@ -22,6 +23,7 @@ fn a_living_host_is_fenced_only_by_force_and_rejoins_after_power_on() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_host_that_reboots_after_its_agent_was_stopped_gets_its_guest_back_without_a_fence() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));

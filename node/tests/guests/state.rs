@@ -10,6 +10,7 @@ fn mark_tpm(name: &str) -> String {
 const READ_MARK: &str = "cat /var/lib/libvirt/swtpm/*/tpm2/mark";
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_with_local_state_waits_for_its_host_and_keeps_all_of_it_through_a_refused_start() {
     let site = Site::armed();
     let image = "/var/lib/libvirt/vault.qcow2";
@@ -36,6 +37,7 @@ fn a_guest_with_local_state_waits_for_its_host_and_keeps_all_of_it_through_a_ref
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_of_virt_install_moves_once_its_owner_accepts_the_loss_and_is_persistent_there() {
     let site = Site::armed();
     let image = site.shared("desk.qcow2");
@@ -64,6 +66,7 @@ fn a_guest_of_virt_install_moves_once_its_owner_accepts_the_loss_and_is_persiste
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_is_recovered_on_the_overlay_of_a_snapshot_from_two_seconds_before() {
     let site = Site::armed();
     let image = site.shared("db.qcow2");

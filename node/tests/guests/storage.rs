@@ -7,6 +7,7 @@ use quorumfence_chaos::world::processes::disk::{Disk, Trouble};
 use crate::site::{Site, guest, until};
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_host_that_writes_is_not_fenced_and_a_hung_mount_blocks_no_agent() {
     // Hosts see the mounts that exist when they boot.
     let [folder, mounted] = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -37,6 +38,7 @@ fn a_host_that_writes_is_not_fenced_and_a_hung_mount_blocks_no_agent() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_directory_or_a_process_list_that_is_wrong_is_named_by_doctor() {
     let site = Site::observing();
     let [missing, full, fixed, list] = ["missing", "full", "fixed", "process_list.yaml"].map(|name| site.shared(name));

@@ -3,6 +3,7 @@
 use crate::site::{Site, disk, guest, has};
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn targets_are_checked_beforehand_and_a_namesake_disk_is_never_used() {
     let site = Site::armed();
     for host in 1..=3 {
@@ -42,6 +43,7 @@ fn targets_are_checked_beforehand_and_a_namesake_disk_is_never_used() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_host_whose_libvirtd_is_down_is_shown_and_is_no_target() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
@@ -54,6 +56,7 @@ fn a_host_whose_libvirtd_is_down_is_shown_and_is_no_target() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_refusal_has_libvirt_s_reason_leaves_nothing_behind_and_the_next_host_is_tried() {
     let site = Site::armed();
     site.set("max_restart_attempts", "1");

@@ -41,6 +41,7 @@ fn upgrade(site: &mut Site, installed: &Path) {
 }
 
 #[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_that_the_release_recovered_runs_on_through_the_upgrade_and_is_recovered_again() {
     let released = std::env::var("QUORUMFENCE_TEST_RELEASE_0_1_0").unwrap();
     let directory = tempfile::tempdir().unwrap();

@@ -74,6 +74,7 @@ impl ClientFixture {
 }
 
 #[test]
+#[ignore = "needs OpenStack's clients"]
 fn every_command_of_the_openstack_command_line_is_answered() {
     let mut fixture = ClientFixture::open();
     fixture.lose_first();
@@ -119,6 +120,7 @@ fn every_command_of_the_openstack_command_line_is_answered() {
 }
 
 #[test]
+#[ignore = "needs OpenStack's clients"]
 fn openstacksdk_finds_everything_that_its_proxy_asks_for() {
     let mut fixture = ClientFixture::open();
     fixture.lose_first();
@@ -127,6 +129,7 @@ fn openstacksdk_finds_everything_that_its_proxy_asks_for() {
 
 /// Every response to a generated request matches the OpenAPI document, and none is a server error.
 #[test]
+#[ignore = "needs OpenStack's clients"]
 fn nothing_that_is_asked_breaks_the_api_or_its_document() {
     const CHECKS: &str =
         "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
@@ -177,6 +180,7 @@ fn nothing_that_is_asked_breaks_the_api_or_its_document() {
 }
 
 #[test]
+#[ignore = "needs OpenStack's clients"]
 fn what_the_three_monitors_of_masakari_send_is_taken() {
     let mut fixture = ClientFixture::open();
     let segment = fixture.api.segment("rack-7");

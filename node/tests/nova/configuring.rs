@@ -106,6 +106,7 @@ fn by_us(file: PathBuf) -> Value {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn what_openstacksdk_reads_is_read_alike() {
     for files in cases() {
         let directory = tempfile::tempdir().unwrap();
@@ -118,6 +119,7 @@ fn what_openstacksdk_reads_is_read_alike() {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn only_the_file_with_the_password_must_be_private() {
     let directory = tempfile::tempdir().unwrap();
     let write = |name: &str, auth: &str, mode| {

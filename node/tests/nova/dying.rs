@@ -1,7 +1,7 @@
 //! Controller crashes at each step of an evacuation: no server is evacuated twice.
 //!
 //! A call that never reached Nova is made again when it cannot arrive any more, which is after five minutes. To see that too:
-//! `QUORUMFENCE_LATE_CALLS=1 ./deploy/cargo.sh test --workspace --test nova dying`.
+//! `QUORUMFENCE_LATE_CALLS=1 ./deploy/cargo.sh test --workspace --test nova dying -- --ignored`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,6 +27,7 @@ fn running(site: &Site) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn a_controller_that_dies_at_every_step_asks_for_each_server_once_in_all_its_lives() {
     let mut site = Site::with_hosts("nova-shared-disks", "password", &["cmp-1", "cmp-2", "cmp-3", "cmp-4", "cmp-5"]);
     // Members of a group are moved one after the other, so each death is of one step.

@@ -41,6 +41,7 @@ fn script(lab: &Lab, name: &str, arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn administrators_of_the_cloud_are_let_in_by_its_keystone_and_others_are_not() {
     let mut lab = Lab::empty();
     lab.found();

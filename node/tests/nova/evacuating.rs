@@ -44,6 +44,7 @@ fn in_state<'a>(guests: &'a Guests, state: &str) -> BTreeSet<&'a str> {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
     let mut site = Site::open("nova-shared-disks", "credential");
     let (web, batch, other) =
@@ -81,6 +82,7 @@ fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn what_nova_finds_no_host_for_is_moved_when_there_is_one() {
     let mut site = Site::open("nova-shared-disks", "password");
     let apart = HOSTS.map(|host| site.cloud.boot_apart(host, "member", "apart"));
@@ -102,6 +104,7 @@ fn what_nova_finds_no_host_for_is_moved_when_there_is_one() {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn two_hosts_fail_while_nova_fails_hangs_and_loses_answers_and_no_call_is_repeated() {
     let mut site = Site::with_hosts("nova-shared-disks", "password", &["cmp-1", "cmp-2", "cmp-3", "cmp-4", "cmp-5"]);
     let servers = BTreeSet::from(["cmp-1", "cmp-2"].map(|host| site.cloud.boot_apart(host, "web", "apart")));
@@ -121,6 +124,7 @@ fn two_hosts_fail_while_nova_fails_hangs_and_loses_answers_and_no_call_is_repeat
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn what_was_made_from_an_image_stays_where_disks_are_not_shared_unless_its_owner_gives_them_up() {
     let mut site = Site::open("nova", "password");
     site.cloud.ask::<()>("unshare");
@@ -147,6 +151,7 @@ fn what_was_made_from_an_image_stays_where_disks_are_not_shared_unless_its_owner
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn a_disk_that_was_said_to_be_shared_and_is_not_is_never_begun_anew() {
     let mut site = Site::open("nova-shared-disks", "password");
     site.cloud.ask::<()>("unshare");
@@ -159,6 +164,7 @@ fn a_disk_that_was_said_to_be_shared_and_is_not_is_never_begun_anew() {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn another_leader_ends_what_a_dead_one_began_and_clients_are_told_all_of_it() {
     let mut site = Site::open("nova-shared-disks", "password");
     let [second, _] = [2, 3].map(|number| site.add_voter(number));

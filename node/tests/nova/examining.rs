@@ -15,6 +15,7 @@ fn examined(lab: &Lab, clouds: &str, cloud: &str, more: &[&str]) -> Ran {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn nova_takes_a_credential_for_controllers_on_their_paths_only() {
     let lab = Lab::empty();
     lab.found();

@@ -16,6 +16,7 @@ fn masakari(site: &Site, line: &str) -> String {
 
 /// One cloud for all of it: Nova takes longer to start than any of this does.
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn a_host_is_recovered_and_returned_on_an_installers_cloud_with_a_cell_down() {
     let variables = [("BOX_PIPELINE", "installer"), ("BOX_CELLS", "2")];
     let mut site = Site::in_cloud("nova", "credential", &LONG_NAMES, &variables);
@@ -58,6 +59,7 @@ fn a_host_is_recovered_and_returned_on_an_installers_cloud_with_a_cell_down() {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn recovery_completes_when_every_answer_of_nova_takes_15_seconds() {
     let mut site = Site::open("nova", "credential");
     site.lab.must(&words("segment recovery north --rebuild-local-disks true"));
@@ -71,6 +73,7 @@ fn recovery_completes_when_every_answer_of_nova_takes_15_seconds() {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn a_host_without_a_compute_service_and_a_wrong_password_are_refused() {
     let mut site = Site::open("nova", "password");
     let refused = site.lab.run(&words("host enrol cmp-2 --compute-name cmp-2.example.org"));

@@ -33,6 +33,7 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn after_an_import_the_clients_print_the_same_from_both() {
     let site = Site::in_cloud("nova", "credential", &["cmp-1.example.org", "cmp-2", "cmp-3"], &[]);
     for line in [

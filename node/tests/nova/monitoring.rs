@@ -18,6 +18,7 @@ fn wait_for(site: &Site, command: &str, wanted: &str) {
 
 /// Nova's own hypervisor is simulated here, so a real QEMU stands in for the server on the agent's side.
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn a_server_whose_qemu_dies_is_rebooted_once() {
     let mut site = Site::open("nova-shared-disks", "credential");
     site.lab.must(&["segment", "recovery", "north", "--restart-instances", "true"]);
@@ -47,6 +48,7 @@ fn a_server_whose_qemu_dies_is_rebooted_once() {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn a_host_that_alone_has_lost_its_storage_is_disabled_until_it_is_back() {
     let mut site = Site::open("nova-shared-disks", "credential");
     let beats = site.lab.path("beats");

@@ -19,6 +19,7 @@ fn now() -> String {
 }
 
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn a_server_that_crashes_is_rebooted_once_and_moved_when_it_does_so_again() {
     let mut site = Site::open("nova-shared-disks", "credential");
     let rules = "segment recovery north --restart-instances true --restart-metadata-key keep --max-restart-attempts 1";

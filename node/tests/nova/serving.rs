@@ -16,6 +16,7 @@ fn service(site: &Site, host: &str) -> (String, bool) {
 
 /// One cloud for all of it: Nova takes longer to start than any of this does.
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn what_is_tagged_goes_to_the_reserved_host_and_the_failed_one_returns_once_it_has_cleaned_up() {
     let mut site = Site::open("nova-shared-disks", "credential");
     let rules = "segment recovery north --method reserved_host --evacuate-all-instances false --metadata-key keep \
@@ -64,6 +65,7 @@ fn what_is_tagged_goes_to_the_reserved_host_and_the_failed_one_returns_once_it_h
 
 /// One cloud again. Its second half is two minutes of waiting, for admission and probation, so it runs beside other tests.
 #[test]
+#[ignore = "needs Nova and Keystone"]
 fn what_images_and_aggregates_ask_for_is_moved_and_the_controller_takes_its_host_back() {
     let mut site = Site::open("nova-shared-disks", "credential");
     let [plain, refusing, first] = ["plain", "refusing", "first"].map(|name| site.cloud.boot("cmp-1", name));

@@ -3,6 +3,7 @@
 use crate::site::Site;
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_fence_agent_proves_a_host_off_under_the_shipped_unit() {
     let mut site = Site::armed("test:///default", "");
     let controller = &mut site.controller;

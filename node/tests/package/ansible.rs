@@ -112,6 +112,7 @@ fn absolute(path: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn ansible_lint_finds_nothing() {
     let control = Control::new();
     must(Command::new("cp").arg("-r").arg(absolute("../deploy/ansible")).arg(control.0.path().join("source")));
@@ -124,6 +125,7 @@ fn ansible_lint_finds_nothing() {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn one_switch_deploys_a_cluster_that_recovers_a_guest_and_one_play_removes_it() {
     let (control, built) = (Control::new(), tempfile::tempdir().expect("a temporary directory"));
     let package = package(built.path());
@@ -187,6 +189,7 @@ fn released_package(place: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn an_armed_cluster_of_release_0_1_0_is_upgraded_without_a_fence_and_then_recovers_a_guest() {
     let (control, built) = (Control::new(), [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory")));
     let mut fleet = Fleet::boot(&released_package(built[0].path()));
@@ -242,6 +245,7 @@ fn an_armed_cluster_of_release_0_1_0_is_upgraded_without_a_fence_and_then_recove
 
 /// Keystone and Nova are real. Kolla's containers are not: two units have their names, and libvirt is Debian's.
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn the_kolla_example_registers_in_keystone_once() {
     let (control, built) = (Control::new(), tempfile::tempdir().expect("a temporary directory"));
     let package = package(built.path());

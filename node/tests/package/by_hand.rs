@@ -9,6 +9,7 @@ fn next(printed: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn ten_commands_take_three_hosts_from_the_package_to_a_recovered_guest() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let mut fleet = Fleet::boot(&package(built.path()));

@@ -11,6 +11,7 @@ pub(crate) fn define(machine: &Machine, name: &str) {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn the_agent_manages_guests_and_the_guard_judges_their_starts() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let mut machine = Machine::boot(&package(built.path()));

@@ -201,6 +201,7 @@ fn release_the_next(machine: &Machine) -> String {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_package_is_installed_started_upgraded_removed_and_purged() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let machine = Machine::boot(&package(built.path()));
@@ -263,6 +264,7 @@ fn a_package_is_installed_started_upgraded_removed_and_purged() {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn an_agent_is_heard_and_admitted_from_within_its_unit() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let machine = Machine::boot(&package(built.path()));
@@ -274,6 +276,7 @@ fn an_agent_is_heard_and_admitted_from_within_its_unit() {
 
 /// Follows the manual's instructions.
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_controller_runs_and_is_recovered_with_a_cluster_key_that_systemd_decrypts() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let machine = Machine::boot(&package(built.path()));
@@ -297,6 +300,7 @@ fn a_controller_runs_and_is_recovered_with_a_cluster_key_that_systemd_decrypts()
 
 /// Where it does not, deploy/package/lintian-overrides says why.
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn the_package_follows_debians_rules() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let package = package(built.path());

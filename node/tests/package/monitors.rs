@@ -16,6 +16,7 @@ fn configure(machine: &Machine, daemon: &str, line: &str) {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_failed_unit_is_restarted_a_few_times_and_a_stopped_one_is_left_alone() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let mut machine = Machine::boot(&package(built.path()));
@@ -56,6 +57,7 @@ fn a_failed_unit_is_restarted_a_few_times_and_a_stopped_one_is_left_alone() {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn kdump_messages_delay_a_power_off_until_they_end() {
     let mut site = Site::armed("test:///default", "");
     configure(&site.controller, "controller", &format!("kdump_listen = '{CONTROLLER}:7410'"));

@@ -7,6 +7,7 @@ const JOURNAL: &str = "journalctl --unit quorumfence-controller.service --output
 const PING_GROUPS: &str = "/proc/sys/net/ipv4/ping_group_range";
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_host_is_fenced_only_when_pings_are_sent_and_not_answered() {
     let mut site = Site::armed("test:///default", &format!("--ping {HOST}"));
     let pings = |host: &Machine| host.must("nstat --ignore --zeros IcmpInEchos | awk '/Echos/ { print $2 }'");
@@ -29,6 +30,7 @@ fn a_host_is_fenced_only_when_pings_are_sent_and_not_answered() {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_probe_that_fails_at_enrolment_is_refused_with_its_cause() {
     let site = Site::armed("test:///default", &format!("--ping {HOST} --health tcp://{HOST}:22"));
     site.controller.must("ip address add 2001:db8::1/64 dev lan nodad && ip route add unreachable 192.0.2.9");
@@ -47,6 +49,7 @@ fn a_probe_that_fails_at_enrolment_is_refused_with_its_cause() {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn the_controller_reads_its_boot_id_and_gets_no_privilege_but_to_ping() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let mut machine = Machine::boot(&package(built.path()));

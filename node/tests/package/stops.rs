@@ -9,6 +9,7 @@ const AGENT_RESUMED: &str = "has its agent running again";
 const HOST_STOPS: &str = "announced a shutdown or reboot";
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_restart_a_stop_and_an_upgrade_cause_no_fence_but_a_killed_agent_does() {
     let mut site = Site::armed("test:///default", "");
     site.host.must("systemctl restart quorumfence-agent.service");
@@ -36,6 +37,7 @@ fn a_restart_a_stop_and_an_upgrade_cause_no_fence_but_a_killed_agent_does() {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_reboot_causes_no_fence_and_the_guests_come_back_but_a_cut_link_does() {
     let mut site = Site::armed("qemu:///system", "");
     for guest in ["web", "idle"] {
@@ -67,6 +69,7 @@ fn a_reboot_causes_no_fence_and_the_guests_come_back_but_a_cut_link_does() {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn a_controller_on_the_same_machine_logs_the_announcement_before_it_stops() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let mut machine = Machine::boot(&package(built.path()));

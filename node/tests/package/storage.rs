@@ -54,6 +54,7 @@ fn fleet_on_ceph() -> Fleet {
 }
 
 #[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn the_packaged_agent_checks_each_kind_of_store_and_recovers_a_guest_on_ceph() {
     let mut fleet = fleet_on_ceph();
     let first = fleet.host(1);

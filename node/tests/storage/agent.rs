@@ -5,6 +5,7 @@ use crate::writer::{file_disk, raw_disk, writer};
 
 /// Every host of the rig has a secret, a pool and a network.
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn valgrind_finds_no_error_in_an_agent_that_meets_each_kind_of_libvirt_object() {
     let site = Site::armed();
     let ceph = site.ceph();
@@ -45,6 +46,7 @@ fn valgrind_finds_no_error_in_an_agent_that_meets_each_kind_of_libvirt_object() 
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_host_whose_agent_keeps_dying_is_shown_and_is_no_target() {
     let site = Site::armed();
     site.start_writer("db", &file_disk(&site.image("db")));

@@ -30,6 +30,7 @@ fn set_capabilities(ceph: &Ceph, mon: &str, osd: &str) {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_dead_hosts_lock_is_removed_after_the_proof_and_a_living_hosts_lock_stays() {
     let site = Site::armed();
     let ceph = site.ceph();
@@ -54,6 +55,7 @@ fn a_dead_hosts_lock_is_removed_after_the_proof_and_a_living_hosts_lock_stays() 
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_key_that_may_not_blocklist_is_named_and_failing_writes_are_shown() {
     let site = Site::armed();
     let ceph = site.ceph();
@@ -72,6 +74,7 @@ fn a_key_that_may_not_blocklist_is_named_and_failing_writes_are_shown() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_host_that_loses_ceph_is_reported_and_is_no_target() {
     let site = Site::armed();
     let ceph = site.ceph();
@@ -89,6 +92,7 @@ fn a_host_that_loses_ceph_is_reported_and_is_no_target() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_wrong_key_and_a_missing_library_are_named_and_no_key_is_shown() {
     let site = Site::armed();
     let ceph = site.ceph();
@@ -113,6 +117,7 @@ fn a_wrong_key_and_a_missing_library_are_named_and_no_key_is_shown() {
 
 /// Private secrets keep the agents from removing the lock. host1's cannot load Ceph's library, so only QEMU finds out.
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_start_that_fails_late_is_a_refusal_and_a_lock_that_stays_only_delays_the_guest() {
     let site = Site::armed();
     let ceph = Ceph::start(site.0.rig()).unwrap();
@@ -143,6 +148,7 @@ fn a_start_that_fails_late_is_a_refusal_and_a_lock_that_stays_only_delays_the_gu
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_disk_without_a_secret_uses_the_keyring_of_its_configuration() {
     let site = Site::armed();
     let ceph = site.ceph();

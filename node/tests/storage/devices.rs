@@ -28,6 +28,7 @@ impl Drop for LoopDevice {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn another_lun_of_the_same_name_and_a_missing_one_are_named_and_never_used() {
     let site = Site::armed();
     let path = "/dev/mapper/mpatha";
@@ -59,6 +60,7 @@ fn another_lun_of_the_same_name_and_a_missing_one_are_named_and_never_used() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn an_iscsi_disk_moves_to_a_host_that_reaches_it_and_one_that_its_host_serves_stays() {
     let site = Site::armed();
     let (_target, disk) = site.iscsi();
@@ -78,6 +80,7 @@ async fn read(path: &str) -> StoreReading {
 
 /// The machine has two paths to one LUN of `tgt`, and one to another.
 #[tokio::test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 async fn real_luns_are_told_apart_by_wwid_and_logical_volumes_by_uuid() {
     if !is_emulated() {
         let directory = tempfile::tempdir().unwrap();

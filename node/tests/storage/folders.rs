@@ -21,6 +21,7 @@ fn site_with_an_old_copy() -> Site {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_fenced_host_that_returns_without_its_mount_does_not_start_the_copy_below_it() {
     let site = site_with_an_old_copy();
     site.run("segment set demo --minimum-healthy 0");
@@ -38,6 +39,7 @@ fn a_fenced_host_that_returns_without_its_mount_does_not_start_the_copy_below_it
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_start_on_its_own_host_waits_for_the_mount_whether_or_not_that_is_shared() {
     let site = site_with_an_old_copy();
     site.sh(2, &format!("umount --lazy {IMAGES}"));
@@ -53,6 +55,7 @@ fn a_start_on_its_own_host_waits_for_the_mount_whether_or_not_that_is_shared() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_declaration_that_is_false_is_named_beforehand_and_starts_nothing() {
     let site = Site::armed();
     site.declare(IMAGES);
@@ -72,6 +75,7 @@ fn a_declaration_that_is_false_is_named_beforehand_and_starts_nothing() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_declaration_that_cannot_be_checked_keeps_working_and_a_read_only_mount_is_no_target() {
     // Hosts see the mounts that exist when they boot.
     let [folder, mounted] = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -91,6 +95,7 @@ fn a_declaration_that_cannot_be_checked_keeps_working_and_a_read_only_mount_is_n
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_new_volume_is_found_beside_a_pool_that_hangs_and_an_optional_cd_is_left_out() {
     let site = Site::armed();
     for host in 1..=3 {
@@ -118,6 +123,7 @@ fn a_new_volume_is_found_beside_a_pool_that_hangs_and_an_optional_cd_is_left_out
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_guest_waits_for_a_lock_without_holding_up_others_and_can_be_stopped_meanwhile() {
     let site = Site::armed();
     site.set("starts_per_host_max", "1");

@@ -7,6 +7,7 @@ use crate::site::{Site, until, until_within};
 use crate::writer::file_disk;
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_silent_host_is_fenced_early_only_once_its_rados_heartbeat_stops() {
     let site = Site::armed();
     let ceph = site.ceph();
@@ -28,6 +29,7 @@ fn a_silent_host_is_fenced_early_only_once_its_rados_heartbeat_stops() {
 }
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn on_cephfs_a_dead_hosts_file_does_not_cost_its_witnesses_their_storage() {
     let site = Site::armed();
     let _ceph = site.cephfs();

@@ -7,6 +7,7 @@ use crate::site::{Site, until_within};
 use crate::writer::{file_disk, sh};
 
 #[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_guest_says_that_it_waits_for_a_dead_hosts_nfs_lock_and_starts_when_that_ends() {
     if !is_emulated() {
         return emulate_this_test(&[]);

@@ -129,6 +129,6 @@ pub(crate) fn emulate(arguments: &str, qemu: &[String]) -> String {
 
 /// Runs the calling test in the emulated machine.
 pub(crate) fn emulate_this_test(qemu: &[String]) {
-    let arguments = format!("--exact {} --nocapture", std::thread::current().name().unwrap());
+    let arguments = format!("--ignored --exact {} --nocapture", std::thread::current().name().unwrap());
     has(&emulate(&arguments, qemu), " 1 passed");
 }

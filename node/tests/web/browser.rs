@@ -18,12 +18,14 @@ fn play(journey: &str, given: &Value) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_page_updates_by_itself() {
     let site = Site::start(1);
     play("update", &json!({"link": site.link(1), "program": BINARY, "context": site.lab.path("operator.toml")}));
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn an_operator_enrols_a_host_arms_and_follows_its_death_and_a_reader_looks_on() {
     let mut site = Site::start(3);
     let follower = site.leader() % 3 + 1;
@@ -52,6 +54,7 @@ impl Drop for Demo {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_demos_buttons_break_a_fleet_that_heals() {
     let mut command = Command::new(BINARY);
     let command = command.args(["demo", "--embedded", "--hold"]).stdin(Stdio::null()).stdout(Stdio::piped());

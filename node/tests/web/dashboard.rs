@@ -10,6 +10,7 @@ use crate::lab::{free_address, write};
 use crate::site::{Site, words};
 
 #[test]
+#[ignore = "needs promtool"]
 fn every_query_finds_data_in_a_real_scrape() {
     let mut site = Site::armed(3);
     let (leader, address, receiver) =

@@ -81,6 +81,7 @@ fn add_silent_hosts(site: &mut Site) {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn every_front_end_makes_and_refuses_the_same_edits() {
     let clusters = [FrontEnd::CommandLine, FrontEnd::Rest, FrontEnd::File].map(|front_end| {
         let mut site = Site::start(1);
@@ -114,6 +115,7 @@ fn a_segment_is_checked_together_with_its_new_location() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn maintenance_ends_without_a_reason_and_records_one_that_is_given() {
     let mut site = Site::start(1);
     add_silent_hosts(&mut site);

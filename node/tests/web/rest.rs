@@ -135,6 +135,7 @@ fn a_follower_sets_a_site_up_and_answers_with_the_documents_of_the_command_line(
 /// Requests with generated addresses would make the controller connect to them, so those operations only get the
 /// requests of the other tests.
 #[test]
+#[ignore = "needs schemathesis"]
 fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
     let site = Site::armed(1);
     let api = site.api(1, "operator");

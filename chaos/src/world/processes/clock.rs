@@ -125,6 +125,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs python3"]
     fn a_machine_has_its_own_clocks_and_what_it_says_is_understood() {
         const SECOND: i64 = 1_000_000_000;
         let place = tempfile::tempdir().unwrap();

@@ -53,6 +53,7 @@ mod tests {
     use crate::world::processes::switch::{Device, Switch};
 
     #[test]
+    #[ignore = "needs root and nft"]
     fn a_closed_firewall_refuses_callers_on_both_sides_until_it_opens() {
         let switch = Switch::new(1).unwrap();
         let [inside, outside] = [1, 2].map(|number| {

@@ -48,6 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn a_process_is_told_the_time_since_its_own_boot() {
         let booted = Booted::now();
         let booted = Booted { boottime: booted.boottime - 7, ..booted };

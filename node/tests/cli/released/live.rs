@@ -16,21 +16,25 @@ fn released(release: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs the programs of earlier releases"]
 fn release_0_1_0_matches_its_recorded_files() {
     check_recording("0.1.0");
 }
 
 #[test]
+#[ignore = "needs the programs of earlier releases"]
 fn release_0_2_0_matches_its_recorded_files() {
     check_recording("0.2.0");
 }
 
 #[test]
+#[ignore = "needs the programs of earlier releases"]
 fn controllers_of_0_1_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
     rolling_upgrade("0.1.0");
 }
 
 #[test]
+#[ignore = "needs the programs of earlier releases"]
 fn controllers_of_0_2_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
     rolling_upgrade("0.2.0");
 }

@@ -76,6 +76,7 @@ fn is_mounted(at: &Path) -> bool {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn what_was_synced_survives_a_power_cut_and_nothing_else_does() {
     let bench = bench();
     bench.append_synced("log", "synced ");
@@ -90,6 +91,7 @@ fn what_was_synced_survives_a_power_cut_and_nothing_else_does() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_killed_process_loses_nothing() {
     let bench = bench();
     let mut writer = Command::new("sh");
@@ -100,6 +102,7 @@ fn a_killed_process_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn overwritten_and_truncated_bytes_come_back() {
     let bench = bench();
     bench.append_synced("file", "0123456789");
@@ -113,6 +116,7 @@ fn overwritten_and_truncated_bytes_come_back() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_descriptor_that_syncs_each_write_needs_no_sync() {
     let bench = bench();
     let mut options = OpenOptions::new();
@@ -124,6 +128,7 @@ fn a_descriptor_that_syncs_each_write_needs_no_sync() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_power_cut_leaves_a_prefix_of_a_files_changes_and_tears_the_last() {
     let bench = bench();
     let lines: Vec<String> = (10..30).map(|number| format!("line {number}\n")).collect();
@@ -148,6 +153,7 @@ fn a_power_cut_leaves_a_prefix_of_a_files_changes_and_tears_the_last() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn names_are_volatile_until_something_is_synced() {
     let bench = bench();
     bench.append_synced("a", "a");
@@ -172,6 +178,7 @@ fn names_are_volatile_until_something_is_synced() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_rename_may_survive_without_the_bytes() {
     let bench = bench();
     bench.append_synced("file", "old");
@@ -183,6 +190,7 @@ fn a_rename_may_survive_without_the_bytes() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_sync_that_fails_takes_its_pages_for_clean() {
     let bench = bench();
     bench.append_synced("log", "one ");
@@ -199,6 +207,7 @@ fn a_sync_that_fails_takes_its_pages_for_clean() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn pages_of_a_failed_sync_can_be_evicted() {
     let bench = bench();
     bench.append_synced("log", "one ");
@@ -210,6 +219,7 @@ fn pages_of_a_failed_sync_can_be_evicted() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_full_disk_takes_nothing_more_and_gives_and_forgets() {
     let bench = bench();
     bench.append_synced("file", "text");
@@ -229,6 +239,7 @@ fn a_full_disk_takes_nothing_more_and_gives_and_forgets() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_slow_disk_takes_its_time_for_each_sync() {
     let bench = bench();
     let file = bench.append("file", "text");
@@ -248,6 +259,7 @@ fn a_slow_disk_takes_its_time_for_each_sync() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_stalled_disk_syncs_when_the_stall_is_over() {
     let bench = bench();
     let file = bench.append("file", "text");
@@ -265,6 +277,7 @@ fn a_stalled_disk_syncs_when_the_stall_is_over() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_power_cut_fails_the_syncs_that_wait() {
     let bench = bench();
     bench.append_synced("file", "synced");
@@ -284,6 +297,7 @@ fn a_power_cut_fails_the_syncs_that_wait() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn one_bit_is_flipped_for_good() {
     let bench = bench();
     bench.append_synced("file", "aaaa");
@@ -296,6 +310,7 @@ fn one_bit_is_flipped_for_good() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_dropped_disk_is_unmounted_even_when_a_file_is_open() {
     let Bench { disk, at, folder } = bench();
     let mut file = File::create(at.join("file")).unwrap();
@@ -307,6 +322,7 @@ fn a_dropped_disk_is_unmounted_even_when_a_file_is_open() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_panic_unmounts_and_frees_those_who_wait() {
     let Bench { disk, at, folder: _folder } = bench();
     let file = File::create(at.join("file")).unwrap();
@@ -324,6 +340,7 @@ fn a_panic_unmounts_and_frees_those_who_wait() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_place_that_is_in_use_is_refused() {
     let bench = bench();
     let error = Disk::mount(&bench.folder.path().join("second"), &bench.at).unwrap_err();
@@ -332,6 +349,7 @@ fn a_place_that_is_in_use_is_refused() {
 
 /// Runs this very test once more as the process that is killed.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_dead_mount_is_cleared_by_the_next() {
     const VICTIM: &str = "QUORUMFENCE_TEST_DISK_VICTIM";
     if let Some(folder) = std::env::var_os(VICTIM) {
@@ -346,7 +364,7 @@ fn a_dead_mount_is_cleared_by_the_next() {
     let folder = TempDir::new().unwrap();
     let at = folder.path().join("mounted");
     let mut victim = Command::new(std::env::current_exe().unwrap());
-    victim.arg("a_dead_mount_is_cleared_by_the_next").env(VICTIM, folder.path());
+    victim.arg("--ignored").arg("a_dead_mount_is_cleared_by_the_next").env(VICTIM, folder.path());
     let mut victim = victim.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     wait_until("the file is there", || folder.path().join("ready").exists());
     victim.kill().unwrap();

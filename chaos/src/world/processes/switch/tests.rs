@@ -164,6 +164,7 @@ fn devices(namespace: &Namespace) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn udp_and_tcp_reach_every_other_namespace() {
     let net = net(1, 3);
     for from in 0..3 {
@@ -178,6 +179,7 @@ fn udp_and_tcp_reach_every_other_namespace() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_line_is_cut_in_one_direction_until_it_is_joined() {
     let net = net(1, 2);
     let [a, b] = net.ports[..] else { panic!("two ports") };
@@ -193,6 +195,7 @@ fn a_line_is_cut_in_one_direction_until_it_is_joined() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_cut_loses_what_is_under_way() {
     let net = net(1, 2);
     net.switch.set_impairment(Impairment { delay: 200 * MS, ..Impairment::FAIR });
@@ -205,6 +208,7 @@ fn a_cut_loses_what_is_under_way() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_isolated_port_hears_nothing_and_is_not_heard() {
     let net = net(1, 3);
     net.switch.isolate(net.ports[0]);
@@ -218,6 +222,7 @@ fn an_isolated_port_hears_nothing_and_is_not_heard() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn delay_is_at_least_what_was_asked_for() {
     let net = net(1, 3);
     let before = net.quickest_round_trip(0, 1);
@@ -238,6 +243,7 @@ fn delay_is_at_least_what_was_asked_for() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn loss_and_doubles_are_as_often_as_was_asked_for() {
     let net = net(1, 2);
     net.switch.set_impairment(Impairment { loss_percent: 20, duplicate_percent: 10, ..Impairment::FAIR });
@@ -255,6 +261,7 @@ fn loss_and_doubles_are_as_often_as_was_asked_for() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn frames_that_are_held_are_overtaken_and_none_is_missing() {
     let net = net(1, 2);
     net.switch.set_impairment(Impairment { reorder_percent: 20, ..Impairment::FAIR });
@@ -266,6 +273,7 @@ fn frames_that_are_held_are_overtaken_and_none_is_missing() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_flipped_bit_is_caught_by_a_checksum() {
     let net = net(1, 2);
     net.switch.set_impairment(Impairment { corrupt_percent: 30, ..Impairment::FAIR });
@@ -276,6 +284,7 @@ fn a_flipped_bit_is_caught_by_a_checksum() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_line_carries_no_more_than_its_limit() {
     let net = net(1, 2);
     let without = net.carry(0, 1, 200_000);
@@ -286,6 +295,7 @@ fn a_line_carries_no_more_than_its_limit() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn tcp_gets_through_heavy_impairment_unharmed() {
     let net = net(7, 2);
     net.switch.set_impairment(Impairment {
@@ -304,6 +314,7 @@ fn tcp_gets_through_heavy_impairment_unharmed() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_port_that_is_unplugged_is_gone_and_its_place_can_be_taken() {
     let mut net = net(1, 2);
     net.switch.detach(net.ports[1]).unwrap();
@@ -317,6 +328,7 @@ fn a_port_that_is_unplugged_is_gone_and_its_place_can_be_taken() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_device_that_somebody_removes_does_not_harm_the_others() {
     let net = net(1, 3);
     let mut remove = Command::new("ip");
@@ -329,6 +341,7 @@ fn a_device_that_somebody_removes_does_not_harm_the_others() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_dropped_switch_leaves_no_device() {
     let Net { switch, namespaces, .. } = net(1, 2);
     assert_eq!(devices(&namespaces[0]), ["lo", "eth0"]);
@@ -338,6 +351,7 @@ fn a_dropped_switch_leaves_no_device() {
 
 /// Runs this very test once more as the process that is killed.
 #[test]
+#[ignore = "needs root"]
 fn a_killed_process_leaves_no_device() {
     const VICTIM: &str = "QUORUMFENCE_TEST_SWITCH_VICTIM";
     if std::env::var_os(VICTIM).is_some() {
@@ -349,7 +363,12 @@ fn a_killed_process_leaves_no_device() {
     }
     let namespace = Namespace::new().unwrap();
     let mut victim = Command::new(std::env::current_exe().unwrap());
-    victim.arg("a_killed_process_leaves_no_device").env(VICTIM, "1").stdin(Stdio::piped()).stdout(Stdio::null());
+    victim
+        .arg("--ignored")
+        .arg("a_killed_process_leaves_no_device")
+        .env(VICTIM, "1")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null());
     let mut victim = namespace.adopt(&mut victim).spawn().unwrap();
     wait_until("the device is there", || devices(&namespace) == ["lo", "eth0"]);
     victim.kill().unwrap();

@@ -39,6 +39,7 @@ async fn a_reset_and_a_handshake_are_answers_and_a_dropped_packet_is_silence() {
 }
 
 #[tokio::test]
+#[ignore = "needs the right to ping"]
 async fn this_machine_answers_a_ping() {
     assert_eq!(NetworkProbes.ping("127.0.0.1", DEADLINE).await, Outcome::Observed(true));
 }

@@ -321,7 +321,7 @@ fn live(part: &str, folder: &Path) {
 fn start(part: &str, bench: &Bench) -> Output {
     let name = format!("world::processes::disk::tests::replica::a_{part}_keeps_its_promises_whatever_its_disk_does");
     let mut life = Command::new(std::env::current_exe().unwrap());
-    life.args(["--exact", &name, "--nocapture"]).env(PLACE, bench.folder.path()).env(PART, part);
+    life.args(["--ignored", "--exact", &name, "--nocapture"]).env(PLACE, bench.folder.path()).env(PART, part);
     life.stdin(Stdio::null()).output().unwrap()
 }
 
@@ -411,16 +411,19 @@ fn harm_calls(part: &str) {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_leader_keeps_its_promises_whatever_its_disk_does() {
     harm_calls("leader");
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_learner_keeps_its_promises_whatever_its_disk_does() {
     harm_calls("learner");
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn a_follower_keeps_its_promises_whatever_its_disk_does() {
     harm_calls("follower");
 }

@@ -47,6 +47,7 @@ fn write_for_ever(folder: &Path) {
 
 /// Runs this very test once more as the process that is killed.
 #[test]
+#[ignore = "needs root and FUSE"]
 fn rocksdb_keeps_every_synced_entry_over_kills_and_power_cuts() {
     if let Some(folder) = std::env::var_os(FOLDER) {
         return write_for_ever(Path::new(&folder));
@@ -56,7 +57,10 @@ fn rocksdb_keeps_every_synced_entry_over_kills_and_power_cuts() {
     for round in 0..ROUNDS {
         fs::write(&acknowledged, "").unwrap();
         let mut writer = Command::new(std::env::current_exe().unwrap());
-        writer.arg("rocksdb_keeps_every_synced_entry_over_kills_and_power_cuts").env(FOLDER, bench.folder.path());
+        writer
+            .arg("--ignored")
+            .arg("rocksdb_keeps_every_synced_entry_over_kills_and_power_cuts")
+            .env(FOLDER, bench.folder.path());
         let mut writer = writer.stdout(Stdio::null()).spawn().unwrap();
         wait_until("enough is acknowledged", || fs::read(&acknowledged).unwrap().len() >= ENTRIES * 8);
         writer.kill().unwrap();
@@ -73,6 +77,7 @@ fn rocksdb_keeps_every_synced_entry_over_kills_and_power_cuts() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn rocksdb_reports_a_sync_that_fails() {
     let bench = bench();
     let db = Rocks::open(&bench.path("db")).unwrap();
@@ -87,6 +92,7 @@ fn rocksdb_reports_a_sync_that_fails() {
 }
 
 #[test]
+#[ignore = "needs root and FUSE"]
 fn what_rocksdb_finds_when_it_opens_survives_a_power_cut() {
     for (openings, left) in [(0, 0), (1, 1)] {
         let bench = bench();
