@@ -4,7 +4,7 @@
 # The gate runs every test that no lane names. A test belongs in a lane if it is slow, waits for a real timeout, assumes
 # that a real timeout does not fire (an election's, a BMC's), or draws fresh seeds. CONTRIBUTING.md says when to run which.
 
-unoptimised_lanes="consensus fencing cli web hosts storage openstack processes security soak"
+unoptimised_lanes="consensus fencing cli web hosts storage openstack processes security seeds soak"
 optimised_lanes="upgrade package deploy"
 lanes="$unoptimised_lanes $optimised_lanes install"
 
@@ -82,6 +82,9 @@ lane_filter() {
         ;;
     deploy)
         tests_of node::package ansible:: by_hand:: formats::
+        ;;
+    seeds)
+        tests_of chaos::sweep every_promise_holds_under_further
         ;;
     soak)
         binaries chaos::long

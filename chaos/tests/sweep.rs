@@ -16,8 +16,10 @@ use quorumfence_machine::Millis;
 use quorumfence_raft::Failpoint;
 use serde_json::{Value, json};
 
-/// Seeds of the gate, the same in each run.
-const FIXED_SEEDS: u64 = 100;
+/// Seeds of the gate with transient guests, with persistent ones, and with monitors too. The lane `seeds` goes on from there.
+const TRANSIENT_SEEDS: u64 = 10;
+const DEFINED_SEEDS: u64 = 10;
+const MONITORED_SEEDS: u64 = 50;
 
 /// Seeds of the `soak` lane, which nobody has played before. More of them: `quorumfence-chaos soak --hours 1`.
 const SEEDS: u64 = 300;
@@ -38,12 +40,24 @@ fn sweep(seeds: u64, which: &[&str]) -> String {
 
 #[test]
 fn every_promise_holds_under_a_fixed_range_of_seeds() {
-    sweep(FIXED_SEEDS, &["--from", "1"]);
+    sweep(TRANSIENT_SEEDS, &["--from", "1"]);
+    sweep(DEFINED_SEEDS, &["--defined"]);
 }
 
 #[test]
+#[ignore = "needs several minutes"]
+fn every_promise_holds_under_further_fixed_seeds() {
+    sweep(100 - TRANSIENT_SEEDS, &["--from", &(TRANSIENT_SEEDS + 1).to_string()]);
+    sweep(20, &["--nova"]);
+    sweep(60 - DEFINED_SEEDS, &["--defined", "--from", &(DEFINED_SEEDS + 1).to_string()]);
+    sweep(60 - SEEDS_AROUND, &["--around", "seeds", "--around", "mutants", "--from", &(SEEDS_AROUND + 1).to_string()]);
+}
+
+#[test]
+#[ignore = "needs several minutes"]
 fn every_promise_holds_under_seeds_that_are_fresh() {
-    let said = sweep(SEEDS, &["--fresh"]);
+    sweep(SEEDS / 3, &["--fresh"]);
+    let said = sweep(SEEDS, &["--fresh", "--monitors"]);
     assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");
 }
 
@@ -53,7 +67,8 @@ const NOVA_SEEDS: &str = "20";
 #[test]
 fn every_promise_holds_where_the_instances_are_novas() {
     let cases = std::env::temp_dir();
-    let (held, said) = chaos(&["sim", "--nova", "--seeds", NOVA_SEEDS, "--cases", cases.to_str().unwrap()]);
+    let (held, said) =
+        chaos(&["sim", "--nova", "--monitors", "--seeds", NOVA_SEEDS, "--cases", cases.to_str().unwrap()]);
     assert!(held && said.ends_with("; 0 broken\n"), "{said}");
     for shown in ["InstanceEvacuated", "InstanceStays", "nova late", "instance end"] {
         assert!(said.contains(shown), "{shown}: {said}");
@@ -61,26 +76,19 @@ fn every_promise_holds_where_the_instances_are_novas() {
 }
 
 #[test]
-fn every_promise_holds_where_guests_are_defined() {
-    let cases = std::env::temp_dir();
-    let (held, said) = chaos(&["sim", "--defined", "--seeds", "60", "--cases", cases.to_str().unwrap()]);
-    assert!(held && said.ends_with("; 0 broken\n"), "{said}");
+fn every_promise_holds_where_guests_are_defined_and_monitored() {
+    let said = sweep(MONITORED_SEEDS, &["--monitors"]);
     for shown in ["InstanceChanged", "instance save", "instance start", "instance request-stop"] {
         assert!(said.contains(shown), "{shown}: {said}");
     }
 }
 
 /// Seeds around what is known, the same in each run. Others: `--from`.
-const SEEDS_AROUND: &str = "60";
+const SEEDS_AROUND: u64 = 15;
 
 #[test]
 fn every_promise_holds_around_what_broke_once() {
-    let (cases, place) = (std::env::temp_dir(), std::env::current_dir().expect("tests run in their package"));
-    let [seeds, bugs] = ["seeds", "mutants"].map(|name| place.join(name).to_str().unwrap().to_string());
-    let around = ["--around", &seeds, "--around", &bugs];
-    let sweep = ["sim", "--seeds", SEEDS_AROUND, "--cases", cases.to_str().unwrap()];
-    let (held, said) = chaos(&[&sweep[..], &around].concat());
-    assert!(held && said.ends_with("; 0 broken\n"), "{said}");
+    sweep(SEEDS_AROUND, &["--around", "seeds", "--around", "mutants"]);
 }
 
 #[test]
