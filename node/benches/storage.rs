@@ -49,9 +49,9 @@ fn main() {
         cost();
     }
     for storage in chosen(&STORAGES, &names).into_iter().filter(|_| names != ["cost"]) {
-        // A LUN has no place for heartbeats.
-        for failure in
-            chosen(&FAILURES, &names).into_iter().filter(|failure| (storage, *failure) != ("iscsi", FAILURES[1]))
+        // A LUN has no place for heartbeats, and a host without its cable still writes to the rig's folder.
+        let has_heartbeats = !["iscsi", "folder"].contains(&storage);
+        for failure in chosen(&FAILURES, &names).into_iter().filter(|failure| has_heartbeats || *failure != FAILURES[1])
         {
             let mut times = Vec::from_iter((0..runs).map(|_| measure(storage, failure)));
             times.sort_by(f64::total_cmp);
@@ -92,7 +92,7 @@ fn provide(site: &Site, storage: &str) -> (Box<dyn Any>, String, String) {
             site.nfs("4.2");
             (Box::new(()), file, beats)
         }
-        _ => (Box::new(()), file_disk(&site.image("vms/db")), site.shared("vms")),
+        _ => (Box::new(()), file_disk(&site.image("vms/db")), "off".into()),
     }
 }
 
