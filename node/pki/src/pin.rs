@@ -9,7 +9,6 @@ use std::time::Duration;
 use quorumfence_drivers::tls::{CertificateCheck, Presented, client_with};
 use quorumfence_machine::ControllerId;
 use rustls::RootCertStore;
-use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;

@@ -2,7 +2,6 @@
 
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::{Context, RequestIds};
-use sha2::Digest;
 
 use super::Globals;
 use super::confirm::confirm_by_name;

@@ -1,6 +1,6 @@
 //! One table of edits, played through the command line, REST and a site file, each on a cluster of its own.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::http::Http;
 use crate::lab::write;
@@ -118,13 +118,14 @@ fn a_segment_is_checked_together_with_its_new_location() {
 #[ignore = "needs ipmi_sim"]
 fn maintenance_ends_without_a_reason_and_records_one_that_is_given() {
     let mut site = Site::start(1);
-    add_silent_hosts(&mut site);
+    site.add_hosts();
+    site.enrol(&[1]);
     let api = site.api(1, "operator");
     for body in [json!({}), json!({"reason": "repaired"})] {
-        site.must("host maintenance on a --reason fan");
-        assert_eq!(api.send("DELETE", "/hosts/a/maintenance", &[], &body.to_string()).status, 200);
+        site.must("host maintenance on host1 --reason fan");
+        assert_eq!(api.send("DELETE", "/hosts/host1/maintenance", &[], &body.to_string()).status, 200);
     }
     assert!(site.must("event list").contains("repaired"));
-    site.must("host maintenance on a --reason fan");
-    site.must("host maintenance off a");
+    site.must("host maintenance on host1 --reason fan");
+    site.must("host maintenance off host1");
 }

@@ -194,6 +194,8 @@ impl Context {
             }
             for change in changes.drain(..changes.len() - 1) {
                 self.earlier_step().commit(change).await?;
+                // The history has the reason now.
+                self.reason.clear();
             }
         }
         for change in changes {

@@ -34,6 +34,9 @@ async fn create(context: &mut Context, id: &LocationId, values: Inheritable) -> 
 }
 
 async fn set(context: &mut Context, id: &LocationId, patch: Inheritable) -> Result<Outcome, Failure> {
+    let change = Change::Policy(PolicyChange::Location { location: id.clone(), patch });
+    context.identify(&change);
+    context.refuse_repetition().await?;
     let known = find(context, id).await?;
     if let Some(effect) = lost_protection(patch) {
         let exception = "Segments with their own value are not affected.";
@@ -48,7 +51,7 @@ async fn set(context: &mut Context, id: &LocationId, patch: Inheritable) -> Resu
             }
         }
     }
-    context.commit(Change::Policy(PolicyChange::Location { location: id.clone(), patch })).await?;
+    context.commit(change).await?;
     context.done(message)
 }
 

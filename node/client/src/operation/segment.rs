@@ -110,7 +110,12 @@ impl SegmentValues {
             segment.placement.shared_storage = plain_paths(paths);
         }
         if let Some((field, why)) = segment.invalid_value() {
-            return Err(Failure::from(Rejected::Invalid(why)).at(field));
+            let mut failure = Failure::from(Rejected::Invalid(why)).at(field);
+            if field == "overcommitPercent" {
+                let percent = segment.placement.overcommit_percent;
+                failure.causes.push(format!("the ratio would be {}, which is {percent} %", f64::from(percent) / 100.0));
+            }
+            return Err(failure);
         }
         if let Some(id) = &self.policy.location {
             location::find(context, id).await?;
@@ -184,13 +189,21 @@ async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) ->
 }
 
 async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -> Result<Outcome, Failure> {
-    let known = read::segment(&mut context.client, id).await?;
     // Repeating that heartbeats are off must work at every cluster version.
     if values.policy.storage_heartbeat == Some(HeartbeatSetting::default())
         && read::cluster(&mut context.client).await?.version < Version::IDENTIFIES_STORAGE
     {
         values.policy.storage_heartbeat = None;
     }
+    // A repeated request is refused as such, whatever has become of the segment since.
+    if matches!(context.ids, RequestIds::Once(_)) {
+        match &values.clone().changes(&Segment { id: id.clone(), ..Segment::default() })[..] {
+            [only] => context.identify(only),
+            several => context.identity = Some(canonical_text("segment set", &several).into()),
+        }
+        context.refuse_repetition().await?;
+    }
+    let known = read::segment(&mut context.client, id).await?;
     let result = values.checked(context, known).await?;
     let mut changes = values.clone().changes(&result);
     for change in &changes {
@@ -201,9 +214,6 @@ async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -
     }
     if let Some(effect) = location::lost_protection(values.policy.own) {
         context.confirm(id, &format!("When a host of segment {id} dies, {effect}."))?;
-    }
-    if changes.len() > 1 && matches!(context.ids, RequestIds::Once(_)) {
-        context.identity = Some(canonical_text("segment set", &changes).into());
     }
     context.commit_all(changes.clone()).await?;
     let mut sentences = Vec::new();
@@ -236,7 +246,7 @@ async fn reservations(
         }
     }
     match wanted.first() {
-        Some(host) => Err(Failure::new(Exit::Usage, format!("{host} is not in segment {id}")).at("reservedHosts")),
+        Some(host) => Err(Failure::new(Exit::Usage, format!("host {host} is not in segment {id}")).at("reservedHosts")),
         None => Ok(changes),
     }
 }

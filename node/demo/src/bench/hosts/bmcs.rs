@@ -49,6 +49,8 @@ impl Bmcs {
             address: address.to_string(),
             user: access.user.clone(),
             password: access.password.clone(),
+            // One simulator answers for all, with one UUID.
+            bind_identity: true,
             ..Default::default()
         };
         tokio::select! {

@@ -87,7 +87,7 @@ fn confirming(call: Call, typed: &Parameters, unconfirmed: Arc<OnceLock<String>>
             return Ok(());
         }
         unconfirmed.get_or_init(|| name.into());
-        Err(Failure::new(Exit::Held, format!("Nothing is saved yet. {consequences} Confirm that below.")))
+        Err(Failure::new(Exit::Held, format!("Nothing is saved yet. {consequences} Type {name} below, exactly.")))
     })
 }
 

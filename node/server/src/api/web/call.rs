@@ -9,7 +9,6 @@ use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::{Context, RequestIds};
 use quorumfence_node_client::{Exit, Failure};
 use serde::de::DeserializeOwned;
-use sha2::Digest;
 
 use super::Web;
 use crate::service::User;

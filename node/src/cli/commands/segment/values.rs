@@ -23,7 +23,7 @@ pub(super) struct ValueArgs {
     #[arg(long, value_name = "TIME", value_parser = duration::millis)]
     stop_grace: Option<Millis>,
     /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or off. A silent host
-    /// that stops writing them is fenced after 15s. Initially off.
+    /// that stops writing them is fenced after 15s, unless you have changed the wait. Initially off.
     #[arg(long, value_name = "PLACE")]
     storage_heartbeat: Option<HeartbeatSetting>,
     /// The location from which it inherits --ha, --failure-threshold and --evacuation, unless it sets them itself.

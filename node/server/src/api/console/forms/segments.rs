@@ -31,7 +31,8 @@ fn policy(segment: &Segment) -> [Field; 8] {
         Field::new("storageHeartbeat", "Storage heartbeats", Kind::Text)
             .value(&*segment.policy.storage_heartbeat)
             .help(
-                "off, rados:POOL or a shared directory. A silent host that stops writing there is fenced after 15 s.",
+                "off, rados:POOL or a shared directory. With the default wait, a silent host that stops writing \
+                 there is fenced after 15 s.",
             ),
     ]
 }

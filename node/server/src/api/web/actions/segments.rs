@@ -41,6 +41,7 @@ pub(crate) struct SegmentRequest {
     rules: Option<BTreeMap<String, Value>>,
     /// All its reserved hosts.
     reserved_hosts: Option<Vec<String>>,
+    /// The overcommit ratio times 100: 10 to 1000.
     overcommit_percent: Option<u32>,
     shared_storage: Option<Vec<String>>,
     /// An empty name leaves the location.
