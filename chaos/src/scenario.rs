@@ -312,6 +312,8 @@ fn ending(lines: &str) -> Result<(String, Ending), String> {
 
 #[cfg(test)]
 mod tests {
+    use quorumfence_machine::Millis;
+
     use super::*;
 
     #[test]

@@ -151,6 +151,7 @@ async fn a_libvirt_that_is_not_there_is_unreachable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and libvirtd"]
 async fn a_libvirtd_of_its_own_passes_the_conformance_suite() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path());
@@ -158,6 +159,7 @@ async fn a_libvirtd_of_its_own_passes_the_conformance_suite() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and libvirtd"]
 async fn an_order_that_may_not_log_in_is_unknown_and_a_look_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::with_auth(directory.path(), "sasl");
@@ -168,6 +170,7 @@ async fn an_order_that_may_not_log_in_is_unknown_and_a_look_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and libvirtd"]
 async fn an_order_that_the_account_may_not_give_is_unknown() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path());
@@ -180,6 +183,7 @@ async fn an_order_that_the_account_may_not_give_is_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and libvirtd"]
 async fn a_hung_libvirtd_is_given_up_at_the_deadline_and_used_again_when_it_goes_on() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path());
@@ -207,6 +211,7 @@ async fn a_hung_libvirtd_is_given_up_at_the_deadline_and_used_again_when_it_goes
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and libvirtd"]
 async fn an_order_given_up_while_connecting_is_never_sent() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path());
@@ -221,6 +226,7 @@ async fn an_order_given_up_while_connecting_is_never_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and libvirtd"]
 async fn a_killed_libvirtd_wakes_the_agent_and_its_successor_is_used() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path());

@@ -98,6 +98,7 @@ fn own_authority(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn the_authority_is_replaced_through_crashes_and_no_host_is_lost() {
     let mut lab = Lab::empty();
     let known = lab.found();
@@ -195,6 +196,7 @@ fn a_restored_cluster_has_the_later_authority_of_backup_and_directory() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_new_cluster_refuses_the_old_members_and_fences_no_host_for_that() {
     let mut lab = Lab::empty();
     let known = lab.found();

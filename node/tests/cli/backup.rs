@@ -61,6 +61,7 @@ fn what_is_no_whole_backup_is_refused() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn no_key_and_no_password_stands_in_a_backup() {
     let lab = lab_with_a_host();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);

@@ -110,6 +110,7 @@ fn on_host1(action: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_silent_host_is_shown_long_before_it_is_lost_and_a_planned_stop_needs_no_person() {
     let mut site = Site::start("30s");
     site.shows("host show host1", "lost after 90 s; fenced within 4 min ");
@@ -126,6 +127,7 @@ fn a_silent_host_is_shown_long_before_it_is_lost_and_a_planned_stop_needs_no_per
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_host_that_only_answers_probes_comes_to_need_a_person_also_when_a_follower_is_asked() {
     let mut site = Site::start("1s");
     for number in ["2", "3"] {
@@ -146,6 +148,7 @@ fn a_host_that_only_answers_probes_comes_to_need_a_person_also_when_a_follower_i
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn arm_names_the_host_that_it_powers_off_and_does_not_prompt_at_a_terminal() {
     let mut site = Site::start("1s");
     assert_eq!(site.arming_sets_off(), json!([]));
@@ -174,6 +177,7 @@ fn arm_names_the_host_that_it_powers_off_and_does_not_prompt_at_a_terminal() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_host_that_reads_off_is_recovered_once_the_hints_are_followed() {
     let mut site = Site::start("1s");
     site.follow_hint("doctor", "--check-interval 30s");
@@ -194,6 +198,7 @@ fn a_host_that_reads_off_is_recovered_once_the_hints_are_followed() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_host_that_was_wrongly_confirmed_dead_is_shown_and_arming_would_power_it_off() {
     let mut site = Site::start("1s");
     site.lose_host1();
@@ -205,6 +210,7 @@ fn a_host_that_was_wrongly_confirmed_dead_is_shown_and_arming_would_power_it_off
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn arm_names_the_guests_that_wait_on_a_host_that_rebooted_meanwhile() {
     let mut site = Site::start("30s");
     let shut_off = "<test:runstate xmlns:test='http://libvirt.org/schemas/domain/test/1.0'>5</test:runstate></domain>";
@@ -220,6 +226,7 @@ fn arm_names_the_guests_that_wait_on_a_host_that_rebooted_meanwhile() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_host_whose_bmc_stops_answering_is_shown_as_unfenceable() {
     let mut site = Site::start("30s");
     site.bmc = None;

@@ -30,6 +30,7 @@ fn column(lab: &Lab, key: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn levels_and_groups_are_built_changed_and_taken_apart() {
     let (lab, _bmc) = enrolled();
     let [a, b] = ["feed-a", "feed-b"].map(|name| format!("host device add host1 --level 2 {}", outlet(&lab, name)));
@@ -55,6 +56,7 @@ fn levels_and_groups_are_built_changed_and_taken_apart() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_device_that_is_described_wrongly_is_refused_with_the_cause() {
     let (lab, bmc) = enrolled();
     let dummy = outlet(&lab, "feed-a");
@@ -79,6 +81,7 @@ fn a_device_that_is_described_wrongly_is_refused_with_the_cause() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bmc_that_reads_off_beside_heartbeats_is_not_enrolled() {
     let lab = lab_with_an_agent(MACHINE);
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
@@ -89,6 +92,7 @@ fn a_bmc_that_reads_off_beside_heartbeats_is_not_enrolled() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bmc_that_begins_to_read_off_fails_the_test_and_is_distrusted_until_an_operator_says_otherwise() {
     let (lab, _bmc) = enrolled();
     write(&lab.path("bmc/off"), "");
@@ -108,6 +112,7 @@ fn a_bmc_that_begins_to_read_off_fails_the_test_and_is_distrusted_until_an_opera
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_uuid_that_proves_nothing_is_accepted_only_when_an_operator_binds_it() {
     for (of_host, of_bmc, why) in [
         (PLACEHOLDER, PLACEHOLDER, "placeholder UUID"),
@@ -131,6 +136,7 @@ fn a_uuid_that_proves_nothing_is_accepted_only_when_an_operator_binds_it() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_redfish_bmc_is_pinned_at_enrolment_and_refused_with_another_certificate() {
     let (mut lab, _bmc) = enrolled();
     let (fixtures, directory) =

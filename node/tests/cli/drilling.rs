@@ -7,6 +7,7 @@ use super::operating::{change, refused, words};
 use super::powering::{Site, boot};
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_drill_switches_the_host_off_and_on_and_is_recorded() {
     let mut site = Site::start(None);
     site.obey();
@@ -30,6 +31,7 @@ fn a_drill_switches_the_host_off_and_on_and_is_recorded() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bmc_that_switches_another_machine_fails_the_drill_and_is_distrusted() {
     let site = Site::start(None);
     let lab = &site.lab;

@@ -39,6 +39,7 @@ pub(crate) fn enrol<'a>(bmc: &'a str, user: &'a str, file: &'a str) -> [&'a str;
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_host_is_enrolled_when_its_bmc_answers_and_its_password_is_sealed() {
     let lab = lab_with_a_host();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
@@ -83,6 +84,7 @@ pub(crate) fn lab_with_an_agent(machine: &str) -> Lab {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bmc_of_another_machine_is_refused() {
     let lab = lab_with_an_agent(OTHER);
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
@@ -97,6 +99,7 @@ fn a_bmc_of_another_machine_is_refused() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn an_enrolled_host_whose_bmc_names_its_machine_is_admitted() {
     let lab = lab_with_an_agent(MACHINE);
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
@@ -116,6 +119,7 @@ fn an_enrolled_host_whose_bmc_names_its_machine_is_admitted() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bmc_that_moved_to_another_machine_makes_its_host_unfenceable() {
     let lab = lab_with_a_host();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
@@ -130,6 +134,7 @@ fn a_bmc_that_moved_to_another_machine_makes_its_host_unfenceable() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_wrong_password_is_refused_and_nothing_is_written() {
     let lab = lab_with_a_host();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
@@ -146,6 +151,7 @@ fn a_wrong_password_is_refused_and_nothing_is_written() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bmcs_account_is_replaced_once_the_bmc_let_the_new_one_in() {
     let lab = lab_with_a_host();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);

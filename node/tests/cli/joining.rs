@@ -160,7 +160,7 @@ fn tokens_are_listed_without_their_secrets_and_revoked() {
     let printed = lab.must(&["token", "list"]) + &lab.must(&["token", "list", "-o", "json"]);
     let secret = |token: &str| token.rsplit('.').next().expect("a secret").to_string();
     assert!(!printed.contains(&secret(&left)) && !printed.to_lowercase().contains("hash"), "{printed}");
-    assert!(printed.contains("  agent  revoked  2          7"), "{printed}");
+    assert!(printed.contains("  agent  revoked  2          1 h 5"), "{printed}");
 
     let short = token(&lab, &["--role", "agent", "--ttl", "1ms"]);
     assert_eq!(states(&lab), expected(&[(&short, "expired", 1)]), "who admits nobody goes when another one is made");

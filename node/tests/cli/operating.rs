@@ -47,7 +47,7 @@ fn a_cluster_that_is_disarmed_for_a_while_says_for_how_long_and_arms_itself() {
     let left = status["rearmInMs"].as_u64().expect("a number");
     assert!(status["armed"] == false && (3_000_000..=3_600_000).contains(&left), "{status}");
     let told = lab.must(&["status"]);
-    assert!(told.contains("fences nothing (new switches); it arms itself in 3"), "{told}");
+    assert!(told.contains("fences nothing (new switches); it arms itself in 59 min"), "{told}");
 
     lab.must(&["arm", "--reason", "done early"]);
     lab.must(&["disarm", "--reason", "one more cable", "--for", "500ms"]);
@@ -90,6 +90,7 @@ fn a_request_id_holds_also_where_the_change_depends_on_what_is_in_force() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_request_id_holds_also_where_a_controller_seals_a_password_or_a_member_renews() {
     let lab = lab_with_a_host();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
@@ -171,8 +172,8 @@ fn segments_are_printed_as_a_table_and_as_a_document() {
     );
     assert_eq!(
         lab.must(&["segment", "list"]),
-        "SEGMENT  THRESHOLD  INTERVAL  EVACUATION  METHOD  KEEPS HEALTHY  HA  POWER ON  GRACE  LOCATION  INHERITED\n\
-         rack-1   5          0.500 s   on          auto    50 %           on  off       15m    -         -\n"
+        "SEGMENT  THRESHOLD  INTERVAL  EVACUATION  METHOD  KEEPS HEALTHY  HA  POWER ON  GRACE   LOCATION  INHERITED\n\
+         rack-1   5          0.500 s   on          auto    50 %           on  off       15 min  -         -\n"
     );
     assert_eq!(
         lab.must(&["segment", "list", "-o", "json"]),

@@ -63,7 +63,7 @@ fn a_refused_or_rehearsed_change_of_a_segment_changes_nothing() {
         ("--check-interval 1ms", 2, "at least 50 ms"),
         ("--check-interval 1m --overcommit 99", 2, "from 0.1 to 10"),
         ("--instances nova", 7, "has hosts"),
-        ("--instances nova --overcommit 2", 2, "cannot be used with"),
+        ("--instances nova --overcommit 2", 2, "overcommit and shared storage are for libvirt"),
         ("--inherit ha", 2, "has no location"),
         ("--location nosuch", 3, "location nosuch is not known"),
     ] {

@@ -65,6 +65,7 @@ fn seen(lab: &Lab) -> Value {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn an_empty_host_is_powered_off_and_on_and_rejoins() {
     let mut site = Site::start(None);
     site.obey();
@@ -85,6 +86,7 @@ fn an_empty_host_is_powered_off_and_on_and_rejoins() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_working_host_is_fenced_only_by_force_while_armed() {
     let site = Site::start(Some(""));
     site.obey();
@@ -111,6 +113,7 @@ fn a_working_host_is_fenced_only_by_force_while_armed() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_hung_host_that_answers_probes_is_fenced_without_force() {
     let mut site = Site::start(None);
     let (lab, port) = (&mut site.lab, TcpListener::bind("127.0.0.1:0").expect("a port"));
@@ -136,6 +139,7 @@ fn a_hung_host_that_answers_probes_is_fenced_without_force() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn off_is_no_proof_while_the_host_answers_its_probe() {
     let mut site = Site::start(Some(PROTECTED));
     change(&site.lab, "host set host1 --ping 127.0.0.1");
@@ -149,6 +153,7 @@ fn off_is_no_proof_while_the_host_answers_its_probe() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn orders_that_the_bmc_does_not_answer_say_so_and_a_fence_can_be_cancelled() {
     let Site { lab, bmc, .. } = Site::start(None);
     drop(bmc);
@@ -163,6 +168,7 @@ fn orders_that_the_bmc_does_not_answer_say_so_and_a_fence_can_be_cancelled() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_host_is_removed_once_it_runs_no_protected_guest() {
     let site = Site::start(Some(PROTECTED));
     let lab = &site.lab;
@@ -176,6 +182,7 @@ fn a_host_is_removed_once_it_runs_no_protected_guest() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn an_operator_ends_the_quarantine_of_a_host_that_flapped() {
     let mut site = Site::start(None);
     let lab = &mut site.lab;
@@ -191,6 +198,7 @@ fn an_operator_ends_the_quarantine_of_a_host_that_flapped() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn the_leader_itself_refuses_to_power_off_a_host_with_a_guest() {
     let site = Site::start(Some(""));
     let members = site.lab.items(&words("member list"));

@@ -77,6 +77,7 @@ fn path(page: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_person_sees_what_the_page_shows() {
     let (mut lab, controller) = Lab::with_one_controller();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);

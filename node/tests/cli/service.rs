@@ -101,6 +101,7 @@ fn a_service_manager_hears_no_sign_of_life_from_a_controller_that_applies_nothin
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_credential_serves_for_the_cluster_key_unless_there_is_a_doubt() {
     let mut lab = Lab::empty();
     let known = lab.found();
@@ -158,6 +159,7 @@ fn a_controller_whose_loop_panics_ends() {
 }
 
 #[test]
+#[ignore = "needs systemd"]
 fn units_leave_little_open() {
     for unit in ["controller", "agent"] {
         let path = format!("../deploy/systemd/quorumfence-{unit}.service");

@@ -64,6 +64,7 @@ fn outlet(lab: &Lab, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_file_is_applied_once_and_its_export_changes_nothing() {
     let (lab, [first, second]) = lab();
     let site = format!(
@@ -110,6 +111,7 @@ fn a_file_is_applied_once_and_its_export_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn only_prune_removes_and_a_power_feed_never_ends_up_alone_without_it() {
     let (lab, [first, second]) = lab();
     let (bmc, a, b) = (format!("{{address: '{}'}}", first.address), outlet(&lab, "a"), outlet(&lab, "b"));
@@ -135,6 +137,7 @@ fn only_prune_removes_and_a_power_feed_never_ends_up_alone_without_it() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bmc_that_does_not_answer_fails_its_host_alone_and_the_next_run_adds_it() {
     let (lab, [first, second]) = lab();
     let address = second.address.clone();
@@ -158,6 +161,7 @@ fn a_bmc_that_does_not_answer_fails_its_host_alone_and_the_next_run_adds_it() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_file_with_a_mistake_changes_nothing_and_names_the_line() {
     let (lab, [first, _]) = lab();
     let good = format!(
@@ -199,6 +203,7 @@ fn a_file_with_a_mistake_changes_nothing_and_names_the_line() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_host_joins_after_its_enrolment_and_another_reports_its_bmc() {
     let (mut lab, [first, _]) = lab();
     lab.must(&["--yes", "host", "remove", "host1"]);
@@ -251,6 +256,7 @@ fn a_host_joins_after_its_enrolment_and_another_reports_its_bmc() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn an_imported_spreadsheet_is_applied_as_it_is_written() {
     let (lab, [first, second]) = lab();
     let rows = format!(
@@ -269,6 +275,7 @@ fn an_imported_spreadsheet_is_applied_as_it_is_written() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bmc_that_another_host_has_is_refused_under_any_name() {
     let (lab, [first, _]) = lab();
     let site =

@@ -19,7 +19,9 @@ impl Run {
 
     pub(crate) fn on_storage(storage: &str, mode: &str, profile: &str, lesson: &str) -> Self {
         // Two runs at once would share the cores, and a guest's boot takes all of them.
-        let lock = File::create(std::env::temp_dir().join("quorumfence-demo-tests.lock")).unwrap();
+        let path = std::env::temp_dir().join("quorumfence-demo-tests.lock");
+        // Another user may own it.
+        let lock = File::open(&path).or_else(|_| File::create(&path)).unwrap();
         lock.lock().unwrap();
         let mut demo = Command::new(env!("CARGO_BIN_EXE_quorumfence"));
         demo.args(["demo", "--json", "--profile", profile, "--lesson", lesson, "--storage", storage])

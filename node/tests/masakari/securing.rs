@@ -117,6 +117,7 @@ fn clients_are_answered_over_https_also_once_the_certificate_is_another() {
 }
 
 #[test]
+#[ignore = "needs OpenStack's clients"]
 fn clients_may_show_a_certificate_in_place_of_a_token() {
     let mut lab = Lab::empty();
     lab.found();

@@ -31,6 +31,7 @@ struct Secret {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn no_secret_stands_where_it_does_not_belong() {
     let mut town = TestCluster::build(4, Verbosity::Everything);
     let lab = &town.lab;

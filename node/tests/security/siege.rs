@@ -13,6 +13,7 @@ use super::town::{TestCluster, Verbosity};
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn no_attack_keeps_a_dead_host_from_its_fence() {
     let mut town = TestCluster::build(2 + Attack::ALL.len(), Verbosity::Usual);
     let peace = town.recover_next();

@@ -121,6 +121,7 @@ fn every_protocol_is_tested_and_no_secret_is_shown() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_failure_reaches_every_receiver_across_an_outage_and_a_change_of_leader() {
     let mut site = Site::armed(3);
     let (hook, chat, smtp) = (Receiver::start(), Receiver::start(), start_smtp(&mut site));

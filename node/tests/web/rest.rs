@@ -85,6 +85,7 @@ fn lists_come_in_pages_and_events_as_a_stream_that_resumes() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_follower_sets_a_site_up_and_answers_with_the_documents_of_the_command_line() {
     let mut site = Site::start(3);
     site.add_hosts();

@@ -54,12 +54,14 @@ async fn fence_dummy_switches_its_status_file() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn fence_ipmilan_conforms_with_ipmi_sim() {
     let bmc = Maker::Openipmi.start().await;
     conforms(ipmilan(&bmc).option("privlvl", "operator"), &bmc).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn fence_ipmilan_with_a_wrong_password_logs_in_once_and_proves_nothing() {
     let bmc = Peer::ipmi_with_habits(json!({})).await;
     bmc.switch(Power::Off);
@@ -71,6 +73,7 @@ async fn fence_ipmilan_with_a_wrong_password_logs_in_once_and_proves_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn fence_redfish_conforms_with_sushy_emulator() {
     let bmc = Peer::sushy("files").await;
     let setup = Setup::of("agent", &bmc).agent("fence_redfish").option("ssl_insecure", "1");
@@ -78,6 +81,7 @@ async fn fence_redfish_conforms_with_sushy_emulator() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn fence_apc_snmp_conforms_with_snmpsim() {
     let pdu = Peer::pdu().await;
     conforms(outlet(&pdu, "2"), &pdu.machine("2")).await;
@@ -85,6 +89,7 @@ async fn fence_apc_snmp_conforms_with_snmpsim() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn two_outlets_at_one_address_are_switched_separately() {
     let pdu = Peer::pdu().await;
     let (first, third, order) = (outlet(&pdu, "1"), outlet(&pdu, "host3"), order_within(TIMEOUT));
@@ -103,6 +108,7 @@ async fn two_outlets_at_one_address_are_switched_separately() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn an_outlet_that_the_pdu_lacks_is_never_off() {
     let pdu = Peer::pdu().await;
     for plug in ["9", "host9"] {
@@ -112,6 +118,7 @@ async fn an_outlet_that_the_pdu_lacks_is_never_off() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_pdu_that_ignores_a_wrong_community_is_never_off() {
     let pdu = Peer::pdu().await;
     pdu.machine("1").switch(Power::Off);

@@ -57,6 +57,7 @@ async fn an_unknown_option_is_refused_before_the_device_is_asked() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn options_are_checked_against_the_metadata_of_real_agents() {
     let bmc = Peer::redfish_mock(json!({})).await;
     let (pdu, redfish) =

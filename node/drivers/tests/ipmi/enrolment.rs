@@ -20,6 +20,7 @@ async fn enrol(bench: &BmcBench) -> Discovery {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn a_bmc_that_lacks_suite_17_is_enrolled_with_suite_3() {
     let bench = BmcBench::start(Maker::Openipmi).await;
     let expected = Discovery {
@@ -32,18 +33,21 @@ async fn a_bmc_that_lacks_suite_17_is_enrolled_with_suite_3() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_answers_17_with_3_is_asked_for_3() {
     let bench = BmcBench::start(Maker::Pyghmi { suite: 3, kg: None }).await;
     assert_eq!(enrol(&bench).await.options["cipher_suite"], "3");
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_has_suite_17_is_enrolled_with_it() {
     let bench = BmcBench::start(Maker::Pyghmi { suite: 17, kg: None }).await;
     assert_eq!(enrol(&bench).await.options["cipher_suite"], "17");
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn a_stored_suite_that_is_gone_is_insecure_and_nothing_else_is_tried() {
     for (maker, stored) in
         [(Maker::Openipmi, 17), (Maker::Pyghmi { suite: 3, kg: None }, 17), (Maker::Pyghmi { suite: 17, kg: None }, 3)]

@@ -38,21 +38,25 @@ async fn is_enrolled_checked_and_fenced(habits: Value) {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_whose_login_takes_over_a_second_is_enrolled_checked_and_fenced() {
     is_enrolled_checked_and_fenced(json!({ "login_seconds": 1.2 })).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_whose_login_takes_four_seconds_is_enrolled_checked_and_fenced() {
     is_enrolled_checked_and_fenced(json!({ "login_seconds": 4 })).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_is_slow_with_every_datagram_is_enrolled_checked_and_fenced() {
     is_enrolled_checked_and_fenced(json!({ "answer_seconds": 0.4 })).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_login_that_takes_four_seconds_is_not_begun_twice() {
     let (bmc, setup) = enrolled(json!({ "login_seconds": 4 })).await;
     assert_eq!(read_once(&setup.device(), order_within(TIMEOUT)).await.power, Outcome::Observed(Power::On));
@@ -60,23 +64,27 @@ async fn a_login_that_takes_four_seconds_is_not_begun_twice() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_stalls_while_open_session_is_resent_is_not_taken_for_a_wrong_password() {
     let (_bmc, setup) = enrolled(json!({ "first_open_seconds": 2.5 })).await;
     assert!(prove(&setup.device(), order_within(TIMEOUT)).await.ordered);
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_ignores_one_port_is_asked_from_another() {
     let (_bmc, setup) = enrolled(json!({ "dead_ports": 1 })).await;
     assert!(prove(&setup.device(), order_within(TIMEOUT)).await.ordered);
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_with_wrong_checksums_under_a_valid_hmac_is_enrolled_checked_and_fenced() {
     is_enrolled_checked_and_fenced(json!({ "wrong_checksum": true })).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_refuses_suite_17_with_an_unusual_status_is_enrolled_with_suite_3() {
     for status in [0x01, 0x09, 0x0a, 0x12] {
         is_enrolled_checked_and_fenced(json!({ "suite_status": status })).await;
@@ -84,6 +92,7 @@ async fn a_bmc_that_refuses_suite_17_with_an_unusual_status_is_enrolled_with_sui
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_whose_get_device_id_fails_is_enrolled_checked_and_fenced() {
     for code in [json!(0xc1), json!(0xd4), json!(0xff), Value::Null] {
         is_enrolled_checked_and_fenced(json!({ "device_id_code": code })).await;
@@ -91,6 +100,7 @@ async fn a_bmc_whose_get_device_id_fails_is_enrolled_checked_and_fenced() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_whose_get_system_guid_fails_is_enrolled_and_fenced_without_an_identity() {
     for code in [json!(0xc1), json!(0xc9), json!(0xcc), json!(0xd4), json!(0xd5), json!(0xff), Value::Null] {
         let bmc = Peer::ipmi_with_habits(json!({ "guid_code": code })).await;
@@ -104,12 +114,14 @@ async fn a_bmc_whose_get_system_guid_fails_is_enrolled_and_fenced_without_an_ide
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_is_too_busy_for_get_system_guid_is_not_enrolled_as_one_without_a_guid() {
     let bmc = Peer::ipmi_with_habits(json!({ "guid_code": 0xc0 })).await;
     assert_eq!(Setup::of("ipmi", &bmc).discovery_error().await.0, Outcome::Unknown(Doubt::Busy));
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_no_longer_names_its_enrolled_machine_gets_no_order() {
     for (code, outcome) in [(0xc1, Outcome::Refused(Refusal::WrongMachine)), (0xff, Outcome::Unknown(Doubt::Garbled))] {
         let (bmc, setup) = enrolled(json!({ "guid_code": code })).await;
@@ -119,6 +131,7 @@ async fn a_bmc_that_no_longer_names_its_enrolled_machine_gets_no_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn one_refused_login_after_the_power_off_does_not_end_the_proof() {
     let (bmc, setup) = enrolled(json!({ "refusals_after_off": 1 })).await;
     assert!(prove(&setup.device(), order_within(TIMEOUT)).await.ordered);
@@ -127,6 +140,7 @@ async fn one_refused_login_after_the_power_off_does_not_end_the_proof() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_is_busy_or_out_of_sessions_for_nine_seconds_is_waited_for() {
     let case = async |habit: &str, refusal: &str| {
         let (bmc, setup) = enrolled(json!({ habit: 9 })).await;
@@ -138,6 +152,7 @@ async fn a_bmc_that_is_busy_or_out_of_sessions_for_nine_seconds_is_waited_for() 
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_stays_out_of_sessions_is_busy_and_proves_nothing() {
     let (bmc, setup) = enrolled(json!({ "full_seconds": 600 })).await;
     bmc.switch(Power::Off);
@@ -148,6 +163,7 @@ async fn a_bmc_that_stays_out_of_sessions_is_busy_and_proves_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_mistyped_user_whose_refusal_has_no_tag_costs_one_login() {
     let bmc = Peer::ipmi_with_habits(json!({})).await;
     let setup = Setup::of("ipmi", &bmc).account("fenec", PASSWORD);
@@ -159,6 +175,7 @@ async fn a_mistyped_user_whose_refusal_has_no_tag_costs_one_login() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_wrong_password_costs_one_login_at_a_bmc_whose_login_takes_over_a_second() {
     let (bmc, setup) = enrolled(json!({ "login_seconds": 1.2 })).await;
     let outcome = fence(&setup.account("fence", "guessed").device(), order_within(TIMEOUT)).await;

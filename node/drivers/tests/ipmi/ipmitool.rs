@@ -50,21 +50,25 @@ async fn agree(maker: Maker) {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn on_the_power_of_openipmi() {
     agree(Maker::Openipmi).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn on_the_power_of_pyghmi_in_suite_3() {
     agree(Maker::Pyghmi { suite: 3, kg: None }).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn on_the_power_of_pyghmi_in_suite_17() {
     agree(Maker::Pyghmi { suite: 17, kg: None }).await;
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn on_identity() {
     let bench = BmcBench::start(Maker::Openipmi).await;
     let access = DeviceAccess { suite: None, ..bench.access() };

@@ -37,12 +37,14 @@ async fn a_closed_port_is_unreachable_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn no_time_is_a_timeout() {
     let bench = BmcBench::start(Maker::Openipmi).await;
     assert_eq!(bench.device().open(Duration::ZERO).await.map(drop), Outcome::Unknown(Doubt::Timeout));
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn a_bmc_without_a_free_slot_is_busy_and_serves_again_when_slots_are_given_back() {
     let bench = BmcBench::start(Maker::Openipmi).await;
     let mut sessions: Vec<Session> = Vec::new();
@@ -63,6 +65,7 @@ async fn a_bmc_without_a_free_slot_is_busy_and_serves_again_when_slots_are_given
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn one_session_reads_more_often_than_request_numbers_last() {
     let bench = BmcBench::start(Maker::Openipmi).await;
     let Outcome::Observed(mut session) = bench.device().open(TIMEOUT).await else { panic!("no session") };
@@ -75,6 +78,7 @@ async fn one_session_reads_more_often_than_request_numbers_last() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn an_answer_that_comes_again_with_its_request_number_is_not_taken() {
     let bench = ProxiedBench::start(Maker::Openipmi).await;
     bench.proxy().echo();

@@ -25,6 +25,7 @@ async fn log_in(bench: &ProxiedBench, access: DeviceAccess) -> (Outcome<()>, [us
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn a_wrong_password_is_sent_nowhere_and_tried_exactly_once() {
     for maker in [Maker::Openipmi, Maker::Pyghmi { suite: 3, kg: None }, Maker::Pyghmi { suite: 17, kg: None }] {
         let bench = ProxiedBench::start(maker).await;
@@ -38,6 +39,7 @@ async fn a_wrong_password_is_sent_nowhere_and_tried_exactly_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_wrong_bmc_key_is_refused_and_tried_once() {
     for suite in [3, 17] {
         let bench = ProxiedBench::start(Maker::Pyghmi { suite, kg: Some("a key of the BMC") }).await;
@@ -50,6 +52,7 @@ async fn a_wrong_bmc_key_is_refused_and_tried_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn an_account_without_operator_privilege_is_refused() {
     let bench = ProxiedBench::start(Maker::Pyghmi { suite: 3, kg: None }).await;
     let access = DeviceAccess { user: "reader".into(), password: Secret::new("r3ader"), ..bench.access() };
@@ -57,6 +60,7 @@ async fn an_account_without_operator_privilege_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn an_administrators_account_is_used_as_operator() {
     let bench = ProxiedBench::start(Maker::Openipmi).await;
     let access = DeviceAccess { user: "admin".into(), password: Secret::new("s3cret"), ..bench.access() };
@@ -66,6 +70,7 @@ async fn an_administrators_account_is_used_as_operator() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn an_unknown_user_is_refused() {
     let bench = ProxiedBench::start(Maker::Openipmi).await;
     let (outcome, sent) = log_in(&bench, DeviceAccess { user: "nobody".into(), ..bench.access() }).await;
@@ -74,6 +79,7 @@ async fn an_unknown_user_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn an_unknown_user_whom_the_bmc_ignores_is_a_timeout() {
     let bench = ProxiedBench::start(Maker::Pyghmi { suite: 3, kg: None }).await;
     let (outcome, _) = log_in(&bench, DeviceAccess { user: "nobody".into(), ..bench.access() }).await;

@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::peers::{Maker, PASSWORD, Peer, Setup, TIMEOUT, USER, assert_says, fence, order_within, prove};
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn a_host_name_is_stored_as_it_is_and_resolved_for_the_login() {
     let bmc = Maker::Openipmi.start().await;
     let port = bmc.address().port();
@@ -19,6 +20,7 @@ async fn a_host_name_is_stored_as_it_is_and_resolved_for_the_login() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_given_cipher_suite_is_the_only_one_that_is_tried() {
     let bmc = Peer::ipmi_with_habits(json!({})).await;
     let setup = Setup::of("ipmi", &bmc);
@@ -30,6 +32,7 @@ async fn a_given_cipher_suite_is_the_only_one_that_is_tried() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_switches_only_for_administrators_needs_the_privilege_option() {
     let bmc = Peer::ipmi_with_habits(json!({ "control_privilege": 4 })).await;
     let setup = Setup::of("ipmi", &bmc).enrol().await;
@@ -44,6 +47,7 @@ async fn a_bmc_that_switches_only_for_administrators_needs_the_privilege_option(
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_kg_is_given_as_text_or_in_hexadecimal_and_a_missing_one_is_named() {
     for suite in [3, 17] {
         let bmc = Maker::Pyghmi { suite, kg: Some("key") }.start().await;
@@ -71,6 +75,7 @@ fn options_that_the_driver_cannot_use_are_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_restore_policy_is_noted_and_is_not_taken_for_the_power() {
     let bmc = Peer::ipmi_with_habits(json!({})).await;
     let device = Setup::of("ipmi", &bmc).enrol().await.device();

@@ -25,32 +25,38 @@ async fn is_explained_and_is_no_proof(fault: &str, doubt: Doubt, words: &str) ->
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn html_instead_of_json_is_no_proof() {
     is_explained_and_is_no_proof("html", Doubt::Garbled, "with HTML instead of JSON").await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn an_endless_answer_is_no_proof() {
     is_explained_and_is_no_proof("endless", Doubt::Garbled, "is over 1048576 bytes").await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn an_answer_that_trickles_without_end_is_no_proof() {
     is_explained_and_is_no_proof("drip", Doubt::Timeout, "no complete answer").await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_request_that_hangs_is_no_proof() {
     is_explained_and_is_no_proof("hang", Doubt::Timeout, "no complete answer").await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_redirect_loop_is_no_proof() {
     let bmc = is_explained_and_is_no_proof("loop", Doubt::Garbled, "more than 4 times").await;
     assert_eq!(requests(&bmc, "system"), 2 * 5);
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_web_server_that_is_not_redfish_gets_no_password() {
     let bmc = Peer::redfish_mock(json!({ "faults": { "all": "html" } })).await;
     let (outcome, message) = Setup::of("redfish", &bmc).discovery_error().await;
@@ -60,12 +66,14 @@ async fn a_web_server_that_is_not_redfish_gets_no_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_tls_handshake_that_hangs_is_a_timeout() {
     let (_bmc, setup) = enrolled(json!({ "handshake_seconds": 100 })).await;
     assert_eq!(fence(&setup.device(), order_within(SHORT_TIMEOUT)).await, Outcome::Unknown(Doubt::Timeout));
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_is_gone_is_unreachable() {
     let (bmc, setup) = enrolled(json!({})).await;
     drop(bmc);
@@ -73,6 +81,7 @@ async fn a_bmc_that_is_gone_is_unreachable() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_redirect_to_another_server_is_never_followed() {
     let (bmc, setup) = enrolled(json!({})).await;
     for kind in ["root", "login", "systems", "system"] {
@@ -90,6 +99,7 @@ async fn a_redirect_to_another_server_is_never_followed() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_link_to_another_server_is_never_followed() {
     for (link, is_enrolled) in [("system", false), ("target", false), ("sessions", true)] {
         let bmc = Peer::redfish_mock(json!({ "links_elsewhere": [link] })).await;

@@ -29,12 +29,14 @@ fn stored_fingerprint(bmc: &Peer) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn enrolment_pins_the_certificate_that_it_sees() {
     let (bmc, setup) = enrolled(json!({})).await;
     assert_eq!(setup.config.options["fingerprint"], stored_fingerprint(&bmc));
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_fingerprint_is_taken_as_openssl_prints_it_and_a_wrong_one_gets_no_request() {
     let bmc = Peer::redfish_mock(json!({})).await;
     let (outcome, _) = Setup::of("redfish", &bmc).option("fingerprint", &"ab".repeat(32)).discovery_error().await;
@@ -44,6 +46,7 @@ async fn a_fingerprint_is_taken_as_openssl_prints_it_and_a_wrong_one_gets_no_req
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_changed_certificate_gets_no_credentials_until_it_is_pinned() {
     for auth in ["session", "basic"] {
         let (bmc, setup) = enrolled(json!({})).await;
@@ -60,6 +63,7 @@ async fn a_changed_certificate_gets_no_credentials_until_it_is_pinned() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_certificate_that_changes_within_a_session_gets_no_order() {
     let (bmc, setup) = enrolled(json!({})).await;
     let mut session = setup.open().await;
@@ -71,6 +75,7 @@ async fn a_certificate_that_changes_within_a_session_gets_no_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_device_whose_certificate_is_not_stored_does_not_log_in() {
     let (bmc, mut setup) = enrolled(json!({})).await;
     setup.config.options.remove("fingerprint");
@@ -80,6 +85,7 @@ async fn a_device_whose_certificate_is_not_stored_does_not_log_in() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_certificate_from_the_given_ca_is_accepted_for_an_address_or_a_name_and_is_not_pinned() {
     for (host, names) in [("127.0.0.1", "IP:127.0.0.1"), ("localhost", "DNS:localhost")] {
         let bmc = Peer::redfish_mock(json!({})).await;
@@ -92,6 +98,7 @@ async fn a_certificate_from_the_given_ca_is_accepted_for_an_address_or_a_name_an
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_certificate_for_another_name_or_from_another_ca_gets_no_request() {
     let bmc = Peer::redfish_mock(json!({})).await;
     replace_certificate(&bmc, Some("DNS:bmc.invalid"));

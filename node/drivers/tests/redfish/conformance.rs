@@ -32,22 +32,26 @@ async fn the_mock_conforms(habits: Value) {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_mock_conforms_with_sessions() {
     the_mock_conforms(json!({ "basic": false, "slots": 8 })).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_mock_conforms_with_basic_authentication() {
     the_mock_conforms(json!({ "sessions": "absent" })).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn sushy_emulator_conforms() {
     let bmc = Peer::sushy("files").await;
     conformance::all(&bench(&bmc).await).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_slow_machine_of_sushy_emulator_is_switched_off_and_on() {
     let bmc = Peer::sushy("shipped").await;
     let (device, order) = (Setup::of("redfish", &bmc).enrol().await.device(), order_within(TIMEOUT * 2));
@@ -58,6 +62,7 @@ async fn the_slow_machine_of_sushy_emulator_is_switched_off_and_on() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn sushy_emulator_refuses_a_wrong_password() {
     let bmc = Peer::sushy("files").await;
     let (outcome, _) = Setup::of("redfish", &bmc).account(USER, "guessed").discovery_error().await;

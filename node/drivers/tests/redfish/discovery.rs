@@ -11,6 +11,7 @@ use crate::peers::{PASSWORD, Peer, Setup, TIMEOUT, USER, assert_says, fence, ord
 use crate::{enrolled, no_session_stays_open, requests};
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_only_system_is_found_and_nothing_is_switched() {
     let bmc = Peer::redfish_mock(json!({})).await;
     let mut found = Setup::of("redfish", &bmc).discover().await.expect("enrolled");
@@ -23,6 +24,7 @@ async fn the_only_system_is_found_and_nothing_is_switched() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn no_system_is_guessed() {
     let bmc = Peer::redfish_mock(json!({})).await;
     let setup = Setup::of("redfish", &bmc);
@@ -42,6 +44,7 @@ async fn no_system_is_guessed() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn of_two_systems_only_the_named_one_is_switched() {
     for name in ["HGX_Baseboard_0", "/redfish/v1/Systems/HGX_Baseboard_0/"] {
         let bmc = Peer::redfish_mock(json!({ "systems": 2 })).await;
@@ -53,6 +56,7 @@ async fn of_two_systems_only_the_named_one_is_switched() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_system_that_appears_after_enrolment_is_left_alone() {
     let (bmc, setup) = enrolled(json!({ "systems": 2 })).await;
     prove(&setup.device(), order_within(TIMEOUT)).await;
@@ -60,6 +64,7 @@ async fn a_system_that_appears_after_enrolment_is_left_alone() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_uuid_matches_in_upper_case_and_in_another_byte_order() {
     for named in ["33221100-5544-7766-8899-AABBCCDDEEFF", "00112233-4455-6677-8899-aabbccddeeff"] {
         let (_bmc, setup) = enrolled(json!({ "uuid": named })).await;
@@ -68,6 +73,7 @@ async fn the_uuid_matches_in_upper_case_and_in_another_byte_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_system_without_a_uuid_is_fenced_unless_it_had_one_at_enrolment() {
     for named in [Value::Null, json!("00000000-0000-0000-0000-000000000000"), json!("Not Available")] {
         let (bmc, setup) = enrolled(json!({ "uuid": named })).await;
@@ -79,6 +85,7 @@ async fn a_system_without_a_uuid_is_fenced_unless_it_had_one_at_enrolment() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn force_off_is_used_wherever_the_reset_types_are_listed() {
     for (listed, action_infos) in [("inline", 0), ("action_info", 1), ("nowhere", 0)] {
         let bmc = Peer::redfish_mock(json!({ "listed": listed })).await;
@@ -90,6 +97,7 @@ async fn force_off_is_used_wherever_the_reset_types_are_listed() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_system_without_force_off_is_not_enrolled_and_gets_no_softer_order() {
     for listed in ["inline", "action_info"] {
         let (bmc, setup) = enrolled(json!({ "listed": listed, "reset_types": ["On", "GracefulShutdown"] })).await;
@@ -103,6 +111,7 @@ async fn a_system_without_force_off_is_not_enrolled_and_gets_no_softer_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_restore_policy_is_noted() {
     let (bmc, setup) = enrolled(json!({})).await;
     let device = setup.device();

@@ -13,6 +13,7 @@ use crate::peers::{Peer, SHORT_TIMEOUT, Setup, TIMEOUT, assert_says, eventually,
 use crate::{enrolled, no_session_stays_open, requests};
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn each_status_of_success_is_followed_by_readings() {
     for status in [200, 202, 204] {
         let (bmc, setup) = enrolled(json!({ "accepted": status })).await;
@@ -25,6 +26,7 @@ async fn each_status_of_success_is_followed_by_readings() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_machine_that_goes_off_just_before_the_order_is_proven_off_whatever_the_vendor_answers() {
     for status in [409, 400, 204] {
         let (bmc, setup) = enrolled(json!({ "already": status })).await;
@@ -40,6 +42,7 @@ async fn a_machine_that_goes_off_just_before_the_order_is_proven_off_whatever_th
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_answer_for_already_off_is_no_proof_while_the_machine_is_on() {
     for status in [409, 400] {
         let (bmc, setup) = enrolled(json!({ "faults": { "order": status } })).await;
@@ -51,6 +54,7 @@ async fn the_answer_for_already_off_is_no_proof_while_the_machine_is_on() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn an_order_that_a_busy_bmc_rejected_is_sent_again() {
     for status in [400, 503] {
         let (bmc, setup) = enrolled(json!({ "faults": { "order": status } })).await;
@@ -65,6 +69,7 @@ async fn an_order_that_a_busy_bmc_rejected_is_sent_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn powering_off_is_waited_out() {
     let (bmc, setup) = enrolled(json!({ "powering_off_seconds": 2 })).await;
     let proof = prove(&setup.device(), order_within(TIMEOUT)).await;
@@ -73,6 +78,7 @@ async fn powering_off_is_waited_out() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn no_power_state_but_off_is_a_proof() {
     let (bmc, setup) = enrolled(json!({})).await;
     bmc.switch(Power::Off);
@@ -90,6 +96,7 @@ async fn no_power_state_but_off_is_a_proof() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_system_that_offers_only_force_on_is_switched_on_with_it() {
     for listed in ["inline", "action_info"] {
         let (bmc, setup) = enrolled(json!({ "listed": listed, "reset_types": ["ForceOn", "ForceOff"] })).await;
@@ -100,6 +107,7 @@ async fn a_system_that_offers_only_force_on_is_switched_on_with_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn redirects_that_add_a_slash_are_followed_with_the_same_method() {
     for status in [301, 302, 307, 308] {
         let bmc = Peer::redfish_mock(json!({ "slash_redirect": status })).await;
@@ -110,6 +118,7 @@ async fn redirects_that_add_a_slash_are_followed_with_the_same_method() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_that_is_slow_in_every_step_is_fenced() {
     let (bmc, setup) = enrolled(json!({ "handshake_seconds": 0.5, "delay_seconds": { "all": 1, "login": 4 } })).await;
     let order = OffOrder { login: Duration::from_secs(10), answer: Duration::from_secs(3), ..order_within(TIMEOUT) };
@@ -119,6 +128,7 @@ async fn a_bmc_that_is_slow_in_every_step_is_fenced() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn an_order_whose_answer_never_comes_is_settled_by_reading() {
     let (bmc, setup) = enrolled(json!({ "delay_seconds": { "order": 100 } })).await;
     assert!(prove(&setup.device(), OffOrder { answer: SHORT_TIMEOUT, ..order_within(TIMEOUT) }).await.ordered);
@@ -126,6 +136,7 @@ async fn an_order_whose_answer_never_comes_is_settled_by_reading() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_permit_that_ends_during_the_tls_handshake_sends_no_order() {
     let (bmc, setup) = enrolled(json!({})).await;
     let mut session = setup.open().await;
@@ -140,6 +151,7 @@ async fn a_permit_that_ends_during_the_tls_handshake_sends_no_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_permit_that_ends_with_a_redirect_sends_no_second_order() {
     let (bmc, setup) = enrolled(json!({ "slash_redirect": 308 })).await;
     let (mut session, logs) = (setup.open().await, (*bmc).clone());

@@ -14,6 +14,7 @@ use crate::peers::{
 use crate::{enrolled, no_session_stays_open, requests};
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_proof_takes_two_sessions_one_after_the_other() {
     let (bmc, setup) = enrolled(json!({ "slots": 1 })).await;
     prove(&setup.device(), order_within(TIMEOUT)).await;
@@ -24,6 +25,7 @@ async fn a_proof_takes_two_sessions_one_after_the_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn basic_authentication_is_used_where_there_are_no_sessions_or_the_operator_chooses_it() {
     for (sessions, auth) in [("absent", None), ("refused", None), ("offered", Some("basic"))] {
         let bmc = Peer::redfish_mock(json!({ "sessions": sessions })).await;
@@ -36,6 +38,7 @@ async fn basic_authentication_is_used_where_there_are_no_sessions_or_the_operato
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_wrong_password_costs_one_login_at_enrolment_and_is_not_shown() {
     for sessions in ["offered", "absent"] {
         let bmc = Peer::redfish_mock(json!({ "sessions": sessions })).await;
@@ -46,6 +49,7 @@ async fn a_wrong_password_costs_one_login_at_enrolment_and_is_not_shown() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_debug_output_of_a_device_holds_no_password() {
     let (_bmc, setup) = enrolled(json!({})).await;
     let shown = format!("{:?} {:?} {:?}", setup.config, setup.device(), setup.open().await);
@@ -53,6 +57,7 @@ async fn the_debug_output_of_a_device_holds_no_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_bmc_without_a_free_slot_is_busy_and_is_waited_for() {
     let (bmc, setup) = enrolled(json!({ "slots": 1 })).await;
     let (held, device) = (setup.open().await, setup.device());
@@ -68,6 +73,7 @@ async fn a_bmc_without_a_free_slot_is_busy_and_is_waited_for() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_session_is_closed_however_the_login_names_it() {
     for location in ["path", "url", "body", "elsewhere"] {
         let (bmc, setup) = enrolled(json!({ "location": location })).await;
@@ -80,6 +86,7 @@ async fn a_session_is_closed_however_the_login_names_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_dropped_session_is_closed() {
     let (bmc, setup) = enrolled(json!({})).await;
     let session = setup.open().await;
@@ -89,6 +96,7 @@ async fn a_dropped_session_is_closed() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn the_session_of_a_cancelled_sequence_is_closed() {
     let (bmc, setup) = enrolled(json!({ "faults": { "system": "hang" } })).await;
     let device = setup.device();
@@ -101,6 +109,7 @@ async fn the_session_of_a_cancelled_sequence_is_closed() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn sessions_are_closed_after_errors() {
     let (bmc, setup) = enrolled(json!({})).await;
     let other = OffOrder::within(Expected::Named(SystemUuid([7; 16])), TIMEOUT);
@@ -120,6 +129,7 @@ async fn sessions_are_closed_after_errors() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_session_whose_login_is_answered_after_the_deadline_is_closed() {
     let (bmc, setup) = enrolled(json!({ "delay_seconds": { "login": 2 } })).await;
     let outcome = setup.device().open(Duration::from_millis(300)).await.map(drop);
@@ -129,6 +139,7 @@ async fn a_session_whose_login_is_answered_after_the_deadline_is_closed() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_logout_that_a_busy_bmc_rejected_is_sent_again() {
     let (bmc, setup) = enrolled(json!({ "faults": { "logout": 503 } })).await;
     drop(setup.open().await);
@@ -138,6 +149,7 @@ async fn a_logout_that_a_busy_bmc_rejected_is_sent_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn a_logout_that_hangs_does_not_cost_the_proof() {
     let (bmc, setup) = enrolled(json!({ "faults": { "logout": "hang" } })).await;
     prove(&setup.device(), OffOrder { answer: SHORT_TIMEOUT, ..order_within(TIMEOUT) }).await;

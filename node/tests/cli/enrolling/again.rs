@@ -24,6 +24,7 @@ fn controller(lab: &Lab) -> String {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn enrolling_again_keeps_what_is_not_mentioned() {
     let lab = lab_with_a_host();
     let [first, second] = ["bmc1", "bmc2"].map(|name| Bmc::start(&lab.path(name), MACHINE));
@@ -48,6 +49,7 @@ fn enrolling_again_keeps_what_is_not_mentioned() {
 }
 
 #[tokio::test]
+#[ignore = "needs ipmi_sim"]
 async fn a_request_of_the_first_release_drops_nothing_and_a_retry_gets_its_first_answer() {
     let lab = lab_with_a_host();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);

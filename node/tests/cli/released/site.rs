@@ -21,7 +21,9 @@ const CERTIFICATE_LIFE_SECONDS: u64 = 100 * 365 * 24 * 60 * 60;
 
 /// Reserves the fixed addresses until the file is dropped.
 pub(super) fn reserve_addresses() -> File {
-    let lock = File::create(std::env::temp_dir().join("quorumfence-released-tests.lock")).expect("a file");
+    let path = std::env::temp_dir().join("quorumfence-released-tests.lock");
+    // Another user may own it.
+    let lock = File::open(&path).or_else(|_| File::create(&path)).expect("a file");
     lock.lock().expect("a lock");
     lock
 }
