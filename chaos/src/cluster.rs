@@ -34,7 +34,7 @@ pub struct Scene {
     pub armed: bool,
     /// Whether the simulation puts the newest cluster version in force first; real worlds begin with it.
     pub upgraded: bool,
-    /// What kind of guests its hosts have. Defined and guarded if it is upgraded and does not say.
+    /// What kind of guests its hosts have. Defined and guarded if it says `upgraded = true` and nothing else.
     pub guests: Guests,
     /// Whether its agents have monitors.
     pub monitors: bool,
@@ -131,8 +131,7 @@ struct File {
     profile: Profile,
     #[serde(default = "yes")]
     armed: bool,
-    #[serde(default)]
-    upgraded: bool,
+    upgraded: Option<bool>,
     guests: Option<Guests>,
     #[serde(default)]
     monitors: bool,
@@ -213,8 +212,10 @@ impl Scene {
         if let Some(stranger) = named.into_iter().find(|host| !known(host)) {
             return Err(Error::Contradiction(format!("{stranger} is none of the {} hosts", file.hosts)));
         }
-        let is_defined = file.upgraded && !segment.platform.is_nova();
+        let is_defined = file.upgraded == Some(true) && !segment.platform.is_nova();
         let guests = file.guests.unwrap_or(if is_defined { Guests::Guarded } else { Guests::Transient });
+        // Nova and defined guests get the newest version earlier, when their segment is created.
+        let upgraded = file.upgraded.unwrap_or(guests == Guests::Transient && !segment.platform.is_nova());
         let machines = (1..=file.hosts).map(|number| machine(&file, number)).collect::<Result<_, _>>()?;
         Ok(Self {
             seed: file.seed,
@@ -222,7 +223,7 @@ impl Scene {
             settings,
             segment,
             armed: file.armed,
-            upgraded: file.upgraded,
+            upgraded,
             guests,
             monitors: file.monitors,
             clients: file.clients,
