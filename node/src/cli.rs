@@ -4,15 +4,14 @@
 //! with `-o json`, a document with a stable shape. Every failure says what happened, what it means and what to do, and
 //! ends the process with an [`Exit`] code that scripts can rely on.
 
+mod change;
 pub mod commands;
 mod confirm;
-mod dry_run;
 mod help;
 pub mod listing;
 mod paths;
 #[cfg(test)]
 mod reference;
-mod request_id;
 mod service;
 mod trail;
 
@@ -27,6 +26,9 @@ use quorumfence_node_pki::operator;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::telemetry;
 
+use self::change::{ChangeArgs, DryRun};
+use self::confirm::{ReasonArgs, confirm_by_name, require_terminal_or_yes};
+use self::listing::{ListArgs, TableArgs, WatchArgs};
 #[doc(hidden)]
 pub use crate::released::command_line::*;
 
@@ -112,7 +114,7 @@ pub fn main() -> ExitCode {
     };
     let reports_own_progress = cli.command.reports_own_progress();
     let run = || runtime.block_on(cli.command.run(&cli.globals));
-    let ended = if reports_own_progress { run() } else { quorumfence_node_client::output::progress::during(run) };
+    let ended = if reports_own_progress { run() } else { output::progress::during(run) };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

@@ -15,16 +15,10 @@ pub mod api {
         pub use quorumfence_node_server::api::health::{Check, Monitored as Watched, routes};
     }
     pub mod masakari {
+        pub use quorumfence_node_server::api::masakari::certificates;
+        pub use quorumfence_node_server::api::masakari::keystone;
+        pub use quorumfence_node_server::api::masakari::tokens;
         pub use quorumfence_node_server::api::masakari::{AppState as Desk, Authenticators as Doors, routes};
-        pub mod certificates {
-            pub use quorumfence_node_server::api::masakari::certificates::ClientCertificate;
-        }
-        pub mod keystone {
-            pub use quorumfence_node_server::api::masakari::keystone::Keystone;
-        }
-        pub mod tokens {
-            pub use quorumfence_node_server::api::masakari::tokens::{Error, Tokens};
-        }
     }
     pub mod rounds {
         pub use quorumfence_node_server::service::ReadBatcher as Rounds;
@@ -45,27 +39,16 @@ pub mod bench {
     pub mod load {
         pub use quorumfence_node_demo::bench::load::{Figures, Load, Operation as Asked, Target as Subject};
     }
-    pub mod process {
-        pub use quorumfence_node_demo::bench::process::{Usage, usage};
-    }
+    pub use quorumfence_node_demo::bench::process;
 }
 pub mod cluster {
+    pub use quorumfence_node_pki::authority;
     pub use quorumfence_node_pki::{FileError, NoEntropy, install_crypto};
-    pub mod authority {
-        pub use quorumfence_node_pki::authority::{
-            AUTHORITY_LIFE, Authority, CLOCK_SKEW_MAX, Error, Fingerprint, FingerprintError, NODE_LIFE, PERSON_LIFE,
-            REQUEST_BYTES_MAX, certificates, signed_as_of,
-        };
-    }
     pub mod bearer {
         pub use quorumfence_node_pki::claims::CertClaims as Bearer;
     }
-    pub mod brought {
-        pub use quorumfence_node_pki::external_ca::{Error, checked_certificate, read};
-    }
-    pub mod current {
-        pub use quorumfence_node_pki::current::CurrentIdentity;
-    }
+    pub use quorumfence_node_pki::current;
+    pub use quorumfence_node_pki::external_ca as brought;
     pub mod directory {
         pub use quorumfence_node_pki::directory::{
             AgentDescription, AgentDirectory, ControllerAddress, ControllerDescription, ControllerDirectory,
@@ -78,12 +61,8 @@ pub mod cluster {
             is_signed_by as is_vouched_for,
         };
     }
-    pub mod operator {
-        pub use quorumfence_node_pki::operator::{CONTEXT_VARIABLE, Context, Error, default_path};
-    }
-    pub mod pin {
-        pub use quorumfence_node_pki::pin::{Error, Pinned, fetch_authority};
-    }
+    pub use quorumfence_node_pki::operator;
+    pub use quorumfence_node_pki::pin;
     pub mod presented {
         pub use quorumfence_node_pki::presented::PeerCredentials as Presented;
     }
@@ -95,12 +74,8 @@ pub mod cluster {
             CertificateRecords as Said, PresentedCertificate as Shown, RevocationCache as Register, Revoked,
         };
     }
-    pub mod signer {
-        pub use quorumfence_node_pki::signer::Signer;
-    }
-    pub mod token {
-        pub use quorumfence_node_pki::token::{Error, JoinToken, SecretHash};
-    }
+    pub use quorumfence_node_pki::signer;
+    pub use quorumfence_node_pki::token;
     pub mod validity {
         pub use quorumfence_node_pki::validity::{Expired as Ended, Validity};
     }
@@ -112,9 +87,7 @@ pub mod config {
     pub mod layers {
         pub use quorumfence_node_server::config::layers::{KeyLocations as Places, read};
     }
-    pub mod openstack {
-        pub use quorumfence_node_server::config::openstack::{Error, OpenStack};
-    }
+    pub use quorumfence_node_server::config::openstack;
 }
 pub mod controller {
     pub use quorumfence_node_core::controller::{
@@ -128,49 +101,29 @@ pub mod demo {
     pub mod cluster {
         pub use quorumfence_node_demo::cluster::{Cluster, ClusterSpec as Wanted, missing};
     }
-    pub mod controllers {
-        pub use quorumfence_node_demo::controllers::{Controllers, Site};
-    }
+    pub use quorumfence_node_demo::controllers;
     pub mod hosts {
+        pub use quorumfence_node_demo::hosts::bmc;
+        pub use quorumfence_node_demo::hosts::guests;
+        pub use quorumfence_node_demo::hosts::host;
+        pub use quorumfence_node_demo::hosts::overlap as judge;
         pub use quorumfence_node_demo::hosts::{
             Bmc, Error, GuestLine, GuestRun, GuestSpec, Guests, HOSTS_MAX, Host, Options, PowerFact, RECORD_BYTES, Rig,
             missing,
         };
-        pub mod bmc {
-            pub use quorumfence_node_demo::hosts::bmc::Bmc;
-        }
-        pub mod guests {
-            pub use quorumfence_node_demo::hosts::guests::{GuestLine, GuestRun, GuestSpec, Guests};
-        }
-        pub mod host {
-            pub use quorumfence_node_demo::hosts::host::{Host, PowerFact};
-        }
-        pub mod judge {
-            pub use quorumfence_node_demo::hosts::overlap::two_at_once;
-        }
     }
 }
-pub mod environment {
-    pub use quorumfence_node_core::environment::{AgentEnvironment, Devices, Environment, Link, LinkError, Probes};
-}
+pub use quorumfence_node_core::environment;
 pub mod frames {
     pub use quorumfence_node_pki::identity::AGENT_PROTOCOL as PROTOCOL;
     pub use quorumfence_node_server::agent_protocol::codec::Frames;
-    pub mod message {
-        pub use quorumfence_node_server::agent_protocol::message::{
-            agent_from_wire, agent_to_wire, controller_from_wire, controller_to_wire,
-        };
-    }
+    pub use quorumfence_node_server::agent_protocol::message;
 }
-pub mod telemetry {
-    pub use quorumfence_node_server::telemetry::{Format, start, start_in};
-}
+pub use quorumfence_node_server::telemetry;
 pub mod wiring {
     pub use quorumfence_node_server::agent_protocol::client::TlsLink;
+    pub use quorumfence_node_server::daemon::agent;
     pub use quorumfence_node_server::production::{HostHypervisor, NetworkProbes, Production, SealedDevices};
-    pub mod agent {
-        pub use quorumfence_node_server::daemon::agent::{Error, Running, start};
-    }
     pub mod controller {
         pub use quorumfence_node_server::daemon::controller::{
             DaemonEnvironment as Wired, Error, Running, has_opened, has_run, place, place_in, replica_identity, start,
@@ -180,9 +133,7 @@ pub mod wiring {
     pub mod dial {
         pub use quorumfence_node_client::dial::{NotConnected, connect, connect_agent as open_line};
     }
-    pub mod process {
-        pub use quorumfence_node_server::daemon::process::{forbid_core_dumps, raise_file_limit};
-    }
+    pub use quorumfence_node_server::daemon::process;
     pub mod testimony {
         pub use quorumfence_node_server::telemetry::apply_observer::{
             ObserverEvent as Said, ObserverRecord as Line, SocketObserver as Testimony, now,
@@ -196,9 +147,5 @@ pub(crate) mod command_line {
     pub mod client {
         pub use quorumfence_node_client::client::{Client, from_proto as understood, mutation, request_id};
     }
-    pub mod output {
-        pub use quorumfence_node_client::output::{
-            Format, Printed, document, facts, part, print, print_line, table, write,
-        };
-    }
+    pub use quorumfence_node_client::output;
 }

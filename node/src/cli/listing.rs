@@ -37,6 +37,16 @@ pub struct TableArgs {
     display: WatchArgs,
 }
 
+/// Arguments of a command that lists replicated objects.
+#[derive(Debug, clap::Args)]
+pub struct ListArgs {
+    /// Read from one controller, without a quorum. The result may be out of date.
+    #[arg(long)]
+    pub(super) local: bool,
+    #[command(flatten)]
+    pub(super) display: TableArgs,
+}
+
 impl TableArgs {
     /// Prints what `fetch` returns, once or at each refresh.
     pub async fn print<T: Listed>(

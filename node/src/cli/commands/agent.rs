@@ -7,7 +7,7 @@ mod run;
 
 use quorumfence_node_client::{Exit, Failure};
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

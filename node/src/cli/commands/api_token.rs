@@ -11,11 +11,7 @@ use quorumfence_proto::pb;
 use quorumfence_raft::{Clock, SystemClock};
 use serde::Serialize;
 
-use crate::cli::Globals;
-use crate::cli::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::listing::TableArgs;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs, TableArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -59,9 +55,7 @@ pub struct RemoveArgs {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 #[derive(Serialize)]
@@ -106,7 +100,7 @@ async fn list(client: &mut Client) -> Result<Vec<ApiTokenView>, Failure> {
 
 impl RemoveArgs {
     pub(super) async fn run(self, globals: &Globals, removal: fn(IntegrationId) -> Revoke) -> Result<(), Failure> {
-        let mut context = self.request_id.context(globals, &self.dry_run, self.why.as_str())?;
+        let mut context = self.change.context(globals, self.why.as_str())?;
         removal(self.name).run(&mut context).await?.print(globals.output)
     }
 }

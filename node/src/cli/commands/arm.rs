@@ -9,11 +9,10 @@ use quorumfence_node_client::output::{Format, Printed};
 use quorumfence_node_client::{Failure, output, view};
 use serde::Serialize;
 
-use super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
 use quorumfence_node_client::operation::arm::Arm;
 use quorumfence_node_client::view::arming::Preview;
+
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `arm`.
 #[derive(Debug, clap::Args)]
@@ -25,9 +24,7 @@ pub struct Args {
     #[arg(long, value_name = "REASON")]
     despite: Option<String>,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 /// The usual document of a change or a dry run, with the preview's keys added.
@@ -44,7 +41,7 @@ impl<T: Printed> Printed for WithPreview<'_, T> {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason)?;
+    let mut context = args.change.context(globals, &args.reason)?;
     let (outcome, preview) = Arm { despite: args.despite }.run(&mut context, |preview| show(preview, globals)).await?;
     match outcome {
         Outcome::DryRun(document) => {

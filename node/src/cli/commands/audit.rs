@@ -11,7 +11,7 @@ use quorumfence_proto::pb;
 use quorumfence_raft::{Audited, Link};
 use tonic::Streaming;
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

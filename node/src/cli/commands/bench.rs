@@ -7,7 +7,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use quorumfence_node_client::Failure;
 use quorumfence_node_demo::bench::hosts::worker;
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// What to measure.
 #[derive(Debug, clap::Subcommand)]

@@ -4,18 +4,18 @@ mod list;
 mod revoke;
 mod rotate;
 
-use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::{Failure, rpc};
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 
-use super::super::Globals;
+use crate::cli::{Globals, ListArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// List controllers, agents and operators with the certificate that each last presented.
-    List(list::Args),
+    List(ListArgs),
     /// Revoke all certificates of an agent or operator. The name can join again with a new token.
     Revoke(revoke::Args),
     /// Renew a member's key and certificate now, without a restart.
@@ -38,8 +38,6 @@ fn member(text: &str) -> Result<Peer, String> {
 
 /// Returns every member's certificate.
 async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::CertificateReport>, Failure> {
-    let request = pb::ReadRequest { local };
-    let reply =
-        client.read(request, |mut client, request| async move { client.certificate_list(request).await }).await?;
+    let reply = rpc!(client.read, certificate_list, pb::ReadRequest { local })?;
     Ok(reply.certificates)
 }

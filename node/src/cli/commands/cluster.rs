@@ -12,7 +12,7 @@ mod upgrade;
 
 use quorumfence_node_client::Failure;
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -12,7 +12,7 @@ use quorumfence_node_server::config::layers::KeyLocations;
 use quorumfence_node_server::config::{Agent, Controller, Error, File, OpenStack, layers};
 use serde::Serialize;
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -4,9 +4,7 @@ use quorumfence_machine::Millis;
 use quorumfence_node_client::operation::arm::Disarm;
 use quorumfence_node_client::{Failure, duration};
 
-use super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `disarm`.
 #[derive(Debug, clap::Args)]
@@ -18,12 +16,10 @@ pub struct Args {
     #[arg(long = "for", value_name = "TIME", value_parser = duration::millis)]
     lasts: Option<Millis>,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason)?;
+    let mut context = args.change.context(globals, &args.reason)?;
     Disarm { lasts: args.lasts }.run(&mut context).await?.print(globals.output)
 }

@@ -7,8 +7,7 @@ use quorumfence_node_client::doctor::{Devices, examine};
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::{Exit, Failure};
 
-use super::super::Globals;
-use super::super::listing::WatchArgs;
+use crate::cli::{Globals, WatchArgs};
 
 /// Arguments of `doctor`.
 #[derive(Debug, clap::Args)]

@@ -4,7 +4,7 @@ mod list;
 
 use quorumfence_node_client::Failure;
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

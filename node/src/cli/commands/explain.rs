@@ -4,13 +4,12 @@ mod host;
 mod instance;
 
 use quorumfence_machine::Version;
-use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::explanation::{Explained, text};
+use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 
-use super::super::Globals;
-use super::super::listing::WatchArgs;
+use crate::cli::{Globals, WatchArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -33,7 +32,7 @@ impl Verb {
 async fn explain(subject: pb::explain_request::Subject, display: &WatchArgs, globals: &Globals) -> Result<(), Failure> {
     let fetch = async |client: &mut Client| {
         let request = pb::ExplainRequest { subject: Some(subject.clone()), known_version: Version::NEWEST.0 };
-        let reply = client.read(request, |mut client, request| async move { client.explain(request).await }).await?;
+        let reply = rpc!(client.read, explain, request)?;
         Ok(vec![Explained::of(reply)?])
     };
     display.print(globals, fetch, |explained| explained.iter().map(|one| text(one, globals.output)).collect()).await

@@ -7,7 +7,7 @@ mod test;
 
 use quorumfence_node_client::Failure;
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -26,7 +26,8 @@ use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure};
 use tokio::time::{Instant, sleep};
 
-use super::super::Globals;
+use crate::cli::{Globals, ListArgs};
+
 pub(super) use quorumfence_node_client::operation::read::{host as shown, host_record as record};
 
 /// Interval between polls while waiting for a host.
@@ -46,7 +47,7 @@ pub enum Verb {
     #[command(subcommand)]
     Device(device::Verb),
     /// List the hosts.
-    List(list::Args),
+    List(ListArgs),
     /// Show a host's state, votes and instances.
     Show(show::Args),
     /// Put a host into maintenance, where it is not fenced automatically, or take it out.

@@ -11,15 +11,15 @@ mod start;
 mod stop;
 
 use quorumfence_node_client::Failure;
-pub(super) use quorumfence_node_client::operation::guest::Guest;
 
-use super::super::Globals;
+use crate::cli::{Globals, ListArgs};
+pub(super) use quorumfence_node_client::operation::guest::Guest;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// List the instances.
-    List(list::Args),
+    List(ListArgs),
     /// Show what would happen to a Nova server or a libvirt guest if its host died.
     Explain(explain::Args),
     /// Show one instance, and the hosts on which it could be recovered.

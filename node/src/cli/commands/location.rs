@@ -8,11 +8,7 @@ use quorumfence_node_client::operation::read;
 use quorumfence_node_client::view::location::LocationView;
 
 use super::policy::{self, InheritableArgs};
-use crate::cli::Globals;
-use crate::cli::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::listing::TableArgs;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ListArgs, ReasonArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -42,9 +38,7 @@ pub struct Target {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 /// Arguments of `location create` and `location set`.
@@ -54,16 +48,6 @@ pub struct ValueArgs {
     values: InheritableArgs,
     #[command(flatten)]
     target: Target,
-}
-
-/// Arguments of `location list`.
-#[derive(Debug, clap::Args)]
-pub struct ListArgs {
-    /// Read from one controller, without a quorum. The result may be out of date.
-    #[arg(long)]
-    local: bool,
-    #[command(flatten)]
-    display: TableArgs,
 }
 
 impl Verb {
@@ -80,7 +64,7 @@ impl Verb {
 
 impl Target {
     async fn run(self, operation: LocationOperation, globals: &Globals) -> Result<(), Failure> {
-        let mut context = self.request_id.context(globals, &self.dry_run, self.why.as_str())?;
+        let mut context = self.change.context(globals, self.why.as_str())?;
         operation.run(&mut context, &self.location).await?.print(globals.output)
     }
 }

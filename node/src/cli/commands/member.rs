@@ -11,13 +11,13 @@ mod vote;
 pub(super) use list::listed;
 use quorumfence_node_client::Failure;
 
-use super::super::Globals;
+use crate::cli::{Globals, ListArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// List the controllers.
-    List(list::Args),
+    List(ListArgs),
     /// Add a joined controller as a learner, which replicates the log but does not vote.
     Add(add::Args),
     /// Make a learner a voter.

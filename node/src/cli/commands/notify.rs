@@ -14,9 +14,7 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::api_token::RemoveArgs;
-use crate::cli::Globals;
-use crate::cli::confirm::ReasonArgs;
-use crate::cli::listing::TableArgs;
+use crate::cli::{Globals, ReasonArgs, TableArgs};
 
 /// Size limit of each file that is read.
 const FILE_BYTES_MAX: u64 = 12 * 1024;

@@ -11,7 +11,7 @@ use quorumfence_drivers::hypervisor::nova::diagnostics::LookupError;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config::{Controller, OpenStack};
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Time for one series of requests to OpenStack.
 const REQUEST_TIME: Duration = Duration::from_secs(300);

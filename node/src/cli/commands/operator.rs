@@ -9,7 +9,7 @@ use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure};
 use serde::Serialize;
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

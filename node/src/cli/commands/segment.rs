@@ -10,9 +10,9 @@ mod values;
 
 pub(super) use list::listed;
 use quorumfence_node_client::Failure;
-pub(super) use recovery::Selection;
 
-use super::super::Globals;
+use crate::cli::{Globals, ListArgs};
+pub(super) use recovery::Selection;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -20,7 +20,7 @@ pub enum Verb {
     /// Create a segment.
     Create(create::Args),
     /// List the segments.
-    List(list::Args),
+    List(ListArgs),
     /// Change a segment's policy, or switch its HA off or on.
     Set(set::Args),
     /// Show or change which instances of a segment are recovered, and where.

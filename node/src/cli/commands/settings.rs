@@ -8,7 +8,7 @@ mod show;
 
 use quorumfence_node_client::Failure;
 
-use super::super::Globals;
+use crate::cli::Globals;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -6,9 +6,9 @@ use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::status::text;
 use quorumfence_node_client::{Exit, Failure};
 
-use super::super::Globals;
-use super::super::listing::WatchArgs;
 use quorumfence_node_client::operation::read;
+
+use crate::cli::{Globals, WatchArgs};
 pub(super) use quorumfence_node_client::operation::read::cluster;
 
 /// Arguments of `status`.

@@ -14,8 +14,7 @@ use quorumfence_raft::Identity;
 use quorumfence_raft::offline::{Error, StorePaths, StoreReport};
 
 use self::view::StoreView;
-use super::super::Globals;
-use crate::cli::paths;
+use crate::cli::{Globals, paths};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -6,7 +6,7 @@ mod revoke;
 
 use quorumfence_node_client::Failure;
 
-use super::super::Globals;
+use crate::cli::{Globals, ListArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -14,7 +14,7 @@ pub enum Verb {
     /// Create a join token and print it once.
     Create(create::Args),
     /// List the join tokens, without their secrets.
-    List(list::Args),
+    List(ListArgs),
     /// Revoke a join token. Members that already joined with it are not affected.
     Revoke(revoke::Args),
 }

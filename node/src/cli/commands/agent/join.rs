@@ -12,10 +12,9 @@ use quorumfence_node_server::config;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::super::controller::{check_config_place, write_config};
-use crate::cli::paths;
 use crate::cli::service::{self, EnableArgs};
+use crate::cli::{Globals, paths};
 
 /// Arguments of `agent join`.
 #[derive(Debug, clap::Args)]

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_proto::pb;
 use serde::Serialize;
 use tonic::Streaming;
 
-use super::super::super::Globals;
 use super::super::super::trail::{self, Chain, ChainError, Exported};
 use super::next;
+use crate::cli::Globals;
 
 /// Arguments of `audit export`.
 #[derive(Debug, clap::Args)]
@@ -124,8 +124,7 @@ async fn append_new_events(
 }
 
 async fn stream_events(client: &mut Client, from: u64) -> Result<Streaming<pb::AuditedEvent>, Failure> {
-    let request = pb::AuditListRequest { from, local: false };
-    client.read(request, |mut client, request| async move { client.audit_list(request).await }).await
+    rpc!(client.read, audit_list, pb::AuditListRequest { from, local: false })
 }
 
 /// Explains why the controllers' events cannot be appended to the file.

@@ -9,11 +9,11 @@ use quorumfence_node_client::client::Client;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
 use super::super::super::trail::{self, Chain, Exported};
 use super::super::member::listed;
 use super::next;
 use super::view::{Agreement, Finding, TrailView, found, trail_table};
+use crate::cli::Globals;
 
 /// Arguments of `audit verify`.
 #[derive(Debug, clap::Args)]

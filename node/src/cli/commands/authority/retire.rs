@@ -3,20 +3,16 @@
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::access::Revoke;
 
-use super::super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `authority retire`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?;
+    let mut context = args.change.context(globals, "")?;
     Revoke::OldAuthority.run(&mut context).await?.print(globals.output)
 }

@@ -8,9 +8,7 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_pki::external_ca;
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `authority rotate`.
 #[derive(Debug, clap::Args)]
@@ -22,9 +20,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE", requires = "ca_cert")]
     ca_key: Option<PathBuf>,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -36,6 +32,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         ca_pem: own.certificate_pem().into(),
         ca_key_pem: String::from_utf8_lossy(own.key_pem().expose()).into_owned(),
     });
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?;
+    let mut context = args.change.context(globals, "")?;
     RotateAuthority(brought).run(&mut context).await?.print(globals.output)
 }

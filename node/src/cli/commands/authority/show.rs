@@ -1,12 +1,11 @@
 //! `quorumfence authority show`
 
-use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::authority::{AuthorityView, facts};
+use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
-use super::super::super::listing::WatchArgs;
+use crate::cli::{Globals, WatchArgs};
 
 /// Arguments of `authority show`.
 #[derive(Debug, clap::Args)]
@@ -21,6 +20,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 }
 
 pub(super) async fn fetch(client: &mut Client) -> Result<pb::AuthorityShowReply, Failure> {
-    let request = pb::ReadRequest { local: false };
-    client.read(request, |mut client, request| async move { client.authority_show(request).await }).await
+    rpc!(client.read, authority_show, pb::ReadRequest { local: false })
 }

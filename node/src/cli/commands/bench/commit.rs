@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::{Exit, Failure, duration, output};
+use quorumfence_node_client::{Exit, Failure, duration, output, rpc};
 use quorumfence_node_demo::bench::commits::{Commits, Footprint};
 use quorumfence_node_demo::bench::load::{Figures, Load, Operation};
 use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::{Globals, confirm};
+use super::super::super::confirm;
 use super::{millis, progress};
+use crate::cli::Globals;
 
 /// A client that waits for longer than an election takes asks another controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,8 +47,7 @@ impl Printed for CommitResult {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
-    let request = pb::ReadRequest { local: false };
-    let status = client.read(request, |mut client, request| async move { client.status(request).await }).await?;
+    let status = rpc!(client.read, status, pb::ReadRequest { local: false })?;
     let loads: Vec<(Operation, u16)> = [Operation::Commit, Operation::Read]
         .into_iter()
         .flat_map(|asked| args.clients.iter().map(move |n| (asked, *n)))

@@ -8,8 +8,8 @@ use quorumfence_node_client::{Exit, Failure, duration, output};
 use quorumfence_node_demo::bench::hosts::{ControllerLoad, DetectionDelay, Fencing, Fleet, Size};
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::{millis, progress};
+use crate::cli::Globals;
 
 /// Arguments of `bench hosts`.
 #[derive(Debug, clap::Args)]

@@ -4,10 +4,8 @@ use quorumfence_node_client::operation::access::RenewCertificate;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_pki::identity::Peer;
 
-use super::super::super::Globals;
 use super::member;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `cert rotate`.
 #[derive(Debug, clap::Args)]
@@ -16,20 +14,18 @@ pub struct Args {
     #[arg(value_parser = member)]
     member: Option<Peer>,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?;
+    let mut context = args.change.context(globals, "")?;
     let Some(member) = args.member else {
-        if args.dry_run.is_wanted {
+        if args.change.is_dry_run() {
             let message =
                 "your own certificate is renewed without the log, so --dry-run has nothing to show; name a member";
             return Err(Failure::new(Exit::Usage, message));
         }
-        if args.request_id.is_wanted() {
+        if args.change.has_request_id() {
             let message =
                 "your own certificate is renewed without the log, so no request is remembered; leave --request-id out";
             return Err(Failure::new(Exit::Usage, message));

@@ -9,7 +9,7 @@ use quorumfence_drivers::input;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::{Printed, facts};
 use quorumfence_node_client::view::{dash, instant};
-use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_node_pki::file;
 use quorumfence_node_pki::file::Readers;
 use quorumfence_proto::pb;
@@ -17,7 +17,7 @@ use quorumfence_raft::{Backup, BackupError, SNAPSHOT_BYTES_MAX};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::super::super::Globals;
+use crate::cli::Globals;
 use crate::cli::commands::store::view::{describe_rows, rows};
 
 /// Largest backup: the largest snapshot, and its members.
@@ -98,8 +98,7 @@ fn check_destination(args: &Args) -> Result<(), Failure> {
 }
 
 async fn fetch(client: &mut Client) -> Result<Vec<u8>, Failure> {
-    let request = pb::BackupRequest {};
-    let mut parts = client.read(request, |mut client, request| async move { client.backup(request).await }).await?;
+    let mut parts = rpc!(client.read, backup, pb::BackupRequest {})?;
     let mut bytes = Vec::new();
     let all = async {
         while let Some(part) = parts.message().await? {

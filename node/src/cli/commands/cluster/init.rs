@@ -21,10 +21,9 @@ use quorumfence_node_server::config::Profile;
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::super::controller::{check_config_place, write_config};
-use crate::cli::paths;
 use crate::cli::service::{self, EnableArgs};
+use crate::cli::{Globals, paths};
 
 /// The first controller's id.
 const FIRST: ControllerId = ControllerId(1);

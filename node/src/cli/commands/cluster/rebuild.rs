@@ -20,11 +20,9 @@ use quorumfence_raft::offline::{self, Restoration, RestorePosition, StorePaths};
 use quorumfence_raft::{Backup, Clock, Peer, SystemClock};
 use serde::Serialize;
 
-use super::super::super::Globals;
-use super::super::super::confirm::confirm_by_name;
 use super::dead::DeadArgs;
 use super::trust::{self, TrustMode};
-use crate::cli::paths;
+use crate::cli::{Globals, confirm_by_name, paths};
 
 /// Where the definitions of instances go, below the data directory.
 const INSTANCES: &str = "instances-of-the-backup";

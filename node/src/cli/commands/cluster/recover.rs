@@ -7,11 +7,10 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::daemon::controller;
 use quorumfence_raft::offline;
 
-use super::super::super::Globals;
 use super::super::store::StoreArgs;
 use super::rebuild::{Rebuild, RebuildArgs};
 use super::trust::TrustMode;
-use crate::cli::dry_run::DryRun;
+use crate::cli::{DryRun, Globals};
 
 /// Where the old store is kept, below the data directory.
 const OLD_STORE: &str = "store-before-recovery";

@@ -5,12 +5,10 @@ use std::path::PathBuf;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::daemon::controller;
 
-use super::super::super::Globals;
 use super::backup;
 use super::rebuild::{Rebuild, RebuildArgs};
 use super::trust::TrustMode;
-use crate::cli::dry_run::DryRun;
-use crate::cli::paths;
+use crate::cli::{DryRun, Globals, paths};
 
 /// Arguments of `cluster restore`.
 #[derive(Debug, clap::Args)]

@@ -6,8 +6,7 @@ use quorumfence_node_client::view::controller::{Answers, ControllerView, leads};
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
-use super::super::super::listing::TableArgs;
+use crate::cli::{Globals, TableArgs};
 
 /// Arguments of `cluster status`.
 #[derive(Debug, clap::Args)]

@@ -6,17 +6,13 @@ use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
-use super::super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `cluster upgrade`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    dry_run: DryRun,
-    #[command(flatten)]
-    request_id: RequestIdArgs,
+    change: ChangeArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -33,7 +29,7 @@ impl Printed for Upgrade {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?.identified_by("cluster upgrade");
+    let mut context = args.change.context(globals, "")?.identified_by("cluster upgrade");
     let (outcome, reply) = UpgradeCluster.run(&mut context).await?;
     let Some(reply) = reply else { return outcome.print(globals.output) };
     let upgrade = Upgrade { cluster_version: reply.version, log_index: reply.at };

@@ -8,8 +8,8 @@ use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_server::config::reload::differences;
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::accepted;
+use crate::cli::Globals;
 
 /// Arguments of `config diff`.
 #[derive(Debug, clap::Args)]

@@ -6,9 +6,8 @@ use quorumfence_node_client::output::{Printed, table};
 use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::accepted;
-use crate::cli::paths;
+use crate::cli::{Globals, paths};
 
 /// Arguments of `config show`.
 #[derive(Debug, clap::Args)]

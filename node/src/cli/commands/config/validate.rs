@@ -7,9 +7,8 @@ use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_server::api::masakari::tokens::Tokens;
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::accepted;
-use crate::cli::paths;
+use crate::cli::{Globals, paths};
 
 /// Arguments of `config validate`.
 #[derive(Debug, clap::Args)]

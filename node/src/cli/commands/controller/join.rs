@@ -17,10 +17,9 @@ use quorumfence_node_server::config::Profile;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::{check_config_place, write_config};
-use crate::cli::paths;
 use crate::cli::service::{self, EnableArgs};
+use crate::cli::{Globals, paths};
 
 /// Arguments of `controller join`.
 #[derive(Debug, clap::Args)]

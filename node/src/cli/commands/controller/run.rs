@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config;
 
-use super::super::super::Globals;
-use crate::cli::paths;
+use crate::cli::{Globals, paths};
 
 /// Arguments of `controller run`.
 #[derive(Debug, clap::Args)]

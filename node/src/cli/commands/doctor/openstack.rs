@@ -10,10 +10,9 @@ use quorumfence_node_client::output::{Format, Printed, table};
 use quorumfence_node_client::{Exit, Failure, output};
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::super::openstack::cloud_of;
 use super::super::segment::Selection;
-use crate::cli::paths;
+use crate::cli::{Globals, paths};
 use quorumfence_node_client::doctor::HOSTS_SHOWN;
 
 /// Arguments of `doctor openstack`.

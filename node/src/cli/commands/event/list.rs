@@ -8,11 +8,12 @@ use quorumfence_node_client::output::Format;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::view::event::EventView;
 use quorumfence_node_client::view::event_filter::EventFilter;
-use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_proto::pb;
 use tokio::time::sleep;
 
-use super::super::super::{Globals, listing};
+use super::super::super::listing;
+use crate::cli::Globals;
 
 /// Pause before a broken stream is opened again at another controller.
 const REOPEN_PAUSE: Duration = Duration::from_millis(300);
@@ -46,7 +47,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return follow(&mut client, &args, globals).await;
     }
     let request = pb::EventListRequest { from: args.from, follow: false, known_version: Version::NEWEST.0 };
-    let mut rows = client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
+    let mut rows = rpc!(client.read, event_list, request)?;
     let (mut events, mut read) = (Vec::<EventView>::new(), 0_usize);
     while let Some(row) = rows.message().await? {
         read += 1;
@@ -68,8 +69,7 @@ async fn follow(client: &mut Client, args: &Args, globals: &Globals) -> Result<(
     let mut next = args.from;
     loop {
         let request = pb::EventListRequest { from: next, follow: true, known_version: Version::NEWEST.0 };
-        let mut rows =
-            client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
+        let mut rows = rpc!(client.read, event_list, request)?;
         loop {
             match rows.message().await {
                 Ok(Some(row)) => {

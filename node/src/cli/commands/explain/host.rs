@@ -4,9 +4,8 @@ use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
 use quorumfence_proto::pb::explain_request::Subject;
 
-use super::super::super::Globals;
-use super::super::super::listing::WatchArgs;
 use super::explain;
+use crate::cli::{Globals, WatchArgs};
 
 /// Arguments of `explain host`.
 #[derive(Debug, clap::Args)]

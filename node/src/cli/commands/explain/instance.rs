@@ -3,10 +3,9 @@
 use quorumfence_node_client::Failure;
 use quorumfence_proto::pb::explain_request::Subject;
 
-use super::super::super::Globals;
-use super::super::super::listing::WatchArgs;
 use super::super::instance::Guest;
 use super::explain;
+use crate::cli::{Globals, WatchArgs};
 
 /// Arguments of `explain instance`.
 #[derive(Debug, clap::Args)]

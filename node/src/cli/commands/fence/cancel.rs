@@ -4,9 +4,7 @@ use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::host::HostOperation;
 
-use crate::cli::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `fence cancel`.
 #[derive(Debug, clap::Args)]
@@ -23,12 +21,10 @@ pub struct Args {
     #[arg(long, default_value = "no reason given", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason)?;
+    let mut context = args.change.context(globals, &args.reason)?;
     HostOperation::Cancel.run(&mut context, &args.host).await?.print(globals.output)
 }

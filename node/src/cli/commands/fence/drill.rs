@@ -13,10 +13,7 @@ use tokio::time::sleep;
 
 use super::super::host::order::events_from;
 use super::super::host::{record, shown};
-use crate::cli::Globals;
-use crate::cli::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -47,14 +44,12 @@ pub struct Args {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
-    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?.patient();
+    let mut context = args.change.context(globals, args.why.as_str())?.patient();
     let drill = HostOperation::Drill { level: args.level.and_then(NonZeroU8::new), assume_empty: args.assume_empty };
     let outcome = drill.run(&mut context, host).await?;
     let Some(at) = outcome.log_index().filter(|_| !args.no_wait) else {

@@ -6,8 +6,7 @@ use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::read;
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
-use super::super::super::listing::TableArgs;
+use crate::cli::{Globals, TableArgs};
 
 /// Arguments of `fence status`.
 #[derive(Debug, clap::Args)]

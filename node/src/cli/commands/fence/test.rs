@@ -3,10 +3,10 @@
 use quorumfence_machine::HostId;
 use quorumfence_node_client::output::columns::listing;
 use quorumfence_node_client::view::fence_test::Tested;
-use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
+use crate::cli::Globals;
 
 /// Arguments of `fence test`.
 #[derive(Debug, clap::Args)]
@@ -18,7 +18,7 @@ pub struct Args {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?.patient();
     let request = pb::HostRequest { host: args.host.to_string(), local: false };
-    let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
+    let reply = rpc!(client.read, fence_test, request)?;
     let tests = Tested::list(reply)?;
     output::print(globals.output, &tests, |tests| listing(globals.output, tests))?;
     for cause in tests.iter().filter_map(Tested::cause) {

@@ -4,11 +4,8 @@ use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::fence::ConfirmDead;
 
-use super::super::super::Globals;
-use super::super::super::confirm::require_terminal_or_yes;
 use super::wait_until;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, require_terminal_or_yes};
 
 /// Arguments of `host confirm-dead`.
 #[derive(Debug, clap::Args)]
@@ -30,17 +27,15 @@ pub struct Args {
     #[arg(long = "no-wait", overrides_with = "wait")]
     _no_wait: bool,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let request = ConfirmDead(args.host.clone());
-    if !args.dry_run.is_wanted {
+    if !args.change.is_dry_run() {
         require_terminal_or_yes(globals, &request.consequences())?;
     }
-    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason)?;
+    let mut context = args.change.context(globals, &args.reason)?;
     let outcome = request.run(&mut context).await?;
     if args.wait && !context.is_dry_run() {
         wait_until(&mut context.client, &args.host, "fenced").await?;

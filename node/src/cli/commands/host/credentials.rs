@@ -8,10 +8,8 @@ use quorumfence_node_client::operation::canonical_text;
 use quorumfence_node_client::operation::enrolment::SetCredentials;
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
 use super::enrol::{address, password};
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `host credentials`.
 #[derive(Debug, clap::Args, serde::Serialize)]
@@ -34,10 +32,7 @@ pub struct Args {
     password_file: PathBuf,
     #[command(flatten)]
     #[serde(skip)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    #[serde(skip)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -48,10 +43,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         user: args.user.clone(),
         password: password(&args.password_file)?,
     };
-    let mut context = args
-        .request_id
-        .context(globals, &args.dry_run, "")?
-        .patient()
-        .identified_by(canonical_text("host credentials", &args));
+    let mut context =
+        args.change.context(globals, "")?.patient().identified_by(canonical_text("host credentials", &args));
     SetCredentials(request).run(&mut context).await?.print(globals.output)
 }

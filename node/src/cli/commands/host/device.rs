@@ -12,9 +12,7 @@ use quorumfence_node_client::operation::enrolment::{DeviceEdit, EditDevice};
 use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
-use crate::cli::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -40,18 +38,9 @@ impl Verb {
     }
 }
 
-/// The options of every change of a device.
-#[derive(Debug, clap::Args)]
-struct ChangeArgs {
-    #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
-}
-
 impl ChangeArgs {
     /// Sends a change and prints what it did. `given` are the command's arguments, without secrets.
-    async fn send(
+    async fn edit_device(
         &self,
         globals: &Globals,
         host: &HostId,
@@ -63,8 +52,7 @@ impl ChangeArgs {
             DeviceEdit::Set(_) => "host device set",
             DeviceEdit::Remove(_) => "host device remove",
         };
-        let mut context =
-            self.request_id.context(globals, &self.dry_run, "")?.patient().identified_by(canonical_text(verb, given));
+        let mut context = self.context(globals, "")?.patient().identified_by(canonical_text(verb, given));
         let request = EditDevice(change);
         if context.is_dry_run()
             && let Some(consequences) = request.consequences(&mut context.client, host).await?

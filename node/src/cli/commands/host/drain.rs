@@ -6,9 +6,7 @@ use quorumfence_node_client::operation::drain::{self, DEFAULT_URI, Drain, names}
 use quorumfence_node_client::view::print_step;
 use quorumfence_node_client::{Exit, Failure, duration, output};
 
-use crate::cli::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `host drain`.
 #[derive(Debug, clap::Args)]
@@ -35,18 +33,15 @@ pub struct Args {
     #[arg(long, value_name = "TEXT", default_value = "drained", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     reason: String,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
-    let mut context =
-        args.request_id.context(globals, &args.dry_run, &args.reason)?.identified_by(format!("host drain {host}"));
+    let mut context = args.change.context(globals, &args.reason)?.identified_by(format!("host drain {host}"));
     let Args { to, uri, migration_timeout, tls, allow_unsafe, reason, .. } = args;
     let parameters = Drain { host: host.clone(), to, uri, migration_timeout, tls, allow_unsafe, reason };
-    if args.dry_run.is_wanted {
+    if args.change.is_dry_run() {
         let rows = parameters.plan(&mut context.client).await?;
         let blocked = names(rows.iter().filter(|row| !row.may_stay() && row.target().is_none()));
         let end = if blocked.is_none() { format!("{host} would go into maintenance. ") } else { String::new() };

@@ -11,12 +11,10 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config::check_address;
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
 use super::device::options::CommonArgs;
 use super::edit::EditArgs;
 use super::wait_until;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// The port of IPMI over LAN.
 const BMC_PORT: u16 = 623;
@@ -64,20 +62,13 @@ pub struct Args {
     _no_wait: bool,
     #[command(flatten)]
     #[serde(skip)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    #[serde(skip)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let request =
         pb::HostEnrolRequest { levels: levels(&args)?, compute_name: args.compute_name.clone(), ..args.edit.request() };
-    let mut context = args
-        .request_id
-        .context(globals, &args.dry_run, "")?
-        .patient()
-        .identified_by(canonical_text("host enrol", &args));
+    let mut context = args.change.context(globals, "")?.patient().identified_by(canonical_text("host enrol", &args));
     let outcome = Enrol(request).run(&mut context, &args.host).await?;
     if args.wait && !context.is_dry_run() {
         wait_until(&mut context.client, &args.host, "up").await?;

@@ -5,10 +5,7 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::print_change;
 
 use super::order;
-use crate::cli::Globals;
-use crate::cli::confirm::require_terminal_or_yes;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, require_terminal_or_yes};
 use quorumfence_node_client::operation::fence::{Guard, PowerOff};
 
 /// Arguments of `host fence`.
@@ -56,9 +53,7 @@ struct Request {
     #[arg(long = "wait", overrides_with = "no_wait")]
     _wait: bool,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -72,10 +67,10 @@ pub(super) async fn power_off(args: OffArgs, globals: &Globals) -> Result<(), Fa
 async fn fence(args: Request, guard: Guard, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
     let request = PowerOff { host: host.clone(), guard };
-    if !args.dry_run.is_wanted {
+    if !args.change.is_dry_run() {
         require_terminal_or_yes(globals, &request.consequences())?;
     }
-    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason)?;
+    let mut context = args.change.context(globals, &args.reason)?;
     let (outcome, delay) = request.run(&mut context).await?;
     let Some(at) = outcome.log_index().filter(|_| !args.no_wait) else {
         return outcome.and(format!("'quorumfence host show {host}' shows its progress")).print(globals.output);

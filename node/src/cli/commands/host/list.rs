@@ -1,27 +1,15 @@
 //! `quorumfence host list`
 
-use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::host::HostView;
+use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
-use super::super::super::listing::TableArgs;
+use crate::cli::{Globals, ListArgs};
 
-/// Arguments of `host list`.
-#[derive(Debug, clap::Args)]
-pub struct Args {
-    /// Read from one controller, without a quorum. The result may be out of date.
-    #[arg(long)]
-    local: bool,
-    #[command(flatten)]
-    display: TableArgs,
-}
-
-pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+pub(super) async fn run(args: ListArgs, globals: &Globals) -> Result<(), Failure> {
     let fetch = async |client: &mut Client| {
-        let request = pb::ReadRequest { local: args.local };
-        let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
+        let reply = rpc!(client.read, host_list, pb::ReadRequest { local: args.local })?;
         reply.hosts.into_iter().map(HostView::of).collect::<Result<Vec<HostView>, Failure>>()
     };
     args.display.print(globals, fetch).await

@@ -4,9 +4,7 @@ use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::host::HostOperation;
 
-use super::super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `host maintenance`.
 #[derive(Debug, clap::Args)]
@@ -29,9 +27,7 @@ pub struct Args {
     #[arg(long, required_if_eq("switch", "on"))]
     reason: Option<String>,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -47,6 +43,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         Switch::On => HostOperation::StartMaintenance,
         Switch::Off => HostOperation::EndMaintenance,
     };
-    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason.unwrap_or_default())?;
+    let mut context = args.change.context(globals, &args.reason.unwrap_or_default())?;
     operation.run(&mut context, &args.host).await?.print(globals.output)
 }

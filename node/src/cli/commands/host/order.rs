@@ -7,7 +7,7 @@ use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::view::host::HostView;
 use quorumfence_node_client::view::required_field;
-use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
@@ -56,7 +56,7 @@ pub(super) async fn wait(
 /// Returns the kept events from a log entry on.
 pub(in super::super) async fn events_from(client: &mut Client, at: u64) -> Result<Vec<Event>, Failure> {
     let request = pb::EventListRequest { from: 0, follow: false, known_version: Version::NEWEST.0 };
-    let mut rows = client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
+    let mut rows = rpc!(client.read, event_list, request)?;
     let mut events = Vec::new();
     while let Some(row) = rows.message().await? {
         if row.at >= at {

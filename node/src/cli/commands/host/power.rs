@@ -5,15 +5,12 @@ use quorumfence_node_client::operation::fence::PowerOn;
 use quorumfence_node_client::output::columns::listing;
 use quorumfence_node_client::view::power::readings;
 use quorumfence_node_client::view::print_change;
-use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_proto::pb;
 
 use super::fence;
 use super::order;
-use crate::cli::Globals;
-use crate::cli::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -48,9 +45,7 @@ pub struct OnArgs {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 impl Verb {
@@ -65,7 +60,7 @@ impl Verb {
 
 async fn on(args: OnArgs, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
-    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?;
+    let mut context = args.change.context(globals, args.why.as_str())?;
     let (outcome, delay) = PowerOn(host.clone()).run(&mut context).await?;
     if delay.0 > 0 {
         let seconds = delay.0.div_ceil(1000);
@@ -82,7 +77,7 @@ async fn on(args: OnArgs, globals: &Globals) -> Result<(), Failure> {
 async fn status(host: HostId, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?.patient();
     let request = pb::HostRequest { host: host.to_string(), local: false };
-    let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
+    let reply = rpc!(client.read, fence_test, request)?;
     let readings = readings(&host, reply)?;
     output::print(globals.output, &readings, |readings| listing(globals.output, readings))?;
     if readings.iter().any(|reading| reading.cause.is_none()) {

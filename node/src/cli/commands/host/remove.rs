@@ -4,10 +4,7 @@ use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::host::HostOperation;
 
-use crate::cli::Globals;
-use crate::cli::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Arguments of `host remove`.
 #[derive(Debug, clap::Args)]
@@ -19,12 +16,10 @@ pub struct Args {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?;
+    let mut context = args.change.context(globals, args.why.as_str())?;
     HostOperation::Remove.run(&mut context, &args.host).await?.print(globals.output)
 }

@@ -4,9 +4,7 @@ use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::host::HostOperation;
 
-use super::super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `host reserve`.
 #[derive(Debug, clap::Args)]
@@ -17,12 +15,10 @@ pub struct Args {
     #[arg(long)]
     end: bool,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?;
+    let mut context = args.change.context(globals, "")?;
     HostOperation::Reserve(!args.end).run(&mut context, &args.host).await?.print(globals.output)
 }

@@ -8,9 +8,7 @@ use quorumfence_node_client::operation::host::HostOperation;
 use quorumfence_proto::pb;
 
 use super::edit::EditArgs;
-use crate::cli::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 const CHANGES: [&str; 9] =
     ["segment", "ping", "health", "remove_ping", "remove_health", "no_ping", "no_health", "no_bmc", "end_quarantine"];
@@ -33,14 +31,12 @@ pub struct Args {
     #[arg(long, conflicts_with = "edit")]
     end_quarantine: bool,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?;
+    let mut context = args.change.context(globals, "")?;
     if args.end_quarantine {
         return HostOperation::EndQuarantine.run(&mut context, host).await?.print(globals.output);
     }

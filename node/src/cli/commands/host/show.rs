@@ -1,13 +1,12 @@
 //! `quorumfence host show`
 
 use quorumfence_machine::HostId;
-use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::host_details::{HostDetails, text};
+use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
-use super::super::super::listing::WatchArgs;
+use crate::cli::{Globals, WatchArgs};
 
 /// Arguments of `host show`.
 #[derive(Debug, clap::Args)]
@@ -24,7 +23,7 @@ pub struct Args {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let fetch = async |client: &mut Client| {
         let request = pb::HostRequest { host: args.host.to_string(), local: args.local };
-        let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
+        let reply = rpc!(client.read, host_show, request)?;
         Ok(vec![HostDetails::of(reply)?])
     };
     args.display.print(globals, fetch, |shown| shown.iter().map(|shown| text(shown, globals.output)).collect()).await

@@ -10,15 +10,14 @@ use quorumfence_node_client::output::facts;
 use quorumfence_node_client::view::forecast::RecoveryForecast;
 use quorumfence_node_client::view::instance::instance_facts;
 use quorumfence_node_client::view::required_field;
-use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_proto::pb;
 use tokio::time::timeout;
 
-use super::super::super::Globals;
 use super::super::openstack::cloud_of;
 use super::super::segment;
 use super::{Guest, show};
-use crate::cli::paths;
+use crate::cli::{Globals, paths};
 
 /// Arguments of `instance explain`.
 #[derive(Debug, clap::Args)]
@@ -85,8 +84,7 @@ async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Re
 
 /// Returns the host that has a compute service, and its segment.
 async fn segment_of(client: &mut Client, name: &HostId) -> Result<(HostId, Segment), Failure> {
-    let request = pb::ReadRequest { local: false };
-    let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
+    let reply = rpc!(client.read, host_list, pb::ReadRequest { local: false })?;
     let hosts = reply.hosts.into_iter().map(|report| from_proto(required_field(report.host)?));
     let host = hosts.collect::<Result<Vec<Host>, _>>()?.into_iter().find(|host| host.compute_id() == *name);
     let mut segments = segment::listed(client, false).await?.into_iter();

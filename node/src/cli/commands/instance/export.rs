@@ -1,7 +1,7 @@
 //! `quorumfence instance export`
 
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::{Failure, output};
+use quorumfence_node_client::{Failure, output, rpc};
 use serde::Serialize;
 
 use super::Guest;
@@ -29,7 +29,7 @@ impl Printed for Exported {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let (mut client, request) = (globals.client()?, args.instance.request(args.local));
-    let row = client.read(request, |mut client, request| async move { client.instance_export(request).await }).await?;
+    let row = rpc!(client.read, instance_export, request)?;
     let text = format!("{}\n", row.definition.trim_end());
     output::print(globals.output, &[Exported { name: row.name, definition: row.definition }], |_| text)
 }

@@ -4,9 +4,7 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::guest::Forget;
 
 use super::Guest;
-use crate::cli::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `instance forget`.
 #[derive(Debug, clap::Args)]
@@ -17,12 +15,10 @@ pub struct Args {
     #[arg(long)]
     reason: Option<String>,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, &args.reason.unwrap_or_default())?;
+    let mut context = args.change.context(globals, &args.reason.unwrap_or_default())?;
     Forget(args.instance).run(&mut context).await?.print(globals.output)
 }

@@ -11,9 +11,7 @@ use quorumfence_node_client::{Exit, Failure};
 use tokio::time::{Instant, sleep};
 
 use super::Guest;
-use crate::cli::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -32,14 +30,12 @@ pub(super) struct Request {
     #[arg(long)]
     reason: Option<String>,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 impl Request {
     pub(super) async fn send(self, globals: &Globals, action: GuestAction) -> Result<(), Failure> {
-        let mut context = self.request_id.context(globals, &self.dry_run, &self.reason.unwrap_or_default())?;
+        let mut context = self.change.context(globals, &self.reason.unwrap_or_default())?;
         let guest = self.instance.find(&mut context.client).await?;
         let outcome = GuestRequest { guest: &guest, action: action.clone() }.run(&mut context).await?;
         let Some(at) = outcome.log_index().filter(|_| !self.no_wait) else { return outcome.print(globals.output) };

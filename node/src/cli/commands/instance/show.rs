@@ -5,8 +5,7 @@ use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::instance::instance_facts;
 
 use super::Guest;
-use crate::cli::Globals;
-use crate::cli::listing::WatchArgs;
+use crate::cli::{Globals, WatchArgs};
 pub(super) use quorumfence_node_client::operation::read::instance_view as view;
 
 /// Arguments of `instance show`.

@@ -6,9 +6,7 @@ use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, output};
 use serde::Serialize;
 
-use super::super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `leader transfer`.
 #[derive(Debug, clap::Args)]
@@ -16,9 +14,7 @@ pub struct Args {
     /// The new leader, such as controller-2 or 2 [default: the most up-to-date voter].
     controller: Option<ControllerId>,
     #[command(flatten)]
-    dry_run: DryRun,
-    #[command(flatten)]
-    request_id: RequestIdArgs,
+    change: ChangeArgs,
 }
 
 #[derive(Serialize)]
@@ -34,13 +30,12 @@ impl Printed for Leader {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    if args.request_id.is_wanted() && args.controller.is_none() {
+    if args.change.has_request_id() && args.controller.is_none() {
         let message = "with --request-id, name the new leader: otherwise a retry could move the leadership twice";
         return Err(Failure::new(Exit::Usage, message));
     }
     let to = args.controller.map_or_else(String::new, |controller| controller.to_string());
-    let mut context =
-        args.request_id.context(globals, &args.dry_run, "")?.identified_by(format!("leader transfer {to}"));
+    let mut context = args.change.context(globals, "")?.identified_by(format!("leader transfer {to}"));
     let (outcome, leader) = TransferLeader(args.controller).run(&mut context).await?;
     let Some((id, term)) = leader else { return outcome.print(globals.output) };
     let leader = Leader { id: id.0, name: id.to_string(), term };

@@ -5,10 +5,8 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::member::MemberOperation;
 
-use super::super::super::Globals;
 use super::vote;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `member add`.
 #[derive(Debug, clap::Args)]
@@ -25,15 +23,13 @@ pub struct Args {
     #[arg(long = "no-wait", overrides_with = "wait")]
     _no_wait: bool,
     #[command(flatten)]
-    dry_run: DryRun,
-    #[command(flatten)]
-    request_id: RequestIdArgs,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let id = args.controller;
     let identity = format!("member add {id}{}", if args.promote { " --promote" } else { "" });
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?.identified_by(identity);
+    let mut context = args.change.context(globals, "")?.identified_by(identity);
     if !args.promote {
         return MemberOperation::Add.run(&mut context, id).await?.print(globals.output);
     }

@@ -4,10 +4,7 @@ use quorumfence_machine::ControllerId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::member::MemberOperation;
 
-use super::super::super::Globals;
-use super::super::super::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Arguments of `member demote`.
 #[derive(Debug, clap::Args)]
@@ -17,16 +14,11 @@ pub struct Args {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    dry_run: DryRun,
-    #[command(flatten)]
-    request_id: RequestIdArgs,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let id = args.controller;
-    let mut context = args
-        .request_id
-        .context(globals, &args.dry_run, args.why.as_str())?
-        .identified_by(format!("member demote {id}"));
+    let mut context = args.change.context(globals, args.why.as_str())?.identified_by(format!("member demote {id}"));
     MemberOperation::Demote.run(&mut context, id).await?.print(globals.output)
 }

@@ -4,10 +4,8 @@ use quorumfence_machine::ControllerId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::member::MemberOperation;
 
-use super::super::super::Globals;
 use super::vote;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `member promote`.
 #[derive(Debug, clap::Args)]
@@ -21,14 +19,11 @@ pub struct Args {
     #[arg(long = "no-wait", overrides_with = "wait")]
     _no_wait: bool,
     #[command(flatten)]
-    dry_run: DryRun,
-    #[command(flatten)]
-    request_id: RequestIdArgs,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let id = args.controller;
-    let mut context =
-        args.request_id.context(globals, &args.dry_run, "")?.identified_by(format!("member promote {id}"));
+    let mut context = args.change.context(globals, "")?.identified_by(format!("member promote {id}"));
     vote::give(&mut context, id, MemberOperation::Promote, args.wait).await?.print(globals.output)
 }

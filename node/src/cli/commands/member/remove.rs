@@ -5,10 +5,7 @@ use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::member::MemberOperation;
 use quorumfence_node_client::{Exit, Failure};
 
-use super::super::super::Globals;
-use super::super::super::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Arguments of `member remove`.
 #[derive(Debug, clap::Args)]
@@ -21,17 +18,12 @@ pub struct Args {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    dry_run: DryRun,
-    #[command(flatten)]
-    request_id: RequestIdArgs,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let id = args.controller;
-    let mut context = args
-        .request_id
-        .context(globals, &args.dry_run, args.why.as_str())?
-        .identified_by(format!("member remove {id}"));
+    let mut context = args.change.context(globals, args.why.as_str())?.identified_by(format!("member remove {id}"));
     if args.demote {
         MemberOperation::Remove.confirm(&mut context, id)?;
         context.refuse_repetition().await?;

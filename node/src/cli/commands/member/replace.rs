@@ -5,15 +5,12 @@ use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::member::MemberOperation;
 use quorumfence_node_client::view::print_step;
-use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
 
-use super::super::super::Globals;
-use super::super::super::confirm::ReasonArgs;
 use super::list::listed;
 use super::vote;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Arguments of `member replace`.
 #[derive(Debug, clap::Args)]
@@ -25,18 +22,16 @@ pub struct Args {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    dry_run: DryRun,
-    #[command(flatten)]
-    request_id: RequestIdArgs,
+    change: ChangeArgs,
 }
 
 /// Every step may be repeated, so that the same command goes on where an earlier one was interrupted.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { old, new, why, dry_run, request_id } = args;
+    let Args { old, new, why, change } = args;
     if old == new {
         return Err(Failure::new(Exit::Usage, format!("{old} cannot replace itself; name a different controller")));
     }
-    let mut context = request_id.context(globals, &dry_run, "")?.identified_by(format!("member replace {old} {new}"));
+    let mut context = change.context(globals, "")?.identified_by(format!("member replace {old} {new}"));
     let replace = MemberOperation::Replace(old);
     if context.is_dry_run() {
         return replace.run(&mut context, new).await?.print(globals.output);
@@ -69,7 +64,6 @@ fn print(globals: &Globals, step: Outcome) -> Result<(), Failure> {
 
 /// Returns whether a controller ever had this id. One that left is not listed any more.
 async fn has_joined(client: &mut Client, id: ControllerId) -> Result<bool, Failure> {
-    let request = pb::ReadRequest { local: false };
-    let status = client.read(request, |mut client, request| async move { client.status(request).await }).await?;
+    let status = rpc!(client.read, status, pb::ReadRequest { local: false })?;
     Ok(status.cluster.is_some_and(|cluster| id.0 <= cluster.last_controller))
 }

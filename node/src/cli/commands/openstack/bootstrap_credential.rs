@@ -10,7 +10,7 @@ use quorumfence_node_pki::file::Readers;
 use quorumfence_node_server::config::OpenStack;
 use serde::Serialize;
 
-use super::super::super::Globals;
+use crate::cli::Globals;
 
 /// Where a controller of the Debian package can read the file.
 const INSTALLED: &str = "/etc/quorumfence/clouds.yaml";

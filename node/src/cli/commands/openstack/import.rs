@@ -17,11 +17,9 @@ use quorumfence_node_server::config::OpenStack;
 use serde::Serialize;
 
 use self::conf::{Conf, Unmapped};
-use super::super::super::Globals;
 use super::super::status;
 use super::{REQUEST_TIME, within_time};
-use crate::cli::confirm::{confirm_by_name, require_terminal_or_yes};
-use crate::cli::dry_run::DryRun;
+use crate::cli::{DryRun, Globals, confirm_by_name, require_terminal_or_yes};
 
 /// Masakari's sample configuration, with all its comments, has 70 KB.
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -9,9 +9,8 @@ use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_server::config::OpenStack;
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::within_time;
-use crate::cli::dry_run::DryRun;
+use crate::cli::{DryRun, Globals};
 
 /// Arguments of `openstack register`.
 #[derive(Debug, clap::Args)]

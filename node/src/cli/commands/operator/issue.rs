@@ -11,9 +11,8 @@ use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::config;
 
-use super::super::super::Globals;
 use super::{Person, refuse_existing, welcome};
-use crate::cli::paths;
+use crate::cli::{Globals, paths};
 
 /// Arguments of `operator issue`.
 #[derive(Debug, clap::Args)]

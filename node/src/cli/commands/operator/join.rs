@@ -7,8 +7,8 @@ use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::{convert, pb};
 
-use super::super::super::Globals;
 use super::{Person, refuse_existing, welcome};
+use crate::cli::Globals;
 
 /// Arguments of `operator join`.
 #[derive(Debug, clap::Args)]

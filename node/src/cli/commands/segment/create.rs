@@ -4,11 +4,9 @@ use quorumfence_machine::SegmentId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::segment::SegmentOperation;
 
-use super::super::super::Globals;
 use super::placement::PlacementArgs;
 use super::values::ValueArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `segment create`.
 #[derive(Debug, clap::Args)]
@@ -25,13 +23,11 @@ pub struct Args {
     #[command(flatten)]
     placement: PlacementArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let values = args.placement.with(args.values.given());
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?;
+    let mut context = args.change.context(globals, "")?;
     SegmentOperation::Create(values).run(&mut context, &args.segment).await?.print(globals.output)
 }

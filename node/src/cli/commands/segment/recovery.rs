@@ -9,9 +9,7 @@ use quorumfence_node_client::view::segment::RecoveryRulesView;
 use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
-use super::super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `segment recovery`.
 #[derive(Debug, clap::Args, Serialize)]
@@ -29,10 +27,7 @@ pub struct Args {
     handling: Handling,
     #[command(flatten)]
     #[serde(skip)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    #[serde(skip)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 /// The rules about hosts and restarts.
@@ -85,14 +80,13 @@ pub(in super::super) struct Selection {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context =
-        args.request_id.context(globals, &args.dry_run, "")?.identified_by(canonical_text("segment recovery", &args));
+    let mut context = args.change.context(globals, "")?.identified_by(canonical_text("segment recovery", &args));
     let known = read::segment(&mut context.client, &args.segment).await?;
     let method = args.method.unwrap_or(known.method);
     let mut rules = RulesPatch::of(&args.selection);
     rules.0.extend(RulesPatch::of(&args.handling).0);
     // With a request id, even a no-op is committed. Otherwise its retry could undo a later change.
-    if method == known.method && rules.over(&known.rules)? == known.rules && !args.request_id.is_wanted() {
+    if method == known.method && rules.over(&known.rules)? == known.rules && !args.change.has_request_id() {
         return show(known, globals);
     }
     let values = SegmentValues {

@@ -9,10 +9,7 @@ use quorumfence_node_client::view::segment::INHERITABLE;
 use super::super::policy;
 use super::placement::PlacementArgs;
 use super::values::ValueArgs;
-use crate::cli::Globals;
-use crate::cli::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Arguments of `segment set`.
 #[derive(Debug, clap::Args)]
@@ -39,9 +36,7 @@ pub struct Args {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 fn inheritable() -> impl TypedValueParser<Value = PolicyField> {
@@ -55,6 +50,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if values == SegmentValues::default() {
         return Err(policy::nothing_to_set("segment"));
     }
-    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?;
+    let mut context = args.change.context(globals, args.why.as_str())?;
     SegmentOperation::Set(values).run(&mut context, &args.segment).await?.print(globals.output)
 }

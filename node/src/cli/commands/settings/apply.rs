@@ -8,11 +8,9 @@ use quorumfence_node_client::operation::settings::SetSettings;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::{Exit, Failure};
 
-use super::super::super::Globals;
 use super::policy::SettingsFile;
 use super::show::in_force;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// A file of settings has about two kilobytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
@@ -23,9 +21,7 @@ pub struct Args {
     /// The file, as 'quorumfence settings export' writes it, or - for standard input. At most 64 KiB.
     file: PathBuf,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -45,7 +41,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let values = wanted.values().map_err(|error| unusable(&error))?;
     // The request id covers the file as it was saved, line endings included.
     let identity = canonical_text("settings apply", &String::from_utf8_lossy(&bytes));
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?.identified_by(identity);
+    let mut context = args.change.context(globals, "")?.identified_by(identity);
     // Before the revision is compared: the first of two such commands has changed it.
     context.refuse_repetition().await?;
     let from = in_force(&mut context.client).await?;

@@ -2,9 +2,9 @@
 
 use quorumfence_node_client::{Failure, output};
 
-use super::super::super::Globals;
 use super::super::status;
 use super::policy::{exported, revision};
+use crate::cli::Globals;
 
 /// Arguments of `settings export`.
 #[derive(Debug, clap::Args)]

@@ -10,11 +10,9 @@ use quorumfence_node_client::operation::settings::{SetSettings, SettingsValues};
 use quorumfence_node_client::{Failure, duration, output};
 use quorumfence_node_server::config::Profile;
 
-use super::super::super::Globals;
 use super::super::segment;
 use super::show::in_force;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `settings set`.
 #[derive(Debug, clap::Args)]
@@ -22,9 +20,7 @@ pub struct Args {
     #[command(flatten)]
     wanted: SettingsArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 /// The settings to change; at least one.
@@ -67,10 +63,7 @@ struct SettingsArgs {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args
-        .request_id
-        .context(globals, &args.dry_run, "")?
-        .identified_by(canonical_text("settings set", &args.wanted));
+    let mut context = args.change.context(globals, "")?.identified_by(canonical_text("settings set", &args.wanted));
     let from = in_force(&mut context.client).await?;
     let to = args.wanted.values().over(args.wanted.profile.map_or_else(|| from.clone(), Profile::settings));
     let remark = if args.wanted.profile == Some(Profile::Fast) {

@@ -5,9 +5,8 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::settings::{SettingsView, settings_facts};
 
-use super::super::super::Globals;
-use super::super::super::listing::WatchArgs;
 use super::super::status;
+use crate::cli::{Globals, WatchArgs};
 
 /// Arguments of `settings show`.
 #[derive(Debug, clap::Args)]

@@ -10,8 +10,7 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_site::file::Site;
 use quorumfence_node_site::{Action, Item, Options, Plan, Secrets};
 
-use crate::cli::Globals;
-use crate::cli::confirm::{ReasonArgs, confirm_by_name};
+use crate::cli::{Globals, ReasonArgs, confirm_by_name};
 
 /// Arguments of `site apply`.
 #[derive(Debug, clap::Args)]

@@ -6,9 +6,8 @@ use quorumfence_node_client::{Failure, output};
 use quorumfence_raft::offline;
 use serde::Serialize;
 
-use super::super::super::Globals;
 use super::StoreArgs;
-use crate::cli::dry_run::DryRun;
+use crate::cli::{DryRun, Globals};
 
 /// Arguments of `store compact`.
 #[derive(Debug, clap::Args)]

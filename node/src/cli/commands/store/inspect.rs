@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use quorumfence_node_client::{Failure, output};
 use quorumfence_raft::offline;
 
-use super::super::super::Globals;
 use super::StoreArgs;
 use super::view::{EntryView, StoreView};
+use crate::cli::Globals;
 
 /// Arguments of `store inspect`.
 #[derive(Debug, clap::Args)]

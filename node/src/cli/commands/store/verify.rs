@@ -3,9 +3,9 @@
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_raft::offline;
 
-use super::super::super::Globals;
 use super::StoreArgs;
 use super::view::StoreView;
+use crate::cli::Globals;
 
 /// Arguments of `store verify`.
 #[derive(Debug, clap::Args)]

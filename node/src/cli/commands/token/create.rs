@@ -5,9 +5,7 @@ use quorumfence_node_client::operation::access::CreateJoinToken;
 use quorumfence_machine::{self as machine, Millis};
 use quorumfence_node_client::{Failure, duration, output};
 
-use super::super::super::Globals;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals};
 
 /// The longest lifetime that controllers accept.
 const TTL_MAX: Millis = Millis(366 * 86_400_000);
@@ -25,9 +23,7 @@ pub struct Args {
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     uses: u32,
     #[command(flatten)]
-    dry_run: DryRun,
-    #[command(flatten)]
-    request_id: RequestIdArgs,
+    change: ChangeArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -49,7 +45,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         Role::Operator => machine::Role::Operator,
         Role::ReadOnly => machine::Role::ReadOnly,
     };
-    let mut context = args.request_id.context(globals, &args.dry_run, "")?;
+    let mut context = args.change.context(globals, "")?;
     let (outcome, created) = CreateJoinToken { role, ttl: args.ttl, uses: args.uses }.run(&mut context).await?;
     let Some(created) = created else { return outcome.print(globals.output) };
     // The bare token, so that a script can take the line as it is; nothing shows it again.

@@ -4,10 +4,7 @@ use quorumfence_machine::JoinTokenId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::access::Revoke;
 
-use super::super::super::Globals;
-use super::super::super::confirm::ReasonArgs;
-use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::RequestIdArgs;
+use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Arguments of `token revoke`.
 #[derive(Debug, clap::Args)]
@@ -17,12 +14,10 @@ pub struct Args {
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
-    request_id: RequestIdArgs,
-    #[command(flatten)]
-    dry_run: DryRun,
+    change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut context = args.request_id.context(globals, &args.dry_run, args.why.as_str())?;
+    let mut context = args.change.context(globals, args.why.as_str())?;
     Revoke::JoinToken(args.id).run(&mut context).await?.print(globals.output)
 }

@@ -6,9 +6,8 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::host_device_request::Add;
 
-use super::ChangeArgs;
 use super::options::DeviceArgs;
-use crate::cli::Globals;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `host device add`.
 #[derive(Debug, clap::Args, serde::Serialize)]
@@ -42,5 +41,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Usage, format!("--driver {driver_name} needs --address, and takes no --agent")));
     }
     let device = pb::ClearDevice { driver: pb::Driver::Named.into(), driver_name, ..args.device.device()? };
-    args.change.send(globals, &args.host, DeviceEdit::Add(Add { device: Some(device), level: args.level }), &args).await
+    args.change
+        .edit_device(globals, &args.host, DeviceEdit::Add(Add { device: Some(device), level: args.level }), &args)
+        .await
 }

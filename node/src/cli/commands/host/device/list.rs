@@ -5,8 +5,7 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::read;
 
-use crate::cli::Globals;
-use crate::cli::listing::TableArgs;
+use crate::cli::{Globals, TableArgs};
 
 /// Arguments of `host device list`.
 #[derive(Debug, clap::Args)]

@@ -4,8 +4,7 @@ use quorumfence_machine::HostId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::enrolment::DeviceEdit;
 
-use super::ChangeArgs;
-use crate::cli::Globals;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `host device remove`.
 #[derive(Debug, clap::Args, serde::Serialize)]
@@ -25,5 +24,5 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    args.change.send(globals, &args.host, DeviceEdit::Remove(args.device.clone()), &args).await
+    args.change.edit_device(globals, &args.host, DeviceEdit::Remove(args.device.clone()), &args).await
 }

@@ -5,9 +5,8 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::enrolment::DeviceEdit;
 use quorumfence_proto::pb::host_device_request::Set;
 
-use super::ChangeArgs;
 use super::options::DeviceArgs;
-use crate::cli::Globals;
+use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `host device set`.
 #[derive(Debug, clap::Args, serde::Serialize)]
@@ -47,5 +46,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         level: *level,
         trust: *trust,
     };
-    change.send(globals, host, DeviceEdit::Set(set), &args).await
+    change.edit_device(globals, host, DeviceEdit::Set(set), &args).await
 }
