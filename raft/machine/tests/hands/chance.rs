@@ -1,6 +1,6 @@
 //! Seeded random number generator.
 
-/// A stream of random numbers (SplitMix64, as in `chaos/src/chance.rs`).
+/// A stream of random numbers (SplitMix64, as in `chaos/src/rng.rs`).
 #[derive(Debug)]
 pub(crate) struct Rng(u64);
 
