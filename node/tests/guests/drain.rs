@@ -90,7 +90,7 @@ fn a_guest_on_shared_storage_moves_there_and_back_with_its_tpm_and_uefi_variable
     assert!(is_in_maintenance(&site));
     has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
     has(&site.sh(2, "virsh list --persistent --name"), "web");
-    assert_eq!(site.sh(2, "virsh pool-list --all --name").trim(), "images");
+    assert_eq!(Vec::from_iter(site.sh(2, "virsh pool-list --all --name").split_whitespace()), ["images", "isos"]);
     (1..=2).for_each(|host| drop(site.sh(host, &format!("ls {variables} /var/lib/libvirt/swtpm/*/tpm2/*.permall"))));
     site.refuses(1, "web", "it belongs to host2");
     has(&site.run(&drain("host1")), "host1 is drained");
