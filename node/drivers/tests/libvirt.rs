@@ -26,6 +26,23 @@ fn subject() -> Subject {
     Subject { instance: UUID.parse().unwrap(), definition }
 }
 
+/// All threads of a process share libvirt's test driver, so each test takes its turn and removes what the last one left.
+async fn reserve_driver() -> tokio::sync::MutexGuard<'static, ()> {
+    static DRIVER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let guard = DRIVER.lock().await;
+    let operator = Connect::open(Some("test:///default")).unwrap();
+    if let Ok(left) = operator.lookup_domain_by_name("subject") {
+        let is_active = left.is_active().unwrap();
+        if left.is_persistent().unwrap() {
+            left.undefine().unwrap();
+        }
+        if is_active {
+            left.destroy().unwrap();
+        }
+    }
+    guard
+}
+
 fn start_order() -> StartOrder {
     StartOrder {
         instance: subject().instance,
@@ -38,11 +55,13 @@ fn start_order() -> StartOrder {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_test_driver_passes_the_conformance_suite() {
+    let _driver = reserve_driver().await;
     conformance::all(&Libvirt::new("test:///default"), &subject()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_keeps_a_domain_persistent() {
+    let _driver = reserve_driver().await;
     let hypervisor = Libvirt::new("test:///default");
     assert!(matches!(hypervisor.inventory(TIMEOUT).await, Outcome::Observed(_)));
     let operator = Connect::open(Some("test:///default")).unwrap();
@@ -54,6 +73,7 @@ async fn a_start_keeps_a_domain_persistent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_leaves_a_running_persistent_instance_as_it_is() {
+    let _driver = reserve_driver().await;
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.define_domain_xml(&subject().definition).unwrap().create().unwrap();
     let id = operator.lookup_domain_by_uuid_string(UUID).unwrap().id();
@@ -65,6 +85,7 @@ async fn a_start_leaves_a_running_persistent_instance_as_it_is() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_instance_that_an_operator_paused_is_there() {
+    let _driver = reserve_driver().await;
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.create_domain_xml(&subject().definition, 0).unwrap().suspend().unwrap();
     let hypervisor = Libvirt::new("test:///default");
@@ -73,6 +94,7 @@ async fn an_instance_that_an_operator_paused_is_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreadable_definition_is_no_word_on_an_instance_that_runs() {
+    let _driver = reserve_driver().await;
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.create_domain_xml(&subject().definition, 0).unwrap();
     let hypervisor = Libvirt::new("test:///default");
@@ -82,6 +104,7 @@ async fn an_unreadable_definition_is_no_word_on_an_instance_that_runs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_that_the_hypervisor_cannot_carry_out_is_refused() {
+    let _driver = reserve_driver().await;
     let hypervisor = Libvirt::new("test:///default");
     let operator = Connect::open(Some("test:///default")).unwrap();
     let other = subject().definition.replace(UUID, "6b8b4567-327b-43c6-8643-3c9869b39f2e");
@@ -91,6 +114,7 @@ async fn a_start_that_the_hypervisor_cannot_carry_out_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_migration_of_a_missing_guest_is_refused_unless_it_had_begun() {
+    let _driver = reserve_driver().await;
     let migration = Migration {
         to: "host2".parse().unwrap(),
         uri: "qemu+ssh://host2/system".into(),
@@ -116,6 +140,7 @@ async fn the_migration_of_a_missing_guest_is_refused_unless_it_had_begun() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_keeps_a_persistent_definition() {
+    let _driver = reserve_driver().await;
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.define_domain_xml(&subject().definition).unwrap().create().unwrap();
     let hypervisor = Libvirt::new("test:///default");
@@ -125,6 +150,7 @@ async fn a_stop_keeps_a_persistent_definition() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_tag_wakes_the_agent_and_is_listed() {
+    let _driver = reserve_driver().await;
     let operator = Connect::open(Some("test:///default")).unwrap();
     let domain = operator.create_domain_xml(&subject().definition, 0).unwrap();
     let hypervisor = Libvirt::new("test:///default");
