@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StrInput};
 
 const DEPTH_MAX: usize = 32;
+const PLAIN_DEPTH_MAX: usize = 8;
 
 /// Counts each use of an alias, so that a small file cannot expand without bound.
 const NODES_MAX: usize = 100_000;
@@ -26,13 +27,13 @@ pub(crate) enum Node {
 impl Node {
     /// Reads the first document of a file.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        Self::documents(text).next().unwrap_or(Ok(Self::Null))
+        Self::documents(text, false).next().unwrap_or(Ok(Self::Null))
     }
 
-    /// Reads one document after another.
-    pub(crate) fn documents(text: &str) -> impl Iterator<Item = Result<Self, String>> {
+    /// Reads one document after another. A plain one has few levels, no alias and no key twice.
+    pub(crate) fn documents(text: &str, is_plain: bool) -> impl Iterator<Item = Result<Self, String>> {
         let parser = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
-        let mut reader = Reader { parser, anchors: BTreeMap::new(), nodes: 0 };
+        let mut reader = Reader { parser, anchors: BTreeMap::new(), nodes: 0, is_plain };
         std::iter::from_fn(move || match reader.next() {
             Ok(Event::StreamEnd { .. }) => None,
             first => Some(first.and_then(|first| reader.node(first, 0))),
@@ -69,6 +70,7 @@ struct Reader<'a> {
     /// Each with its number of nodes.
     anchors: BTreeMap<usize, (Node, usize)>,
     nodes: usize,
+    is_plain: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -92,6 +94,9 @@ impl<'a> Reader<'a> {
         self.nodes += 1;
         if depth > DEPTH_MAX || self.nodes > NODES_MAX {
             return Err(format!("it has more than {DEPTH_MAX} levels or {NODES_MAX} values"));
+        }
+        if self.is_plain && (depth > PLAIN_DEPTH_MAX || matches!(event, Event::Alias { .. })) {
+            return Err(format!("it has aliases or more than {PLAIN_DEPTH_MAX} levels"));
         }
         let anchor = event.anchor_id();
         let node = match event {
@@ -139,6 +144,7 @@ impl<'a> Reader<'a> {
             match (key.text().unwrap_or_default(), value) {
                 ("<<", Node::List(maps)) => merged.extend(maps),
                 ("<<", other) => merged.push(other),
+                (key, _) if self.is_plain && map.contains_key(key) => return Err(format!("'{key}' is given twice")),
                 (key, value) => drop(map.insert(key.into(), value)),
             }
         }

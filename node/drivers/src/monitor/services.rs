@@ -63,7 +63,7 @@ pub fn process_list(path: &Path) -> (Vec<UnitGroup>, Vec<String>) {
 }
 
 fn entries(text: &str) -> Result<Vec<Result<String, String>>, String> {
-    let documents: Result<Vec<Node>, _> = Node::documents(text).collect();
+    let documents: Result<Vec<Node>, _> = Node::documents(text, true).collect();
     let mut documents =
         documents.map_err(|why| format!("it is not valid YAML: {why}; correct it, and restart the agent"))?;
     documents.retain(|document| *document != Node::Null);
@@ -125,8 +125,9 @@ mod tests {
             (&b"- a: [\n"[..], "not valid YAML"),
             (b"process_name: a\n", "not one list"),
             (b"", "not one list"),
-            (b"- &a [*a]\n", "alias"),
-            (deep.as_bytes(), "32 levels"),
+            (b"- &a [x]\n- *a\n", "aliases"),
+            (b"- {a: 1, a: 2}\n", "'a' is given twice"),
+            (deep.as_bytes(), "8 levels"),
             (long.as_bytes(), "more than 64 entries"),
             (b"\xff\xfe-\0", "UTF-16"),
         ] {
