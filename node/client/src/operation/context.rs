@@ -16,6 +16,9 @@ use crate::output::Format;
 use crate::view::dry_run::DryRunReport;
 use crate::{Exit, Failure, rpc, view};
 
+/// The last of several changes is known by its place, because a repeat may compute other changes.
+const LAST_STEP: &str = "last";
+
 /// Takes the name that a person must type, and the consequences.
 type Confirm = dyn Fn(&str, &str) -> Result<(), Failure> + Send + Sync;
 
@@ -155,8 +158,20 @@ impl Context {
     /// Returns whether the cluster will answer a change as it did before.
     pub(super) async fn is_replay(&mut self, change: &Change) -> Result<bool, Failure> {
         self.identify(change);
-        let request = self.mutation(&change.to_string()).await?.request;
-        Ok(read::dry_run(&mut self.client, Wish::Request(request)).await.is_err_and(|used| used.exit == Exit::Conflict))
+        self.was_answered(&change.to_string()).await
+    }
+
+    async fn was_answered(&mut self, step: &str) -> Result<bool, Failure> {
+        let request = self.mutation(step).await?.request;
+        match read::dry_run(&mut self.client, Wish::Request(request)).await {
+            Err(used) if used.exit == Exit::Conflict => Ok(true),
+            other => other.map(|_| false),
+        }
+    }
+
+    /// Returns whether [`Self::commit_all`] has reached its last change before, and so will get that answer again.
+    pub(super) async fn has_committed_all(&mut self) -> Result<bool, Failure> {
+        Ok(matches!(self.ids, RequestIds::Replay(_)) && self.was_answered(LAST_STEP).await?)
     }
 
     /// In a dry run, notes what a request would do and returns true.
@@ -173,33 +188,43 @@ impl Context {
 
     /// Commits a change, or notes what it would do.
     pub(super) async fn commit(&mut self, change: Change) -> Result<(), Failure> {
+        self.commit_as(&change.to_string(), change).await
+    }
+
+    async fn commit_as(&mut self, step: &str, change: Change) -> Result<(), Failure> {
         if self.only_previews(Wish::Change(change.clone().into())).await? {
             // Nothing depends on a reservation, and there may be many.
             self.assumed.extend(Some(change).filter(|change| !matches!(change, Change::HostService { .. })));
             return Ok(());
         }
         self.identify(&change);
-        let mutation = self.mutation(&change.to_string()).await?;
+        let mutation = self.mutation(step).await?;
         self.at = commit::change(&mut self.client, change, mutation).await?;
         Ok(())
     }
 
     /// Commits several changes. Each is an entry of its own, so the whole sequence is tried first.
-    pub(super) async fn commit_all(&mut self, mut changes: Vec<Change>) -> Result<(), Failure> {
+    pub(super) async fn commit_all(&mut self, changes: Vec<Change>) -> Result<(), Failure> {
         if changes.len() > 1 && !self.is_dry_run() {
             self.refuse_repetition().await?;
             let mut trial = self.clone().dry_run(true);
             for change in &changes {
                 trial.commit(change.clone()).await?;
             }
-            for change in changes.drain(..changes.len() - 1) {
-                self.earlier_step().commit(change).await?;
-                // The history has the reason now.
-                self.reason.clear();
-            }
         }
-        for change in changes {
-            self.commit(change).await?;
+        for (index, change) in changes.iter().cloned().enumerate() {
+            let committed = if index + 1 == changes.len() || self.is_dry_run() {
+                self.commit_as(LAST_STEP, change).await
+            } else {
+                self.earlier_step().commit(change).await
+            };
+            if let Err(mut failure) = committed {
+                let made = changes[..index].iter().filter(|_| !self.is_dry_run());
+                failure.causes.extend(made.map(|change| format!("this part was done, and stays: {change}")));
+                return Err(failure);
+            }
+            // The history has the reason now.
+            self.reason.clear();
         }
         Ok(())
     }

@@ -189,6 +189,12 @@ async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) ->
 }
 
 async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -> Result<Outcome, Failure> {
+    if context.has_committed_all().await? {
+        // Any change gets the first answer now. This one would also be harmless if that has just been forgotten.
+        context.reason.clear();
+        context.commit_all(vec![Change::SegmentRecovery { segment: id.clone(), method: None, rules: None }]).await?;
+        return context.done(format!("segment {id} was changed by the first request with this key"));
+    }
     // Repeating that heartbeats are off must work at every cluster version.
     if values.policy.storage_heartbeat == Some(HeartbeatSetting::default())
         && read::cluster(&mut context.client).await?.version < Version::IDENTIFIES_STORAGE
