@@ -15,6 +15,7 @@ pub mod event_filter;
 pub mod explanation;
 pub mod fence;
 pub mod fence_test;
+pub mod fetch;
 pub mod forecast;
 pub mod host;
 pub mod host_details;

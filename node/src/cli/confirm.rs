@@ -2,10 +2,8 @@
 
 use std::io::{BufRead, IsTerminal, Read, Write};
 
-use quorumfence_node_client::client::mutation;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_proto::pb;
 
 use super::Globals;
 
@@ -21,11 +19,6 @@ pub(super) struct ReasonArgs {
 }
 
 impl ReasonArgs {
-    /// Returns a fresh request id with the reason.
-    pub(super) fn mutation(&self) -> pb::Mutation {
-        mutation(self.as_str())
-    }
-
     /// Returns the reason; it is empty where none was given.
     pub(super) fn as_str(&self) -> &str {
         self.reason.as_deref().unwrap_or_default()

@@ -7,6 +7,7 @@ use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::columns::{list, usual};
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::output::{Format, Printed};
+use quorumfence_node_client::view::fetch::Fetch;
 use quorumfence_node_client::{Exit, Failure, duration, output};
 use tokio::time::sleep;
 
@@ -47,7 +48,17 @@ pub struct ListArgs {
     pub(super) display: TableArgs,
 }
 
+impl ListArgs {
+    pub(super) async fn print<T: Fetch + Listed>(&self, globals: &Globals) -> Result<(), Failure> {
+        self.display.print_all::<T>(globals, self.local).await
+    }
+}
+
 impl TableArgs {
+    pub(super) async fn print_all<T: Fetch + Listed>(&self, globals: &Globals, local: bool) -> Result<(), Failure> {
+        self.print(globals, async |client| T::fetch(client, local).await).await
+    }
+
     /// Prints what `fetch` returns, once or at each refresh.
     pub async fn print<T: Listed>(
         &self,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::client::{Client, Stub, from_proto};
 use crate::view::targets::TargetsView;
 use crate::view::{device, required_field};
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, rpc};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorumfence_machine::{
     Cluster, ControllerId, Host, HostId, HostState, Millis, Outcome, Power, Refusal, WallMillis,
@@ -32,8 +32,7 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
     let status = read::status_with_members(client, false).await?;
     let cluster: Cluster = from_proto(required_field(status.cluster)?)?;
     let members: Vec<Member> = status.members.into_iter().filter_map(member).collect();
-    let request = pb::ReadRequest { local: false };
-    let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
+    let reply = rpc!(client.read, host_list, pb::ReadRequest { local: false })?;
     let (mut hosts, mut host_problems) = (Vec::new(), BTreeMap::new());
     for report in reply.hosts {
         let host: Host = from_proto(required_field(report.host)?)?;
@@ -176,7 +175,7 @@ fn is_doubtful(host: &Host, observations: &BTreeMap<ControllerId, Result<Control
 /// Logs in to a host's devices and reads the power.
 async fn test(mut client: Client, host: HostId) -> Result<(HostId, Readings), Failure> {
     let request = pb::HostRequest { host: host.to_string(), local: false };
-    let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
+    let reply = rpc!(client.read, fence_test, request)?;
     let mut readings = Readings::default();
     for level in reply.levels {
         let first = readings.devices.len();

@@ -6,9 +6,10 @@ use quorumfence_machine::{
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
+use sha2::{Digest, Sha256};
 
 use super::{Context, Outcome, RequestIds, canonical_text};
-use crate::client::mutation;
+use crate::client::{Client, mutation, secret};
 use crate::view::certificate::holder;
 use crate::view::join_token::{Created, token};
 use crate::{Failure, rpc};
@@ -51,6 +52,34 @@ impl CreateJoinToken {
         let created = Created { id: token.id.clone(), role: name, uses, ttl_ms: ttl.0, token: token.expose() };
         Ok((context.done(format!("join token {} created", token.id))?, Some(created)))
     }
+}
+
+/// Creates an API token. It has no dry run.
+#[derive(Debug, Clone)]
+pub struct CreateApiToken {
+    pub id: IntegrationId,
+    pub read_only: bool,
+    pub ttl: Millis,
+}
+
+impl CreateApiToken {
+    /// Returns the token, of which the cluster gets only the hash.
+    pub async fn run(self, client: &mut Client, reason: &str) -> Result<String, Failure> {
+        let token = format!("qfa_{}", secret());
+        let request = pb::ApiTokenCreateRequest {
+            mutation: Some(mutation(reason)),
+            id: self.id.into(),
+            secret_hash: hash(&token).into(),
+            read_only: self.read_only,
+            life_ms: self.ttl.0,
+        };
+        rpc!(client.change, api_token_create, request).map(|_| token)
+    }
+}
+
+/// Returns what the log keeps of a token.
+pub fn hash(token: &str) -> [u8; 32] {
+    Sha256::digest(token).into()
 }
 
 /// Ends a credential or a notification target.

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use self::plan::{Row, Status};
 use super::guest::Guest;
 use crate::client::{Client, mutation};
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, rpc};
 
 const POLL: Duration = Duration::from_millis(250);
 
@@ -82,8 +82,7 @@ pub async fn run(
         return Err(Failure::new(Exit::Failed, message));
     }
     let request = pb::HostMaintenanceRequest { mutation: Some(last), host: host.to_string(), start: true };
-    let reply =
-        client.change(request, |mut client, request| async move { client.host_maintenance(request).await }).await?;
+    let reply = rpc!(client.change, host_maintenance, request)?;
     // Until that entry the host was still a target of recoveries and of other drains.
     if let Some(names) = names(plan::read(client, host, &args.to).await?.iter().filter(|row| !row.may_stay())) {
         return Err(Failure::new(
@@ -145,7 +144,7 @@ async fn request(client: &mut Client, args: &Drain, row: &Row) -> Result<(), Fai
         instance: row.instance.0.into(),
         action: Some(GuestAction::Migrate(Box::new(migration)).into()),
     };
-    client.change(request, |mut client, request| async move { client.instance_act(request).await }).await.map(drop)
+    rpc!(client.change, instance_act, request).map(drop)
 }
 
 /// Waits for the end of a migration. The target has `--timeout` for its check, and again to report the guest.

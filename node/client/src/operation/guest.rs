@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use super::{Context, Outcome};
 use crate::client::{Client, from_proto};
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, rpc};
 use quorumfence_machine::{Change, GuestAction, Instance, InstanceId};
 use quorumfence_proto::pb;
 
@@ -38,7 +38,7 @@ impl Guest {
     }
 
     pub async fn row(&self, client: &mut Client, local: bool) -> Result<pb::Instance, Failure> {
-        client.read(self.request(local), |mut client, request| async move { client.instance_show(request).await }).await
+        rpc!(client.read, instance_show, self.request(local))
     }
 
     pub async fn find(&self, client: &mut Client) -> Result<Instance, Failure> {

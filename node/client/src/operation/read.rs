@@ -1,6 +1,7 @@
 //! Reads that several operations need.
 
 use quorumfence_machine::{Cluster, Host, HostId, LocationPolicy, Rejected, Segment, SegmentId, Version};
+use quorumfence_proto::pb::explain_request::Subject;
 use quorumfence_proto::pb::foresee_request::Wish;
 use quorumfence_proto::{convert, pb};
 
@@ -8,6 +9,7 @@ use super::guest::Guest;
 use crate::client::{Client, from_proto};
 use crate::view::device::DeviceView;
 use crate::view::dry_run::DryRunReport;
+use crate::view::explanation::Explained;
 use crate::view::fence::FenceView;
 use crate::view::instance::InstanceView;
 use crate::view::required_field;
@@ -17,8 +19,7 @@ use crate::{Exit, Failure, rpc, view};
 
 /// Returns the status from any controller that answers.
 pub async fn status(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
-    let request = pb::ReadRequest { local };
-    client.read(request, |mut client, request| async move { client.status(request).await }).await
+    rpc!(client.read, status, pb::ReadRequest { local })
 }
 
 /// Returns the cluster's own record.
@@ -40,15 +41,13 @@ pub async fn status_with_members(client: &mut Client, local: bool) -> Result<pb:
 
 /// Returns every controller that joined, as the leader sees it or, with `local`, as the answering controller does.
 pub async fn members(client: &mut Client, local: bool) -> Result<Vec<pb::Member>, Failure> {
-    let request = pb::ReadRequest { local };
-    let reply = client.read(request, |mut client, request| async move { client.member_list(request).await }).await?;
+    let reply = rpc!(client.read, member_list, pb::ReadRequest { local })?;
     Ok(reply.members)
 }
 
 /// Returns every segment.
 pub async fn segments(client: &mut Client, local: bool) -> Result<Vec<Segment>, Failure> {
-    let request = pb::ReadRequest { local };
-    let reply = client.read(request, |mut client, request| async move { client.segment_list(request).await }).await?;
+    let reply = rpc!(client.read, segment_list, pb::ReadRequest { local })?;
     convert::list(reply.segments, "segments").map_err(|error| Failure::of(Exit::Failed, &error))
 }
 
@@ -72,7 +71,7 @@ pub async fn hosts(client: &mut Client) -> Result<Vec<Host>, Failure> {
 /// Returns what the leader knows of a host.
 pub async fn host(client: &mut Client, host: &HostId) -> Result<pb::HostShowReply, Failure> {
     let request = pb::HostRequest { host: host.to_string(), local: false };
-    client.read(request, |mut client, request| async move { client.host_show(request).await }).await
+    rpc!(client.read, host_show, request)
 }
 
 /// Returns the host's record from such an answer.
@@ -86,9 +85,7 @@ pub async fn instances<T>(
     local: bool,
     read: fn(pb::Instance) -> Result<T, Failure>,
 ) -> Result<Vec<T>, Failure> {
-    let request = pb::ReadRequest { local };
-    let mut rows =
-        client.read(request, |mut client, request| async move { client.instance_list(request).await }).await?;
+    let mut rows = rpc!(client.read, instance_list, pb::ReadRequest { local })?;
     let mut instances = Vec::new();
     while let Some(row) = rows.message().await? {
         instances.push(read(row)?);
@@ -138,4 +135,10 @@ pub async fn fences(client: &mut Client, request: pb::FenceStatusRequest) -> Res
 pub async fn dry_run(client: &mut Client, wish: Wish) -> Result<(DryRunReport, Vec<pb::ArmEffect>), Failure> {
     let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0, after: Vec::new() };
     DryRunReport::of(rpc!(client.read, foresee, request)?)
+}
+
+/// Returns the state, votes and events behind a host or an instance.
+pub async fn explanation(client: &mut Client, subject: Subject) -> Result<Vec<Explained>, Failure> {
+    let request = pb::ExplainRequest { subject: Some(subject), known_version: Version::NEWEST.0 };
+    Ok(vec![Explained::of(rpc!(client.read, explain, request)?)?])
 }

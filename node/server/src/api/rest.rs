@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::Method;
+use quorumfence_node_client::view;
 
 use self::endpoint::Api;
 use super::web::Web;
@@ -31,7 +32,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
 }
 
 fn of_cluster(api: &mut Api) {
-    api.read("/status", "Show the cluster's status", reads::status);
+    api.read("/status", "Show the cluster's status", reads::all::<view::status::StatusView>);
     api.read("/doctor", "Check whether it is safe to arm", reads::doctor);
     api.read("/whatif", "Show what would follow if hosts died", reads::what_if);
     api.change(POST, "/arm", "Arm the cluster", cluster::arm);
@@ -39,7 +40,7 @@ fn of_cluster(api: &mut Api) {
     api.change(POST, "/upgrade", "Raise the cluster version", cluster::upgrade);
     api.read("/settings", "Show the settings", reads::settings);
     api.change(PATCH, "/settings", "Change settings", cluster::set_settings);
-    api.read("/members", "List the controllers", reads::members);
+    api.read("/members", "List the controllers", reads::all::<view::member::MemberView>);
     api.change(POST, "/members/{controller}", "Change a controller's role", cluster::change_member);
     api.change(POST, "/members/{controller}/lead", "Transfer the leadership", cluster::make_leader);
     api.read("/events", "List events", events::list);
@@ -48,7 +49,7 @@ fn of_cluster(api: &mut Api) {
 }
 
 fn of_hosts(api: &mut Api) {
-    api.read("/hosts", "List hosts", reads::hosts);
+    api.read("/hosts", "List hosts", reads::all::<view::host::HostView>);
     api.read("/hosts/{host}", "Show a host", reads::host);
     api.read("/hosts/{host}/explanation", "Explain a host", reads::explain_host);
     api.change(PATCH, "/hosts/{host}", "Enrol a host or change its enrolment", hosts::enrol);
@@ -75,16 +76,16 @@ fn of_hosts(api: &mut Api) {
 }
 
 fn of_policy(api: &mut Api) {
-    api.read("/segments", "List segments", reads::segments);
+    api.read("/segments", "List segments", reads::all::<view::segment::SegmentView>);
     api.read("/segments/{segment}/recovery", "Show a segment's recovery rules", reads::recovery);
     api.change(POST, "/segments", "Create a segment", segments::create);
     api.change(PATCH, "/segments/{segment}", "Change a segment", segments::set);
     api.change(DELETE, "/segments/{segment}", "Delete a segment", segments::delete);
-    api.read("/locations", "List locations", reads::locations);
+    api.read("/locations", "List locations", reads::all::<view::location::LocationView>);
     api.change(POST, "/locations", "Create a location", segments::create_location);
     api.change(PATCH, "/locations/{location}", "Change a location", segments::set_location);
     api.change(DELETE, "/locations/{location}", "Delete a location", segments::delete_location);
-    api.read("/instances", "List instances", reads::instances);
+    api.read("/instances", "List instances", reads::all::<view::instance::InstanceView>);
     api.read("/instances/{instance}", "Show an instance", reads::instance);
     api.read("/instances/{instance}/explanation", "Explain an instance", reads::explain_instance);
     api.change(PATCH, "/instances/{instance}", "Change an instance's policy", instances::set);
@@ -94,16 +95,16 @@ fn of_policy(api: &mut Api) {
 }
 
 fn of_access(api: &mut Api) {
-    api.read("/join-tokens", "List join tokens", reads::join_tokens);
+    api.read("/join-tokens", "List join tokens", reads::all::<view::join_token::JoinTokenView>);
     api.change(POST, "/join-tokens", "Create a join token", cluster::create_join_token);
     api.change(DELETE, "/join-tokens/{name}", "Revoke a join token", cluster::revoke_join_token);
-    api.read("/api-tokens", "List API tokens", reads::api_tokens);
+    api.read("/api-tokens", "List API tokens", reads::all::<view::integration::ApiTokenView>);
     api.change(DELETE, "/api-tokens/{name}", "Revoke an API token", cluster::revoke_api_token);
-    api.read("/certificates", "List certificates", reads::certificates);
+    api.read("/certificates", "List certificates", reads::all::<view::certificate::CertificateView>);
     api.change(POST, "/certificates/{member}/revoke", "Revoke a member's certificates", cluster::revoke_certificates);
     api.change(POST, "/certificates/{member}/rotate", "Have a certificate renewed", cluster::rotate_certificates);
-    api.read("/authority", "Show the certificate authority", reads::authority);
-    api.read("/notify-targets", "List notification targets", reads::targets);
+    api.read("/authority", "Show the certificate authority", reads::all::<view::authority::AuthorityView>);
+    api.read("/notify-targets", "List notification targets", reads::all::<view::integration::NotifyTargetView>);
     api.change(PUT, "/notify-targets/{name}", "Set a notification target", cluster::set_target);
     api.change(DELETE, "/notify-targets/{name}", "Remove a notification target", cluster::remove_target);
     api.change(POST, "/notify-targets/{name}/test", "Send a test notification", cluster::send_test);

@@ -1,11 +1,11 @@
 //! API tokens: creation, listing, revocation, and authentication with one.
 
 use quorumfence_machine::{ApiToken, Change, IntegrationChange, Millis, State, WallMillis};
+pub use quorumfence_node_client::operation::access::hash;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Clock;
-use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::mutation::propose_with_reason;
@@ -13,11 +13,6 @@ use super::{Caller, Error, Node, User};
 
 /// Longest life of a token.
 const LIFE_MAX: Millis = Millis(366 * 24 * 60 * 60 * 1000);
-
-/// Returns what the log keeps of a token.
-pub fn hash(token: &str) -> [u8; 32] {
-    Sha256::digest(token).into()
-}
 
 /// Stores the hash of a token that the caller has drawn.
 pub async fn create<E: Environment>(

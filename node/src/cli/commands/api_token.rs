@@ -1,14 +1,10 @@
 //! `quorumfence api-token`
 
 use quorumfence_machine::{IntegrationId, Millis};
-use quorumfence_node_client::client::{Client, from_proto, secret};
-use quorumfence_node_client::operation::access::Revoke;
+use quorumfence_node_client::operation::access::{CreateApiToken, Revoke};
 use quorumfence_node_client::output::{self, Printed};
 use quorumfence_node_client::view::integration::ApiTokenView;
-use quorumfence_node_client::{Failure, duration, rpc};
-use quorumfence_node_server::service::api_tokens::hash;
-use quorumfence_proto::pb;
-use quorumfence_raft::{Clock, SystemClock};
+use quorumfence_node_client::{Failure, duration};
 use serde::Serialize;
 
 use crate::cli::{ChangeArgs, Globals, ReasonArgs, TableArgs};
@@ -72,30 +68,18 @@ impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Create(args) => create(args, globals).await,
-            Self::List(display) => display.print(globals, list).await,
+            Self::List(display) => display.print_all::<ApiTokenView>(globals, false).await,
             Self::Revoke(args) => args.run(globals, Revoke::ApiToken).await,
         }
     }
 }
 
 async fn create(CreateArgs { name, role, ttl, why }: CreateArgs, globals: &Globals) -> Result<(), Failure> {
-    let (mut client, token) = (globals.client()?, format!("qfa_{}", secret()));
-    let request = pb::ApiTokenCreateRequest {
-        mutation: Some(why.mutation()),
-        id: name.to_string(),
-        secret_hash: hash(&token).into(),
-        read_only: role == Role::ReadOnly,
-        life_ms: ttl.0,
-    };
-    rpc!(client.change, api_token_create, request)?;
+    let request = CreateApiToken { id: name.clone(), read_only: role == Role::ReadOnly, ttl };
+    let token = request.run(&mut globals.client()?, why.as_str()).await?;
     output::print(globals.output, &[Created { name, token }], |all| {
         all.iter().map(|one| format!("{}\n", one.token)).collect()
     })
-}
-
-async fn list(client: &mut Client) -> Result<Vec<ApiTokenView>, Failure> {
-    let tokens = rpc!(client.read, api_token_list, pb::ReadRequest { local: false })?.tokens;
-    tokens.into_iter().map(|token| Ok(ApiTokenView::of(&from_proto(token)?, SystemClock.wall()))).collect()
 }
 
 impl RemoveArgs {

@@ -6,13 +6,13 @@ mod show;
 
 use quorumfence_node_client::Failure;
 
-use crate::cli::Globals;
+use crate::cli::{Globals, WatchArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Show the current CA, and the members that still have a certificate from the old one.
-    Show(show::Args),
+    Show(WatchArgs),
     /// Switch to a new CA. The old one stays trusted, and members renew their certificates without a restart.
     Rotate(rotate::Args),
     /// Stop trusting the old CA. Refused until every member has renewed or been revoked.

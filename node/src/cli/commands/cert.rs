@@ -1,13 +1,11 @@
 //! `quorumfence cert`: the members' certificates.
 
-mod list;
 mod revoke;
 mod rotate;
 
-use quorumfence_node_client::client::Client;
-use quorumfence_node_client::{Failure, rpc};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::certificate::CertificateView;
 use quorumfence_node_pki::identity::Peer;
-use quorumfence_proto::pb;
 
 use crate::cli::{Globals, ListArgs};
 
@@ -25,7 +23,7 @@ pub enum Verb {
 impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
-            Self::List(args) => list::run(args, globals).await,
+            Self::List(args) => args.print::<CertificateView>(globals).await,
             Self::Revoke(args) => revoke::run(args, globals).await,
             Self::Rotate(args) => rotate::run(args, globals).await,
         }
@@ -34,10 +32,4 @@ impl Verb {
 
 fn member(text: &str) -> Result<Peer, String> {
     text.parse().map_err(|error: quorumfence_node_pki::identity::Error| error.to_string())
-}
-
-/// Returns every member's certificate.
-async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::CertificateReport>, Failure> {
-    let reply = rpc!(client.read, certificate_list, pb::ReadRequest { local })?;
-    Ok(reply.certificates)
 }

@@ -1,6 +1,7 @@
 //! `quorumfence console`
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::{self, Printed};
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
@@ -36,7 +37,7 @@ impl Verb {
         let Self::Login { controller } = self;
         let mut client = globals.client()?;
         // The context file may be older than a controller. The local read needs no quorum.
-        let members = super::member::listed(&mut client, true).await?;
+        let members = read::members(&mut client, true).await?;
         client.learn(&Vec::from_iter(members.iter().filter_map(|member| member.peer.clone())));
         let all = members.iter().filter_map(|member| Some(ControllerId(member.peer.as_ref()?.id)));
         let mut causes = Vec::new();

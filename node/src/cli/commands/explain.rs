@@ -3,10 +3,10 @@
 mod host;
 mod instance;
 
-use quorumfence_machine::Version;
+use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
-use quorumfence_node_client::view::explanation::{Explained, text};
-use quorumfence_node_client::{Failure, rpc};
+use quorumfence_node_client::operation::read;
+use quorumfence_node_client::view::explanation::text;
 use quorumfence_proto::pb;
 
 use crate::cli::{Globals, WatchArgs};
@@ -30,10 +30,6 @@ impl Verb {
 }
 
 async fn explain(subject: pb::explain_request::Subject, display: &WatchArgs, globals: &Globals) -> Result<(), Failure> {
-    let fetch = async |client: &mut Client| {
-        let request = pb::ExplainRequest { subject: Some(subject.clone()), known_version: Version::NEWEST.0 };
-        let reply = rpc!(client.read, explain, request)?;
-        Ok(vec![Explained::of(reply)?])
-    };
+    let fetch = async |client: &mut Client| read::explanation(client, subject.clone()).await;
     display.print(globals, fetch, |explained| explained.iter().map(|one| text(one, globals.output)).collect()).await
 }

@@ -7,7 +7,6 @@ mod drain;
 mod edit;
 mod enrol;
 mod fence;
-mod list;
 mod maintenance;
 pub(super) mod order;
 mod power;
@@ -76,7 +75,7 @@ impl Verb {
             Self::Credentials(args) => credentials::run(args, globals).await,
             Self::Device(verb) => verb.run(globals).await,
             Self::Reserve(args) => reserve::run(args, globals).await,
-            Self::List(args) => list::run(args, globals).await,
+            Self::List(args) => args.print::<HostView>(globals).await,
             Self::Show(args) => show::run(args, globals).await,
             Self::Drain(args) => drain::run(args, globals).await,
             Self::Maintenance(args) => maintenance::run(args, globals).await,

@@ -3,7 +3,6 @@
 mod explain;
 mod export;
 mod forget;
-mod list;
 mod request;
 mod set;
 mod show;
@@ -11,6 +10,7 @@ mod start;
 mod stop;
 
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::instance::InstanceView;
 
 use crate::cli::{Globals, ListArgs};
 pub(super) use quorumfence_node_client::operation::guest::Guest;
@@ -40,7 +40,7 @@ impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Explain(args) => explain::run(args, globals).await,
-            Self::List(args) => list::run(args, globals).await,
+            Self::List(args) => args.print::<InstanceView>(globals).await,
             Self::Show(args) => show::run(args, globals).await,
             Self::Start(args) => start::run(args, globals).await,
             Self::Stop(args) => stop::run(args, globals).await,

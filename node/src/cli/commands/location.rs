@@ -2,9 +2,7 @@
 
 use quorumfence_machine::{Inheritable, LocationId};
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::location::LocationOperation;
-use quorumfence_node_client::operation::read;
 use quorumfence_node_client::view::location::LocationView;
 
 use super::policy::{self, InheritableArgs};
@@ -54,7 +52,7 @@ impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Create(args) => args.target.run(LocationOperation::Create(args.values.given()), globals).await,
-            Self::List(args) => list(args, globals).await,
+            Self::List(args) => args.print::<LocationView>(globals).await,
             Self::Set(args) if args.values.given() == Inheritable::default() => Err(policy::nothing_to_set("location")),
             Self::Set(args) => args.target.run(LocationOperation::Set(args.values.given()), globals).await,
             Self::Delete(target) => target.run(LocationOperation::Delete, globals).await,
@@ -67,13 +65,4 @@ impl Target {
         let mut context = self.change.context(globals, self.why.as_str())?;
         operation.run(&mut context, &self.location).await?.print(globals.output)
     }
-}
-
-async fn list(args: ListArgs, globals: &Globals) -> Result<(), Failure> {
-    let fetch = async |client: &mut Client| {
-        let locations = read::locations(client, args.local).await?;
-        let segments = read::segments(client, args.local).await?;
-        Ok(locations.into_iter().map(|location| LocationView::of(location, &segments)).collect::<Vec<_>>())
-    };
-    args.display.print(globals, fetch).await
 }

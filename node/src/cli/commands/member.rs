@@ -2,14 +2,13 @@
 
 mod add;
 mod demote;
-mod list;
 mod promote;
 mod remove;
 mod replace;
 mod vote;
 
-pub(super) use list::listed;
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::member::MemberView;
 
 use crate::cli::{Globals, ListArgs};
 
@@ -33,7 +32,7 @@ pub enum Verb {
 impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
-            Self::List(args) => list::run(args, globals).await,
+            Self::List(args) => args.print::<MemberView>(globals).await,
             Self::Add(args) => add::run(args, globals).await,
             Self::Promote(args) => promote::run(args, globals).await,
             Self::Demote(args) => demote::run(args, globals).await,

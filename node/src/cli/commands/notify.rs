@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use quorumfence_drivers::input;
 use quorumfence_machine::IntegrationId;
-use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::access::{Revoke, SetNotifyTarget};
-use quorumfence_node_client::operation::{Context, RequestIds};
+use quorumfence_node_client::operation::{Context, RequestIds, read};
 use quorumfence_node_client::output::{self, Printed};
+use quorumfence_node_client::view::fetch::Fetch;
 use quorumfence_node_client::view::integration::NotifyTargetView;
-use quorumfence_node_client::{Exit, Failure, rpc};
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
@@ -104,7 +104,7 @@ impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Set(args) => set(args, globals).await,
-            Self::List(display) => display.print(globals, list).await,
+            Self::List(display) => display.print_all::<NotifyTargetView>(globals, false).await,
             Self::Test { name } => send_test(&name, globals).await,
             Self::Remove(args) => args.run(globals, Revoke::NotifyTarget).await,
         }
@@ -140,17 +140,12 @@ async fn set(args: SetArgs, globals: &Globals) -> Result<(), Failure> {
     outcome.and(format!("'quorumfence notify test {}' tries it", args.name)).print(globals.output)
 }
 
-async fn list(client: &mut Client) -> Result<Vec<NotifyTargetView>, Failure> {
-    let reply = rpc!(client.read, notify_list, pb::ReadRequest { local: false })?;
-    reply.targets.into_iter().map(NotifyTargetView::of).collect()
-}
-
 async fn send_test(name: &IntegrationId, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
-    if list(&mut client).await?.iter().all(|target| target.name != name.as_str()) {
+    if NotifyTargetView::fetch(&mut client, false).await?.iter().all(|target| target.name != name.as_str()) {
         return Err(Failure::new(Exit::NotFound, format!("there is no notification target {name}")));
     }
-    let members = super::member::listed(&mut client, false).await?;
+    let members = read::members(&mut client, false).await?;
     let members = members.iter().filter(|member| member.role() != pb::MemberRole::Outside);
     let request = &pb::IntegrationRequest { mutation: None, id: name.to_string() };
     // Inside a success, a refusal keeps the controller's own words.

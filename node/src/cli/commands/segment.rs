@@ -2,14 +2,13 @@
 
 mod create;
 mod delete;
-mod list;
 mod placement;
 mod recovery;
 mod set;
 mod values;
 
-pub(super) use list::listed;
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::segment::SegmentView;
 
 use crate::cli::{Globals, ListArgs};
 pub(super) use recovery::Selection;
@@ -34,7 +33,7 @@ impl Verb {
         match self {
             Self::Create(args) => create::run(args, globals).await,
             Self::Recovery(args) => recovery::run(args, globals).await,
-            Self::List(args) => list::run(args, globals).await,
+            Self::List(args) => args.print::<SegmentView>(globals).await,
             Self::Set(args) => set::run(args, globals).await,
             Self::Delete(args) => delete::run(args, globals).await,
         }

@@ -8,13 +8,13 @@ mod show;
 
 use quorumfence_node_client::Failure;
 
-use crate::cli::Globals;
+use crate::cli::{Globals, WatchArgs};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Show the current settings.
-    Show(show::Args),
+    Show(WatchArgs),
     /// Change settings. For those without an option, use export and apply.
     Set(set::Args),
     /// Print the current settings as a file to edit and apply.

@@ -9,7 +9,6 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_client::operation::read;
 
 use crate::cli::{Globals, WatchArgs};
-pub(super) use quorumfence_node_client::operation::read::cluster;
 
 /// Arguments of `status`.
 #[derive(Debug, clap::Args)]

@@ -1,10 +1,10 @@
 //! `quorumfence token`: join tokens.
 
 mod create;
-mod list;
 mod revoke;
 
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::join_token::JoinTokenView;
 
 use crate::cli::{Globals, ListArgs};
 
@@ -23,7 +23,7 @@ impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Create(args) => create::run(args, globals).await,
-            Self::List(args) => list::run(args, globals).await,
+            Self::List(args) => args.print::<JoinTokenView>(globals).await,
             Self::Revoke(args) => revoke::run(args, globals).await,
         }
     }

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::output::Printed;
 use crate::view::required_field;
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, rpc};
 use quorumfence_machine::{HostId, InstanceId};
 use quorumfence_proto::pb::host_drain_plan_reply::guest::Step;
 use quorumfence_proto::{convert, pb};
@@ -85,8 +85,7 @@ impl Row {
 pub async fn read(client: &mut Client, host: &HostId, targets: &[HostId]) -> Result<Vec<Row>, Failure> {
     let request =
         pb::HostDrainPlanRequest { host: host.to_string(), targets: targets.iter().map(ToString::to_string).collect() };
-    let reply =
-        client.read(request, |mut client, request| async move { client.host_drain_plan(request).await }).await?;
+    let reply = rpc!(client.read, host_drain_plan, request)?;
     reply.guests.into_iter().map(row).collect()
 }
 

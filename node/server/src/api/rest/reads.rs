@@ -1,33 +1,24 @@
 //! The reads of the REST API. Each returns the view that the command of the same name prints.
 
-use quorumfence_machine::{HostId, Rejected, SegmentId, Version};
-use quorumfence_node_client::client::from_proto;
+use quorumfence_machine::{HostId, SegmentId};
 use quorumfence_node_client::doctor::{Devices, Diagnosis, examine};
 use quorumfence_node_client::operation::drain::plan::Row;
 use quorumfence_node_client::operation::guest::Guest;
 use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::view::authority::AuthorityView;
-use quorumfence_node_client::view::certificate::{self, CertificateView};
 use quorumfence_node_client::view::device::DeviceView;
 use quorumfence_node_client::view::explanation::Explained;
 use quorumfence_node_client::view::fence::FenceView;
-use quorumfence_node_client::view::host::HostView;
+use quorumfence_node_client::view::fetch::Fetch;
 use quorumfence_node_client::view::host_details::HostDetails;
 use quorumfence_node_client::view::instance::InstanceView;
-use quorumfence_node_client::view::integration::{ApiTokenView, NotifyTargetView};
-use quorumfence_node_client::view::join_token::JoinTokenView;
-use quorumfence_node_client::view::location::LocationView;
-use quorumfence_node_client::view::member::MemberView;
 use quorumfence_node_client::view::power::{Reading, readings};
-use quorumfence_node_client::view::segment::{RecoveryRulesView, SegmentView};
+use quorumfence_node_client::view::segment::RecoveryRulesView;
 use quorumfence_node_client::view::settings::SettingsView;
-use quorumfence_node_client::view::status::StatusView;
 use quorumfence_node_client::view::what_if::LossView;
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::explain_request::Subject;
-use quorumfence_raft::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -65,14 +56,8 @@ pub(super) struct DeadHosts {
     hosts: String,
 }
 
-impl Consistency {
-    fn request(&self) -> pb::ReadRequest {
-        pb::ReadRequest { local: self.local == Some(true) }
-    }
-}
-
-pub(super) async fn status(mut call: Call, how: Consistency) -> Items<StatusView> {
-    Ok(vec![read::status_view(&mut call.client, how.request().local).await?])
+pub(super) async fn all<T: Fetch>(mut call: Call, how: Consistency) -> Items<T> {
+    T::fetch(&mut call.client, how.local == Some(true)).await
 }
 
 pub(super) async fn doctor(mut call: Call, _: Nothing) -> Items<Diagnosis> {
@@ -89,16 +74,8 @@ pub(super) async fn settings(mut call: Call, _: Nothing) -> Items<SettingsView> 
     Ok(vec![read::cluster(&mut call.client).await?.settings.into()])
 }
 
-pub(super) async fn members(mut call: Call, how: Consistency) -> Items<MemberView> {
-    Ok(read::members(&mut call.client, how.request().local).await?.into_iter().map(Into::into).collect())
-}
-
 pub(super) async fn fences(mut call: Call, OfHost { host }: OfHost) -> Items<FenceView> {
     read::fences(&mut call.client, pb::FenceStatusRequest { host, local: false }).await
-}
-
-pub(super) async fn hosts(Call { mut client, .. }: Call, how: Consistency) -> Items<HostView> {
-    rpc!(client.read, host_list, how.request())?.hosts.into_iter().map(HostView::of).collect()
 }
 
 pub(super) async fn host(mut call: Call, _: Nothing) -> Items<HostDetails> {
@@ -106,19 +83,14 @@ pub(super) async fn host(mut call: Call, _: Nothing) -> Items<HostDetails> {
     Ok(vec![HostDetails::of(read::host(&mut call.client, &host).await?)?])
 }
 
-pub(super) async fn explain_host(call: Call, _: Nothing) -> Items<Explained> {
+pub(super) async fn explain_host(mut call: Call, _: Nothing) -> Items<Explained> {
     let subject = Subject::Host(call.path("host")?);
-    explain(call, subject).await
+    read::explanation(&mut call.client, subject).await
 }
 
 pub(super) async fn explain_instance(mut call: Call, _: Nothing) -> Items<Explained> {
     let id = call.path::<Guest>("instance")?.id(&mut call.client).await?;
-    explain(call, Subject::Instance(id.0.into())).await
-}
-
-async fn explain(Call { mut client, .. }: Call, subject: Subject) -> Items<Explained> {
-    let request = pb::ExplainRequest { subject: Some(subject), known_version: Version::NEWEST.0 };
-    Ok(vec![Explained::of(rpc!(client.read, explain, request)?)?])
+    read::explanation(&mut call.client, Subject::Instance(id.0.into())).await
 }
 
 /// A drain that was started through this controller.
@@ -153,48 +125,12 @@ pub(super) async fn devices(mut call: Call, OfHost { host }: OfHost) -> Items<De
     read::devices(&mut call.client, host.as_ref()).await
 }
 
-pub(super) async fn segments(mut call: Call, how: Consistency) -> Items<SegmentView> {
-    Ok(read::segments(&mut call.client, how.request().local).await?.into_iter().map(Into::into).collect())
-}
-
 pub(super) async fn recovery(mut call: Call, _: Nothing) -> Items<RecoveryRulesView> {
     let id: SegmentId = call.path("segment")?;
-    let found = read::segments(&mut call.client, false).await?.into_iter().find(|row| row.id == id);
-    Ok(vec![found.ok_or_else(|| Failure::of(Exit::NotFound, &Rejected::UnknownSegment(id)))?.into()])
-}
-
-pub(super) async fn locations(Call { mut client, .. }: Call, how: Consistency) -> Items<LocationView> {
-    let segments = read::segments(&mut client, how.request().local).await?;
-    let locations = rpc!(client.read, location_list, how.request())?.locations;
-    locations.into_iter().map(|row| Ok(LocationView::of(from_proto(row)?, &segments))).collect()
-}
-
-pub(super) async fn instances(mut call: Call, how: Consistency) -> Items<InstanceView> {
-    read::instances(&mut call.client, how.request().local, InstanceView::of).await
+    Ok(vec![read::segment(&mut call.client, &id).await?.into()])
 }
 
 pub(super) async fn instance(mut call: Call, how: Consistency) -> Items<InstanceView> {
     let guest = call.path("instance")?;
-    Ok(vec![read::instance_view(&mut call.client, &guest, how.request().local).await?])
-}
-
-pub(super) async fn join_tokens(Call { mut client, .. }: Call, how: Consistency) -> Items<JoinTokenView> {
-    Ok(rpc!(client.read, token_list, how.request())?.tokens.iter().map(JoinTokenView::of).collect())
-}
-
-pub(super) async fn api_tokens(Call { mut client, .. }: Call, how: Consistency) -> Items<ApiTokenView> {
-    let tokens = rpc!(client.read, api_token_list, how.request())?.tokens;
-    tokens.into_iter().map(|token| Ok(ApiTokenView::of(&from_proto(token)?, SystemClock.wall()))).collect()
-}
-
-pub(super) async fn certificates(Call { mut client, .. }: Call, how: Consistency) -> Items<CertificateView> {
-    certificate::views(&rpc!(client.read, certificate_list, how.request())?.certificates)
-}
-
-pub(super) async fn authority(Call { mut client, .. }: Call, how: Consistency) -> Items<AuthorityView> {
-    Ok(vec![AuthorityView::of(rpc!(client.read, authority_show, how.request())?)?])
-}
-
-pub(super) async fn targets(Call { mut client, .. }: Call, how: Consistency) -> Items<NotifyTargetView> {
-    rpc!(client.read, notify_list, how.request())?.targets.into_iter().map(NotifyTargetView::of).collect()
+    Ok(vec![read::instance_view(&mut call.client, &guest, how.local == Some(true)).await?])
 }

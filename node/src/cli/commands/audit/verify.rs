@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use quorumfence_machine::ControllerId;
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::read;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 
 use super::super::super::trail::{self, Chain, Exported};
-use super::super::member::listed;
 use super::next;
 use super::view::{Agreement, Finding, TrailView, found, trail_table};
 use crate::cli::Globals;
@@ -67,7 +67,7 @@ fn read(path: &Path) -> Result<Chain, Failure> {
 
 /// Returns the voters, as any controller knows them: a trail can be verified without a quorum.
 async fn voters(client: &mut Client) -> Result<Vec<ControllerId>, Failure> {
-    let members = listed(client, true).await?;
+    let members = read::members(client, true).await?;
     let peers: Vec<pb::Peer> = members.iter().filter_map(|member| member.peer.clone()).collect();
     client.learn(&peers);
     let voters = members.iter().filter(|member| member.role() == pb::MemberRole::Voter);

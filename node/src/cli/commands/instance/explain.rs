@@ -6,6 +6,7 @@ use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::hypervisor::nova::diagnostics::{DISKS_GIVEN_UP, Explanation, TPM_STAYS};
 use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment};
 use quorumfence_node_client::client::{Client, from_proto};
+use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::facts;
 use quorumfence_node_client::view::forecast::RecoveryForecast;
 use quorumfence_node_client::view::instance::instance_facts;
@@ -15,7 +16,6 @@ use quorumfence_proto::pb;
 use tokio::time::timeout;
 
 use super::super::openstack::cloud_of;
-use super::super::segment;
 use super::{Guest, show};
 use crate::cli::{Globals, paths};
 
@@ -87,7 +87,7 @@ async fn segment_of(client: &mut Client, name: &HostId) -> Result<(HostId, Segme
     let reply = rpc!(client.read, host_list, pb::ReadRequest { local: false })?;
     let hosts = reply.hosts.into_iter().map(|report| from_proto(required_field(report.host)?));
     let host = hosts.collect::<Result<Vec<Host>, _>>()?.into_iter().find(|host| host.compute_id() == *name);
-    let mut segments = segment::listed(client, false).await?.into_iter();
+    let mut segments = read::segments(client, false).await?.into_iter();
     let found = host.and_then(|host| {
         let segment = segments.find(|row| host.segment() == Some(&row.id) && row.platform.is_nova())?;
         Some((host.id, segment))

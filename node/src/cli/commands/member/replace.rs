@@ -2,13 +2,12 @@
 
 use quorumfence_machine::ControllerId;
 use quorumfence_node_client::client::Client;
-use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::member::MemberOperation;
+use quorumfence_node_client::operation::{Outcome, read};
 use quorumfence_node_client::view::print_step;
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
 
-use super::list::listed;
 use super::vote;
 use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
@@ -38,7 +37,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     replace.confirm(&mut context, new)?;
     context.refuse_repetition().await?;
-    let members = listed(&mut context.client, false).await?;
+    let members = read::members(&mut context.client, false).await?;
     let role = |id: ControllerId| {
         let row = members.iter().find(|member| member.peer.as_ref().is_some_and(|peer| peer.id == id.0));
         row.map(pb::Member::role)

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
 use quorumfence_node_client::operation::member::MemberOperation;
-use quorumfence_node_client::operation::{Context, Outcome};
+use quorumfence_node_client::operation::{Context, Outcome, read};
 use quorumfence_node_client::output::progress::Progress;
 use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::{Exit, Failure};
 use tokio::time::{Instant, sleep};
-
-use super::list::listed;
 
 /// Interval between attempts while the learner catches up.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
@@ -41,7 +39,7 @@ pub(super) async fn give(
             return Err(late(learner, refused));
         }
         if progress.is_visible() {
-            progress.show(&listed(&mut context.client, false).await?);
+            progress.show(&read::members(&mut context.client, false).await?);
         }
         sleep(RETRY_INTERVAL).await;
     }

@@ -17,7 +17,6 @@ use quorumfence_node_server::config::OpenStack;
 use serde::Serialize;
 
 use self::conf::{Conf, Unmapped};
-use super::super::status;
 use super::{REQUEST_TIME, within_time};
 use crate::cli::{DryRun, Globals, confirm_by_name, require_terminal_or_yes};
 
@@ -135,7 +134,7 @@ fn forecast(rules: &Rules, shared_disks: bool) -> String {
 }
 
 async fn known(client: &mut Client, nova: &Nova) -> Result<Known, Failure> {
-    if status::cluster(client).await?.version < Version::REPLACES_MASAKARI {
+    if read::cluster(client).await?.version < Version::REPLACES_MASAKARI {
         return Err(Failure::of(Exit::Held, &Rejected::NeedsVersion(Version::REPLACES_MASAKARI)));
     }
     let services = nova.compute_services(REQUEST_TIME).await.unwrap_or_else(|| Err("no answer came in time".into()));

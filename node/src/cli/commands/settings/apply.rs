@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::input;
-use quorumfence_node_client::operation::canonical_text;
 use quorumfence_node_client::operation::settings::SetSettings;
+use quorumfence_node_client::operation::{canonical_text, read};
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::{Exit, Failure};
 
 use super::policy::SettingsFile;
-use super::show::in_force;
 use crate::cli::{ChangeArgs, Globals};
 
 /// A file of settings has about two kilobytes.
@@ -44,7 +43,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut context = args.change.context(globals, "")?.identified_by(identity);
     // Before the revision is compared: the first of two such commands has changed it.
     context.refuse_repetition().await?;
-    let from = in_force(&mut context.client).await?;
+    let from = read::cluster(&mut context.client).await?.settings;
     if !wanted.is_from(&from) {
         let message = format!(
             "the settings in force are not those that {name} was exported from, so nothing was changed: somebody changed them \

@@ -1,8 +1,8 @@
 //! `quorumfence settings export`
 
+use quorumfence_node_client::operation::read;
 use quorumfence_node_client::{Failure, output};
 
-use super::super::status;
 use super::policy::{exported, revision};
 use crate::cli::Globals;
 
@@ -11,7 +11,7 @@ use crate::cli::Globals;
 pub struct Args {}
 
 pub(super) async fn run(_args: Args, globals: &Globals) -> Result<(), Failure> {
-    let cluster = status::cluster(&mut globals.client()?).await?;
+    let cluster = read::cluster(&mut globals.client()?).await?;
     output::write(&format!(
         "# The settings of cluster {}, for 'quorumfence settings apply FILE'. What is left out stays as it is.\n\
          # The revision makes the file fail to apply if the settings have changed since this export.\n\

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use quorumfence_machine::{Segment, Settings};
 use quorumfence_node_client::duration::Time;
-use quorumfence_node_client::operation::canonical_text;
 use quorumfence_node_client::operation::segment::wait;
 use quorumfence_node_client::operation::settings::{SetSettings, SettingsValues};
+use quorumfence_node_client::operation::{canonical_text, read};
 use quorumfence_node_client::{Failure, duration, output};
 use quorumfence_node_server::config::Profile;
 
-use super::super::segment;
-use super::show::in_force;
 use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `settings set`.
@@ -64,10 +62,10 @@ struct SettingsArgs {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut context = args.change.context(globals, "")?.identified_by(canonical_text("settings set", &args.wanted));
-    let from = in_force(&mut context.client).await?;
+    let from = read::cluster(&mut context.client).await?.settings;
     let to = args.wanted.values().over(args.wanted.profile.map_or_else(|| from.clone(), Profile::settings));
     let remark = if args.wanted.profile == Some(Profile::Fast) {
-        limits_of_fast(&segment::listed(&mut context.client, false).await?, &to)
+        limits_of_fast(&read::segments(&mut context.client, false).await?, &to)
     } else {
         String::new()
     };

@@ -1,0 +1,88 @@
+//! The views that need no argument, and how each is read. The command line and REST both use them.
+
+use quorumfence_proto::pb::ReadRequest;
+use quorumfence_raft::{Clock, SystemClock};
+
+use super::integration::{ApiTokenView, NotifyTargetView};
+use super::{authority, certificate, host, instance, join_token, location, member, segment, status};
+use crate::client::{Client, from_proto};
+use crate::operation::read;
+use crate::{Failure, rpc};
+
+type Items<T> = Result<Vec<T>, Failure>;
+
+/// A view of all objects of one kind.
+pub trait Fetch: Sized {
+    /// With `local`, one controller answers without a quorum.
+    fn fetch(client: &mut Client, local: bool) -> impl Future<Output = Items<Self>> + Send;
+}
+
+impl Fetch for status::StatusView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        Ok(vec![read::status_view(client, local).await?])
+    }
+}
+
+impl Fetch for member::MemberView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        let members = read::members(client, local).await?;
+        client.learn(&Vec::from_iter(members.iter().filter_map(|member| member.peer.clone())));
+        Ok(members.into_iter().map(Self::from).collect())
+    }
+}
+
+impl Fetch for host::HostView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        rpc!(client.read, host_list, ReadRequest { local })?.hosts.into_iter().map(Self::of).collect()
+    }
+}
+
+impl Fetch for segment::SegmentView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        Ok(read::segments(client, local).await?.into_iter().map(Self::from).collect())
+    }
+}
+
+impl Fetch for location::LocationView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        let segments = read::segments(client, local).await?;
+        Ok(read::locations(client, local).await?.into_iter().map(|location| Self::of(location, &segments)).collect())
+    }
+}
+
+impl Fetch for instance::InstanceView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        read::instances(client, local, Self::of).await
+    }
+}
+
+impl Fetch for join_token::JoinTokenView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        Ok(rpc!(client.read, token_list, ReadRequest { local })?.tokens.iter().map(Self::of).collect())
+    }
+}
+
+impl Fetch for ApiTokenView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        let tokens = rpc!(client.read, api_token_list, ReadRequest { local })?.tokens;
+        tokens.into_iter().map(|token| Ok(Self::of(&from_proto(token)?, SystemClock.wall()))).collect()
+    }
+}
+
+impl Fetch for certificate::CertificateView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        certificate::views(&rpc!(client.read, certificate_list, ReadRequest { local })?.certificates)
+    }
+}
+
+impl Fetch for authority::AuthorityView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        Ok(vec![Self::of(rpc!(client.read, authority_show, ReadRequest { local })?)?])
+    }
+}
+
+impl Fetch for NotifyTargetView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        rpc!(client.read, notify_list, ReadRequest { local })?.targets.into_iter().map(Self::of).collect()
+    }
+}
