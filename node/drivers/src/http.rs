@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
@@ -18,10 +19,14 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::input;
+use crate::names::NAMES;
 use crate::order::SendDeadline;
 
 /// A system's whole CA bundle has a few hundred kilobytes.
 pub(crate) const CA_FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// Longer than the system's resolver tries. Callers have their own deadlines.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Locations of the system's CA bundle.
 const BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
@@ -67,7 +72,8 @@ impl HttpClient {
         let header = authority.as_str().parse().map_err(|_| Error::Address)?;
         request.headers_mut().insert("host", header);
         *request.uri_mut() = uri.path_and_query().map_or_else(Uri::default, |path| Uri::from(path.clone()));
-        let stream = TcpStream::connect((host, port)).await.map_err(Error::Connect)?;
+        let addresses = NAMES.resolve(host, port, RESOLVE_TIMEOUT).await.map_err(Error::Connect)?;
+        let stream = TcpStream::connect(&addresses[..]).await.map_err(Error::Connect)?;
         // A handshake and a request are several small writes, each of which would wait for a delayed acknowledgement.
         stream.set_nodelay(true).map_err(Error::Connect)?;
         if !is_tls {

@@ -7,6 +7,7 @@ pub mod hypervisor;
 pub mod input;
 pub mod lab;
 pub mod monitor;
+pub mod names;
 pub mod order;
 mod route;
 pub mod secret;

@@ -47,12 +47,12 @@ impl<K: Ord + Clone + Send + 'static, T: Clone + Send + Sync + 'static> SingleFl
         let all = Arc::clone(&self.0);
         let finished = subject.clone();
         // Not one of the runtime's blocking threads: it waits for those at shutdown.
-        let spawned = thread::Builder::new().name("storage-call".into()).spawn(move || {
+        let spawned = thread::Builder::new().name("blocking-call".into()).spawn(move || {
             let result = call();
             lock(&all).remove(&finished);
             sender.send_replace(Some(result));
         });
-        spawned.inspect_err(|error| tracing::error!(%error, "cannot start a thread for a storage call")).ok()?;
+        spawned.inspect_err(|error| tracing::error!(%error, "cannot start a thread for a blocking call")).ok()?;
         let flight = Flight { began: Instant::now(), result };
         flights.insert(subject.clone(), flight.clone());
         Some(flight)

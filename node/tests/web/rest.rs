@@ -169,9 +169,16 @@ fn a_repeated_edit_of_rules_undoes_no_later_edit() {
     let site = Site::start(1);
     let api = site.api(1, "operator");
     must(&api, "POST", "/segments", &json!({"name": "cloud", "instances": "nova"}));
-    let edit = || api.send("PATCH", "/segments/cloud", &[("idempotency-key", "one")], r#"{"rules": {"max_restart_attempts": 5}}"#);
+    let edit = || {
+        api.send("PATCH", "/segments/cloud", &[("idempotency-key", "one")], r#"{"rules": {"max_restart_attempts": 5}}"#)
+    };
     assert_eq!(edit().status, 200);
-    must(&api, "PATCH", "/segments/cloud", &json!({"rules": {"max_restart_attempts": 7, "ignore_instances_in_error_state": true}}));
+    must(
+        &api,
+        "PATCH",
+        "/segments/cloud",
+        &json!({"rules": {"max_restart_attempts": 7, "ignore_instances_in_error_state": true}}),
+    );
     let later = api.get("/segments/cloud/recovery").text;
     assert_eq!(edit().status, 200);
     assert_eq!(api.get("/segments/cloud/recovery").text, later);

@@ -142,8 +142,8 @@ impl Agent {
 impl FenceDevice for Agent {
     type Session = Self;
 
-    async fn open(&self, _: Duration) -> Outcome<Self> {
-        Outcome::Observed(self.clone())
+    async fn open(&self, deadline: Duration) -> Outcome<Self> {
+        Outcome::Observed(Self { options: self.options.resolved(deadline / 2).await, ..self.clone() })
     }
 
     fn notes(&self) -> DeviceNotes {

@@ -18,8 +18,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
-use tokio::net::lookup_host;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 pub use self::commands::Privilege;
 use self::commands::{ChassisControl, ChassisStatus, SystemGuid};
@@ -28,7 +27,9 @@ use self::error::{Error, ErrorClass, Stage};
 use self::handshake::Login;
 pub use self::session::Session;
 pub use self::suite::Suite;
+use super::config::split_address;
 use super::{ConfigError, DeviceConfig, DeviceError, Discovery, Driver, LocalSettings, Notes, identity, with_port};
+use crate::names::NAMES;
 use crate::order::{DeviceAccess, DeviceNotes, FenceDevice, FenceSession, SendDeadline};
 
 mod commands;
@@ -88,8 +89,10 @@ impl Bmc {
 
     /// Tries each address of the BMC's name until one answers. They share the time for a first answer.
     async fn log_in(&self, until: Instant) -> Result<Session, Error> {
-        let resolved = timeout_at(until, lookup_host(&self.access.address)).await.map_err(|_| Error::Timeout)?;
-        let peers: Vec<SocketAddr> = resolved.map_err(Error::Network)?.take(ADDRESSES_MAX as usize).collect();
+        let (host, port) = split_address(&self.access.address).map_err(|why| Error::Network(io::Error::other(why)))?;
+        let resolved = NAMES.resolve(host, port.unwrap_or(PORT), until - Instant::now()).await;
+        let mut peers = resolved.map_err(Error::Network)?;
+        peers.truncate(ADDRESSES_MAX as usize);
         let mut left = u32::try_from(peers.len()).unwrap_or(ADDRESSES_MAX);
         let mut session = Err(Error::Network(io::Error::other("its name has no address")));
         for peer in peers {

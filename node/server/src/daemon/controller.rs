@@ -2,6 +2,7 @@
 
 mod ports;
 
+use quorumfence_drivers::names::NAMES;
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -192,6 +193,7 @@ pub async fn start_with<E: DaemonEnvironment>(
     let cluster_key = directory.cluster_key()?;
     let authority = directory.authority()?.with_life(config.certificate_life());
     let identity = CurrentIdentity::new(renewal::valid_identity(&directory, &authority)?);
+    NAMES.keep_in(config.data_dir.join("addresses.json"));
     let listener = listen(&config.listen).await?;
     let http_ports = HttpPorts::take(config).await?;
     let kdump = bind_kdump(config).await?;

@@ -15,12 +15,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use quorumfence_drivers::names::NAMES;
 use quorumfence_machine::{Doubt, Outcome, Refusal};
 use quorumfence_node_core::environment::Probes;
 use rustix::io::Errno;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
 
 /// All addresses of a name are probed at once, each with a socket.
 const ADDRESSES_MAX: usize = 16;
@@ -133,10 +134,9 @@ impl Probe {
     }
 
     async fn resolve(&self, limit: Duration) -> Result<Vec<SocketAddr>, ProbeError> {
-        let found = timeout(limit, lookup_host((self.host.as_str(), self.port))).await;
-        let found = found.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let found = NAMES.resolve(&self.host, self.port, limit).await;
         let found = found.map_err(|error| ProbeError::NotSent(format!("{} was not resolved ({error})", self.host)))?;
-        let targets: Vec<_> = found.filter(|target| is_unicast(target.ip())).collect();
+        let targets: Vec<_> = found.into_iter().filter(|target| is_unicast(target.ip())).collect();
         if targets.len() > ADDRESSES_MAX {
             return Err(ProbeError::NotSent(format!("{} has more than {ADDRESSES_MAX} addresses", self.host)));
         }

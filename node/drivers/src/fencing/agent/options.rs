@@ -1,6 +1,7 @@
 //! A fence agent's options: which may be set, and how they are written to its standard input.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use zeroize::Zeroizing;
 
@@ -8,6 +9,7 @@ use super::AGENT_OPTION;
 use super::metadata::{Metadata, Parameter};
 use crate::fencing::config::{must_be_secret, split_address};
 use crate::fencing::{ConfigError, DeviceConfig, quoted};
+use crate::names::NAMES;
 use crate::secret::Secret;
 
 /// Options that cannot be set, with the reason.
@@ -123,6 +125,18 @@ impl Options {
         let plain = |value: &String| value.parse::<u64>().map_or_else(|_| value.clone(), |number| number.to_string());
         let pairs: Vec<String> = names.into_iter().map(|name| format!("{name}={}", plain(&self.plain[name]))).collect();
         pairs.join(" ")
+    }
+
+    /// Returns the options with the last known address in place of a name that does not resolve now. Otherwise the name
+    /// stays, because certificates and SSH keys are known by it.
+    pub(super) async fn resolved(&self, limit: Duration) -> Self {
+        let mut options = self.clone();
+        if let Some(host) = options.plain.get_mut("ip")
+            && let Some(address) = NAMES.substitute(host, limit).await
+        {
+            *host = address.to_string();
+        }
+        options
     }
 
     /// Returns the agent's standard input.
