@@ -137,7 +137,8 @@ impl Redfish {
         let power = system.power()?;
         system.reset_target()?;
         let allowed = match (system.inline_reset_types(), system.action_info()) {
-            (None, Some(info)) => system::listed_reset_types(&session.get(&info, answer).await?),
+            // Some BMCs link a list that they do not have.
+            (None, Some(info)) => system::listed_reset_types(&session.get(&info, answer).await.unwrap_or_default()),
             (inline, _) => inline,
         };
         // Some BMCs list only what the present state allows.

@@ -112,3 +112,20 @@ async fn a_certificate_for_another_name_or_from_another_ca_gets_no_request() {
     }
     assert_eq!(requests(&bmc, "root"), 0);
 }
+
+#[tokio::test]
+#[ignore = "needs the device simulators"]
+async fn a_certificate_of_version_1_or_with_a_short_key_is_pinned() {
+    let script = "openssl req -newkey rsa:$0 -nodes -subj /CN=bmc -keyout key.pem >request.pem; \
+                  openssl x509 -req -in request.pem -signkey key.pem >certificate.pem; cat certificate.pem key.pem >server.pem";
+    for bits in ["2048", "1024"] {
+        let bmc = Peer::redfish_mock(json!({})).await;
+        let renew =
+            || assert!(Command::new("sh").args(["-ec", script, bits]).current_dir(&bmc.0).status().unwrap().success());
+        renew();
+        let device = Setup::of("redfish", &bmc).enrol().await.device();
+        assert!(prove(&device, order_within(TIMEOUT)).await.ordered, "{bits}");
+        renew();
+        assert_eq!(fence(&device, order_within(TIMEOUT)).await, Outcome::Refused(Refusal::Certificate), "{bits}");
+    }
+}

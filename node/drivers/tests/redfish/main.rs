@@ -6,6 +6,7 @@ mod bad_answers;
 mod certificates;
 mod conformance;
 mod discovery;
+mod firmware;
 mod orders;
 #[path = "../peers/mod.rs"]
 mod peers;

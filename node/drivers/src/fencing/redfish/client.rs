@@ -103,7 +103,9 @@ impl Client {
         let call = Call { method: Method::GET, path, authorization, body: None, permit: None };
         let body = self.send(call, deadline).await?.into_body();
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
-        serde_json::from_slice(body).ok().filter(Value::is_object).ok_or_else(|| {
+        // Fields such as AssetTag come straight from an EEPROM, with whatever bytes that holds.
+        let text = String::from_utf8_lossy(body).replace(char::is_control, " ");
+        serde_json::from_str(&text).ok().filter(Value::is_object).ok_or_else(|| {
             let what = if body.trim_ascii_start().starts_with(b"<") { "HTML" } else { "something else" };
             let message = format!(
                 "it answered {path} with {what} instead of JSON; check that Redfish is enabled at this address"
@@ -123,7 +125,7 @@ impl Client {
     async fn follow(&self, call: &Call<'_>) -> Result<Response<Bytes>, DeviceError> {
         let mut path = call.path.to_owned();
         for _ in 0..=REDIRECTS_MAX {
-            let answer = self.http.send(self.request(call, &path)?).await.map_err(|error| self.failure(error))?;
+            let answer = self.exchange(self.request(call, &path)?).await.map_err(|error| self.failure(error))?;
             if !matches!(answer.status().as_u16(), 301 | 302 | 307 | 308) {
                 return Ok(answer);
             }
@@ -137,6 +139,19 @@ impl Client {
             })?;
         }
         Err(DeviceError::unknown(Doubt::Garbled, format!("it redirects {} more than {REDIRECTS_MAX} times", call.path)))
+    }
+
+    /// A short key shows in a handshake, which then fails before anything is sent.
+    async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, http::Error> {
+        let for_short_key = || self.pin.as_ref()?.config_for_short_key();
+        let config = match for_short_key() {
+            Some(config) => config,
+            None => match (self.http.send(request.clone()).await, for_short_key()) {
+                (Err(http::Error::Connect(_)), Some(config)) => config,
+                (answer, _) => return answer,
+            },
+        };
+        HttpClient::with_tls(config, BODY_BYTES_MAX).send(request).await
     }
 
     /// Returns the path in an answer's `Location`, unless that is at another server.

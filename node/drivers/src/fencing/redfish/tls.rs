@@ -1,5 +1,6 @@
 //! Certificate checks for Redfish: a pinned fingerprint or a CA. BMCs ship with self-signed certificates, often expired.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::{CertificateError, ClientConfig};
@@ -7,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::fencing::ConfigError;
 use crate::http;
-use crate::tls::{CertificateCheck, Presented, client_with};
+use crate::tls::{CertificateCheck, Presented, client_for_short_keys, client_with, has_short_key};
 
 /// SHA-256 of a certificate.
 type Fingerprint = [u8; 32];
@@ -55,7 +56,7 @@ impl Trust {
                 return Ok((http::tls_builder().with_root_certificates(roots).with_no_client_auth(), None));
             }
         };
-        let pin = Arc::new(Pin { fingerprints: Mutex::new((trusted, None)) });
+        let pin = Arc::new(Pin { fingerprints: Mutex::new((trusted, None)), has_short_key: AtomicBool::new(false) });
         Ok((client_with(pin.clone()).with_no_client_auth(), Some(pin)))
     }
 }
@@ -65,9 +66,15 @@ impl Trust {
 pub(super) struct Pin {
     /// The trusted one, and the one that was seen last.
     fingerprints: Mutex<(Option<Fingerprint>, Option<Fingerprint>)>,
+    has_short_key: AtomicBool,
 }
 
 impl Pin {
+    /// Returns the TLS configuration for the pinned certificate, once that has turned out to have a short key.
+    pub(super) fn config_for_short_key(self: &Arc<Self>) -> Option<ClientConfig> {
+        self.has_short_key.load(Ordering::Relaxed).then(|| client_for_short_keys(self.clone()).with_no_client_auth())
+    }
+
     /// Returns the fingerprint of the certificate that was seen last.
     pub(super) fn seen(&self) -> Option<String> {
         self.fingerprints.lock().unwrap_or_else(PoisonError::into_inner).1.map(hex::encode)
@@ -80,6 +87,7 @@ impl CertificateCheck for Pin {
         let (trusted, seen) = &mut *self.fingerprints.lock().unwrap_or_else(PoisonError::into_inner);
         *seen = Some(fingerprint);
         if *trusted.get_or_insert(fingerprint) == fingerprint {
+            self.has_short_key.store(has_short_key(presented.certificate), Ordering::Relaxed);
             Ok(())
         } else {
             Err(CertificateError::ApplicationVerificationFailure.into())
