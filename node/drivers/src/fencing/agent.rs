@@ -6,6 +6,7 @@
 mod metadata;
 mod options;
 mod process;
+mod table;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,6 +17,7 @@ use self::metadata::Metadata;
 use self::options::Options;
 pub use self::options::{check_option_name, is_secret_option};
 use self::process::Ended;
+pub use self::table::is_outlet;
 use super::{ConfigError, DeviceConfig, DeviceError, Discovery, Driver, LocalSettings, Notes, with_port};
 use crate::order::{DeviceNotes, FenceDevice, FenceSession, SendDeadline};
 
@@ -71,6 +73,9 @@ impl Driver for Agent {
                 "the agent driver needs the name of an agent, not a path: --agent fence_apc_snmp, for example".into(),
             )
         })?;
+        if let Some(row) = table::find(name).filter(|row| !row.switches_power) {
+            return Err(ConfigError(format!("{name} {}, so the guests may keep running; use a power switch", row.why)));
+        }
         let mut allowed = local.fence_agents.iter().filter_map(|entry| allowed_program(entry).ok());
         let (_, program) = allowed.find(|(allowed, _)| allowed == name).ok_or_else(|| {
             ConfigError(format!(

@@ -80,7 +80,13 @@ async fn options_are_checked_against_the_metadata_of_real_agents() {
 
 #[tokio::test]
 async fn agents_that_cannot_prove_the_power_off_are_refused() {
-    let setup = |name| Setup::new("agent", "").agent(name);
+    // Under a name that the table lacks, only the metadata tells.
+    let folder = tempfile::tempdir().unwrap();
+    let setup = |name| {
+        let link = folder.path().join(format!("{name}_renamed"));
+        std::os::unix::fs::symlink(format!("/usr/sbin/{name}"), &link).unwrap();
+        Setup::new("agent", "").agent(link.to_str().unwrap())
+    };
     assert_unsupported(setup("fence_scsi"), "the guests would keep running").await;
     assert_unsupported(setup("fence_mpath"), "the guests would keep running").await;
     assert_unsupported(setup("fence_kdump"), "has no action status").await;
@@ -155,4 +161,13 @@ fn a_secret_is_not_taken_as_an_option_that_every_reader_sees() {
     }
     let device = fake.setup().account(USER, "planted").secret("token", "planted").device();
     assert!(!format!("{device:?} {:?}", device.notes()).contains("planted"), "{device:?}");
+}
+
+#[test]
+fn what_switches_no_power_is_refused() {
+    for name in ["fence_crosslink", "fence_scsi", "fence_kdump", "fence_sbd", "fence_evacuate", "fence_aws_vpc_net"] {
+        assert_says(&Setup::new("agent", "").agent(name).config_error(), "use a power switch");
+    }
+    let azure = Setup::new("agent", "").agent("fence_azure_arm").option("network-fencing", "1");
+    assert_says(&azure.config_error(), "a machine that may run");
 }

@@ -24,7 +24,7 @@ const RESERVED: [(&[&str], &str); 8] = [
         "it would write files or print secrets",
     ),
     (
-        &["missing_as_off", "suppress_errors", "record_only", "earlyexit"],
+        &["missing_as_off", "suppress_errors", "record_only", "earlyexit", "network_fencing"],
         "it would report Off for a machine that may run",
     ),
     (&["plug_separator", "delay"], "it changes what one call does"),
