@@ -32,7 +32,15 @@ pub trait FenceDevice: Send + Sync + 'static {
     /// Opens a new session. Reads nothing and changes nothing.
     fn open(&self, deadline: Duration) -> impl Future<Output = Outcome<Self::Session>> + Send;
 
-    /// Returns what this value and its sessions have learnt for people. No decision may depend on it.
+    /// Returns whether the device also says Off when it does not know (rule 51 in deploy/docs/safety.md).
+    fn off_can_mean_unknown(&self) -> bool {
+        false
+    }
+
+    /// Has the next sessions try another way to log in, if there is one that the device may have switched to.
+    fn vary_login(&self) {}
+
+    /// Returns what this value and its sessions have learnt for people. No proof may depend on it.
     fn notes(&self) -> DeviceNotes {
         DeviceNotes::default()
     }
@@ -45,6 +53,10 @@ pub struct DeviceNotes {
     pub error: Option<String>,
     /// What the machine does when its mains power returns: `always-on`, `always-off` or `last-state`.
     pub restore_policy: Option<&'static str>,
+    /// Whether the account may switch the power, where the device tells.
+    pub may_switch: Option<bool>,
+    /// How many power supplies the machine has, where the device tells.
+    pub power_supplies: Option<u32>,
 }
 
 /// An authenticated session with a fencing device. Closing is best effort and never fails the order.
@@ -54,6 +66,21 @@ pub trait FenceSession: Send + 'static {
 
     /// Reads the power state. Idempotent.
     fn power(&mut self, deadline: Duration) -> impl Future<Output = Outcome<Power>> + Send;
+
+    /// Checks a reading of Off against whatever else the device knows. `Unknown` if that disagrees.
+    fn confirm_off(&mut self, _deadline: Duration) -> impl Future<Output = Outcome<()>> + Send {
+        std::future::ready(Outcome::Observed(()))
+    }
+
+    /// Adds to the notes what takes further requests to find out.
+    fn inspect(&mut self, _deadline: Duration) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Returns whether an order is a series of requests, which needs more than the time for one answer.
+    fn has_long_orders(&self) -> bool {
+        false
+    }
 
     /// Orders hard off: never cycle, reset or ACPI soft off. Idempotent. `Observed(())` means accepted, not off.
     ///

@@ -154,6 +154,10 @@ impl FenceDevice for Agent {
     fn notes(&self) -> DeviceNotes {
         self.notes.lock().clone()
     }
+
+    fn off_can_mean_unknown(&self) -> bool {
+        table::find(&self.name).is_none_or(|row| !row.off_is_sure)
+    }
 }
 
 impl FenceSession for Agent {
@@ -174,4 +178,9 @@ impl FenceSession for Agent {
     }
 
     async fn close(self) {}
+
+    /// An agent reads the power before its order, and waits for the effect.
+    fn has_long_orders(&self) -> bool {
+        true
+    }
 }

@@ -44,6 +44,14 @@ impl FenceDevice for Device {
     fn notes(&self) -> DeviceNotes {
         self.0.notes()
     }
+
+    fn off_can_mean_unknown(&self) -> bool {
+        self.0.off_can_mean_unknown()
+    }
+
+    fn vary_login(&self) {
+        self.0.vary_login();
+    }
 }
 
 impl FenceSession for Session {
@@ -66,6 +74,18 @@ impl FenceSession for Session {
     async fn close(self) {
         self.0.end().await;
     }
+
+    async fn confirm_off(&mut self, deadline: Duration) -> Outcome<()> {
+        AnySession::confirm_off(&mut *self.0, deadline).await
+    }
+
+    async fn inspect(&mut self, deadline: Duration) {
+        AnySession::inspect(&mut *self.0, deadline).await;
+    }
+
+    fn has_long_orders(&self) -> bool {
+        AnySession::has_long_orders(&*self.0)
+    }
 }
 
 impl fmt::Debug for Session {
@@ -79,6 +99,10 @@ trait AnyDriver: fmt::Debug + Send + Sync {
     async fn open(&self, deadline: Duration) -> Outcome<Session>;
     async fn discover(&self, login: Duration, answer: Duration) -> Result<Discovery, DeviceError>;
     fn notes(&self) -> DeviceNotes;
+    fn off_can_mean_unknown(&self) -> bool {
+        false
+    }
+    fn vary_login(&self) {}
 }
 
 #[async_trait]
@@ -93,6 +117,14 @@ impl<D: Driver> AnyDriver for D {
 
     fn notes(&self) -> DeviceNotes {
         FenceDevice::notes(self)
+    }
+
+    fn off_can_mean_unknown(&self) -> bool {
+        FenceDevice::off_can_mean_unknown(self)
+    }
+
+    fn vary_login(&self) {
+        FenceDevice::vary_login(self);
     }
 }
 
@@ -110,7 +142,7 @@ impl AnyDriver for Unusable {
     }
 
     fn notes(&self) -> DeviceNotes {
-        DeviceNotes { error: Some(self.0.to_string()), restore_policy: None }
+        DeviceNotes { error: Some(self.0.to_string()), ..DeviceNotes::default() }
     }
 }
 
@@ -120,6 +152,9 @@ trait AnySession: Send {
     async fn power(&mut self, deadline: Duration) -> Outcome<Power>;
     async fn switch(&mut self, power: Power, permit: &SendDeadline, deadline: Duration) -> Outcome<()>;
     async fn end(self: Box<Self>);
+    async fn confirm_off(&mut self, deadline: Duration) -> Outcome<()>;
+    async fn inspect(&mut self, deadline: Duration);
+    fn has_long_orders(&self) -> bool;
 }
 
 #[async_trait]
@@ -141,5 +176,17 @@ impl<S: FenceSession> AnySession for S {
 
     async fn end(self: Box<Self>) {
         (*self).close().await;
+    }
+
+    async fn confirm_off(&mut self, deadline: Duration) -> Outcome<()> {
+        FenceSession::confirm_off(self, deadline).await
+    }
+
+    async fn inspect(&mut self, deadline: Duration) {
+        FenceSession::inspect(self, deadline).await;
+    }
+
+    fn has_long_orders(&self) -> bool {
+        FenceSession::has_long_orders(self)
     }
 }

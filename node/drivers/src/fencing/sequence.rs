@@ -49,6 +49,10 @@ pub struct OffOrder {
     pub answer: Duration,
     /// Time from the first order until the new state must show. It may outlast the permit, since only readings follow.
     pub settle: Duration,
+    /// Off counts only after the device has read On and got the order, because it may also mean "unknown".
+    pub doubts_off: bool,
+    /// A reading also finds out the account's rights and the power supplies.
+    pub inspects: bool,
 }
 
 impl OffOrder {
@@ -60,12 +64,20 @@ impl OffOrder {
             (expected, None) => expected,
         };
         let Timeouts { login, answer, off } = timeouts;
-        Self { expected, deadline, login: login.into(), answer: answer.into(), settle: off.into() }
+        Self {
+            expected,
+            deadline,
+            login: login.into(),
+            answer: answer.into(),
+            settle: off.into(),
+            doubts_off: false,
+            inspects: false,
+        }
     }
 
     /// Returns an order with one time for each of its limits.
     pub fn within(expected: Expected, time: Duration) -> Self {
-        Self { expected, deadline: time, login: time, answer: time, settle: time }
+        Self { expected, deadline: time, login: time, answer: time, settle: time, doubts_off: false, inspects: false }
     }
 }
 
@@ -191,12 +203,24 @@ pub async fn ensure_on<D: FenceDevice>(device: &D, order: OffOrder, permit: Send
 
 /// Reads the power for evidence, and orders nothing: Off only if two sessions in a row read it.
 pub async fn read_off_twice<D: FenceDevice>(device: &D, order: OffOrder) -> Outcome<Power> {
+    read_timed(device, order).await.0
+}
+
+/// The slowest steps that a device completed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Latency {
+    pub login: Duration,
+    pub answer: Duration,
+}
+
+/// As [`read_off_twice`], and measures the device.
+pub async fn read_timed<D: FenceDevice>(device: &D, order: OffOrder) -> (Outcome<Power>, Latency) {
     let mut run = Run::start(order);
     loop {
         match read_twice(device, &run).await {
-            Ok(power) => return Outcome::Observed(power),
+            Ok(power) => return (Outcome::Observed(power), run.latency()),
             Err(stop) if run.pause_for_retry(stop).await => {}
-            Err(stop) => return stop.into(),
+            Err(stop) => return (stop.into(), run.latency()),
         }
     }
 }
@@ -244,8 +268,10 @@ async fn prove_off<D: FenceDevice, P: Future<Output: Into<SendDeadline>> + Send>
 }
 
 async fn read_twice<D: FenceDevice>(device: &D, run: &Run) -> Result<Power, Stop> {
-    let (first, _) = read_anew(device, run).await?;
-    match first {
+    let (mut session, _) = open_checked(device, run).await?;
+    let first = examine(&mut session, run).await;
+    session.close().await;
+    match first? {
         Power::On => Ok(Power::On),
         Power::Off => Ok(read_anew(device, run).await?.0),
     }
@@ -256,11 +282,28 @@ async fn read_named<D: FenceDevice>(device: &D, run: &Run, named: &mut Option<Sy
     let read = async {
         *named = run.ask(session.identity(run.order.answer)).await?;
         run.order.expected.compare(*named).map_err(Stop::Refused)?;
-        run.ask(session.power(run.order.answer)).await
+        examine(&mut session, run).await
     };
     let read = read.await;
     session.close().await;
     read
+}
+
+/// Reads the power, and inspects the device if that is wanted. A reading of Off is urgent, so it does not wait for that.
+async fn examine<S: FenceSession>(session: &mut S, run: &Run) -> Result<Power, Stop> {
+    let power = confirmed_power(session, run).await?;
+    if run.order.inspects && power == Power::On {
+        session.inspect(run.order.answer).await;
+    }
+    Ok(power)
+}
+
+async fn confirmed_power<S: FenceSession>(session: &mut S, run: &Run) -> Result<Power, Stop> {
+    let power = run.ask(session.power(run.order.answer)).await?;
+    if power == Power::Off {
+        run.ask(session.confirm_off(run.order.answer)).await?;
+    }
+    Ok(power)
 }
 
 /// Returns once the wanted state was read in one new session.
@@ -286,7 +329,13 @@ async fn order_and_poll<S: FenceSession, P: Future<Output: Into<SendDeadline>> +
 ) -> Result<(), Stop> {
     let (mut pause, mut next_order) = (POLL_FIRST, Duration::ZERO);
     loop {
-        match run.ask(session.power(run.order.answer)).await {
+        let read = match wanted {
+            Power::Off => confirmed_power(session, run).await,
+            Power::On => run.ask(session.power(run.order.answer)).await,
+        };
+        match read {
+            Ok(Power::Off) if run.doubts_off() && run.is_accepted() => return Err(Stop::InDoubt),
+            Ok(Power::Off) if run.doubts_off() => {}
             Ok(power) if power == wanted => return Ok(()),
             // A machine may hang in a state such as PoweringOff, so that gets the order too.
             Ok(_) | Err(Stop::Unknown(Doubt::Ambiguous)) => {}
@@ -296,7 +345,7 @@ async fn order_and_poll<S: FenceSession, P: Future<Output: Into<SendDeadline>> +
             next_order = run.elapsed() + REPEAT_AFTER;
             let permit: SendDeadline = if run.may_order() { permit().await.into() } else { false.into() };
             if run.may_order() && permit.lasts() {
-                progress(OffStep::OffSent, run.note_order());
+                progress(OffStep::OffSent, run.note_order(read.ok()));
                 run.send(session, wanted, &permit).await?;
                 progress(OffStep::OffAccepted, run.elapsed());
                 continue;

@@ -1,14 +1,15 @@
 //! The conformance suite with four of Debian's fence agents.
 
 use quorumfence_drivers::fencing::conformance::{self, Order};
-use quorumfence_drivers::fencing::sequence::{ensure_on, read_off_twice};
+use quorumfence_drivers::fencing::sequence::{OffOrder, ensure_on, read_off_twice};
 use quorumfence_drivers::order::FenceDevice;
 use quorumfence_machine::{Doubt, Outcome, Power};
 use serde_json::json;
 
 use crate::fake::Fake;
 use crate::peers::{
-    Machine, Maker, PASSWORD, Peer, Setup, SetupBench, TIMEOUT, USER, assert_says, fence, order_within, prove,
+    Machine, Maker, PASSWORD, Peer, SHORT_TIMEOUT, Setup, SetupBench, TIMEOUT, USER, assert_says, fence, order_within,
+    prove,
 };
 
 /// fence_dummy has a status file in place of a machine, and records no orders. This copies between the two.
@@ -126,4 +127,23 @@ async fn a_pdu_that_ignores_a_wrong_community_is_never_off() {
     let outcome = fence(&device, order_within(TIMEOUT)).await;
     assert!(matches!(outcome, Outcome::Unknown(_)), "{outcome:?}");
     assert!(!format!("{:?}", device.notes()).contains("guessed"), "{:?}", device.notes());
+}
+
+#[tokio::test]
+#[ignore = "needs the device simulators"]
+async fn an_off_that_can_mean_unknown_counts_only_after_on_and_an_order() {
+    let pdu = Peer::pdu().await;
+    for (plug, expected) in [("1", Outcome::Observed(true)), ("9", Outcome::Unknown(Doubt::Ambiguous))] {
+        // With this version the agent reads a missing outlet as off.
+        let device = outlet(&pdu, plug).option("snmp_version", "2c").device();
+        let order = OffOrder { doubts_off: device.off_can_mean_unknown(), ..order_within(TIMEOUT) };
+        assert_eq!(fence(&device, order).await.map(|proof| proof.ordered), expected, "{plug}");
+    }
+}
+
+#[tokio::test]
+async fn an_order_gets_more_time_than_a_reading() {
+    let fake = Fake::new("if grep -q action=off input; then sleep 3; touch off; elif [ -e off ]; then exit 2; fi");
+    let order = OffOrder { answer: SHORT_TIMEOUT, ..order_within(TIMEOUT) };
+    assert!(prove(&fake.setup().device(), order).await.ordered);
 }

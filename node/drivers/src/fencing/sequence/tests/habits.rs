@@ -12,6 +12,8 @@ use crate::order::{FenceDevice, FenceSession, SendDeadline};
 const SECOND: Duration = Duration::from_secs(1);
 
 const ORDER: OffOrder = OffOrder {
+    doubts_off: false,
+    inspects: false,
     expected: Expected::Unknown,
     deadline: Duration::from_secs(20),
     login: Duration::from_secs(10),
