@@ -122,6 +122,10 @@ impl DeviceError {
     fn unknown(doubt: Doubt, message: impl Into<String>) -> Self {
         Self { outcome: Outcome::Unknown(doubt), message: message.into() }
     }
+
+    fn is_unsupported(&self) -> bool {
+        self.outcome == Outcome::Refused(Refusal::Unsupported)
+    }
 }
 
 /// The notes of one device value, shared with its sessions.

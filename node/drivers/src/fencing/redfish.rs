@@ -7,18 +7,23 @@
 //!
 //! Credentials go only to a server with the trusted certificate, at the enrolled address.
 
+mod account;
+mod chassis;
 mod client;
 mod session;
 mod system;
 mod tls;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::{Doubt, Outcome, Power, Refusal};
 use serde_json::Value;
+use tokio::time::Instant;
 
-use self::client::{Client, Credentials, link};
+use self::client::{Client, Credentials, link, links};
 pub use self::session::Session;
 use self::tls::Trust;
 use super::{ConfigError, DeviceConfig, DeviceError, Discovery, Driver, LocalSettings, Notes, with_port};
@@ -39,6 +44,13 @@ enum Auth {
     Basic,
 }
 
+/// The checks that an operator can switch off for a BMC that misreports.
+#[derive(Debug, Clone, Copy)]
+struct Checks {
+    chassis: bool,
+    role: bool,
+}
+
 /// A Redfish service and the System that it switches.
 #[derive(Debug, Clone)]
 pub struct Redfish {
@@ -48,6 +60,11 @@ pub struct Redfish {
     system: Option<String>,
     auth: Option<Auth>,
     sessions: Option<String>,
+    checks: Checks,
+    /// Whether to try a session although Basic authentication is stored.
+    varies_login: Arc<AtomicBool>,
+    /// Basic authentication is not tried twice in place of a session, because a refusal may count towards a lock-out.
+    basic_failed: Arc<AtomicBool>,
     notes: Notes,
 }
 
@@ -70,7 +87,8 @@ impl Driver for Redfish {
     }
 
     fn build(config: &DeviceConfig, _: &LocalSettings) -> Result<Self, ConfigError> {
-        config.allow_only(&["system", "auth", "sessions", "fingerprint", "ca"], &[])?;
+        config.allow_only(&["system", "auth", "sessions", "fingerprint", "ca", "check_chassis", "check_role"], &[])?;
+        let is_on = |name| config.choice(name, &[("yes", true), ("no", false)]).map(|given| given.unwrap_or(true));
         if config.user.is_empty() || config.password.expose().is_empty() {
             return Err(ConfigError("the redfish driver needs --user and --password-file".into()));
         }
@@ -82,6 +100,9 @@ impl Driver for Redfish {
             system: config.options.get("system").cloned(),
             auth: config.choice("auth", &[("session", Auth::Session), ("basic", Auth::Basic)])?,
             sessions: config.options.get("sessions").cloned(),
+            checks: Checks { chassis: is_on("check_chassis")?, role: is_on("check_role")? },
+            varies_login: Arc::default(),
+            basic_failed: Arc::default(),
             notes: Notes::default(),
         })
     }
@@ -100,18 +121,19 @@ impl Driver for Redfish {
         let wants_session = self.auth.map_or(sessions.is_some(), |auth| auth == Auth::Session);
         let path = sessions.as_deref().unwrap_or(SESSIONS);
         let logged_in = if wants_session { Some(Session::log_in(self, path, login).await) } else { None };
-        let (mut session, auth) = match logged_in {
-            Some(Err(error)) if self.auth.is_none() && error.outcome == Outcome::Refused(Refusal::Unsupported) => {
-                (Session::basic(self), "basic")
-            }
+        let (session, auth) = match logged_in {
+            Some(Err(error)) if self.auth.is_none() && error.is_unsupported() => (Session::basic(self), "basic"),
             Some(session) => (session?, "session"),
             None => (Session::basic(self), "basic"),
         };
         options.insert("auth".into(), auth.into());
         options.extend((auth == "session" && path != SESSIONS).then(|| ("sessions".into(), path.into())));
-        let found = self.examine(&mut session, root, answer).await;
+        let (found, may_switch) = tokio::join!(self.examine(&session, root, answer), session.may_switch(answer));
         session.close().await;
         let (path, system, power) = found?;
+        if may_switch == Some(false) {
+            return Err(DeviceError::refused(Refusal::Privilege, account::MAY_NOT_SWITCH));
+        }
         let target = format!("system={}", system_id(&path));
         options.insert("system".into(), path);
         Ok(Discovery { target, options, identity: system.identity(), power })
@@ -119,10 +141,44 @@ impl Driver for Redfish {
 }
 
 impl Redfish {
+    /// Opens a session, or else uses Basic authentication. A refused password is not sent again.
+    async fn log_in(&self, until: Instant) -> Result<Session, DeviceError> {
+        let error = match self.open_session(until).await {
+            Ok(session) => return Ok(session),
+            Err(error) => error,
+        };
+        let is_about_sessions = matches!(
+            error.outcome,
+            Outcome::Unknown(Doubt::Busy | Doubt::Garbled)
+                | Outcome::Refused(Refusal::Unsupported | Refusal::Privilege)
+        );
+        if !is_about_sessions || self.basic_failed.load(Ordering::Relaxed) {
+            return Err(error);
+        }
+        let mut basic = Session::basic(self);
+        let Err(second) = basic.read_system(until - Instant::now()).await else { return Ok(basic) };
+        let is_refused = second.outcome == Outcome::Refused(Refusal::Credentials);
+        self.basic_failed.store(is_refused, Ordering::Relaxed);
+        // Beside working sessions, the refusal may only mean that Basic authentication is switched off.
+        Err(if is_refused && error.is_unsupported() { second } else { error })
+    }
+
+    /// New firmware may have moved the sessions.
+    async fn open_session(&self, until: Instant) -> Result<Session, DeviceError> {
+        let stored = self.sessions.as_deref().unwrap_or(SESSIONS);
+        let error = match Session::log_in(self, stored, until - Instant::now()).await {
+            Err(error) if error.is_unsupported() => error,
+            other => return other,
+        };
+        let root = self.client.get(ROOT, None, until - Instant::now()).await.unwrap_or_default();
+        let moved = link(&root["Links"]["Sessions"]).filter(|path| path != stored).ok_or(error)?;
+        Session::log_in(self, &moved, until - Instant::now()).await
+    }
+
     /// Finds the System, and checks that it can be switched off.
     async fn examine(
         &self,
-        session: &mut Session,
+        session: &Session,
         root: Option<Value>,
         answer: Duration,
     ) -> Result<(String, system::System, Power), DeviceError> {
@@ -154,7 +210,7 @@ impl Redfish {
 
 /// Returns the wanted member of the Systems collection, or the only one.
 fn choose_system(collection: &Value, wanted: Option<&str>) -> Result<String, String> {
-    let members: Vec<String> = collection["Members"].as_array().into_iter().flatten().filter_map(link).collect();
+    let members = links(&collection["Members"]);
     let has_more = collection.get("Members@odata.nextLink").is_some_and(Value::is_string);
     let is_wanted = |path: &&String| match wanted {
         Some(wanted) => [path.trim_end_matches('/'), system_id(path)].contains(&wanted.trim_end_matches('/')),
@@ -185,12 +241,17 @@ impl FenceDevice for Redfish {
             _ if !is_discovered => {
                 Err(DeviceError::unknown(Doubt::Internal, "its System or its certificate is not stored"))
             }
-            Some(Auth::Session) => Session::log_in(self, self.sessions.as_deref().unwrap_or(SESSIONS), deadline).await,
+            Some(Auth::Session) => self.log_in(Instant::now() + deadline).await,
+            _ if self.varies_login.load(Ordering::Relaxed) => self.log_in(Instant::now() + deadline).await,
             Some(Auth::Basic) | None => Ok(Session::basic(self)),
         })
     }
 
     fn notes(&self) -> DeviceNotes {
         self.notes.lock().clone()
+    }
+
+    fn vary_login(&self) {
+        self.varies_login.store(true, Ordering::Relaxed);
     }
 }

@@ -58,8 +58,8 @@ async fn the_debug_output_of_a_device_holds_no_password() {
 
 #[tokio::test]
 #[ignore = "needs the device simulators"]
-async fn a_bmc_without_a_free_slot_is_busy_and_is_waited_for() {
-    let (bmc, setup) = enrolled(json!({ "slots": 1 })).await;
+async fn a_bmc_without_a_free_slot_or_basic_authentication_is_busy_and_is_waited_for() {
+    let (bmc, setup) = enrolled(json!({ "slots": 1, "basic": false })).await;
     let (held, device) = (setup.open().await, setup.device());
     assert_eq!(device.open(TIMEOUT).await.map(drop), Outcome::Unknown(Doubt::Busy));
     assert_says(&device.notes().error.expect("a cause"), "RAC0218");

@@ -58,6 +58,11 @@ pub(super) fn link(value: &Value) -> Option<String> {
     path(&value["@odata.id"])
 }
 
+/// Returns the paths in a list of links.
+pub(super) fn links(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().filter_map(link).collect()
+}
+
 /// Returns a JSON string if it is a path, which leaves no way to name another server.
 pub(super) fn path(value: &Value) -> Option<String> {
     let is_path =
@@ -82,6 +87,10 @@ impl Client {
         let mut value = HeaderValue::try_from(format!("Basic {encoded}")).expect("Base64 is valid in a header");
         value.set_sensitive(true);
         (hyper::header::AUTHORIZATION, value)
+    }
+
+    pub(super) fn user(&self) -> &str {
+        &self.credentials.user
     }
 
     pub(super) fn login_body(&self) -> Value {

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use hyper::header::HeaderName;
 use hyper::{Method, Uri};
-use quorumfence_machine::{Doubt, Outcome, Power, SystemUuid};
+use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout, timeout_at};
 
-use super::Redfish;
 use super::client::{Authorization, Call, Client, link};
 use super::system::{System, listed_reset_types, reset_type_for_on};
+use super::{Checks, ROOT, Redfish, account, chassis, choose_system};
 use crate::fencing::{DeviceError, Notes};
 use crate::order::{FenceSession, SendDeadline};
 
@@ -41,6 +41,9 @@ pub struct Session {
     system: Option<System>,
     /// Whether the last call read the System for its identity, so that the power comes from the same answer.
     is_just_read: bool,
+    checks: Checks,
+    /// What the login said about the right to switch.
+    may_switch: Option<bool>,
     notes: Notes,
 }
 
@@ -53,6 +56,8 @@ impl Session {
             system_path: service.system.clone().unwrap_or_default(),
             system: None,
             is_just_read: false,
+            checks: service.checks,
+            may_switch: None,
             notes: service.notes.clone(),
         }
     }
@@ -72,8 +77,10 @@ impl Session {
             // Some BMCs put their own host name into the location, so only its path is used.
             let location =
                 answer.headers().get("location").and_then(|location| Uri::try_from(location.as_bytes()).ok());
-            let in_body = || link(&serde_json::from_slice(answer.body()).ok()?);
-            session.resource = location.map(|location| location.path().into()).or_else(in_body);
+            let body = serde_json::from_slice(answer.body()).unwrap_or_default();
+            session.resource = location.map(|location| location.path().into()).or_else(|| link(&body));
+            session.may_switch = account::of_login(&body).filter(|_| session.checks.role);
+            session.notes.lock().may_switch = session.may_switch;
             Ok(session)
         });
         match timeout(deadline, login).await {
@@ -87,7 +94,31 @@ impl Session {
         self.client.get(path, Some(&self.authorization), deadline).await
     }
 
-    async fn read_system(&mut self, deadline: Duration) -> Result<&System, DeviceError> {
+    /// Reads the resource behind a link that need not exist.
+    pub(super) async fn follow(&self, to: &Value, deadline: Duration) -> Option<Value> {
+        self.get(&link(to)?, deadline).await.ok()
+    }
+
+    /// Returns whether the account may switch the power, if the service tells that in time.
+    pub(super) async fn may_switch(&self, deadline: Duration) -> Option<bool> {
+        if self.may_switch.is_some() || !self.checks.role {
+            return self.may_switch;
+        }
+        timeout(deadline, account::look_up(self, self.client.user(), deadline)).await.ok()?
+    }
+
+    /// Finds a System that new firmware has moved. It must have a UUID, which the caller compares.
+    async fn find_system(&mut self, deadline: Duration) -> Option<SystemUuid> {
+        let root = self.get(ROOT, deadline).await.ok()?;
+        let path = choose_system(&self.follow(&root["Systems"], deadline).await?, None).ok()?;
+        let system = System(self.get(&path, deadline).await.ok()?);
+        let identity = system.identity()?;
+        self.system_path = path;
+        self.system = Some(system);
+        Some(identity)
+    }
+
+    pub(super) async fn read_system(&mut self, deadline: Duration) -> Result<&System, DeviceError> {
         let system = System(self.get(&self.system_path, deadline).await?);
         self.notes.lock().restore_policy = system.restore_policy();
         Ok(self.system.insert(system))
@@ -145,7 +176,13 @@ impl Session {
 
 impl FenceSession for Session {
     async fn identity(&mut self, deadline: Duration) -> Outcome<Option<SystemUuid>> {
-        let identity = self.read_system(deadline).await.map(System::identity);
+        let until = tokio::time::Instant::now() + deadline;
+        let mut identity = self.read_system(deadline).await.map(System::identity);
+        if identity.as_ref().is_err_and(DeviceError::is_unsupported)
+            && let Ok(found @ Some(_)) = timeout_at(until, self.find_system(deadline)).await
+        {
+            identity = Ok(found);
+        }
         self.is_just_read = identity.is_ok();
         self.notes.outcome(identity)
     }
@@ -156,6 +193,29 @@ impl FenceSession for Session {
             _ => self.read_system(deadline).await.and_then(System::power),
         };
         self.notes.outcome(power)
+    }
+
+    async fn confirm_off(&mut self, deadline: Duration) -> Outcome<()> {
+        let Some(path) = self.system.as_ref().and_then(System::chassis).filter(|_| self.checks.chassis) else {
+            return Outcome::Observed(());
+        };
+        self.notes.outcome(match self.get(&path, deadline).await {
+            Ok(chassis) => chassis::confirm_off(&chassis),
+            // There is no second opinion to be had.
+            Err(DeviceError { outcome: Outcome::Refused(Refusal::Unsupported | Refusal::Privilege), .. }) => Ok(()),
+            Err(error) => {
+                Err(DeviceError::unknown(Doubt::Ambiguous, format!("its Chassis does not confirm the Off: {error}")))
+            }
+        })
+    }
+
+    async fn inspect(&mut self, deadline: Duration) {
+        let supplies = async { chassis::power_supplies(self, &self.system.as_ref()?.chassis()?, deadline).await };
+        let (may_switch, supplies) = tokio::join!(self.may_switch(deadline), timeout(deadline, supplies));
+        let mut notes = self.notes.lock();
+        notes.may_switch = may_switch;
+        notes.power_supplies = supplies.ok().flatten();
+        notes.error = (may_switch == Some(false)).then(|| account::MAY_NOT_SWITCH.into());
     }
 
     async fn power_off(&mut self, permit: &SendDeadline, deadline: Duration) -> Outcome<()> {

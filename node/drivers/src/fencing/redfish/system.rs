@@ -3,7 +3,7 @@
 use quorumfence_machine::{Doubt, Power, Refusal, SystemUuid};
 use serde_json::Value;
 
-use super::client::path;
+use super::client::{link, path};
 use crate::fencing::{DeviceError, identity, quoted};
 
 /// A ComputerSystem resource.
@@ -34,6 +34,10 @@ impl System {
             "LastState" => Some("last-state"),
             _ => None,
         }
+    }
+
+    pub(super) fn chassis(&self) -> Option<String> {
+        link(&self.0["Links"]["Chassis"][0])
     }
 
     pub(super) fn reset_target(&self) -> Result<String, DeviceError> {
