@@ -20,6 +20,7 @@ mod restarts;
 mod services;
 mod stores;
 mod tags;
+mod wiring;
 
 use std::collections::BTreeSet;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorumfence_machine::{
     Actor, AgentReport, Change, ClusterId, ClusterTime, Command, ControllerId, Device, Driver, Enrolment, Evidence,
     InstanceReport, InstanceState, JoinTokenId, Joiner, Level, LogIndex, Millis, Role, Segment, Settings, State,
-    Verdict, Version, Vote, WallMillis,
+    SystemUuid, Verdict, Version, Vote, WallMillis,
 };
 
 use super::Bounds;
@@ -107,7 +107,7 @@ impl Founding {
             user: "fence".into(),
             sealed_password: Vec::new(),
             suite: None,
-            identity: None,
+            identity: Some(SystemUuid([1; 16])),
             details: Default::default(),
         };
         let levels = vec![Level { devices: vec![device] }];

@@ -5,7 +5,7 @@
 use quorumfence_machine::{
     Actor, AgentReport, BootId, Change, ClusterId, ClusterTime, Command, ControllerId, Device, Driver, Enrolment,
     HostId, InstanceId, InstanceReport, InstanceState, JoinTokenId, Joiner, Level, LogIndex, Millis, Reply, Role,
-    Segment, Settings, State, Version, Vote, WallMillis,
+    Segment, Settings, State, SystemUuid, Version, Vote, WallMillis,
 };
 
 /// A state and the index of its last entry.
@@ -57,7 +57,7 @@ pub fn enrolment(name: &str, password: &str) -> Enrolment {
         user: "admin".into(),
         sealed_password: password.into(),
         suite: None,
-        identity: None,
+        identity: Some(SystemUuid([1; 16])),
         details: Default::default(),
     };
     Enrolment {

@@ -31,9 +31,10 @@ pub(super) fn allow(shell: &Shell, directory: &Path) -> Result<(), Failure> {
 /// Gives a host a second fencing level: one outlet on each of two PDUs.
 pub(super) async fn add_outlets(shell: &Shell, host: &HostId) -> Result<(), Failure> {
     write(&program(shell), include_str!("pdu/agent.sh"), 0o755)?;
-    for pdu in ["pdu-a", "pdu-b"] {
+    for pdu in ["127.0.0.2", "127.0.0.3"] {
         let device = ["--level", "2", "--agent", AGENT, "--address", pdu, "--option", "plug=2"];
         shell.run(&[&["host", "device", "add", host.as_str()][..], &device].concat()).await?;
     }
+    shell.show(&["fence", "vouch", host.as_str(), "--level", "2", "--reason", "both cables traced", "--yes"]).await?;
     shell.show(&["fence", "test", host.as_str()]).await
 }

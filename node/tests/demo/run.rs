@@ -136,7 +136,7 @@ pub(crate) fn pdu(mode: &str, guests: usize) {
     let run = Run::of(mode, "fast", "pdu");
     run.assert_order(&["attempt-failed", "off-sent", "off-confirmed", "fenced", "start-ordered", "first-line"]);
     let fenced = run.place_of_words("powered off and read off twice, level 2");
-    for outlet in ["pdu-a plug=2", "pdu-b plug=2"] {
+    for outlet in ["127.0.0.2 plug=2", "127.0.0.3 plug=2"] {
         assert!(run.place_of_words(&format!("sends off to {outlet}")) < fenced, "{run}");
     }
     run.assert_one_start_each(guests);

@@ -11,6 +11,7 @@ use crate::pb::device_details::SealedSecret;
 
 plain_enum!(Driver { Ipmi, Laboratory, Named });
 plain_enum!(Trust { Trusted, Unverified, Distrusted });
+plain_enum!(Wiring { Assumed, Unconfirmed, Vouched, Drilled });
 plain_enum!(DrillPhase { Ready, Off, On, Booting });
 plain_enum!(DrillFailure { Cancelled, Held, PowerOff, StillRuns, PowerOn, NoReturn });
 
@@ -61,7 +62,7 @@ impl TryFrom<pb::Device> for Device {
 impl From<DeviceDetails> for pb::DeviceDetails {
     fn from(details: DeviceDetails) -> Self {
         let DeviceDetails { driver_name, target, options, sealed_secrets, budget, bound, status } = details;
-        let DeviceStatus { trust, drill, as_of } = status;
+        let DeviceStatus { trust, drill, as_of, wiring } = status;
         Self {
             driver_name,
             target,
@@ -76,6 +77,7 @@ impl From<DeviceDetails> for pb::DeviceDetails {
                 boot_took_ms: boot_took.0,
             }),
             as_of: as_of.0,
+            wiring: wiring.into_set().map(|wiring| pb::Wiring::from(wiring).into()),
         }
     }
 }
@@ -83,8 +85,19 @@ impl From<DeviceDetails> for pb::DeviceDetails {
 impl TryFrom<pb::DeviceDetails> for DeviceDetails {
     type Error = Error;
     fn try_from(message: pb::DeviceDetails) -> Result<Self, Error> {
-        let pb::DeviceDetails { driver_name, target, options, sealed_secrets, budget, bound, trust, drill, as_of } =
-            message;
+        let pb::DeviceDetails {
+            driver_name,
+            target,
+            options,
+            sealed_secrets,
+            budget,
+            bound,
+            trust,
+            drill,
+            as_of,
+            wiring,
+        } = message;
+        let wiring = wiring.map(|wiring| number::<pb::Wiring, _>(wiring, "wiring")).transpose()?;
         sorted::<&String>(options.iter().map(|option| &option.name).collect(), "options")?;
         sorted::<&String>(sealed_secrets.iter().map(|secret| &secret.name).collect(), "sealed_secrets")?;
         let drill = drill.map(|pb::DrillRecord { at_ms, off_took_ms, boot_took_ms }| DrillRecord {
@@ -99,7 +112,12 @@ impl TryFrom<pb::DeviceDetails> for DeviceDetails {
             sealed_secrets: sealed_secrets.into_iter().map(|secret| (secret.name, secret.sealed)).collect(),
             budget: budget.unwrap_or_default().into(),
             bound: optional_uuid(bound, "bound")?.map(SystemUuid),
-            status: DeviceStatus { trust: number::<pb::Trust, _>(trust, "trust")?, drill, as_of: LogIndex(as_of) },
+            status: DeviceStatus {
+                trust: number::<pb::Trust, _>(trust, "trust")?,
+                drill,
+                as_of: LogIndex(as_of),
+                wiring: Added(wiring.unwrap_or_default()),
+            },
         })
     }
 }

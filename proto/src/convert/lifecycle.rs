@@ -6,7 +6,7 @@ use quorumfence_machine::{
 };
 
 use super::monitor::unless_empty;
-use super::{Error, byte, missing, number, optional, optional_uuid, plain_enum, required, uuid};
+use super::{Error, byte, missing, name, number, optional, optional_uuid, plain_enum, required, sorted, uuid};
 use crate::pb;
 
 plain_enum!(StopKind { Agent, Host });
@@ -120,7 +120,7 @@ impl From<pb::FenceControl> for FenceControl {
 
 impl From<HostStep> for pb::HostStep {
     fn from(step: HostStep) -> Self {
-        use pb::host_step::{DeviceRead, Drill, Fence, Kind, PowerPermit, PowerResult};
+        use pb::host_step::{DeviceRead, Drill, Fence, Kind, PowerPermit, PowerResult, Vouch};
         let kind = match step {
             HostStep::Fence { reason, boot, force } => {
                 Kind::Fence(Fence { reason, boot: boot.map(|boot| boot.0.into()), force })
@@ -128,6 +128,9 @@ impl From<HostStep> for pb::HostStep {
             HostStep::Cancel { reason } => Kind::Cancel(reason),
             HostStep::PowerOn => Kind::PowerOn(pb::Unit {}),
             HostStep::EndQuarantine => Kind::EndQuarantine(pb::Unit {}),
+            HostStep::Vouch { devices, reason } => {
+                Kind::Vouch(Vouch { devices: devices.into_iter().collect(), reason })
+            }
             HostStep::Declare => Kind::Declare(pb::Unit {}),
             HostStep::Remove => Kind::Remove(pb::Unit {}),
             HostStep::Drill { level, assume_empty } => {
@@ -154,7 +157,7 @@ impl TryFrom<pb::HostStep> for HostStep {
     type Error = Error;
 
     fn try_from(message: pb::HostStep) -> Result<Self, Error> {
-        use pb::host_step::{DeviceRead, Drill, Fence, Kind, PowerPermit, PowerResult};
+        use pb::host_step::{DeviceRead, Drill, Fence, Kind, PowerPermit, PowerResult, Vouch};
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::Fence(Fence { reason, boot, force }) => {
                 Self::Fence { reason, boot: optional_uuid(boot, "fence.boot")?.map(BootId), force }
@@ -162,6 +165,9 @@ impl TryFrom<pb::HostStep> for HostStep {
             Kind::Cancel(reason) => Self::Cancel { reason },
             Kind::PowerOn(pb::Unit {}) => Self::PowerOn,
             Kind::EndQuarantine(pb::Unit {}) => Self::EndQuarantine,
+            Kind::Vouch(Vouch { devices, reason }) => {
+                Self::Vouch { devices: sorted(devices, "vouch.devices")?.into_iter().collect(), reason }
+            }
             Kind::Declare(pb::Unit {}) => Self::Declare,
             Kind::Remove(pb::Unit {}) => Self::Remove,
             Kind::Drill(Drill { level, assume_empty }) => {
@@ -187,7 +193,7 @@ impl TryFrom<pb::HostStep> for HostStep {
 
 impl From<HostEvent> for pb::HostEvent {
     fn from(event: HostEvent) -> Self {
-        use pb::host_event::{DrillFailed, DrillPassed, FenceOrdered, FenceWithdrawn, Kind, PowerFailed};
+        use pb::host_event::{DrillFailed, DrillPassed, FenceOrdered, FenceWithdrawn, Kind, PowerFailed, Vouched};
         let kind = match event {
             HostEvent::StopAnnounced(stop) => Kind::StopAnnounced(pb::StopKind::from(stop).into()),
             HostEvent::FenceOrdered { reason, force } => Kind::FenceOrdered(FenceOrdered { reason, force }),
@@ -206,6 +212,8 @@ impl From<HostEvent> for pb::HostEvent {
             HostEvent::FencedBootHeard => Kind::FencedBootHeard(pb::Unit {}),
             HostEvent::Quarantined => Kind::Quarantined(pb::Unit {}),
             HostEvent::QuarantineEnded => Kind::QuarantineEnded(pb::Unit {}),
+            HostEvent::Vouched { devices, reason } => Kind::Vouched(Vouched { devices, reason }),
+            HostEvent::DrillSilenced { other } => Kind::DrillSilenced(other.into()),
             HostEvent::Removed => Kind::Removed(pb::Unit {}),
             HostEvent::Monitor(what) => Kind::Monitor(what.into()),
             HostEvent::DeviceTrusted { device } => Kind::DeviceTrusted(device),
@@ -228,7 +236,7 @@ impl TryFrom<pb::HostEvent> for HostEvent {
     type Error = Error;
 
     fn try_from(message: pb::HostEvent) -> Result<Self, Error> {
-        use pb::host_event::{DrillFailed, DrillPassed, FenceOrdered, FenceWithdrawn, Kind, PowerFailed};
+        use pb::host_event::{DrillFailed, DrillPassed, FenceOrdered, FenceWithdrawn, Kind, PowerFailed, Vouched};
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::StopAnnounced(stop) => Self::StopAnnounced(number::<pb::StopKind, _>(stop, "stop_announced")?),
             Kind::FenceOrdered(FenceOrdered { reason, force }) => Self::FenceOrdered { reason, force },
@@ -248,6 +256,8 @@ impl TryFrom<pb::HostEvent> for HostEvent {
             Kind::FencedBootHeard(pb::Unit {}) => Self::FencedBootHeard,
             Kind::Quarantined(pb::Unit {}) => Self::Quarantined,
             Kind::QuarantineEnded(pb::Unit {}) => Self::QuarantineEnded,
+            Kind::Vouched(Vouched { devices, reason }) => Self::Vouched { devices, reason },
+            Kind::DrillSilenced(other) => Self::DrillSilenced { other: name(other, "drill_silenced")? },
             Kind::Removed(pb::Unit {}) => Self::Removed,
             Kind::Monitor(what) => Self::Monitor(required(Some(what), "monitor")?),
             Kind::DeviceTrusted(device) => Self::DeviceTrusted { device },

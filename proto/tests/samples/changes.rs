@@ -126,6 +126,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::masakari::changes());
     changes.push(Change::Host { host: host(), step: quorumfence_machine::HostStep::Declare });
     changes.extend(super::stores::changes());
+    changes.extend(super::wiring::changes());
     named(changes, change_name)
 }
 

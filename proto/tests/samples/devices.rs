@@ -25,7 +25,7 @@ const OUTCOMES: [Outcome<()>; 4] = [
     Outcome::Unknown(Doubt::NoEffect),
 ];
 
-fn outlet(trust: Trust) -> Device {
+pub(super) fn outlet(trust: Trust) -> Device {
     let drill = DrillRecord { at: WallMillis(1_700_000_000_001), off_took: Millis(2), boot_took: Millis(3) };
     let details = DeviceDetails {
         driver_name: "agent".into(),
@@ -34,7 +34,7 @@ fn outlet(trust: Trust) -> Device {
         sealed_secrets: [("community".into(), vec![0, 1, 255])].into(),
         budget: Budget { login: Some(Millis(4)), answer: Some(Millis(5)), off: Some(Millis(6)) },
         bound: Some(MACHINE),
-        status: DeviceStatus { trust, drill: Some(drill), as_of: LogIndex(7) },
+        status: DeviceStatus { trust, drill: Some(drill), as_of: LogIndex(7), wiring: Added::default() },
     };
     Device {
         driver: Driver::Named,

@@ -104,6 +104,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::devices::events());
     events.extend(super::crashes::events());
     events.extend(super::stores::events());
+    events.extend(super::wiring::events());
     named(events, event_name)
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// A field that is left out of the digest while it has its default value, so that older releases compute the same
 /// digest.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Added<T>(pub T);
 

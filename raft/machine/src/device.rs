@@ -1,6 +1,6 @@
 //! Fencing devices: how to reach one, how long it may take, and whether its readings count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -111,6 +111,23 @@ pub struct DeviceStatus {
     pub drill: Option<DrillRecord>,
     /// The log entry as of which this holds. An enrolment that carries an older status does not replace it.
     pub as_of: LogIndex,
+    /// The same for all devices of a level. Only the state machine sets it.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub wiring: Added<Wiring>,
+}
+
+/// What shows that a level stops its host, if it names no machine (rule 50 in deploy/docs/safety.md).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Wiring {
+    /// Nothing does, but it was stored before cluster version 5, so fences still use it.
+    #[default]
+    Assumed,
+    /// Nothing does, and no fence uses it.
+    Unconfirmed,
+    /// An operator's word.
+    Vouched,
+    /// A drill.
+    Drilled,
 }
 
 /// Whether a device's readings count (rule 12 in deploy/docs/safety.md).
@@ -199,6 +216,44 @@ impl Device {
             settings.permit_life,
             needed.0.div_ceil(1000)
         )))
+    }
+}
+
+impl Level {
+    /// Returns whether each of its devices says which machine it switches.
+    pub fn names_its_machine(&self) -> bool {
+        self.devices.iter().all(|device| device.identity.is_some())
+    }
+
+    /// Returns what shows that it stops its host; `None` if it names its machine.
+    pub fn wiring(&self) -> Option<Wiring> {
+        self.devices.first().filter(|_| !self.names_its_machine()).map(|device| *device.details.status.wiring)
+    }
+
+    /// Returns whether it lacks a drill or an operator's word.
+    pub fn needs_confirmation(&self) -> bool {
+        matches!(self.wiring(), Some(Wiring::Assumed | Wiring::Unconfirmed))
+    }
+
+    /// Returns whether one of its devices is distrusted.
+    pub fn is_distrusted(&self) -> bool {
+        self.devices.iter().any(|device| device.trust() == Trust::Distrusted)
+    }
+
+    /// Returns whether a fence may use it. Any other level may switch another machine, or miss a power feed.
+    pub fn is_usable(&self) -> bool {
+        self.wiring() != Some(Wiring::Unconfirmed) && !self.is_distrusted()
+    }
+
+    /// Returns the names of its devices. Unlike its number, they do not change when another level is removed.
+    pub fn names(&self) -> BTreeSet<String> {
+        self.devices.iter().map(Device::name).collect()
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.devices.iter().map(Device::name)).join(" and "))
     }
 }
 

@@ -4,11 +4,13 @@
 
 mod text;
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BootId, ClusterTime, ControllerId, Drill, DrillFailure, LogIndex, Millis, MonitorEvent, MonitorState, Outcome,
-    Power, Reason, Token,
+    BootId, ClusterTime, ControllerId, Drill, DrillFailure, HostId, LogIndex, Millis, MonitorEvent, MonitorState,
+    Outcome, Power, Reason, Token,
 };
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
@@ -143,6 +145,8 @@ pub enum HostStep {
     Monitor,
     /// An operator adds a host whose agent has not joined yet, so that it can be enrolled. A known host stays as it is.
     Declare,
+    /// An operator says that the level of exactly these devices cuts all power of the host, and of no other.
+    Vouch { devices: BTreeSet<String>, reason: String },
 }
 
 impl HostStep {
@@ -150,7 +154,7 @@ impl HostStep {
     pub fn is_for_operators(&self) -> bool {
         match self {
             Self::Fence { .. } | Self::Cancel { .. } | Self::PowerOn | Self::EndQuarantine | Self::Remove => true,
-            Self::Drill { .. } | Self::Declare => true,
+            Self::Drill { .. } | Self::Declare | Self::Vouch { .. } => true,
             Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
             Self::DrillAdvance { .. } | Self::DeviceRead { .. } | Self::Monitor => false,
         }
@@ -200,6 +204,10 @@ pub enum HostEvent {
     DrillFailed { level: u8, why: DrillFailure },
     /// Something happened to its services or storage.
     Monitor(MonitorEvent),
+    /// An operator vouched for the level of these devices.
+    Vouched { devices: String, reason: String },
+    /// Another host fell silent when a drill switched a level off.
+    DrillSilenced { other: HostId },
 }
 
 /// Why a host is not powered off, beside the limits.

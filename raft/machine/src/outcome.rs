@@ -43,7 +43,7 @@ pub enum Refusal {
     PermitEnded,
     /// The device's certificate is not the pinned one, or not from the configured CA.
     Certificate,
-    /// The device's Off does not count (rule 12 in deploy/docs/safety.md).
+    /// The device's Off does not count (rules 12 and 50 in deploy/docs/safety.md).
     Untrusted,
     /// The device reads Off, and the host still sends heartbeats or answers a probe.
     StillRuns,
@@ -168,7 +168,7 @@ impl fmt::Display for Refusal {
             Self::Hypervisor => "the hypervisor refused",
             Self::PermitEnded => "the executor's permit has ended",
             Self::Certificate => "the device's certificate is not the trusted one",
-            Self::Untrusted => "the device is not trusted, so its off proves nothing",
+            Self::Untrusted => "the device is not trusted or its level needs a drill, so its off proves nothing",
             Self::StillRuns => "the device reads off, but the host is still running",
         })
     }

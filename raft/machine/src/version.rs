@@ -27,6 +27,7 @@
 //! | 4 | Nova: failures are shown as notifications and maintenance; aliases; restored states; longer intents |
 //! | 4 | API tokens; notification targets and their cursors |
 //! | 5 | storage: identities and checks of stores, I/O errors, a segment's heartbeats; a start can be cancelled |
+//! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -34,8 +35,8 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Event, Finding, HostEvent, Joiner, Label, MonitorEvent, Move, Outcome,
-    Parking, PolicyChange, RecoveryMethod, Role, Segment, Uncertainty, Verdict, Vote,
+    Change, Destination, Device, Driver, Event, Finding, HostEvent, HostStep, Joiner, Label, MonitorEvent, Move,
+    Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -73,6 +74,8 @@ impl Version {
     pub const IDENTIFIES_STORAGE: Self = Self(5);
     /// From this one on a guest can be stopped while its recovery starts it.
     pub const CANCELS_STARTS: Self = Self(5);
+    /// From this one on a level that names no machine needs a drill or an operator's word, and loses trust by a wrong Off.
+    pub const CONFIRMS_LEVELS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -106,6 +109,9 @@ impl Event {
             )
         {
             return version >= Version::IDENTIFIES_STORAGE;
+        }
+        if let Self::HostChanged { what: HostEvent::Vouched { .. } | HostEvent::DrillSilenced { .. }, .. } = self {
+            return version >= Version::CONFIRMS_LEVELS;
         }
         let is_new = matches!(
             self,
@@ -146,6 +152,12 @@ impl Change {
             if vote.evidence.announcement.is_some() { Version::PROTECTS_HOSTS } else { vote.verdict.since() }
         };
         match self {
+            Self::Host { step: HostStep::Vouch { .. }, .. } => Version::CONFIRMS_LEVELS,
+            Self::HostEnrol { enrolment, .. }
+                if enrolment.devices().any(|one| !one.details.status.wiring.is_unset()) =>
+            {
+                Version::CONFIRMS_LEVELS
+            }
             Self::AgentReport { report, .. } if report.has_storage() => Version::IDENTIFIES_STORAGE,
             Self::SegmentCreate { segment } if !segment.policy.storage_heartbeat.is_unset() => {
                 Version::IDENTIFIES_STORAGE

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use quorumfence_machine::{
     AgentReport, BootId, Change, ControllerId, Device, Driver, Enrolment, Evidence, HostId, JoinTokenId, Joiner, Level,
-    LogIndex, Millis, OffSeen, Outcome, Rejected, Reply, Role, Segment, Token, Verdict, Vote,
+    LogIndex, Millis, OffSeen, Outcome, Rejected, Reply, Role, Segment, SystemUuid, Token, Verdict, Vote,
 };
 use quorumfence_raft::offline::{Restoration, StorePaths, restore, survey, survivor};
 use quorumfence_raft::{Backup, Clock, Expect, Options, ProposeError, SystemClock};
@@ -93,7 +93,7 @@ async fn enrol(member: &Member) {
         user: "fence".into(),
         sealed_password: vec![1],
         suite: Some(3),
-        identity: None,
+        identity: Some(SystemUuid([1; 16])),
         details: Default::default(),
     };
     let levels = vec![Level { devices: vec![device] }];

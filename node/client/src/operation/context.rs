@@ -191,7 +191,7 @@ impl Context {
         self.commit_as(&change.to_string(), change).await
     }
 
-    async fn commit_as(&mut self, step: &str, change: Change) -> Result<(), Failure> {
+    pub(super) async fn commit_as(&mut self, step: &str, change: Change) -> Result<(), Failure> {
         if self.only_previews(Wish::Change(change.clone().into())).await? {
             // Nothing depends on a reservation, and there may be many.
             self.assumed.extend(Some(change).filter(|change| !matches!(change, Change::HostService { .. })));

@@ -1,8 +1,11 @@
 //! Operations on a host's power: fence, power-on, and an operator's word that it is off.
 
+use std::collections::BTreeSet;
+use std::fmt;
+use std::num::NonZeroU8;
 use std::time::Duration;
 
-use quorumfence_machine::{Change, Fence, Host, HostId, HostState, HostStep, Millis, Settings};
+use quorumfence_machine::{Change, Fence, Host, HostId, HostState, HostStep, Millis, Rejected, Settings, Version};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
@@ -146,5 +149,46 @@ impl ConfirmDead {
         context.identify(&Change::HostConfirmDead { host: host.clone(), reason: reason.clone(), boot: None });
         context.commit(Change::HostConfirmDead { host: host.clone(), reason, boot }).await?;
         context.done(format!("host {host} is confirmed dead; its instances are recovered"))
+    }
+}
+
+/// Puts an operator's word in the place of a level's drill.
+#[derive(Debug, Clone)]
+pub enum Vouch {
+    /// The level's number, from 1.
+    Level(NonZeroU8),
+    /// The names of all its devices.
+    Devices(BTreeSet<String>),
+}
+
+impl Vouch {
+    pub fn consequences(host: &HostId, devices: impl fmt::Display) -> String {
+        format!(
+            "Host {host} will count as off once {devices} read off. If it has another power feed, or one of them belongs to \
+             another machine, its guests can run twice and their disks be destroyed."
+        )
+    }
+
+    pub async fn run(self, context: &mut Context, host: &HostId) -> Result<Outcome, Failure> {
+        let version = read::cluster(&mut context.client).await?.version;
+        if version < Version::CONFIRMS_LEVELS {
+            return Err(Rejected::NeedsVersion(Version::CONFIRMS_LEVELS).into());
+        }
+        // A repeated request must not vouch for the devices that have come since.
+        context.identity = Some(format!("fence vouch {host} {self:?}").into());
+        let devices = match self {
+            Self::Devices(devices) => devices,
+            Self::Level(number) => {
+                let record = read::host_record(&read::host(&mut context.client, host).await?)?;
+                let missing = format!("host {host} has no level {number}; see 'quorumfence host device list {host}'");
+                let level = record.levels().get(usize::from(number.get()) - 1);
+                level.ok_or_else(|| Failure::new(Exit::NotFound, missing).at("level"))?.names()
+            }
+        };
+        let names = Vec::from_iter(devices.clone()).join(" and ");
+        context.confirm(host, &Self::consequences(host, &names))?;
+        let step = HostStep::Vouch { devices, reason: context.reason.clone() };
+        context.commit_as("vouch", Change::Host { host: host.clone(), step }).await?;
+        context.done(format!("fences of host {host} may use {names}, until that level is changed"))
     }
 }

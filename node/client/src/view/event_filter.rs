@@ -198,6 +198,7 @@ pub fn status_of(event: &Event) -> EventStatus {
             what:
                 HostEvent::Quarantined
                 | HostEvent::DeviceDistrusted { .. }
+                | HostEvent::DrillSilenced { .. }
                 | HostEvent::Monitor(
                     MonitorEvent::Failed { .. }
                     | MonitorEvent::Degraded

@@ -152,7 +152,11 @@ fn with_one_reason(mut mutation: pb::Mutation, step: &HostStep) -> pb::Mutation 
 }
 
 fn own_reason(step: &HostStep) -> Option<&str> {
-    if let HostStep::Fence { reason, .. } | HostStep::Cancel { reason } = step { Some(reason) } else { None }
+    if let HostStep::Fence { reason, .. } | HostStep::Cancel { reason } | HostStep::Vouch { reason, .. } = step {
+        Some(reason)
+    } else {
+        None
+    }
 }
 
 /// Returns the time from the last entry until the host's power job may start.

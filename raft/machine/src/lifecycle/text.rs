@@ -13,6 +13,7 @@ impl fmt::Display for HostStep {
             Self::Cancel { reason } => write!(f, "cancel its fence: {reason}"),
             Self::PowerOn => f.write_str("power it on"),
             Self::EndQuarantine => f.write_str("end its quarantine"),
+            Self::Vouch { reason, .. } => write!(f, "vouch for a fencing level: {reason}"),
             Self::Declare => f.write_str("expect its agent"),
             Self::Remove => f.write_str("remove it from the cluster"),
             Self::Withdraw => f.write_str("withdraw its fence"),
@@ -48,6 +49,10 @@ impl fmt::Display for HostEvent {
             Self::Quarantined => f.write_str("was lost three times in an hour, and is quarantined for two hours"),
             Self::QuarantineEnded => f.write_str("is out of quarantine"),
             Self::Monitor(what) => what.fmt(f),
+            Self::Vouched { devices, reason } => write!(f, "is stopped by {devices}, as an operator vouches: {reason}"),
+            Self::DrillSilenced { other } => {
+                write!(f, "may have a device of host {other}, which fell silent in the drill")
+            }
             Self::Removed => f.write_str("was removed from the cluster"),
             Self::DeviceTrusted { device } => write!(f, "reads on at device {device}, which is now trusted"),
             Self::DeviceDistrusted { device } => {

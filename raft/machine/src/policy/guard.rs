@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::access::{self, Access};
 use super::{RECONNECT_TIME, failure_timeout};
 use crate::state::is_readmitted_in_place;
-use crate::{ClusterTime, Hold, Host, HostId, HostState, LogIndex, ProofClass, Reason, SegmentId, Stage, State};
+use crate::{ClusterTime, Hold, Host, HostId, HostState, Level, LogIndex, ProofClass, Reason, SegmentId, Stage, State};
 
 /// Per-segment cache of the limits. They count hosts and fences, and one decision may check thousands of lost hosts.
 /// MUST NOT outlive the state that it was computed from.
@@ -78,7 +78,7 @@ pub(super) fn holds_if_dead(state: &State, host: &Host, lost: &BTreeSet<HostId>)
     access::check_armed(state, host)
         .err()
         .or_else(|| host.maintenance.as_ref().map(|_| Reason::Maintenance))
-        .or_else(|| enrolment.levels.is_empty().then_some(Reason::NoFencingLevel))
+        .or_else(|| (!enrolment.levels.iter().any(Level::is_usable)).then_some(Reason::NoFencingLevel))
         .or_else(|| limits(state, &enrolment.segment, ClusterTime::default(), lost).minimum_healthy)
 }
 

@@ -15,12 +15,14 @@ pub(super) use self::confirmation::{Confirmation, confirm_dead};
 pub use self::permit::Permit;
 pub(super) use self::permit::{Request, grant};
 use super::apply::Effect;
+use super::lifecycle::wiring;
 use super::{AgentFacts, Host, HostState, State, recovery, vote};
 use crate::policy::access::{self, Access};
 use crate::policy::guard::{self, LimitCache};
 use crate::{
-    Added, BootId, ClusterTime, ControllerId, Device, Event, FenceControl, FenceWork, HostEvent, HostId, LogIndex,
-    Millis, OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Trust, Work,
+    Added, BootId, ClusterTime, ControllerId, Device, Event, FenceControl, FenceWork, HostEvent, HostId, Level,
+    LogIndex, Millis, OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Trust,
+    Wiring, Work,
 };
 
 /// A host whose heartbeats show another boot gets this long to report it, which proves the old boot over without
@@ -247,7 +249,10 @@ pub(super) fn result(
     let is_paused = state.fence_hold(fence).is_some();
     let devices = level_devices(state, &host, level);
     let complete = outcomes.len() == devices.len() && !outcomes.is_empty();
-    let trust = devices.iter().map(Device::trust).chain(std::iter::repeat(Trust::Trusted));
+    let used = Level { devices: devices.into() };
+    let is_unconfirmed = used.wiring() == Some(Wiring::Unconfirmed);
+    let trust = devices.iter().map(|device| if is_unconfirmed { Trust::Distrusted } else { device.trust() });
+    let trust = trust.chain(std::iter::repeat(Trust::Trusted));
     let bad: Vec<Outcome<()>> = outcomes.iter().zip(trust).filter_map(|(seen, trust)| not_off(seen, trust)).collect();
     // A refusal takes precedence over unknown outcomes: a device that refused its password is not asked again.
     let locked_out =
@@ -274,7 +279,11 @@ pub(super) fn result(
     if reads_on || (is_paused && failed.in_doubt && !failed.is_refusal()) {
         fence.try_later(levels, &cluster);
     } else if fence.level == level && fence.attempt_failed(failed, levels, &cluster) {
-        events.push(Event::FenceNeedsHuman { host, token });
+        events.push(Event::FenceNeedsHuman { host: host.clone(), token });
+    }
+    if why == Outcome::Refused(Refusal::StillRuns) && !used.names_its_machine() {
+        // Otherwise it would be found off, and prove the host off, once the sign of life is out of reach.
+        events.extend(wiring::distrust(state, at, &host, |level| *level == used));
     }
     Ok((Reply::Done, events))
 }

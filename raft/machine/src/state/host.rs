@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::enrolment::{Login, change_login, enrol};
+pub(super) use self::enrolment::{Login, change_login, enrol, restart_on_levels};
 pub(super) use self::group::Group;
 use super::apply::Effect;
 use super::openstack::{evacuation, service};

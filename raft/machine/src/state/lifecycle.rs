@@ -4,6 +4,7 @@ mod condition;
 pub(crate) mod drill;
 pub(crate) mod order;
 pub(crate) mod power;
+pub(super) mod wiring;
 
 use super::apply::Effect;
 use super::{Certificates, Host, HostState, Instance, State, monitor, recovery, segment};
@@ -93,12 +94,14 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         | HostStep::Remove
         | HostStep::Drill { .. }
         | HostStep::Declare
+        | HostStep::Vouch { .. }
             if !by_operator =>
         {
             return Err(Rejected::Invalid("only an operator can ask for this".into()));
         }
         HostStep::Fence { reason, boot, force } => order::fence(state, at, host, reason, *boot, *force)?,
         HostStep::Cancel { reason } => order::cancel(state, at, host, reason)?,
+        HostStep::Vouch { devices, reason } => wiring::vouch(state, at, host, devices, reason)?,
         HostStep::Withdraw => order::withdraw(state, at, host),
         HostStep::PowerOn => power::request_on(state, at, &host, by_operator)?,
         HostStep::PowerPermit { job, executor, life } => return power::grant(state, at, host, *job, *executor, *life),
@@ -167,6 +170,12 @@ fn device_read(
         let status = &mut device.details.status;
         if status.as_of == as_of && status.trust != trust && status.trust != Trust::Distrusted {
             (status.trust, status.as_of, is_changed) = (trust, at, true);
+        }
+    }
+    // One outlet may be off while the other feeds the host. If all are, they are not all of its feeds.
+    for level in host.levels_mut() {
+        if state.confirms_levels() && level.devices.iter().all(|device| device.trust() == Trust::Distrusted) {
+            level.void();
         }
     }
     if is_changed { store(state, host, what) } else { Vec::new() }

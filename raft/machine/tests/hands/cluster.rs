@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorumfence_machine::{
     Actor, Applied, BootId, Change, ClusterId, ClusterTime, Command, ControllerId, Device, Driver, Enrolment, Evidence,
     HostId, InvariantViolation, JoinTokenId, Joiner, Level, LogIndex, Millis, Rejected, Reply, Role, Segment, Settings,
-    State, Verdict, Version, Vote, WallMillis,
+    State, SystemUuid, Verdict, Version, Vote, WallMillis,
 };
 
 use crate::machine::INSTANCE;
@@ -67,7 +67,7 @@ impl Cluster {
             user: "fence".into(),
             sealed_password: vec![1],
             suite: Some(3),
-            identity: None,
+            identity: Some(SystemUuid([1; 16])),
             details: Default::default(),
         };
         let levels = vec![Level { devices: vec![device] }];

@@ -7,7 +7,7 @@ use futures_util::future::{join, join_all};
 use quorumfence_drivers::fencing::sequence::OffOrder;
 use quorumfence_machine::{
     ANSWER_FRESH, Device, Doubt, HostId, HostObservation, IN_TRANSIT_MAX, Millis, Outcome, Refusal, Settings,
-    SystemUuid, Trust, late_after,
+    SystemUuid, late_after,
 };
 use quorumfence_raft::{Clock, Runtime};
 
@@ -19,11 +19,6 @@ const LIFE_POLL: Millis = Millis(100);
 
 /// Time for a probe after an operator's order. A host that is off uses all of it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Returns whether a level may be used. Half a level proves nothing, and a distrusted device may be another machine's.
-pub(super) fn is_usable(level: &[Device]) -> bool {
-    level.iter().all(|device| device.trust() != Trust::Distrusted)
-}
 
 /// Returns a device's order, which may be sent until `until` on this controller's clock; `None` if that has passed.
 pub(super) fn order<E: Environment>(

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{self, ensure_off};
 use quorumfence_drivers::order::{FenceDevice, SendDeadline};
 use quorumfence_machine::{
-    Actor, Change, Device, Event, FenceWork, LogIndex, Millis, OffSeen, Outcome, RECONNECT_TIME, Refusal, Reply,
+    Actor, Change, Device, Event, FenceWork, Level, LogIndex, Millis, OffSeen, Outcome, RECONNECT_TIME, Refusal, Reply,
     Settings, State, Token,
 };
 use quorumfence_raft::{Clock, Failpoint, Runtime};
@@ -44,7 +44,8 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, role: ExecutorRo
     E::pass(Failpoint::FenceBeforePermit).await;
     let Some(permit) = ask_permit(&shared, &work, &settings).await else { return };
     E::pass(Failpoint::FenceAfterPermit).await;
-    let mut outcomes = if device::is_usable(&work.devices) {
+    let level = Level { devices: work.devices.clone() };
+    let mut outcomes = if level.is_usable() {
         join_all(work.devices.iter().map(|device| switch_off(&shared, role, &work, device, permit))).await
     } else {
         vec![Outcome::Refused(Refusal::Untrusted); work.devices.len()]

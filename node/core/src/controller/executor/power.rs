@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{ensure_off, ensure_on};
 use quorumfence_drivers::order::{FenceDevice, SendDeadline};
-use quorumfence_machine::{Actor, Change, Device, HostStep, Millis, Outcome, Power, PowerWork, Refusal};
+use quorumfence_machine::{Actor, Change, Device, HostStep, Level, Millis, Outcome, Power, PowerWork, Refusal};
 use quorumfence_raft::Clock;
 
 use super::{device, log};
@@ -32,7 +32,8 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: PowerWork)
 }
 
 async fn switch_level<E: Environment>(shared: &Arc<Shared<E>>, work: &PowerWork, until: Millis) -> Outcome<()> {
-    if !work.is_drill && !device::is_usable(&work.devices) {
+    let level = Level { devices: work.devices.clone() };
+    if !work.is_drill && !level.is_usable() {
         return Outcome::Refused(Refusal::Untrusted);
     }
     let outcomes = join_all(work.devices.iter().map(|device| switch(shared, work, device, until))).await;

@@ -85,7 +85,11 @@ async fn follow(client: &mut Client, globals: &Globals, name: &HostId, at: u64) 
         for event in events.iter().skip(printed) {
             if matches!(event, Event::HostChanged { what: HostEvent::DrillFailed { .. }, .. }) {
                 let look = format!("'quorumfence host power status {name}' reads its devices");
-                return Err(Failure::new(Exit::Failed, format!("{event}; {look}")));
+                let silenced = events
+                    .iter()
+                    .filter(|event| matches!(event, Event::HostChanged { what: HostEvent::DrillSilenced { .. }, .. }));
+                let causes = silenced.map(ToString::to_string).collect();
+                return Err(Failure { causes, ..Failure::new(Exit::Failed, format!("{event}; {look}")) });
             }
             output::remark(globals.output, &format!("{event}\n"))?;
         }

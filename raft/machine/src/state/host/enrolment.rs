@@ -3,7 +3,7 @@
 use super::{Host, HostState};
 use crate::state::apply::Effect;
 use crate::state::{State, lifecycle, segment};
-use crate::{Device, Enrolment, Event, HostId, LEVELS_MAX, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid, Token};
+use crate::{Device, Enrolment, Event, HostId, LEVELS_MAX, Level, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid};
 
 pub(in crate::state) fn enrol(state: &mut State, at: LogIndex, name: &HostId, enrolment: &Enrolment) -> Effect {
     if !state.segments.contains(&enrolment.segment) {
@@ -47,23 +47,25 @@ pub(in crate::state) fn enrol(state: &mut State, at: LogIndex, name: &HostId, en
     if let Some(agent) = host.agent.as_mut().filter(|_| is_gone) {
         agent.system_uuid = enrolment.levels.iter().flat_map(|level| &level.devices).find_map(|device| device.identity);
     }
-    let fence = host.fence();
-    Ok((Reply::Done, devices_changed(state, at, name, enrolment, fence)))
+    Ok((Reply::Done, devices_changed(state, at, name, &before.map(|before| before.levels).unwrap_or_default())))
+}
+
+fn devices_changed(state: &mut State, at: LogIndex, name: &HostId, before: &[Level]) -> Vec<Event> {
+    let confirms_levels = state.confirms_levels();
+    let Some(host) = state.hosts.get_mut(name) else { return Vec::new() };
+    if confirms_levels {
+        lifecycle::wiring::carry_over(before, host);
+    }
+    let levels = host.levels().iter().map(|level| level.devices.iter().map(|device| device.driver).collect()).collect();
+    [vec![Event::HostEnrolled { host: name.clone(), levels }], restart_on_levels(state, at, name)].concat()
 }
 
 /// A fence that the old devices or accounts could not carry out begins anew with the first level.
-fn devices_changed(
-    state: &mut State,
-    at: LogIndex,
-    name: &HostId,
-    enrolment: &Enrolment,
-    fence: Option<Token>,
-) -> Vec<Event> {
-    let levels =
-        enrolment.levels.iter().map(|level| level.devices.iter().map(|device| device.driver).collect()).collect();
-    let mut events = vec![Event::HostEnrolled { host: name.clone(), levels }];
-    if let Some(fence) = fence.and_then(|token| state.fences.get_mut(&token))
-        && fence.levels_changed(enrolment.levels.len())
+pub(in crate::state) fn restart_on_levels(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
+    let mut events = Vec::new();
+    if let Some(host) = state.hosts.get(name)
+        && let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token))
+        && fence.levels_changed(host.levels().len())
     {
         events.push(Event::FenceNeedsHuman { host: name.clone(), token: fence.token });
     }
@@ -92,7 +94,7 @@ pub(in crate::state) fn change_login(
             "host {name} has no fencing device at {address}; 'quorumfence host show {name}' lists those that it has"
         )));
     }
-    let fence = host.fence();
+    let before = host.levels().to_vec();
     let enrolment = host.enrolment.as_mut().expect("a host with a device is enrolled");
     let devices = enrolment.levels.iter_mut().flat_map(|level| &mut level.devices);
     for device in devices.filter(|device| device.address == address) {
@@ -100,8 +102,7 @@ pub(in crate::state) fn change_login(
         device.sealed_password = login.sealed_password.into();
         device.suite = login.suite;
     }
-    let enrolment = enrolment.clone();
-    Ok((Reply::Done, devices_changed(state, at, name, &enrolment, fence)))
+    Ok((Reply::Done, devices_changed(state, at, name, &before)))
 }
 
 /// A fenced host may return as another machine: until it does, its devices say which, or its agent says it first.

@@ -1,14 +1,14 @@
 //! Fence drills in the state. [`crate::Drill`] has the phases.
 
-use super::{power, store};
+use super::{power, store, wiring};
 use crate::policy::access::{self, VoteCount};
 use crate::policy::silence_min;
 use crate::state::apply::Effect;
 use crate::state::{Host, State, fence};
 use crate::{
     BootId, Change, ClusterTime, ControllerId, Device, Drill, DrillFailure, DrillPhase, DrillRecord, Event, HostEvent,
-    HostStep, LogIndex, Millis, ORDER_LIFE, Outcome, Power, PowerWork, Reason, Refusal, Rejected, Reply, Trust,
-    WallMillis,
+    HostId, HostStep, LogIndex, Millis, ORDER_LIFE, Outcome, Power, PowerWork, Reason, Refusal, Rejected, Reply, Trust,
+    WallMillis, Wiring,
 };
 
 /// Pause before each power-on through the first level, whose BMC has to boot after its outlets came back.
@@ -164,6 +164,11 @@ pub(super) fn advance(
                 device.details.status.drill = Some(DrillRecord { at: wall, off_took, boot_took });
                 (device.details.status.trust, device.details.status.as_of) = (Trust::Trusted, at);
             }
+            if state.confirms_levels()
+                && let Some(drilled) = host.levels_mut().get_mut(usize::from(level))
+            {
+                drilled.set_wiring(Wiring::Drilled);
+            }
             host.life.drill = (level < drill.last_level).then(|| ready(state, at, level + 1, drill.last_level, boot));
             let next = host.life.drill.map(|next| host.event(HostEvent::DrillStarted { level: next.level }));
             let mut events = store(state, host, HostEvent::DrillPassed { level, off_took, boot_took });
@@ -200,18 +205,57 @@ pub(super) fn grant(
     }
     fence::Request { executor, level: drill.level, life }.check(state)?;
     drill.permit = Some(at);
-    let survived = !has_rebooted(&host, &drill) && VoteCount::of(state, &host, clock).missed_since(&host).is_none();
+    let mut events = Vec::new();
     if drill.phase == DrillPhase::Off {
         let late = devices(&mut host, drill.level).filter_map(|device| device.details.budget.off);
         let late = late.fold(settings.late_delivery, Millis::max);
         drill.quiet_from = drill.quiet_from.max(Some(clock.after(life + late)));
-    } else if drill.phase == DrillPhase::On && drill.failure.is_none() && drill.failed == 0 && survived {
+    } else if drill.phase == DrillPhase::On && drill.failure.is_none() && drill.failed == 0 {
+        events = judge(state, at, &mut host, &mut drill);
+    }
+    events.extend(update(state, host, drill, None));
+    Ok((Reply::Permit(at), events))
+}
+
+/// Finds out whom the power-off has stopped, before the power returns.
+fn judge(state: &mut State, at: LogIndex, host: &mut Host, drill: &mut Drill) -> Vec<Event> {
+    let survived = !has_rebooted(host, drill) && VoteCount::of(state, host, state.clock()).missed_since(host).is_none();
+    if survived {
         drill.failure = Some(DrillFailure::StillRuns);
-        for device in devices(&mut host, drill.level) {
-            (device.details.status.trust, device.details.status.as_of) = (Trust::Distrusted, at);
+        for device in devices(host, drill.level) {
+            device.details.status.trust = Trust::Distrusted;
+            device.details.status.as_of = at;
         }
     }
-    Ok((Reply::Permit(at), update(state, host, drill, None)))
+    let mut silenced = silenced_others(state, host, drill);
+    let level = host.levels_mut().get_mut(usize::from(drill.level));
+    let Some(level) = level.filter(|_| state.confirms_levels()) else { return Vec::new() };
+    // A BMC that names this host and has stopped it switches no other.
+    silenced.retain(|_| survived || !level.names_its_machine());
+    if survived || !silenced.is_empty() {
+        drill.failure.get_or_insert(DrillFailure::PowerOff);
+        level.void();
+    }
+    let mut events = Vec::new();
+    for other in silenced {
+        if survived {
+            // Its own outlets cannot be right either. The drill's event says why; they have not read Off.
+            wiring::distrust(state, at, &other, |level| !level.names_its_machine());
+        }
+        events.push(host.event(HostEvent::DrillSilenced { other }));
+    }
+    events
+}
+
+/// Returns the other hosts whose heartbeats ended without notice while the level was being switched off.
+fn silenced_others(state: &State, host: &Host, drill: &Drill) -> Vec<HostId> {
+    let slack = silence_min(&state.settings());
+    let is_meanwhile =
+        |last: ClusterTime| drill.since.since(last) <= drill.off_took + slack && last.since(drill.since) <= slack;
+    let fell_silent =
+        |other: &&Host| VoteCount::of(state, other, state.clock()).missed_since(other).is_some_and(is_meanwhile);
+    let others = state.hosts().filter(|other| other.id != host.id && other.announced_stop().is_none());
+    others.filter(fell_silent).map(|other| other.id.clone()).collect()
 }
 
 pub(super) fn result(

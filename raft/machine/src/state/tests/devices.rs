@@ -1,7 +1,7 @@
 use super::rig::{OFF, Rig, host};
 use crate::{
     Change, Device, Doubt, Event, HostState, HostStep, Level, LogIndex, Millis, OffSeen, Outcome, Power, Refusal,
-    Rejected, Token, Trust, Work,
+    Rejected, Token, Trust, Wiring, Work,
 };
 
 const FOUND_OFF: Outcome<OffSeen> = Outcome::Observed(OffSeen { reads: 2, sessions: 2, ordered: false });
@@ -15,6 +15,7 @@ fn enrolment(rig: &Rig, number: u8, edit: impl FnOnce(&mut Vec<Level>)) -> Chang
 fn rig(edit: impl FnOnce(&mut Vec<Level>)) -> Rig {
     let mut rig = Rig::green().upgraded();
     rig.ok(enrolment(&rig, 1, edit));
+    rig.vouch(1);
     rig
 }
 
@@ -74,10 +75,7 @@ fn off_is_a_proof_as_far_as_the_device_is_trusted() {
 #[test]
 fn every_device_of_a_level_must_be_off() {
     let timeout = Outcome::Unknown(Doubt::Timeout);
-    let mut rig = rig(|levels| {
-        let second = levels.remove(1);
-        levels[0].devices.extend(second.devices);
-    });
+    let mut rig = rig(two_feeds);
     let token = rig.decide(1);
     assert_eq!(attempt(&mut rig, token, vec![OFF, timeout.clone()]), Some(Outcome::Unknown(Doubt::Timeout)));
     assert_eq!(attempt(&mut rig, token, vec![timeout, OFF]), Some(Outcome::Unknown(Doubt::Timeout)));
@@ -145,4 +143,66 @@ fn a_device_with_details_needs_the_newer_cluster_version() {
     let mut rig = Rig::green();
     let refusal = rig.refused(enrolment(&rig, 1, outlet(1))).to_string();
     assert!(refusal.contains("version"), "{refusal}");
+}
+
+fn wiring(rig: &Rig) -> Vec<Wiring> {
+    rig.state.host(&host(1)).unwrap().levels().iter().filter_map(Level::wiring).collect()
+}
+
+fn two_feeds(levels: &mut Vec<Level>) {
+    let second = levels.remove(1);
+    levels[0].devices.extend(second.devices);
+}
+
+#[test]
+fn a_new_level_that_names_no_machine_proves_nothing_until_it_is_vouched_for() {
+    let mut rig = Rig::green().upgraded();
+    rig.ok(enrolment(&rig, 1, |levels| *levels[1].devices[0].details.status.wiring = Wiring::Drilled));
+    assert_eq!(wiring(&rig), [Wiring::Assumed, Wiring::Unconfirmed], "an entry cannot claim a drill");
+    rig.ok(enrolment(&rig, 1, two_feeds));
+    let token = rig.decide(1);
+    assert_eq!(attempt(&mut rig, token, vec![OFF, OFF]), Some(Outcome::Refused(Refusal::Untrusted)));
+    let step = HostStep::Vouch { devices: [bmc(&rig).name()].into(), reason: "one of two".into() };
+    assert!(rig.refused(Change::Host { host: host(1), step }).to_string().contains("exactly the devices"));
+    rig.vouch(1);
+    assert_eq!(attempt(&mut rig, token, vec![OFF, OFF]), None);
+}
+
+#[test]
+fn a_level_from_before_the_upgrade_keeps_fencing() {
+    let mut rig = Rig::green().upgraded();
+    assert_eq!(wiring(&rig), [Wiring::Assumed]);
+    let token = rig.decide(1);
+    assert_eq!(attempt(&mut rig, token, vec![OFF]), None);
+}
+
+#[test]
+fn a_change_of_what_a_level_switches_voids_the_word_for_it() {
+    type Edit = fn(&mut Vec<Device>);
+    let edits: [(Edit, Wiring); 8] = [
+        (|devices| devices.reverse(), Wiring::Vouched),
+        (|devices| devices[0].sealed_password = vec![9], Wiring::Vouched),
+        (|devices| devices[0].details.budget.off = Some(Millis(9000)), Wiring::Vouched),
+        (|devices| devices.truncate(1), Wiring::Unconfirmed),
+        (|devices| devices[1].address = "other".into(), Wiring::Unconfirmed),
+        (|devices| devices[1].details.target = "plug=4".into(), Wiring::Unconfirmed),
+        (|devices| devices[1].user = "other".into(), Wiring::Unconfirmed),
+        (|devices| devices[1].details.options = [("bank".into(), "2".into())].into(), Wiring::Unconfirmed),
+    ];
+    for (number, (edit, expected)) in edits.into_iter().enumerate() {
+        let mut rig = rig(two_feeds);
+        let mut enrolment = rig.state.host(&host(1)).unwrap().enrolment.clone().unwrap();
+        edit(&mut enrolment.levels[0].devices);
+        rig.ok(Change::HostEnrol { host: host(1), enrolment });
+        assert_eq!(wiring(&rig), [expected], "edit {number}");
+    }
+}
+
+#[test]
+fn outlets_that_were_off_while_the_host_ran_prove_nothing_later() {
+    let mut rig = rig(two_feeds);
+    let token = rig.decide(1);
+    attempt(&mut rig, token, vec![Outcome::Refused(Refusal::StillRuns); 2]);
+    assert_eq!(attempt(&mut rig, token, vec![FOUND_OFF; 2]), Some(Outcome::Refused(Refusal::Untrusted)));
+    assert_eq!((bmc(&rig).trust(), wiring(&rig)), (Trust::Distrusted, vec![Wiring::Unconfirmed]));
 }

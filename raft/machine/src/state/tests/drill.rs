@@ -2,7 +2,7 @@ use super::lifecycle::lead;
 use super::rig::{Rig, boot, host};
 use crate::{
     Change, ControllerId, Doubt, DrillFailure, DrillPhase, DrillRecord, Event, Host, HostEvent, HostStep, Millis,
-    Outcome, Power, PowerWork, Rejected, Reply, Trust, Verdict, WallMillis,
+    Outcome, Power, PowerWork, Rejected, Reply, Trust, Verdict, WallMillis, Wiring,
 };
 
 const DONE: Outcome<()> = Outcome::Observed(());
@@ -93,6 +93,18 @@ fn each_level_is_switched_off_and_on_and_its_times_are_recorded() {
     }
     assert_eq!(phase(&rig), None);
     assert_eq!(first(&rig).devices().map(|device| device.details.status.drill).collect::<Vec<_>>(), expected);
+    assert!(first(&rig).levels().iter().all(|level| level.wiring() == Some(Wiring::Drilled)));
+
+    let address = "127.0.0.1:1".into();
+    rig.ok(Change::DeviceCredentials {
+        host: host(1),
+        address,
+        user: "other".into(),
+        sealed_password: vec![1],
+        suite: None,
+    });
+    let levels = first(&rig).levels().iter().map(|level| (level.is_usable(), level.devices[0].details.status.drill));
+    assert_eq!(Vec::from_iter(levels), [(true, expected[0]), (false, None)]);
 }
 
 #[test]
@@ -177,5 +189,19 @@ fn a_host_cannot_be_taken_from_under_its_drill() {
     for change in [end, rig.enrolment(1, 1), drill(None), step(HostStep::Remove), step(HostStep::PowerOn)] {
         let refusal = rig.refused(change).to_string();
         assert!(refusal.contains("is in a fence drill"), "{refusal}");
+    }
+}
+
+#[test]
+fn a_drill_that_silences_another_host_fails_and_names_it() {
+    for (silent, why) in [(&[2][..], DrillFailure::StillRuns), (&[1, 2], DrillFailure::PowerOff)] {
+        let mut rig = started(None);
+        switch(&mut rig, Power::Off, DONE);
+        silent.iter().for_each(|number| rig.vote_all(*number, Verdict::Unreachable));
+        switch(&mut rig, Power::On, DONE);
+        assert_eq!(rig.last_event(), failed(0, why));
+        assert!(rig.state.events_from(0).any(|record| record.message().contains("host2, which fell silent")));
+        let usable = [1, 2, 3].map(|number| rig.state.host(&host(number)).unwrap().levels()[0].is_usable());
+        assert_eq!(usable, [false, why != DrillFailure::StillRuns, true]);
     }
 }

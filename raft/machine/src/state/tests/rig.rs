@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use crate::{
     Actor, AgentReport, Applied, BootId, Change, ClusterId, ClusterTime, Command, ControllerId, Device, Driver,
-    Enrolment, Event, Evidence, HostId, InstanceId, InstanceReport, InstanceState, JoinTokenId, Joiner, Level,
-    LogIndex, Millis, OffSeen, Outcome, Rejected, Reply, Role, Segment, Settings, State, Token, Verdict, Version, Vote,
-    WallMillis,
+    Enrolment, Event, Evidence, HostId, HostStep, InstanceId, InstanceReport, InstanceState, JoinTokenId, Joiner,
+    Level, LogIndex, Millis, OffSeen, Outcome, Rejected, Reply, Role, Segment, Settings, State, Token, Verdict,
+    Version, Vote, WallMillis,
 };
 
 pub(crate) struct Rig {
@@ -221,5 +221,15 @@ impl Rig {
 
     pub(crate) fn last_event(&self) -> Event {
         self.state.events_from(0).last().unwrap().event.clone()
+    }
+
+    /// Vouches for each level of a host that is not distrusted.
+    pub(crate) fn vouch(&mut self, number: u8) {
+        for level in self.state.host(&host(number)).unwrap().levels().to_vec() {
+            if !level.is_distrusted() {
+                let step = HostStep::Vouch { devices: level.names(), reason: "cables traced".into() };
+                self.ok(Change::Host { host: host(number), step });
+            }
+        }
     }
 }
