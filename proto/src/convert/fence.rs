@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    Added, BootId, ClusterTime, ControllerId, Fence, LogIndex, Millis, Permit, Proof, Stage, Token,
+    Added, BootId, ClusterTime, ControllerId, Fence, FenceDevices, LogIndex, Millis, PasswordRetry, Permit, Proof,
+    Stage, Token,
 };
 
-use super::{Error, byte, each, list, missing, name, optional_uuid, required, sorted, uuid};
+use super::{Error, byte, each, list, missing, name, optional, optional_uuid, required, sorted, uuid};
 use crate::pb;
 
 impl From<Fence> for pb::Fence {
@@ -25,6 +26,7 @@ impl From<Fence> for pb::Fence {
             stage: Some(fence.stage.into()),
             failed: fence.failed,
             started: fence.started,
+            devices: fence.devices.into_set().map(Into::into),
             control: fence.control.into_set().map(Into::into),
             refused: fence.refused.into_iter().map(u32::from).collect(),
         }
@@ -49,6 +51,7 @@ impl TryFrom<pb::Fence> for Fence {
             stage: required(message.stage, "stage")?,
             failed: message.failed,
             started: message.started,
+            devices: Added(optional(message.devices, "devices")?.unwrap_or_default()),
             control: Added(message.control.map(Into::into).unwrap_or_default()),
             refused: BTreeSet::from_iter(sorted(refused, "refused")?),
         })
@@ -136,6 +139,33 @@ impl TryFrom<pb::Proof> for Proof {
             }
             Kind::NewBootId(boot) => Self::NewBootId { boot: BootId(uuid(boot, "new_boot_id")?) },
             Kind::Human(Human { operator, reason }) => Self::Human { operator, reason },
+        })
+    }
+}
+
+impl From<FenceDevices> for pb::FenceDevices {
+    fn from(FenceDevices { switched, proved, retries }: FenceDevices) -> Self {
+        let retries = retries.into_iter().map(|(level, retry)| pb::fence_devices::PasswordRetry {
+            level: level.into(),
+            refusals: retry.refusals,
+            not_before_ms: retry.not_before.0,
+        });
+        Self { switched: Vec::from_iter(switched), proved: Vec::from_iter(proved), retries: retries.collect() }
+    }
+}
+
+impl TryFrom<pb::FenceDevices> for FenceDevices {
+    type Error = Error;
+    fn try_from(pb::FenceDevices { switched, proved, retries }: pb::FenceDevices) -> Result<Self, Error> {
+        sorted::<u32>(retries.iter().map(|retry| retry.level).collect(), "retries")?;
+        let retries = each(retries, "retries", |retry| {
+            let not_before = ClusterTime(retry.not_before_ms);
+            Ok((byte(retry.level, "level")?, PasswordRetry { refusals: retry.refusals, not_before }))
+        })?;
+        Ok(Self {
+            switched: BTreeSet::from_iter(sorted(switched, "switched")?),
+            proved: BTreeSet::from_iter(sorted(proved, "proved")?),
+            retries: retries.into_iter().collect(),
         })
     }
 }

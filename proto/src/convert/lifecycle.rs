@@ -1,14 +1,15 @@
 //! Conversions of host lifecycle records, steps and events.
 
 use quorumfence_machine::{
-    Announcement, BootId, ClusterTime, ControllerId, FenceControl, FenceOrder, HostEvent, HostLife, HostStep, LogIndex,
-    Millis, PowerJob, Token,
+    Added, Announcement, BootId, ClusterTime, ControllerId, FenceControl, FenceOrder, HostEvent, HostLife, HostStep,
+    LogIndex, Millis, PowerJob, Token,
 };
 
 use super::monitor::unless_empty;
 use super::{Error, byte, missing, name, number, optional, optional_uuid, plain_enum, required, sorted, uuid};
 use crate::pb;
 
+plain_enum!(PowerPhase { Levels, Outlets, Bmc });
 plain_enum!(StopKind { Agent, Host });
 
 impl From<Announcement> for pb::Announcement {
@@ -84,6 +85,7 @@ impl From<PowerJob> for pb::PowerJob {
             refused: job.refused,
             not_before_ms: job.not_before.0,
             permit: job.permit.map(|permit| permit.0),
+            phase: job.phase.into_set().map(|phase| pb::PowerPhase::from(phase).into()),
         }
     }
 }
@@ -92,6 +94,7 @@ impl TryFrom<pb::PowerJob> for PowerJob {
     type Error = Error;
 
     fn try_from(job: pb::PowerJob) -> Result<Self, Error> {
+        let phase = job.phase.map(|phase| number::<pb::PowerPhase, _>(phase, "phase")).transpose()?;
         Ok(Self {
             at: LogIndex(job.at),
             opened: ClusterTime(job.opened_ms),
@@ -102,6 +105,7 @@ impl TryFrom<pb::PowerJob> for PowerJob {
             refused: job.refused,
             not_before: ClusterTime(job.not_before_ms),
             permit: job.permit.map(LogIndex),
+            phase: Added(phase.unwrap_or_default()),
         })
     }
 }

@@ -131,6 +131,7 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
         level: 1,
         failed: 2,
         refused: false,
+        phase: Default::default(),
         not_before: ClusterTime(6),
         permit: Some(LogIndex(7)),
     };

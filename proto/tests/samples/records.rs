@@ -99,6 +99,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::masakari::records(&records));
     records.extend(super::crashes::records(&records));
     records.extend(super::stores::records(&records));
+    records.extend(super::wiring::records(&records));
     named(records, record_name)
 }
 
@@ -405,5 +406,6 @@ fn fence(stage: Stage) -> Fence {
         stage,
         started: 3,
         control: Default::default(),
+        devices: Default::default(),
     }
 }

@@ -4,13 +4,13 @@
 
 mod text;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BootId, ClusterTime, ControllerId, Drill, DrillFailure, HostId, LogIndex, Millis, MonitorEvent, MonitorState,
-    Outcome, Power, Reason, Token,
+    Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, HostId, LogIndex, Millis, MonitorEvent,
+    MonitorState, Outcome, Power, Reason, Token,
 };
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
@@ -94,12 +94,27 @@ pub struct PowerJob {
     pub level: u8,
     /// Failed attempts at this level.
     pub failed: u32,
-    /// Whether a device refused the password. Such a job gets no second round, because BMCs lock accounts.
+    /// Whether a device refused the password. The next round then waits longer, because BMCs lock accounts.
     pub refused: bool,
     /// The next attempt waits for this.
     pub not_before: ClusterTime,
     /// The permit of the attempt in flight.
     pub permit: Option<LogIndex>,
+    /// Why it is at this level.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub phase: Added<PowerPhase>,
+}
+
+/// How far a power-on is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum PowerPhase {
+    /// The levels are tried in order.
+    #[default]
+    Levels,
+    /// The outlets that fenced the host come first, because its BMC has no power.
+    Outlets,
+    /// The outlets are on. A host may stay off then, so its BMC is awaited.
+    Bmc,
 }
 
 /// The part of a fence's record that cluster version 4 added.
@@ -113,6 +128,34 @@ pub struct FenceControl {
     pub heard_again: Option<ClusterTime>,
     /// The segment's policy does not power the host on: it has done so already, or a person meant it to be off.
     pub stays_off: bool,
+}
+
+/// What a fence has learnt about its devices, from cluster version 5 on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct FenceDevices {
+    /// The devices that went from On to Off at its order. Their Off is not in doubt afterwards.
+    pub switched: BTreeSet<String>,
+    /// The devices that gave its proof.
+    pub proved: BTreeSet<String>,
+    /// The levels that refuse their password.
+    pub retries: BTreeMap<u8, PasswordRetry>,
+}
+
+/// When a refused password is tried again (rule 11 in deploy/docs/safety.md).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PasswordRetry {
+    /// How often it was refused.
+    pub refusals: u32,
+    /// The next try waits for this.
+    pub not_before: ClusterTime,
+}
+
+impl PasswordRetry {
+    /// Returns the pause after so many refusals: a minute, doubling up to 16. BMCs usually lock an account after three
+    /// to five failures within a minute or a few.
+    pub fn pause(refusals: u32) -> Millis {
+        Millis(60_000).times(1 << refusals.saturating_sub(1).min(4))
+    }
 }
 
 /// A change to one host's lifecycle.

@@ -19,7 +19,7 @@ pub enum Outcome<T> {
 /// Why a device or an agent said no.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// User name, password or Kg are wrong. Never retried by itself: BMCs lock accounts.
+    /// User name, password or Kg are wrong. Retried only slowly: BMCs lock accounts.
     Credentials,
     /// The account's privilege does not cover the order.
     Privilege,

@@ -76,6 +76,8 @@ impl Version {
     pub const CANCELS_STARTS: Self = Self(5);
     /// From this one on a level that names no machine needs a drill or an operator's word, and loses trust by a wrong Off.
     pub const CONFIRMS_LEVELS: Self = Self(5);
+    /// From this one on a fence tries a refused password again.
+    pub const RETRIES_PASSWORDS: Self = Self(5);
 }
 
 impl Default for Version {

@@ -20,9 +20,9 @@ use super::{AgentFacts, Host, HostState, State, recovery, vote};
 use crate::policy::access::{self, Access};
 use crate::policy::guard::{self, LimitCache};
 use crate::{
-    Added, BootId, ClusterTime, ControllerId, Device, Event, FenceControl, FenceWork, HostEvent, HostId, Level,
-    LogIndex, Millis, OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Trust,
-    Wiring, Work,
+    Added, BootId, ClusterTime, ControllerId, Device, Event, FenceControl, FenceDevices, FenceWork, HostEvent, HostId,
+    Level, LogIndex, Millis, OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token,
+    Trust, Version, Wiring, Work,
 };
 
 /// A host whose heartbeats show another boot gets this long to report it, which proves the old boot over without
@@ -52,7 +52,7 @@ pub struct Fence {
     /// Failed attempts at this level in this round.
     pub failed: u32,
     /// Levels whose devices refused the password (before cluster version 4: anything); they are not asked again until
-    /// the host is enrolled anew (rule 11 in deploy/docs/safety.md).
+    /// the host is enrolled anew or their retry is due (rule 11 in deploy/docs/safety.md).
     pub refused: BTreeSet<u8>,
     /// The next attempt waits for this.
     pub not_before: ClusterTime,
@@ -67,6 +67,9 @@ pub struct Fence {
     /// What it may do, and what followed its proof.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub control: Added<FenceControl>,
+    /// What it has learnt about its devices.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub devices: Added<FenceDevices>,
 }
 
 /// How far a fence is.
@@ -205,6 +208,7 @@ fn open(state: &mut State, at: LogIndex, name: &HostId, boot: BootId, lost_at: L
         stage: Stage::Working,
         started: 0,
         control: Added::default(),
+        devices: Added::default(),
     };
     state.fences.insert(token, fence);
     if let Some(host) = state.hosts.get_mut(name) {
@@ -263,9 +267,14 @@ pub(super) fn result(
 
     let fence = open_fence(state, token)?;
     fence.end_permit(permit, cluster.clock);
+    let remembers = cluster.version >= Version::CONFIRMS_LEVELS;
+    if remembers {
+        fence.note_switched(&used, outcomes);
+    }
     if complete && doubt.is_none() && cluster.settings.proofs.contains(&ProofClass::PowerOffVerified) {
         let ordered = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Observed(seen) if seen.ordered));
         let proof = Proof::PowerOffVerified { level, ordered };
+        fence.devices.proved.extend(used.names().into_iter().filter(|_| remembers));
         return Ok((Reply::Done, prove(state, at, token, proof, permit)));
     }
     let why = doubt.unwrap_or(Outcome::Observed(()));
@@ -366,7 +375,7 @@ pub(super) fn work(state: &State) -> Vec<Work> {
     // The attempt in flight at a pause goes on to its result: its order may have been sent.
     let is_in_flight =
         |fence: &Fence| fence.permits.last().is_some_and(|permit| !permit.ended && state.clock() < permit.ends);
-    open.filter(|fence| !fence.refused.contains(&fence.level))
+    open.filter(|fence| !fence.skips(fence.level))
         .filter(|fence| state.fence_hold(fence).is_none() || is_in_flight(fence))
         .filter_map(|fence| {
             let host = state.hosts.get(&fence.host).filter(|host| !fence.is_outlived(host, &settings))?;

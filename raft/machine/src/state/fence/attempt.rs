@@ -9,7 +9,7 @@ use std::ops::Bound;
 
 use super::{Fence, Stage, saturating_u8};
 use crate::state::Cluster;
-use crate::{ControllerId, Doubt, Outcome, Refusal, Version};
+use crate::{ClusterTime, ControllerId, Doubt, Level, OffSeen, Outcome, PasswordRetry, Refusal, Version};
 
 /// An attempt that did not prove its host off.
 pub(super) struct FailedAttempt<'a> {
@@ -36,8 +36,7 @@ impl Fence {
         self.attempt += 1;
         if self.control.read_only {
             // The voters may have read Off at another level.
-            let first = (0..saturating_u8(levels)).find(|level| !self.refused.contains(level));
-            self.level = self.next_level(levels).or(first).unwrap_or(0);
+            self.level = self.next_level(levels).or(self.first_level(levels)).unwrap_or(0);
         }
     }
 
@@ -52,6 +51,9 @@ impl Fence {
         // A read-only fence began because some level reads Off, so it does not dwell on one that is silent.
         let passes_on = *failed.why == Outcome::Unknown(Doubt::NoEffect)
             || (self.control.read_only && self.next_level(levels).is_some());
+        if *version >= Version::RETRIES_PASSWORDS {
+            self.note_password(*failed.why == Outcome::Refused(Refusal::Credentials), *clock);
+        }
         if failed.is_refusal() {
             if *version < Version::GENERAL_DEVICES || *failed.why == Outcome::Refused(Refusal::Credentials) {
                 self.refused.insert(self.level);
@@ -73,15 +75,50 @@ impl Fence {
             }
             return false;
         }
-        self.level = (0..saturating_u8(levels)).find(|level| !self.refused.contains(level)).unwrap_or(0);
         self.not_before = clock.after(settings.human_retry_pause);
+        if self.first_level(levels).is_none() {
+            let first_retry = self.devices.retries.values().map(|retry| retry.not_before).min();
+            self.not_before = first_retry.unwrap_or(self.not_before);
+        }
+        self.level = self.first_level(levels).unwrap_or(0);
         self.executor = next;
         self.stage = Stage::NeedsHuman;
         is_working
     }
 
+    /// The count outlasts other failures, which do not show that the password works.
+    fn note_password(&mut self, is_refused: bool, clock: ClusterTime) {
+        if !is_refused {
+            self.refused.remove(&self.level);
+            return;
+        }
+        let retry = self.devices.retries.entry(self.level).or_default();
+        retry.refusals = retry.refusals.saturating_add(1);
+        retry.not_before = clock.after(PasswordRetry::pause(retry.refusals));
+    }
+
+    pub(super) fn note_switched(&mut self, level: &Level, outcomes: &[Outcome<OffSeen>]) {
+        for (device, outcome) in level.devices.iter().zip(outcomes) {
+            if matches!(outcome, Outcome::Observed(seen) if seen.ordered) {
+                self.devices.switched.insert(device.name());
+            } else if *outcome == Outcome::Unknown(Doubt::NoEffect) {
+                self.devices.switched.remove(&device.name());
+            }
+        }
+    }
+
+    /// Returns whether the next attempt must leave out a level, because that refused its password.
+    pub(super) fn skips(&self, level: u8) -> bool {
+        self.refused.contains(&level)
+            && self.devices.retries.get(&level).is_none_or(|retry| self.not_before < retry.not_before)
+    }
+
+    fn first_level(&self, levels: usize) -> Option<u8> {
+        (0..saturating_u8(levels)).find(|level| !self.skips(*level))
+    }
+
     fn next_level(&self, levels: usize) -> Option<u8> {
-        (self.level.saturating_add(1)..saturating_u8(levels)).find(|level| !self.refused.contains(level))
+        (self.level.saturating_add(1)..saturating_u8(levels)).find(|level| !self.skips(*level))
     }
 
     /// Starts over when the host is enrolled again. Returns whether an operator has become needed, because no level is
@@ -96,6 +133,7 @@ impl Fence {
         self.failed = 0;
         self.attempt += 1;
         self.refused.clear();
+        self.devices.retries.clear();
         self.not_before = self.decided;
         self.executor = None;
         self.stage = if levels == 0 { Stage::NeedsHuman } else { Stage::Working };

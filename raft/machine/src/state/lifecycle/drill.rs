@@ -11,7 +11,7 @@ use crate::{
     WallMillis, Wiring,
 };
 
-/// Pause before each power-on through the first level, whose BMC has to boot after its outlets came back.
+/// Pause before each power-on through the BMC, which has to boot after its outlets came back.
 const BMC_BOOT_PAUSE: Millis = Millis(30_000);
 
 /// How often that is tried. Ten minutes are more than a BMC needs to boot.
@@ -123,8 +123,8 @@ pub(super) fn work(state: &State, host: &Host, drill: &Drill) -> Option<PowerWor
         DrillPhase::Off if may_power_off(state, host) => (Power::Off, drill.level),
         DrillPhase::On => (Power::On, drill.level),
         // A host may stay off when its outlets come back.
-        DrillPhase::Booting if drill.level > 0 && drill.failed < BMC_TRIES && !has_rebooted(host, drill) => {
-            (Power::On, 0)
+        DrillPhase::Booting if drill.failed < BMC_TRIES && !has_rebooted(host, drill) => {
+            (Power::On, power::bmc_level(state, host, drill.level)?)
         }
         DrillPhase::Ready | DrillPhase::Off | DrillPhase::Booting => return None,
     };

@@ -3,14 +3,20 @@
 //! A power-off acts under the token of the host's fence and adds its permits to that fence, so admission and power-on
 //! wait for late orders as they do after any fence.
 
-use super::{drill, store};
+use super::{drill, store, wiring};
+use crate::policy::access::VoteCount;
 use crate::state::apply::Effect;
 use crate::state::openstack::evacuation;
 use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, fence, recovery, vote};
 use crate::{
-    ClusterTime, ControllerId, Doubt, Event, HostEvent, HostId, IN_TRANSIT_MAX, LogIndex, Millis, Outcome, Power,
-    PowerJob, PowerWork, Reason, Refusal, Rejected, Reply, StopKind, Verdict, Work,
+    Added, ClusterTime, ControllerId, Doubt, Event, HostEvent, HostId, IN_TRANSIT_MAX, LogIndex, Millis, Outcome,
+    PasswordRetry, Power, PowerJob, PowerPhase, PowerWork, Reason, Refusal, Rejected, Reply, StopKind, Verdict,
+    Version, Work,
 };
+
+/// A BMC has to boot after its outlets came back. It is tried this often and at this interval, which is more than it needs.
+const BMC_TRIES: u32 = 40;
+const BMC_PAUSE: Millis = Millis(10_000);
 
 impl State {
     /// Returns the proven fence that a host is in.
@@ -80,16 +86,55 @@ pub(super) fn levels(host: &Host) -> Result<usize, Rejected> {
     if levels == 0 { Err(Rejected::Held(Reason::NoFencingLevel)) } else { Ok(levels) }
 }
 
+/// Returns the level that fenced a host, unless that is a BMC.
+fn fencing_outlets(state: &State, host: &Host) -> Option<u8> {
+    let proved = &state.proven_fence(host)?.devices.proved;
+    host.levels().iter().position(|level| !level.names_its_machine() && level.names() == *proved)?.try_into().ok()
+}
+
+/// Returns the level that starts a host which stays off when the outlets of level `after` come back.
+pub(super) fn bmc_level(state: &State, host: &Host, after: u8) -> Option<u8> {
+    if !state.confirms_levels() {
+        return (after > 0).then_some(0);
+    }
+    let mut levels = (0..).zip(host.levels()).filter(|(number, level)| *number != after && level.is_usable());
+    let named = levels.clone().find(|(_, level)| level.names_its_machine());
+    let (bmc, _) = named.or_else(|| levels.find(|(number, _)| *number == 0))?;
+    (!host.levels().get(usize::from(after))?.names_its_machine()).then_some(bmc)
+}
+
+/// Returns how a power-on goes on after an attempt, where that is not simply with the next level.
+fn around_outlets(state: &State, host: &Host, job: PowerJob, outcome: &Outcome<()>) -> Option<PowerJob> {
+    let next = PowerJob { failed: 0, permit: None, not_before: state.clock(), ..job };
+    match (*job.phase, outcome) {
+        (PowerPhase::Bmc, Outcome::Observed(())) => None,
+        (PowerPhase::Levels | PowerPhase::Outlets, Outcome::Observed(())) => {
+            Some(PowerJob { level: bmc_level(state, host, job.level)?, phase: Added(PowerPhase::Bmc), ..next })
+        }
+        (PowerPhase::Levels, _) => None,
+        (PowerPhase::Outlets, _) => Some(PowerJob { level: 0, phase: Added(PowerPhase::Levels), ..next }),
+        (PowerPhase::Bmc, _) => {
+            // A BMC may refuse the right password while it boots, so that gets one more try.
+            let is_refused = *outcome == Outcome::Refused(Refusal::Credentials);
+            let not_before = state.clock().after(if is_refused { PasswordRetry::pause(2) } else { BMC_PAUSE });
+            let again = PowerJob { failed: job.failed + 1, refused: job.refused || is_refused, not_before, ..next };
+            (again.failed < BMC_TRIES && !(job.refused && is_refused)).then_some(again)
+        }
+    }
+}
+
 /// Opens a job in place of the one that the host has.
 pub(super) fn open(state: &mut State, at: LogIndex, name: &HostId, power: Power, by_operator: bool) -> Option<Event> {
     let opened = state.clock();
+    let outlets = fencing_outlets(state, state.host(name)?).filter(|_| power == Power::On);
     let host = state.hosts.get_mut(name).filter(|host| levels(host).is_ok())?;
     host.life.power = Some(PowerJob {
         at,
         opened,
         power,
         by_operator,
-        level: 0,
+        level: outlets.unwrap_or(0),
+        phase: Added(if outlets.is_some() { PowerPhase::Outlets } else { PowerPhase::Levels }),
         failed: 0,
         refused: false,
         not_before: opened,
@@ -97,6 +142,9 @@ pub(super) fn open(state: &mut State, at: LogIndex, name: &HostId, power: Power,
     });
     if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
         fence.control.stays_off = true;
+        if power == Power::On {
+            fence.devices.switched.clear();
+        }
     }
     Some(host.event(HostEvent::PowerRequested(power)))
 }
@@ -110,8 +158,11 @@ pub(in crate::state) fn check_proof(state: &mut State, at: LogIndex, name: &Host
         return None;
     }
     let (token, clock, heard) = (fence.token, state.clock(), host.event(HostEvent::FencedBootHeard));
-    state.fences.get_mut(&token)?.control.heard_again = Some(clock);
-    Some([heard].into_iter().chain(open(state, at, name, Power::Off, false)).collect())
+    let fence = state.fences.get_mut(&token)?;
+    fence.control.heard_again = Some(clock);
+    let proved = std::mem::take(&mut *fence.devices).proved;
+    let distrusted = wiring::distrust(state, at, name, |level| level.names() == proved);
+    Some([heard].into_iter().chain(distrusted).chain(open(state, at, name, Power::Off, false)).collect())
 }
 
 /// Records that a fenced host is proven off once more, by a device or by a person.
@@ -203,6 +254,18 @@ pub(super) fn result(
     if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
         fence.end_permit(permit, clock);
     }
+    let is_last_phase = *job.phase == PowerPhase::Bmc;
+    if is_last_phase && VoteCount::of(state, &host, clock).is_heard() {
+        return Ok(store(state, host, HostEvent::PowerChanged(Power::On)));
+    }
+    if job.power == Power::On
+        && state.confirms_levels()
+        && let Some(next) = around_outlets(state, &host, job, outcome)
+    {
+        host.life.power = Some(next);
+        state.hosts.insert(host.id.clone(), host);
+        return Ok(Vec::new());
+    }
     let ends_level = match (outcome, job.power) {
         (Outcome::Observed(()), Power::Off) => return Ok(proven_again(state, host)),
         (Outcome::Observed(()), Power::On) => return Ok(store(state, host, HostEvent::PowerChanged(Power::On))),
@@ -219,14 +282,16 @@ pub(super) fn result(
     if ends_level || job.failed >= settings.attempts_per_level {
         (job.level, job.failed) = (job.level.saturating_add(1), 0);
     }
-    if usize::from(job.level) < levels(&host).unwrap_or(0) {
+    if !is_last_phase && usize::from(job.level) < levels(&host).unwrap_or(0) {
         host.life.power = Some(job);
         state.hosts.insert(host.id.clone(), host);
         return Ok(Vec::new());
     }
-    if job.power == Power::Off && !job.refused && state.fenced_but_alive(&host).is_some() {
+    let may_retry = !job.refused || state.version() >= Version::RETRIES_PASSWORDS;
+    if job.power == Power::Off && may_retry && state.fenced_but_alive(&host).is_some() {
+        let pause = if job.refused { PasswordRetry::pause(3) } else { settings.human_retry_pause };
         host.life.power =
-            Some(PowerJob { level: 0, by_operator: false, not_before: clock.after(settings.human_retry_pause), ..job });
+            Some(PowerJob { level: 0, by_operator: false, refused: false, not_before: clock.after(pause), ..job });
     }
     Ok(store(state, host, HostEvent::PowerFailed { power: job.power, why: outcome.clone() }))
 }

@@ -1,7 +1,8 @@
-use super::rig::{OFF, Rig, host};
+use super::drill::switch;
+use super::rig::{OFF, Rig, boot, host};
 use crate::{
     Change, Device, Doubt, Event, HostState, HostStep, Level, LogIndex, Millis, OffSeen, Outcome, Power, Refusal,
-    Rejected, Token, Trust, Wiring, Work,
+    Rejected, Token, Trust, Verdict, Wiring, Work,
 };
 
 const FOUND_OFF: Outcome<OffSeen> = Outcome::Observed(OffSeen { reads: 2, sessions: 2, ordered: false });
@@ -41,7 +42,7 @@ fn read(device: &Device, power: Power) -> Change {
 
 /// Makes one attempt, and returns why it failed; `None` for a proof.
 fn attempt(rig: &mut Rig, token: Token, outcomes: Vec<Outcome<OffSeen>>) -> Option<Outcome<()>> {
-    rig.clock += 60_000;
+    rig.clock = rig.clock.max(rig.state.fence(&token).unwrap().not_before.0);
     let permit = rig.permit(token);
     let applied = rig.apply(Change::FenceResult { token, permit, outcomes });
     let why = applied.events.into_iter().find_map(|event| match event {
@@ -111,7 +112,7 @@ fn an_enrolment_from_before_a_finding_does_not_undo_it() {
 }
 
 #[test]
-fn only_a_wrong_password_takes_a_level_out_of_later_rounds() {
+fn only_a_wrong_password_takes_a_level_out_of_the_next_round() {
     for (refusal, second_round) in [(Refusal::Privilege, 0), (Refusal::Certificate, 0), (Refusal::Credentials, 1)] {
         let mut rig = rig(|_| {});
         let token = rig.decide(1);
@@ -205,4 +206,55 @@ fn outlets_that_were_off_while_the_host_ran_prove_nothing_later() {
     attempt(&mut rig, token, vec![Outcome::Refused(Refusal::StillRuns); 2]);
     assert_eq!(attempt(&mut rig, token, vec![FOUND_OFF; 2]), Some(Outcome::Refused(Refusal::Untrusted)));
     assert_eq!((bmc(&rig).trust(), wiring(&rig)), (Trust::Distrusted, vec![Wiring::Unconfirmed]));
+}
+
+#[test]
+fn a_refused_password_is_tried_again_ever_more_slowly() {
+    let mut rig = Rig::green().upgraded();
+    let token = rig.decide(1);
+    for minutes in [1, 2, 4, 8, 16, 16] {
+        attempt(&mut rig, token, vec![Outcome::Refused(Refusal::Credentials)]);
+        assert_eq!(rig.state.fence(&token).unwrap().not_before.0 - rig.clock, minutes * 60_000);
+        assert_eq!(next_level(&rig), Some(0));
+    }
+    assert_eq!(attempt(&mut rig, token, vec![OFF]), None);
+}
+
+fn fenced_by_the_second_level() -> Rig {
+    let mut rig = rig(outlet(1));
+    let token = rig.decide(1);
+    attempt(&mut rig, token, vec![Outcome::Unknown(Doubt::NoEffect)]);
+    assert_eq!(attempt(&mut rig, token, vec![OFF]), None);
+    rig
+}
+
+#[test]
+fn the_level_that_gave_a_wrong_proof_is_distrusted() {
+    let mut rig = fenced_by_the_second_level();
+    rig.clock += 10_000;
+    rig.vote_all(1, Verdict::Alive { boot: boot(1) });
+    let trust = Vec::from_iter(rig.state.host(&host(1)).unwrap().devices().map(Device::trust));
+    assert_eq!(trust, [Trust::Trusted, Trust::Distrusted]);
+    assert_eq!(wiring(&rig), [Wiring::Vouched, Wiring::Unconfirmed]);
+}
+
+#[test]
+fn after_its_outlets_a_host_is_powered_on_through_its_bmc_or_that_is_reported() {
+    for (silent_tries, end) in [(5, "is powered on"), (40, "could not be powered on")] {
+        let mut rig = fenced_by_the_second_level();
+        rig.ok(Change::Host { host: host(1), step: HostStep::PowerOn });
+        let mut asked = Vec::new();
+        while let Some(work) = rig.state.power_work(rig.state.host(&host(1)).unwrap()) {
+            let is_silent = (1..=silent_tries).contains(&asked.len());
+            asked.push(work.devices[0].name());
+            switch(
+                &mut rig,
+                Power::On,
+                if is_silent { Outcome::Unknown(Doubt::Timeout) } else { Outcome::Observed(()) },
+            );
+        }
+        asked.dedup();
+        assert_eq!(asked, ["pdu.example plug=1", "127.0.0.1:0"]);
+        assert!(rig.last_event().to_string().contains(end), "{}", rig.last_event());
+    }
 }

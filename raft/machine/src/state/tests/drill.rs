@@ -54,7 +54,7 @@ fn permit(work: &PowerWork) -> Change {
 }
 
 /// Carries out the drill's next order as soon as it is allowed.
-fn switch(rig: &mut Rig, power: Power, outcome: Outcome<()>) {
+pub(super) fn switch(rig: &mut Rig, power: Power, outcome: Outcome<()>) {
     let work = work(rig).unwrap();
     assert_eq!(work.power, power);
     rig.clock = rig.clock.max(work.not_before.0);
