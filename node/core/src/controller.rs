@@ -276,6 +276,11 @@ impl<E: Environment> Controller<E> {
         self.shared.local().host_health(host, self.shared.clock.now())
     }
 
+    /// Has a host's fencing devices checked at once, also those that refused their password.
+    pub fn recheck_devices(&self, host: &HostId) {
+        self.shared.local().rechecks.insert(host.clone());
+    }
+
     /// Returns the health of every host that this controller has observed.
     pub fn health_by_host(&self) -> BTreeMap<HostId, HostHealth> {
         let now = self.shared.clock.now();

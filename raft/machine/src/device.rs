@@ -198,6 +198,25 @@ impl Device {
         }
     }
 
+    /// Returns the timeouts for an attempt, counted from 1, at a device whose slowest answer took `measured`.
+    ///
+    /// Unless an operator has set it, the time for an answer doubles, for as long as an order can still follow it.
+    pub fn grown_timeouts(&self, settings: &Settings, version: Version, attempt: u32, measured: Millis) -> Timeouts {
+        let usual = self.timeouts(settings, version);
+        if self.details.budget.answer.is_some() || version < Version::GENERAL_DEVICES {
+            return usual;
+        }
+        let longest = Millis((settings.permit_life - settings.device_deadline).0 / 2);
+        let wanted = usual.answer.max(measured.times(2)).times(1 << attempt.saturating_sub(1).min(10));
+        let answer = wanted.min(longest).max(usual.answer);
+        Timeouts { answer, login: self.details.budget.login.unwrap_or(usual.login.max(answer)), ..usual }
+    }
+
+    /// Returns the timeouts that a fence reaches at last.
+    pub fn longest_timeouts(&self, settings: &Settings, version: Version) -> Timeouts {
+        self.grown_timeouts(settings, version, u32::MAX, Millis::ZERO)
+    }
+
     /// Checks that its own timeouts are in range, and leave time to send an order within a permit.
     pub fn check_budget(&self, settings: &Settings) -> Result<(), Rejected> {
         let Budget { login, answer, off } = self.details.budget;

@@ -74,7 +74,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
             () = stop.stopped() => return,
             () = E::Runtime::sleep(wait) => {}
             Some(cast) = detector.casts.next(), if !detector.casts.is_empty() => detector.cast(cast),
-            Some(result) = detector.bmc_probes.next(), if !detector.bmc_probes.is_empty() => detector.on_bmc_result(&result),
+            Some(result) = detector.bmc_probes.next(), if !detector.bmc_probes.is_empty() => detector.on_bmc_result(result),
             Some(result) = detector.network_probes.next(), if !detector.network_probes.is_empty() => detector.on_network_result(&result),
             Some(()) = detector.findings.next(), if !detector.findings.is_empty() => {}
             changed = events.changed() => match changed {
@@ -253,6 +253,7 @@ impl<E: Environment> FailureDetector<E> {
             if let Some(outage) = outage(state, &local.view, now) {
                 local.view.outage = Some(outage);
             }
+            std::mem::take(&mut local.rechecks).iter().for_each(|host| self.bmc.recheck(host));
             let view = &local.view;
             let may_vote = self.casts.len() < CASTS_MAX;
             let votes = if may_vote { self.pending_votes.changed(state, self.me, verdicts, now) } else { Vec::new() };
@@ -265,6 +266,7 @@ impl<E: Environment> FailureDetector<E> {
             bmc.extend(self.bmc.sweep(state, rank, now));
             for request in &mut bmc {
                 request.heard = view.hosts.get(&request.host).and_then(|seen| Some(seen.heartbeat?.boot));
+                request.paces = local.paces.get(&request.host).cloned().unwrap_or_default();
             }
             let (network, findings) = (self.network.due(state, view, now), self.trust.contradicted(state, view, now));
             Judgement { votes, bmc, network, suspects, findings, settings: state.settings() }
@@ -331,7 +333,9 @@ impl<E: Environment> FailureDetector<E> {
         }
     }
 
-    fn on_bmc_result(&mut self, result: &bmc::ProbeResult) {
+    fn on_bmc_result(&mut self, mut result: bmc::ProbeResult) {
+        result.keep_inspection(self.shared.local().readiness.get(&result.request.host));
+        let result = &result;
         let (now, wall) = (self.shared.clock.now(), self.shared.clock.wall());
         let host = &result.request.host;
         self.bmc.ended(result, now);
@@ -339,6 +343,7 @@ impl<E: Environment> FailureDetector<E> {
         self.propose_findings(findings);
         {
             let mut local = self.shared.local();
+            local.paces.insert(host.clone(), result.paces());
             if let Some(reading) = result.reading() {
                 local.view.read_power(host, reading);
             }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::probes::bmc::Pace;
 use super::segment_storage::SegmentStorageCache;
 use quorumfence_machine::{
     AgentReport, Answer, Event, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Millis, Order, Outcome, State,
@@ -41,6 +42,10 @@ pub struct LocalState {
     pub(crate) unlisted: BTreeMap<HostId, LogIndex>,
     /// Result of the periodic check of each host's fencing devices.
     pub readiness: BTreeMap<HostId, Readiness>,
+    /// How fast each host's fencing devices are, by name.
+    pub(crate) paces: BTreeMap<HostId, BTreeMap<String, Pace>>,
+    /// Hosts whose devices are to be checked at once.
+    pub(crate) rechecks: BTreeSet<HostId>,
     /// The last result of each probe, by address.
     pub(crate) probes: BTreeMap<HostId, Vec<(String, Outcome<bool>)>>,
     /// Since when each host's heartbeats say that its hypervisor does not answer.
@@ -267,6 +272,7 @@ impl LocalState {
             self.hypervisor_down_since.remove(host);
             self.crash_looping.remove(host);
             self.readiness.remove(host);
+            self.paces.remove(host);
             self.addresses.remove(host);
             self.probes.remove(host);
             self.sessions.remove(host);

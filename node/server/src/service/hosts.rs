@@ -102,7 +102,7 @@ impl FenceFacts {
 /// Each failed attempt has retried for the whole permit, and one at each level has also waited for Off in vain.
 fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     let (cluster, levels) = (state.cluster()?, host.enrolment.as_ref()?.levels.len() as u64);
-    let timeouts = || host.devices().map(|device| device.timeouts(&cluster.settings, cluster.version));
+    let timeouts = || host.devices().map(|device| device.longest_timeouts(&cluster.settings, cluster.version));
     let reading = timeouts().map(Timeouts::reading).max().unwrap_or_default();
     let settle = timeouts().map(|timeouts| timeouts.off + timeouts.reading()).max().unwrap_or_default();
     let settings = &cluster.settings;

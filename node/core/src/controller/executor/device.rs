@@ -4,40 +4,103 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use quorumfence_drivers::fencing::sequence::OffOrder;
+use quorumfence_drivers::fencing::sequence::{OffOrder, read_once};
+use quorumfence_drivers::order::FenceDevice;
 use quorumfence_machine::{
-    ANSWER_FRESH, Device, Doubt, HostId, HostObservation, IN_TRANSIT_MAX, Millis, Outcome, Refusal, Settings,
-    SystemUuid, late_after,
+    ANSWER_FRESH, Device, Doubt, Host, HostId, HostObservation, IN_TRANSIT_MAX, Level, Millis, Outcome, Power, Refusal,
+    Settings, SystemUuid, Trust, late_after,
 };
 use quorumfence_raft::{Clock, Runtime};
 
 use crate::controller::Shared;
-use crate::environment::{Environment, Probes};
+use crate::controller::probes::bmc::Pace;
+use crate::environment::{Devices, Environment, Probes};
 
 /// How often a host that reads Off is checked for signs of life.
 const LIFE_POLL: Millis = Millis(100);
 
+/// A BMC may read On for this long after the power was cut.
+const HOLD_UP: Duration = Duration::from_secs(3);
+
+/// The Off of a host's first BMC does not wait long for another one that is out of reach.
+const SECOND_BMC_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// Time for a probe after an operator's order. A host that is off uses all of it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) fn pace<E: Environment>(shared: &Shared<E>, host: &HostId, device: &Device) -> Pace {
+    shared.local().paces.get(host).and_then(|paces| paces.get(&device.name()).copied()).unwrap_or_default()
+}
 
 /// Returns a device's order, which may be sent until `until` on this controller's clock; `None` if that has passed.
 pub(super) fn order<E: Environment>(
     shared: &Shared<E>,
+    host: &HostId,
     device: &Device,
     machine: Option<SystemUuid>,
+    attempt: u32,
     until: Millis,
 ) -> Option<OffOrder> {
-    let timeouts = shared.replica.read(|state| device.timeouts(&state.settings(), state.version()));
+    let measured = pace(shared, host, device).latest;
+    let timeouts =
+        shared.replica.read(|state| device.grown_timeouts(&state.settings(), state.version(), attempt, measured));
     let left = until - shared.clock.now();
     (left > Millis::ZERO).then(|| OffOrder::of(device, machine, timeouts, left.into()))
+}
+
+/// Returns whether a device's Off would be in doubt: it can mean "unknown", and no earlier attempt saw it go off.
+pub(super) fn doubts_off<E: Environment>(
+    shared: &Shared<E>,
+    host: &HostId,
+    device: &Device,
+    driver: &impl FenceDevice,
+) -> bool {
+    let was_switched = shared.replica.read(|state| {
+        let host = state.host(host)?;
+        let fence = state.fence(&host.fence()?)?;
+        Some(fence.boot == Some(host.agent.as_ref()?.boot) && fence.devices.switched.contains(&device.name()))
+    });
+    driver.off_can_mean_unknown() && was_switched != Some(true)
 }
 
 /// Returns whether a host is still running although a level has just read Off (rule 12 in deploy/docs/safety.md).
 ///
 /// A host that was silent before costs no time. One that was not is watched until it falls silent. An operator's order
 /// needs no votes, so the host's probes may not have been tried for a while; they are sent then.
-pub(super) async fn still_runs<E: Environment>(shared: &Arc<Shared<E>>, host: &HostId) -> bool {
-    shows_life(shared, host).await || answers_after_an_order(shared, host).await
+pub(super) async fn still_runs<E: Environment>(shared: &Arc<Shared<E>>, host: &HostId, level: &Level) -> bool {
+    shows_life(shared, host).await
+        || answers_after_an_order(shared, host).await
+        || bmc_reads_on(shared, host, level).await
+}
+
+/// Returns whether a BMC that names the host's machine contradicts a level's Off (rule 51 in deploy/docs/safety.md).
+async fn bmc_reads_on<E: Environment>(shared: &Shared<E>, host: &HostId, level: &Level) -> bool {
+    let Some(host) = shared.replica.read(|state| state.host(host).cloned()) else { return false };
+    let names = level.names();
+    let is_first_bmc = level.names_its_machine() && host.levels().first().is_some_and(|first| first.names() == names);
+    let witnesses = host.devices().filter(|device| {
+        device.identity.is_some() && device.trust() != Trust::Distrusted && !names.contains(&device.name())
+    });
+    join_all(witnesses.map(|device| stays_on(shared, &host, device, is_first_bmc))).await.contains(&true)
+}
+
+async fn stays_on<E: Environment>(shared: &Shared<E>, host: &Host, device: &Device, is_urgent: bool) -> bool {
+    let Outcome::Observed(driver) = shared.devices.device(&host.id, device) else { return false };
+    let timeouts = shared.replica.read(|state| device.longest_timeouts(&state.settings(), state.version()));
+    let machine = host.agent.as_ref().and_then(|agent| agent.system_uuid);
+    let mut order = OffOrder::of(device, machine, timeouts, timeouts.answer.into());
+    if is_urgent {
+        order = OffOrder::within(order.expected, SECOND_BMC_TIMEOUT);
+    }
+    if read_once(&driver, order).await.power != Outcome::Observed(Power::On) {
+        return false;
+    }
+    E::Runtime::sleep(HOLD_UP).await;
+    // Any answer but Off now means that the BMC has outlived the cut.
+    !matches!(
+        read_once(&driver, order).await.power,
+        Outcome::Observed(Power::Off) | Outcome::Unknown(Doubt::Timeout | Doubt::Unreachable)
+    )
 }
 
 async fn answers_after_an_order<E: Environment>(shared: &Shared<E>, host: &HostId) -> bool {

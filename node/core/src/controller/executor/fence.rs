@@ -51,7 +51,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, role: ExecutorRo
         vec![Outcome::Refused(Refusal::Untrusted); work.devices.len()]
     };
     let is_off = outcomes.iter().all(|outcome| matches!(outcome, Outcome::Observed(seen) if seen.reads > 0));
-    if is_off && device::still_runs(&shared, &work.host).await {
+    if is_off && device::still_runs(&shared, &work.host, &level).await {
         outcomes.fill(Outcome::Refused(Refusal::StillRuns));
     }
     if !shared.replica.read(State::protects_hosts) {
@@ -98,9 +98,16 @@ async fn switch_off<E: Environment>(
         Outcome::Refused(refusal) => return Outcome::Refused(refusal),
         Outcome::Unknown(doubt) => return Outcome::Unknown(doubt),
     };
-    let Some(order) = device::order(shared, device, work.identity, permit.until) else {
+    let Some(mut order) = device::order(shared, &work.host, device, work.identity, work.attempt, permit.until) else {
         return Outcome::Refused(Refusal::PermitEnded);
     };
+    order.doubts_off = device::doubts_off(shared, &work.host, device, &driver);
+    let retry = shared.replica.read(|state| state.fence(&work.token)?.devices.retries.get(&work.level).copied());
+    if retry.is_some_and(|retry| retry.refusals % 2 == 1) {
+        driver.vary_login();
+    }
+    // A device that is always slow has been within reach for as long as its answer took.
+    let reconnect_time = RECONNECT_TIME - device::pace(shared, &work.host, device).usual;
     let begun = shared.clock.now();
     let is_automatic = shared
         .replica
@@ -111,7 +118,7 @@ async fn switch_off<E: Environment>(
         if !read_on.swap(true, Ordering::Relaxed) && is_automatic && is_late && !permit.read_only {
             // A device that answers only now may share a switch with its host, whose agent is then about to reconnect.
             let left = permit.until - shared.clock.now();
-            E::Runtime::sleep(RECONNECT_TIME.min(Millis(left.0 / 2)).into()).await;
+            E::Runtime::sleep(reconnect_time.min(Millis(left.0 / 2)).into()).await;
         }
         E::pass(Failpoint::FenceBeforePermitCheck).await;
         send_deadline(Arc::clone(shared), role, work.token, permit)

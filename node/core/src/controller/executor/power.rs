@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{ensure_off, ensure_on};
 use quorumfence_drivers::order::{FenceDevice, SendDeadline};
-use quorumfence_machine::{Actor, Change, Device, HostStep, Level, Millis, Outcome, Power, PowerWork, Refusal};
+use quorumfence_machine::{Actor, Change, Device, HostStep, Level, Millis, Outcome, Power, PowerWork, Refusal, Trust};
 use quorumfence_raft::Clock;
 
 use super::{device, log};
@@ -33,7 +33,11 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: PowerWork)
 
 async fn switch_level<E: Environment>(shared: &Arc<Shared<E>>, work: &PowerWork, until: Millis) -> Outcome<()> {
     let level = Level { devices: work.devices.clone() };
-    if !work.is_drill && !level.is_usable() {
+    // A BMC that gave a wrong proof is still this host's, and may be the only way to end the double run.
+    let is_last_resort = work.power == Power::Off
+        && level.names_its_machine()
+        && shared.replica.read(|state| state.fenced_but_alive(state.host(&work.host)?)).is_some();
+    if !work.is_drill && !level.is_usable() && !is_last_resort {
         return Outcome::Refused(Refusal::Untrusted);
     }
     let outcomes = join_all(work.devices.iter().map(|device| switch(shared, work, device, until))).await;
@@ -46,7 +50,7 @@ async fn switch_level<E: Environment>(shared: &Arc<Shared<E>>, work: &PowerWork,
     let outcome = worst.expect("a level has a device");
     // The state machine judges a drill by the votes, before the power returns.
     let is_proof = outcome == Outcome::Observed(()) && work.power == Power::Off && !work.is_drill;
-    if is_proof && device::still_runs(shared, &work.host).await {
+    if is_proof && device::still_runs(shared, &work.host, &level).await {
         Outcome::Refused(Refusal::StillRuns)
     } else {
         outcome
@@ -64,9 +68,12 @@ async fn switch<E: Environment>(
         Outcome::Refused(refusal) => return Outcome::Refused(refusal),
         Outcome::Unknown(doubt) => return Outcome::Unknown(doubt),
     };
-    let Some(order) = device::order(shared, device, work.identity, until) else {
+    // A drill has only one attempt, and nothing here is as urgent as a fence's first.
+    let attempt = u32::MAX;
+    let Some(mut order) = device::order(shared, &work.host, device, work.identity, attempt, until) else {
         return Outcome::Refused(Refusal::PermitEnded);
     };
+    order.doubts_off = work.power == Power::Off && device::doubts_off(shared, &work.host, device, &driver);
     let (shared, host, job) = (Arc::clone(shared), work.host.clone(), work.job);
     let permit = SendDeadline::new(move || {
         let wanted = shared.replica.read(|state| state.power_work(state.host(&host)?));
@@ -75,7 +82,7 @@ async fn switch<E: Environment>(
     let outcome = match work.power {
         Power::On => ensure_on(&driver, order, permit).await,
         Power::Off => match ensure_off(&driver, order, || ready(permit.clone()), |_, _| {}).await {
-            Outcome::Observed(proof) if !work.is_drill && !device.trust().proves_off(proof.ordered) => {
+            Outcome::Observed(proof) if !work.is_drill && !proof.ordered && device.trust() != Trust::Trusted => {
                 Outcome::Refused(Refusal::Untrusted)
             }
             outcome @ (Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_)) => outcome.map(drop),

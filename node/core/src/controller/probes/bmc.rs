@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use futures_util::future::join_all;
-use quorumfence_drivers::fencing::sequence::{OffOrder, read_off_twice};
+use quorumfence_drivers::fencing::sequence::{Latency, OffOrder, read_timed};
 use quorumfence_drivers::order::{DeviceNotes, FenceDevice};
 use quorumfence_machine::{
-    BootId, Device, Host, HostId, HostState, Level, LogIndex, Millis, Outcome, Power, PowerReading, Refusal, Settings,
-    State, SystemUuid, Verdict, Version, WallMillis,
+    BootId, Device, Doubt, Host, HostId, HostState, Level, LogIndex, Millis, Outcome, PasswordRetry, Power,
+    PowerReading, Refusal, Settings, State, SystemUuid, Verdict, Version, WallMillis, Wiring,
 };
 
 use super::round_robin;
@@ -49,6 +49,18 @@ const SWEEP_STAGGER: Millis = Millis(5000);
 /// A reading of Off is reused for this long.
 const OFF_MAX_AGE: Millis = Millis(10_000);
 
+/// How often a sweep also looks up the account and the power supplies, which takes a BMC several requests.
+const INSPECT_INTERVAL: Millis = Millis(600_000);
+
+/// How long a device takes for a request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Pace {
+    /// For a reading while its host was well, in whole seconds.
+    pub(crate) usual: Millis,
+    /// For the slowest step of the last probe.
+    pub(crate) latest: Millis,
+}
+
 /// Why a host is probed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trigger {
@@ -66,6 +78,10 @@ pub(crate) struct ProbeRequest {
     pub(crate) levels: Vec<Level>,
     /// The accounts that were refused, and are not tried.
     pub(crate) refused: BTreeSet<Account>,
+    /// The accounts that are tried again, with the other way to log in.
+    pub(crate) varied: BTreeSet<Account>,
+    pub(crate) inspects: bool,
+    pub(crate) paces: BTreeMap<String, Pace>,
     pub(crate) identity: Option<SystemUuid>,
     /// The boot of the host's last heartbeat before the probe.
     pub(crate) heard: Option<BootId>,
@@ -91,6 +107,25 @@ pub(crate) struct ProbeResult {
 pub(crate) struct DeviceReading {
     pub(crate) power: Outcome<Power>,
     pub(crate) notes: DeviceNotes,
+    latency: Latency,
+    off_can_mean_unknown: bool,
+}
+
+impl DeviceReading {
+    fn of(power: Outcome<Power>) -> Self {
+        Self { power, notes: DeviceNotes::default(), latency: Latency::default(), off_can_mean_unknown: false }
+    }
+
+    /// Returns the reading as far as the device's trust allows.
+    fn believed(&self, device: &Device) -> Outcome<Power> {
+        let is_untrusted = matches!(self.power, Outcome::Observed(power) if !device.trust().believes(power));
+        if is_untrusted { Outcome::Refused(Refusal::Untrusted) } else { self.power.clone() }
+    }
+
+    /// Returns what it says about the chances of a fence.
+    fn check(&self, device: &Device) -> Outcome<Power> {
+        if self.notes.may_switch == Some(false) { Outcome::Refused(Refusal::Privilege) } else { self.believed(device) }
+    }
 }
 
 /// Reads every device, level by level. For a suspect it stops at the first level that knows the power state.
@@ -103,15 +138,29 @@ pub(crate) async fn probe<D: Devices>(
     let mut levels = Vec::new();
     for level in &request.levels {
         let asked = level.devices.iter().map(|device| {
-            let timeouts = device.timeouts(&settings, version);
             // A suspect is probed again soon. The sweep is not, so a busy moment must not make a host unfenceable.
-            let retry_for = if request.trigger == Trigger::Sweep { timeouts.reading() } else { Millis::ZERO };
-            let order = OffOrder::of(device, request.identity, timeouts, retry_for.into());
+            let (timeouts, retry_for) = match request.trigger {
+                Trigger::Sweep => {
+                    (device.longest_timeouts(&settings, version), device.timeouts(&settings, version).reading())
+                }
+                Trigger::Suspect => {
+                    (device.grown_timeouts(&settings, version, 1, request.pace(device).latest), Millis::ZERO)
+                }
+            };
+            let order = OffOrder {
+                inspects: request.inspects,
+                ..OffOrder::of(device, request.identity, timeouts, retry_for.into())
+            };
             let driver = if request.refused.contains(&account(device)) {
                 Outcome::Refused(Refusal::Credentials)
             } else {
                 devices.device(&request.host, device)
             };
+            if let Outcome::Observed(driver) = &driver
+                && request.varied.contains(&account(device))
+            {
+                driver.vary_login();
+            }
             read(driver, order)
         });
         let readings = join_all(asked).await;
@@ -126,23 +175,30 @@ pub(crate) async fn probe<D: Devices>(
 }
 
 async fn read<D: FenceDevice>(driver: Outcome<D>, order: OffOrder) -> DeviceReading {
-    let power = match driver {
+    match driver {
         Outcome::Observed(driver) => {
-            return DeviceReading { power: read_off_twice(&driver, order).await, notes: driver.notes() };
+            let (power, latency) = read_timed(&driver, order).await;
+            DeviceReading { power, notes: driver.notes(), latency, off_can_mean_unknown: driver.off_can_mean_unknown() }
         }
-        Outcome::Refused(refusal) => Outcome::Refused(refusal),
-        Outcome::Unknown(doubt) => Outcome::Unknown(doubt),
-    };
-    DeviceReading { power, notes: DeviceNotes::default() }
+        Outcome::Refused(refusal) => DeviceReading::of(Outcome::Refused(refusal)),
+        Outcome::Unknown(doubt) => DeviceReading::of(Outcome::Unknown(doubt)),
+    }
 }
 
-/// Returns a level's readings without those that its devices' trust does not allow.
+/// Returns a level's readings without those that say nothing about the host (rules 12, 50 and 51 in deploy/docs/safety.md).
 fn evidence(level: &Level, readings: &[DeviceReading]) -> Vec<Outcome<Power>> {
     let counted = |(device, reading): (&Device, &DeviceReading)| match reading.power {
-        Outcome::Observed(power) if !device.trust().believes(power) => Outcome::Refused(Refusal::Untrusted),
-        Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => reading.power.clone(),
+        Outcome::Observed(_) if level.wiring() == Some(Wiring::Unconfirmed) => Outcome::Refused(Refusal::Untrusted),
+        Outcome::Observed(Power::Off) if reading.off_can_mean_unknown => Outcome::Unknown(Doubt::Ambiguous),
+        Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => reading.believed(device),
     };
     level.devices.iter().zip(readings).map(counted).collect()
+}
+
+impl ProbeRequest {
+    fn pace(&self, device: &Device) -> Pace {
+        self.paces.get(&device.name()).copied().unwrap_or_default()
+    }
 }
 
 impl ProbeResult {
@@ -170,11 +226,43 @@ impl ProbeResult {
         }
     }
 
-    /// Returns whether every device of some level answered, and is believed.
+    /// Returns whether every device of some usable level answered, is believed, and may switch.
     pub(crate) fn is_fenceable(&self) -> bool {
-        self.evidence().any(|outcomes| {
-            !outcomes.is_empty() && outcomes.iter().all(|outcome| matches!(outcome, Outcome::Observed(_)))
+        self.request.levels.iter().zip(&self.levels).any(|(level, readings)| {
+            let mut checks = level.devices.iter().zip(readings).map(|(device, reading)| reading.check(device));
+            level.is_usable() && checks.all(|check| matches!(check, Outcome::Observed(_)))
         })
+    }
+
+    /// Takes over what the last inspection found, unless this probe made one.
+    pub(crate) fn keep_inspection(&mut self, before: Option<&Readiness>) {
+        let Some(before) = before.filter(|_| !self.request.inspects) else { return };
+        let devices = self.request.levels.iter().flat_map(|level| &level.devices);
+        for (device, DeviceReading { notes, .. }) in devices.zip(self.levels.iter_mut().flatten()) {
+            let known = before
+                .devices
+                .iter()
+                .find(|known| known.address == device.address && known.target == device.details.target);
+            notes.may_switch = notes.may_switch.or_else(|| known?.notes.may_switch);
+            notes.power_supplies = known.and_then(|known| known.notes.power_supplies);
+        }
+    }
+
+    /// Returns the pace of each device after this probe.
+    pub(crate) fn paces(&self) -> BTreeMap<String, Pace> {
+        let devices = self.request.levels.iter().flat_map(|level| &level.devices);
+        let mut paces = BTreeMap::from_iter(devices.map(|device| (device.name(), self.request.pace(device))));
+        for (device, reading) in self.devices() {
+            let Latency { login, answer } = reading.latency;
+            let pace = paces.entry(device.name()).or_default();
+            let slowest = Millis(login.max(answer).as_millis().try_into().unwrap_or(u64::MAX));
+            let has_answered = matches!(reading.power, Outcome::Observed(_));
+            pace.latest = if has_answered { slowest } else { pace.latest.max(slowest) };
+            if has_answered && self.request.trigger == Trigger::Sweep {
+                pace.usual = Millis(1000).times(answer.as_secs());
+            }
+        }
+        paces
     }
 
     /// Returns whether every level was read, so that the result says whether the host can be fenced.
@@ -184,16 +272,16 @@ impl ProbeResult {
 
     /// Returns the host's fencing readiness after this probe.
     pub(crate) fn readiness(&self, at: WallMillis, before: Option<&Readiness>) -> Readiness {
-        let check = |((device, reading), power): ((&Device, &DeviceReading), _)| DeviceCheck {
+        let check = |(device, reading): (&Device, &DeviceReading)| DeviceCheck {
             address: device.address.clone(),
             target: device.details.target.clone(),
-            power,
+            power: reading.check(device),
             notes: reading.notes.clone(),
         };
         let earlier = before.and_then(|before| before.fenceable_at);
         Readiness {
             at,
-            devices: self.devices().zip(self.evidence().flatten()).map(check).collect(),
+            devices: self.devices().map(check).collect(),
             fenceable_at: if self.is_fenceable() { Some(at) } else { earlier },
             unfenceable_since: (!self.is_fenceable())
                 .then(|| before.and_then(|before| before.unfenceable_since).unwrap_or(at)),
@@ -227,8 +315,22 @@ struct HostSchedule {
     voted_off: Option<LogIndex>,
     /// The devices that were asked last, with their accounts.
     asked: Option<Vec<Level>>,
-    /// The accounts that were refused; they are not tried again (rule 11 in deploy/docs/safety.md).
-    refused: BTreeSet<Account>,
+    /// The accounts that were refused (rule 11 in deploy/docs/safety.md).
+    refused: BTreeMap<Account, Refusals>,
+    next_inspection: Millis,
+}
+
+#[derive(Debug, Default)]
+struct Refusals {
+    count: u32,
+    last: Millis,
+}
+
+impl Refusals {
+    /// Each voter waits longer than the one before it, so that their tries do not add up to a lock-out.
+    fn is_due(&self, rank: u64, now: Millis) -> bool {
+        now >= self.last + PasswordRetry::pause(self.count).times(1 + 2 * rank)
+    }
 }
 
 impl Scheduler {
@@ -266,7 +368,7 @@ impl Scheduler {
             let due = now >= since + STAGGER.times(rank) && now >= schedule.not_before;
             if due && !known_off && requests.len() < room {
                 let pause = (schedule.pause + schedule.pause).max(PAUSE_MIN).min(PAUSE_MAX);
-                requests.extend(self.request(host, Trigger::Suspect, pause, now));
+                requests.extend(self.request(host, Trigger::Suspect, pause, rank, now));
             }
         }
         requests
@@ -290,6 +392,7 @@ impl Scheduler {
             if schedule.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
                 // An operator changed the devices, and wants to see whether it helped.
                 (schedule.asked, schedule.next_sweep) = (None, schedule.next_sweep.min(soon));
+                schedule.next_inspection = Millis::ZERO;
             }
             let is_due = schedule.suspect_since.is_none() && now >= schedule.next_sweep && now >= schedule.not_before;
             if !is_due || self.in_flight.contains_key(&host.id) {
@@ -298,7 +401,7 @@ impl Scheduler {
             if requests.len() >= room {
                 return ControlFlow::Break(());
             }
-            requests.extend(self.request(host, Trigger::Sweep, Millis::ZERO, now));
+            requests.extend(self.request(host, Trigger::Sweep, Millis::ZERO, rank, now));
             ControlFlow::Continue(())
         });
         requests
@@ -314,19 +417,55 @@ impl Scheduler {
         };
         schedule.next_sweep = now + SWEEP_INTERVAL;
         schedule.asked = Some(result.request.levels.clone());
-        let refused = result.devices().filter(|(_, reading)| reading.power == Outcome::Refused(Refusal::Credentials));
-        schedule.refused.extend(refused.map(|(device, _)| account(device)));
+        let is_inspected = |(_, reading): (_, &DeviceReading)| {
+            reading.power == Outcome::Observed(Power::On) && reading.notes.may_switch != Some(false)
+        };
+        if result.request.inspects && result.devices().all(is_inspected) {
+            schedule.next_inspection = now + INSPECT_INTERVAL;
+        }
+        for (device, reading) in
+            result.devices().filter(|(device, _)| !result.request.refused.contains(&account(device)))
+        {
+            if reading.power == Outcome::Refused(Refusal::Credentials) {
+                let refusals = schedule.refused.entry(account(device)).or_default();
+                *refusals = Refusals { count: refusals.count.saturating_add(1), last: now };
+            } else if matches!(reading.power, Outcome::Observed(_)) {
+                schedule.refused.remove(&account(device));
+            }
+        }
+    }
+
+    /// Makes a host's sweep due, with all of its accounts.
+    pub(crate) fn recheck(&mut self, host: &HostId) {
+        let Some(schedule) = self.hosts.get_mut(host) else { return };
+        schedule.refused.clear();
+        schedule.next_sweep = Millis::ZERO;
+        schedule.next_inspection = Millis::ZERO;
     }
 
     fn in_flight(&self, trigger: Trigger) -> usize {
         self.in_flight.values().filter(|of| **of == trigger).count()
     }
 
-    fn request(&mut self, host: &Host, trigger: Trigger, pause: Millis, now: Millis) -> Option<ProbeRequest> {
+    fn request(
+        &mut self,
+        host: &Host,
+        trigger: Trigger,
+        pause: Millis,
+        rank: u64,
+        now: Millis,
+    ) -> Option<ProbeRequest> {
         let enrolment = host.enrolment.as_ref().filter(|enrolment| !enrolment.levels.is_empty())?;
         let schedule = self.hosts.get_mut(&host.id)?;
-        schedule.refused.retain(|refused| enrolment.devices().any(|device| account(device) == *refused));
-        let is_locked_out = enrolment.devices().all(|device| schedule.refused.contains(&account(device)));
+        schedule.refused.retain(|refused, _| enrolment.devices().any(|device| account(device) == *refused));
+        let accounts = |is_picked: &dyn Fn(&Refusals) -> bool| {
+            BTreeSet::from_iter(
+                schedule.refused.iter().filter(|(_, of)| is_picked(of)).map(|(account, _)| account.clone()),
+            )
+        };
+        let refused = accounts(&|refusals| !refusals.is_due(rank, now));
+        let varied = accounts(&|refusals| refusals.count % 2 == 1);
+        let is_locked_out = enrolment.devices().all(|device| refused.contains(&account(device)));
         if is_locked_out || self.in_flight.contains_key(&host.id) {
             return None;
         }
@@ -336,7 +475,10 @@ impl Scheduler {
             host: host.id.clone(),
             trigger,
             levels: enrolment.levels.clone(),
-            refused: schedule.refused.clone(),
+            refused,
+            varied,
+            inspects: trigger == Trigger::Sweep && now >= schedule.next_inspection,
+            paces: BTreeMap::new(),
             heard: None,
             identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
             asked: now,

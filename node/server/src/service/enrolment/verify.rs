@@ -188,7 +188,7 @@ impl Draft {
         let driver = (self.driver.build)(&self.config, &node.driver_settings).map_err(invalid)?;
         let mut device = self.sealed(node)?;
         device.check_budget(&settings)?;
-        let timeouts = device.timeouts(&settings, version);
+        let timeouts = device.longest_timeouts(&settings, version);
         let busy_until = Instant::now() + timeouts.login.into();
         let Discovery { target, mut options, identity, power } = loop {
             match driver.discover(timeouts.login.into(), timeouts.answer.into()).await {

@@ -258,3 +258,15 @@ fn after_its_outlets_a_host_is_powered_on_through_its_bmc_or_that_is_reported() 
         assert!(rig.last_event().to_string().contains(end), "{}", rig.last_event());
     }
 }
+
+#[test]
+fn the_time_for_an_answer_grows_from_the_measured_one_unless_it_is_set() {
+    let rig = Rig::green().upgraded();
+    let mut device = bmc(&rig);
+    let answer = |device: &Device, (attempt, measured)| {
+        device.grown_timeouts(&rig.state.settings(), rig.state.version(), attempt, Millis(measured)).answer.0
+    };
+    assert_eq!([(1, 10), (2, 10), (99, 10), (1, 4000)].map(|case| answer(&device, case)), [3000, 6000, 9000, 8000]);
+    device.details.budget.answer = Some(Millis(2000));
+    assert_eq!(answer(&device, (3, 4000)), 2000);
+}

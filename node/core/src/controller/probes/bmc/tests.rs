@@ -4,7 +4,7 @@ use super::*;
 use crate::sample::{Log, ME, enrolment, host};
 
 fn result(request: ProbeRequest, outcome: Outcome<Power>) -> ProbeResult {
-    ProbeResult { request, levels: vec![vec![DeviceReading { power: outcome, notes: DeviceNotes::default() }]] }
+    ProbeResult { request, levels: vec![vec![DeviceReading::of(outcome)]] }
 }
 
 /// Returns the probe times of a host that stays suspect, with a tick of 10 ms and `outcome` as the instant result.
@@ -58,9 +58,10 @@ fn fresh_reading_of_off_is_not_asked_for_again() {
 }
 
 #[test]
-fn refused_credentials_are_not_tried_again_until_the_enrolment_changes() {
+fn refused_credentials_are_tried_again_slowly_or_when_the_enrolment_changes() {
     let refused = Outcome::Refused(Refusal::Credentials);
-    assert_eq!(asked_at(0, 60_000, &refused), [0]);
+    assert_eq!(asked_at(0, 600_000, &refused), [0, 60_000, 180_000, 420_000]);
+    assert_eq!(asked_at(1, 600_000, &refused), [40, 180_040, 540_040]);
 
     let mut log = Log::of(&["a"]);
     let mut scheduler = Scheduler::default();
@@ -207,4 +208,17 @@ fn only_a_trusted_device_gives_evidence_of_off() {
     };
     let all = [Trust::Trusted, Trust::Unverified, Trust::Distrusted];
     assert_eq!(all.map(evidence), [[true, true], [true, false], [false, false]]);
+}
+
+#[test]
+fn an_off_in_doubt_is_no_evidence_and_an_account_that_may_not_switch_stays_known() {
+    let log = Log::of(&["a"]);
+    let request = Scheduler::default().suspects(&[(log.state.host(&host("a")).unwrap(), None)], 0, Millis(0)).remove(0);
+    let mut first = result(request.clone(), Outcome::Observed(Power::Off));
+    first.levels[0][0].off_can_mean_unknown = true;
+    assert_eq!(first.reading(), None);
+    first.levels[0][0].notes.may_switch = Some(false);
+    let mut second = result(request, Outcome::Observed(Power::Off));
+    second.keep_inspection(Some(&first.readiness(WallMillis(1), None)));
+    assert!(second.reading().is_some() && !second.is_fenceable());
 }
