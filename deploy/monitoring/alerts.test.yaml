@@ -259,6 +259,20 @@ tests:
           - labels: '{alertname="QuorumfenceDeviceDistrusted", host="host1"}'
             value: 1
 
+  - name: a level without a drill alerts once there was time for one
+    interval: 1m
+    input_series:
+      - series: quorumfence_host_problem{job="lab", instance="c1", host="host1", problem="level_unconfirmed"}
+        values: 1x70
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 50m
+      - expr: count by (alertname, host) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - labels: '{alertname="QuorumfenceLevelUnconfirmed", host="host1"}'
+            value: 1
+
   - name: each host problem has its alert, and a fenced host that runs has it at once
     interval: 1m
     input_series:

@@ -180,6 +180,16 @@ groups:
           summary: "A fencing device of host {{ $labels.host }} read off while the host was running, so its level is not used."
           action: "'quorumfence host device list {{ $labels.host }}' names it. Correct it, then run 'quorumfence host device set {{ $labels.host }} DEVICE --trust'."
 
+      - alert: QuorumfenceLevelUnconfirmed
+        expr: max by (job, host) (quorumfence_host_problem{problem="level_unconfirmed"})
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencelevelunconfirmed
+          summary: "A fencing level of host {{ $labels.host }} names no machine, and is neither drilled nor vouched for."
+          action: "Drain the host, then run 'quorumfence fence drill {{ $labels.host }}'."
+
       - alert: QuorumfenceProbesNotSent
         expr: count by (job, instance) (quorumfence_host_needs_person{problem="probes_not_sent"})
         for: 5m

@@ -17,6 +17,7 @@ mod probes;
 mod sample;
 mod storage;
 mod times;
+mod wiring;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -119,6 +120,7 @@ struct Readings {
     errors: BTreeMap<String, String>,
     /// What the host does when mains power returns.
     restore_policy: Option<String>,
+    power_supplies: Option<u32>,
 }
 
 /// What a finding means for arming.

@@ -150,6 +150,7 @@ impl Readings {
         self.errors.extend(reading.error.map(|error| (name.clone(), error)));
         self.devices.push((name, from_proto(required_field(reading.power)?)?));
         self.restore_policy = self.restore_policy.take().or(reading.restore_policy);
+        self.power_supplies = self.power_supplies.max(reading.power_supplies);
         Ok(())
     }
 }
@@ -179,14 +180,19 @@ async fn test(mut client: Client, host: HostId) -> Result<(HostId, Readings), Fa
     let mut readings = Readings::default();
     for level in reply.levels {
         let first = readings.devices.len();
-        for pb::DeviceTest { address, target, power, error, restore_policy, objection, .. } in level.devices {
-            let is_untrusted = objection == Some(pb::Refusal::Untrusted.into());
-            let power = if is_untrusted { Some(Outcome::<Power>::Refused(Refusal::Untrusted).into()) } else { power };
-            readings.add(pb::DeviceReading { address, target, power, error, restore_policy })?;
+        for pb::DeviceTest { address, target, power, error, restore_policy, objection, power_supplies, .. } in
+            level.devices
+        {
+            let refusal = [Refusal::Untrusted, Refusal::Privilege]
+                .into_iter()
+                .find(|refusal| objection == Some(pb::Refusal::from(*refusal).into()));
+            let power = refusal.map(|refusal| Outcome::<Power>::Refused(refusal).into()).or(power);
+            readings.add(pb::DeviceReading { address, target, power, error, restore_policy, power_supplies })?;
         }
+        let is_usable = !level.unconfirmed;
         let level = &readings.devices[first..];
         readings.fenceable |=
-            !level.is_empty() && level.iter().all(|(_, reading)| matches!(reading, Outcome::Observed(_)));
+            is_usable && !level.is_empty() && level.iter().all(|(_, reading)| matches!(reading, Outcome::Observed(_)));
     }
     Ok((host, readings))
 }

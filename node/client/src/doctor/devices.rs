@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorumfence_drivers::fencing::identity::is_placeholder;
 use quorumfence_machine::{Device, Driver, Host, SystemUuid, Trust, Version};
 
-use super::{Check, ClusterView, Finding, fencing};
+use super::{Check, ClusterView, Finding, fencing, wiring};
 
 pub(super) fn check(cluster: &ClusterView) -> Check {
     let mut hosts_of: BTreeMap<SystemUuid, usize> = BTreeMap::new();
@@ -16,6 +16,7 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
     for host in &cluster.hosts {
         findings.extend(distrusted(host));
         findings.extend(ambiguous(host, &hosts_of));
+        findings.extend(wiring::findings(cluster, host));
         findings.extend(undrilled(host).filter(|_| cluster.version >= Version::GENERAL_DEVICES));
     }
     let devices = || cluster.hosts.iter().flat_map(Host::devices);
@@ -39,8 +40,8 @@ fn names(host: &Host, is_picked: impl Fn(&Device) -> bool) -> Option<String> {
 fn distrusted(host: &Host) -> Option<Finding> {
     let (id, names) = (&host.id, names(host, |device| device.trust() == Trust::Distrusted)?);
     let finding = Finding::stop(
-        format!("device {names} of host {id} read off while the host was running"),
-        "It switches another machine, or it is wrong about the power. No fence uses its level.",
+        format!("device {names} of host {id} read off while the host was running, or a drill refuted it"),
+        "It switches another machine, misses a power feed, or is wrong about the power. No fence uses its level.",
         format!(
             "Correct or remove it. If it was right after all, run 'quorumfence host device set {id} DEVICE --trust'."
         ),
@@ -65,7 +66,11 @@ fn ambiguous(host: &Host, hosts_of: &BTreeMap<SystemUuid, usize>) -> Option<Find
 }
 
 fn undrilled(host: &Host) -> Option<Finding> {
-    let (id, names) = (&host.id, names(host, |device| device.details.status.drill.is_none())?);
+    let id = &host.id;
+    let has_own_finding = |device: &Device| {
+        host.levels().iter().any(|level| level.needs_confirmation() && level.devices.contains(device))
+    };
+    let names = names(host, |device| device.details.status.drill.is_none() && !has_own_finding(device))?;
     let finding = Finding::warning(
         format!("device {names} of host {id} was never drilled"),
         "Reading a device does not show that it can cut this host's power.",
@@ -116,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_distrusted_device_stops_arming() {
-        let what = "device bmc-a:623 of host a read off while the host was running";
+        let what = "device bmc-a:623 of host a read off while the host was running, or a drill refuted it";
         assert_eq!(found(|device| device.details.status.trust = Trust::Distrusted), [(Severity::Stop, what.into())]);
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{Driver, Host, HostState, Outcome, Power, Refusal};
+use quorumfence_machine::{Host, HostState, Outcome, Power, Refusal, Wiring};
 
 use super::{Check, ClusterView, Finding, Readings};
 
@@ -43,6 +43,10 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
             )
             .grouped_as("hosts have no fencing device", id),
         ];
+    }
+    if host.levels().iter().all(|level| level.wiring() == Some(Wiring::Unconfirmed) && !level.is_distrusted()) {
+        // The check of the devices says so, with the remedy.
+        return Vec::new();
     }
     let test = format!("'quorumfence fence test {id}' tests it now.");
     let Some(seen @ Readings { fenceable, devices: reading, .. }) = readings(cluster, host) else {
@@ -95,20 +99,7 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
             .grouped_as(format!("hosts cannot be fenced by {by}"), id),
         )
     }));
-    let is_anonymous = devices.iter().all(|device| {
-        device.identity.is_none() && device.details.status.drill.is_none() && device.driver != Driver::Laboratory
-    });
-    findings.extend(is_anonymous.then(|| anonymous(host)));
     findings
-}
-
-fn anonymous(host: &Host) -> Finding {
-    let finding = Finding::warning(
-        format!("the fencing device of host {} does not say which machine it belongs to", host.id),
-        "If its address was mistyped, a fence powers off the wrong machine.",
-        "Switch on the identify light through the BMC, and check which machine shows it.",
-    );
-    finding.grouped_as("hosts have a fencing device that does not identify its machine", &host.id)
 }
 
 /// Returns why devices failed, without their addresses.
@@ -194,14 +185,8 @@ mod tests {
     }
 
     #[test]
-    fn a_host_without_a_device_and_one_without_a_name_are_told() {
-        let warnings = found(|cluster| {
-            cluster.hosts[0].enrolment.as_mut().expect("it is enrolled").levels.clear();
-            let levels = &mut cluster.hosts[1].enrolment.as_mut().expect("it is enrolled").levels;
-            levels[0].devices[0].driver = Driver::Ipmi;
-        });
-        let descriptions =
-            ["host a has no fencing device", "the fencing device of host b does not say which machine it belongs to"];
-        assert_eq!(warnings, descriptions.map(|what| (Severity::Warning, what.into())));
+    fn a_host_without_a_device_is_told() {
+        let warnings = found(|cluster| cluster.hosts[0].enrolment.as_mut().expect("it is enrolled").levels.clear());
+        assert_eq!(warnings, [(Severity::Warning, "host a has no fencing device".into())]);
     }
 }

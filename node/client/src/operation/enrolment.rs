@@ -1,13 +1,14 @@
 //! Operations on a host's enrolment. A controller tries each new probe and device before anything is stored.
 
-use quorumfence_machine::{Device, Enrolment, HostId, Trust};
+use quorumfence_drivers::fencing::agent::is_outlet;
+use quorumfence_machine::{Enrolment, HostId, Trust};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 pub use quorumfence_proto::pb::host_device_request::Change as DeviceEdit;
 
 use super::{Context, Outcome, read};
 use crate::client::Client;
-use crate::view::device::{cautions, risk_of_leaving};
+use crate::view::device::{cautions, risk_of_leaving, unconfirmed_levels};
 use crate::view::enrolment::{devices_named, differences};
 use crate::{Exit, Failure, rpc};
 
@@ -51,7 +52,14 @@ fn describe(host: &HostId, request: &pb::HostEnrolRequest, before: Option<&Enrol
         count => format!("host {host} enrolled with {count} fencing level(s); its BMC answered"),
     };
     let distrusted = after.devices().filter(|device| device.trust() == Trust::Distrusted);
-    [vec![first], changed, distrusted.flat_map(|device| cautions(host, device)).collect()].concat().join("; ")
+    [
+        vec![first],
+        changed,
+        distrusted.flat_map(|device| cautions(host, device)).collect(),
+        unconfirmed_levels(host, after),
+    ]
+    .concat()
+    .join("; ")
 }
 
 /// Returns whether a controller of release 0.1.0, which replaces the whole enrolment, would come to the same result.
@@ -93,10 +101,17 @@ pub struct SetCredentials(pub pb::HostCredentialsRequest);
 impl SetCredentials {
     pub async fn run(self, context: &mut Context) -> Result<Outcome, Failure> {
         let mut request = self.0;
-        let message = format!("the BMC of host {} accepted the new account, which replaces the old one", request.host);
+        let host: Option<HostId> = request.host.parse().ok();
+        let mut message =
+            format!("the BMC of host {} accepted the new account, which replaces the old one", request.host);
         if !context.only_previews(Wish::HostCredentials(request.clone())).await? {
             request.mutation = Some(mutation_for(context, "credentials", true).await?);
             context.at = rpc!(context.client.change, host_credentials, request)?.at;
+            if let Some(host) = host
+                && let Ok(Some(after)) = current(&mut context.client, &host).await
+            {
+                message = [vec![message], unconfirmed_levels(&host, &after)].concat().join(". ");
+            }
         }
         context.done(message)
     }
@@ -153,9 +168,7 @@ async fn current(client: &mut Client, host: &HostId) -> Result<Option<Enrolment>
 
 /// Lists the levels as they are now, and what an operator should know about the device that was logged in to.
 fn summary(host: &HostId, before: &Enrolment, after: &Enrolment) -> String {
-    let levels = (1..).zip(&after.levels).map(|(number, level): (u32, _)| {
-        format!("level {number} is {}", Vec::from_iter(level.devices.iter().map(Device::name)).join(" and "))
-    });
+    let levels = (1..).zip(&after.levels).map(|(number, level): (u32, _)| format!("level {number} is {level}"));
     let levels = Vec::from_iter(levels).join("; ");
     let mut sentences =
         vec![format!("host {host}: {}", if levels.is_empty() { "no fencing device is left" } else { &levels })];
@@ -170,7 +183,7 @@ fn summary(host: &HostId, before: &Enrolment, after: &Enrolment) -> String {
             sentences.push(format!("{} is trusted again", device.name()));
         }
         let alone = after.levels.iter().position(|level| level.devices == std::slice::from_ref(device));
-        if let Some(index) = alone.filter(|_| device.details.options.contains_key("plug")) {
+        if let Some(index) = alone.filter(|_| is_outlet(&device.details.options)) {
             let level = index + 1;
             sentences.push(format!(
                 "Level {level} counts as off when this one outlet is; if {host} has another power feed, add it with --level {level}"
@@ -178,5 +191,6 @@ fn summary(host: &HostId, before: &Enrolment, after: &Enrolment) -> String {
         }
         sentences.extend(cautions(host, device));
     }
+    sentences.extend(unconfirmed_levels(host, after));
     sentences.join(". ")
 }

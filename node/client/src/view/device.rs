@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Cluster, Device, Enrolment, Host, HostId, Outcome, Power, SystemUuid, Trust, WallMillis};
+use quorumfence_machine::{
+    Cluster, Device, Enrolment, Host, HostId, Outcome, Power, SystemUuid, Trust, WallMillis, Wiring,
+};
 use quorumfence_proto::pb;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -37,6 +39,9 @@ pub struct DeviceView {
     #[schema(value_type = Option<String>)]
     pub bound_uuid: Option<SystemUuid>,
     pub trust: String,
+    /// What shows that its level stops this host: identified, drilled, vouched, or nothing. Then it is unconfirmed and
+    /// not used, or assumed if an earlier release stored it.
+    pub wiring: &'static str,
     pub login_timeout_ms: u64,
     pub answer_timeout_ms: u64,
     pub off_timeout_ms: u64,
@@ -66,6 +71,7 @@ impl Listed for DeviceView {
         Column::new("DRIVER", |device| device.options.get("agent").unwrap_or(&device.driver).clone()),
         Column::new("ADDRESS", |device| name(&device.address, &device.target)),
         Column::new("TRUST", |device| device.trust.clone()),
+        Column::new("WIRING", |device| device.wiring.into()),
         Column::new("DRILLED", |device| {
             device.drill.as_ref().map_or_else(|| "never".into(), |drill| instant(WallMillis(drill.at_ms)))
         }),
@@ -108,6 +114,13 @@ impl DeviceView {
                     identity: device.identity,
                     bound_uuid: details.bound,
                     trust: device.trust().to_string(),
+                    wiring: match row.wiring() {
+                        None => "identified",
+                        Some(Wiring::Assumed) => "assumed",
+                        Some(Wiring::Unconfirmed) => "unconfirmed",
+                        Some(Wiring::Vouched) => "vouched",
+                        Some(Wiring::Drilled) => "drilled",
+                    },
                     login_timeout_ms: timeouts.login.0,
                     answer_timeout_ms: timeouts.answer.0,
                     off_timeout_ms: timeouts.off.0,
@@ -162,11 +175,25 @@ pub fn cautions(host: &HostId, device: &Device) -> Vec<String> {
             Some(format!("{name} is still distrusted; 'quorumfence host device set {host} DEVICE --trust' ends that"))
         }
     };
-    let is_unchecked = device.identity.is_none() && device.details.status.drill.is_none();
-    let drill = is_unchecked.then(|| {
-        format!("{name} names no machine; only 'quorumfence fence drill {host}' shows that it is the right one")
+    trust.into_iter().collect()
+}
+
+/// Returns the two commands that make a level usable.
+pub fn how_to_confirm(host: &HostId, level: usize) -> String {
+    format!(
+        "'quorumfence fence drill {host} --level {level}', or check the cables and run 'quorumfence fence vouch {host} \
+         --level {level} --reason TEXT'"
+    )
+}
+
+/// Returns a sentence for each level that lacks a drill or an operator's word.
+pub fn unconfirmed_levels(host: &HostId, enrolment: &Enrolment) -> Vec<String> {
+    let levels = (1..).zip(&enrolment.levels).filter(|(_, level)| level.needs_confirmation());
+    let sentences = levels.map(|(number, level)| {
+        let effect = if level.is_usable() { "it may be the wrong one" } else { "no fence uses it yet" };
+        format!("Level {number} names no machine, so {effect}: run {}", how_to_confirm(host, number))
     });
-    trust.into_iter().chain(drill).collect()
+    sentences.collect()
 }
 
 /// Returns the risk, if any, of moving a device to level `to`, or of removing it.
@@ -176,7 +203,7 @@ pub fn risk_of_leaving(host: &HostId, enrolment: &Enrolment, device: &Device, to
     if let Some((number, _)) = left.find(|(_, level)| level.devices.len() > 1) {
         let name = device.name();
         return Some(format!(
-            "Level {number} will count as off without {name}. If that still feeds {host}, its guests can run twice."
+            "Level {number} will count as off without {name}, once it is drilled or vouched for again. If that still feeds {host}, its guests can run twice."
         ));
     }
     (to.is_none() && enrolment.devices().all(|other| other.is_same(device))).then(|| {

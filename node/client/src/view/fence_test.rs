@@ -21,6 +21,8 @@ pub struct Tested {
     pub target: String,
     /// Whether the device answered with a power state, and for the right machine.
     pub fenceable: bool,
+    /// Whether its level still needs a drill or an operator's word before a fence uses it.
+    pub unconfirmed: bool,
     pub answer: String,
     /// The driver's words about a failure.
     pub error: Option<String>,
@@ -59,14 +61,14 @@ impl Tested {
         let mut tests = Vec::new();
         for (level, devices) in reply.levels.into_iter().enumerate() {
             for device in devices.devices {
-                tests.push(tested(level + 1, device)?);
+                tests.push(tested(level + 1, devices.unconfirmed, device)?);
             }
         }
         Ok(tests)
     }
 }
 
-fn tested(level: usize, device: pb::DeviceTest) -> Result<Tested, Failure> {
+fn tested(level: usize, unconfirmed: bool, device: pb::DeviceTest) -> Result<Tested, Failure> {
     let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let power: Outcome<Power> = from_proto(required_field(device.power)?)?;
     let objection = device.objection.map(|why| convert::number::<pb::Refusal, Refusal>(why, "objection"));
@@ -77,6 +79,7 @@ fn tested(level: usize, device: pb::DeviceTest) -> Result<Tested, Failure> {
         device.identity.map(|identity| convert::uuid(identity, "identity")).transpose().map_err(malformed)?;
     Ok(Tested {
         level,
+        unconfirmed,
         driver: if device.driver_name.is_empty() { unnamed.into() } else { device.driver_name },
         address: device.address,
         target: device.target,

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{OffOrder, Reading, read_once};
 use quorumfence_drivers::order::{DeviceNotes, FenceDevice};
-use quorumfence_machine::{Device, Fence, Host, HostId, Millis, Outcome, Power};
+use quorumfence_machine::{Device, Fence, Host, HostId, Millis, Outcome, Power, Refusal, Wiring};
 use quorumfence_node_core::environment::{Devices, Environment};
 use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Clock;
@@ -12,6 +12,10 @@ use super::{Caller, Error, Node, hosts, status};
 
 /// Longest wait for a further heartbeat, within a call.
 const HEARTBEAT_WAIT_MAX: Millis = Millis(5000);
+
+/// The same for a repeated check of devices.
+const RECHECK_WAIT_MAX: Millis = Millis(3000);
+const RECHECK_POLL: Millis = Millis(50);
 
 /// Lists the retained fences of one host or of all hosts.
 pub async fn list<E: Environment>(
@@ -49,22 +53,46 @@ pub async fn test<E: Environment>(
     caller.authorize_change()?;
     let host: HostId = convert::name(request.host, "host")?;
     node.read_barrier(request.local).await?;
-    read_devices(node, &host).await
+    let reply = read_devices(node, &host).await?;
+    update_readiness(node, &host, &reply).await;
+    Ok(reply)
+}
+
+/// Has the periodic check repeated if the test found an account repaired or broken, and waits a while for that.
+async fn update_readiness<E: Environment>(node: &Node<E>, host: &HostId, tested: &pb::FenceTestReply) {
+    let readiness = || node.controller.host_health(host).readiness;
+    let Some(before) = readiness() else { return };
+    let tests = tested.levels.iter().flat_map(|level| &level.devices);
+    let differs = tests.zip(&before.devices).any(|(test, check)| {
+        let was_refused = matches!(check.power, Outcome::Refused(Refusal::Credentials | Refusal::Privilege));
+        test.power == Some(Outcome::Observed(Power::On).into())
+            && was_refused != (test.objection() == pb::Refusal::Privilege)
+    });
+    if differs {
+        node.controller.recheck_devices(host);
+        let until = node.clock.now() + RECHECK_WAIT_MAX;
+        while node.clock.now() < until && readiness().is_some_and(|now| now.at == before.at) {
+            tokio::time::sleep(RECHECK_POLL.into()).await;
+        }
+    }
 }
 
 /// Reads all devices at once, so that a dead one does not use up the caller's time.
 pub(super) async fn read_devices<E: Environment>(node: &Node<E>, host: &HostId) -> Result<pb::FenceTestReply, Error> {
     let row = node.controller.replica().read(|state| hosts::known(state, host).cloned())?;
     let levels = row.enrolment.iter().flat_map(|enrolment| &enrolment.levels).map(|level| async {
-        pb::LevelTest { devices: join_all(level.devices.iter().map(|device| read_device(node, &row, device))).await }
+        pb::LevelTest {
+            unconfirmed: level.wiring() == Some(Wiring::Unconfirmed),
+            devices: join_all(level.devices.iter().map(|device| read_device(node, &row, device))).await,
+        }
     });
     Ok(pb::FenceTestReply { levels: join_all(levels).await })
 }
 
 async fn read_device<E: Environment>(node: &Node<E>, host: &Host, device: &Device) -> pb::DeviceTest {
-    let timeouts = node.controller.replica().read(|state| device.timeouts(&state.settings(), state.version()));
+    let timeouts = node.controller.replica().read(|state| device.longest_timeouts(&state.settings(), state.version()));
     let machine = host.agent.as_ref().and_then(|agent| agent.system_uuid);
-    let order = OffOrder::of(device, machine, timeouts, timeouts.login.into());
+    let order = OffOrder { inspects: true, ..OffOrder::of(device, machine, timeouts, timeouts.login.into()) };
     let began = node.clock.now();
     let (Reading { named, power }, notes) = match node.devices.device(&host.id, device) {
         Outcome::Observed(driver) => (read_once(&driver, order).await, driver.notes()),
@@ -76,6 +104,7 @@ async fn read_device<E: Environment>(node: &Node<E>, host: &Host, device: &Devic
     let took_ms = (node.clock.now() - began).0;
     let objection = match power {
         Outcome::Observed(power) if !device.trust().believes(power) => Some(pb::Refusal::Untrusted),
+        Outcome::Observed(_) if notes.may_switch == Some(false) => Some(pb::Refusal::Privilege),
         Outcome::Observed(Power::Off) if keeps_running(node, &host.id).await => Some(pb::Refusal::StillRuns),
         Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => None,
     };
@@ -91,6 +120,7 @@ async fn read_device<E: Environment>(node: &Node<E>, host: &Host, device: &Devic
         error: notes.error,
         restore_policy: notes.restore_policy.map(Into::into),
         took_ms,
+        power_supplies: notes.power_supplies,
     }
 }
 

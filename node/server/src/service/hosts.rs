@@ -105,6 +105,8 @@ fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     let timeouts = || host.devices().map(|device| device.longest_timeouts(&cluster.settings, cluster.version));
     let reading = timeouts().map(Timeouts::reading).max().unwrap_or_default();
     let settle = timeouts().map(|timeouts| timeouts.off + timeouts.reading()).max().unwrap_or_default();
+    // After an Off, the BMCs of other levels are read, twice at most.
+    let settle = settle + reading.times(if levels > 1 { 2 } else { 0 });
     let settings = &cluster.settings;
     let attempts = u64::from(settings.attempts_per_level);
     let attempt = settings.permit_life + reading + ATTEMPT_OVERHEAD;
@@ -167,7 +169,14 @@ fn probe((address, outcome): &(String, Outcome<bool>)) -> pb::ProbeReading {
 fn reading(check: &DeviceCheck) -> pb::DeviceReading {
     let DeviceCheck { address, target, power, notes } = check.clone();
     let restore_policy = notes.restore_policy.map(Into::into);
-    pb::DeviceReading { address, target, power: Some(power.into()), error: notes.error, restore_policy }
+    pb::DeviceReading {
+        address,
+        target,
+        power: Some(power.into()),
+        error: notes.error,
+        restore_policy,
+        power_supplies: notes.power_supplies,
+    }
 }
 
 fn owned(instance: &Instance, presence: Presence) -> pb::OwnedInstance {

@@ -38,6 +38,7 @@ pub(crate) enum ProblemKind {
     HypervisorDown,
     Unfenceable,
     DeviceDistrusted,
+    LevelUnconfirmed,
     ProbesNotSent,
     NoFencingDevice,
     ServiceFailed,
@@ -55,6 +56,7 @@ impl ProblemKind {
             Self::HypervisorDown => "hypervisor_down",
             Self::Unfenceable => "unfenceable",
             Self::DeviceDistrusted => "device_distrusted",
+            Self::LevelUnconfirmed => "level_unconfirmed",
             Self::ProbesNotSent => "probes_not_sent",
             Self::NoFencingDevice => "no_fencing_device",
             Self::ServiceFailed => "service_failed",
@@ -78,6 +80,7 @@ impl ProblemKind {
             Self::HypervisorDown => "degraded (the hypervisor does not answer)",
             Self::Unfenceable => "unfenceable (no fencing level answers)",
             Self::DeviceDistrusted => "enrolled with a distrusted fencing device (it read off while the host ran)",
+            Self::LevelUnconfirmed => "enrolled with a fencing level that is neither drilled nor vouched for",
             Self::ProbesNotSent => "unfenceable when silent (a probe cannot be sent)",
             Self::NoFencingDevice => "unfenceable (no fencing device)",
             Self::ServiceFailed => "degraded (a service has failed)",
@@ -217,6 +220,12 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
         let advice = "No fence uses its level. Find it with 'quorumfence host device list {host}'; correct it, or if it was right \
                       after all, run 'quorumfence host device set {host} DEVICE --trust'.";
         add(ProblemKind::DeviceDistrusted, None, true, advice);
+    }
+    let unconfirmed = Vec::from_iter(host.levels().iter().filter(|level| level.needs_confirmation()));
+    if state.confirms_levels() && !unconfirmed.is_empty() {
+        let advice = "Run 'quorumfence fence drill {host}', or check the cables and run 'quorumfence fence vouch {host} --level LEVEL \
+                      --reason TEXT'.";
+        add(ProblemKind::LevelUnconfirmed, None, unconfirmed.iter().any(|level| host.relies_on(level)), advice);
     }
     if probes(host, health).any(|(_, outcome)| matches!(outcome, Outcome::Refused(_))) {
         add(ProblemKind::ProbesNotSent, None, true, "'quorumfence doctor' names the controllers and the cause.");

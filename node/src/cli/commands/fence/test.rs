@@ -1,7 +1,10 @@
 //! `quorumfence fence test`
 
+use std::collections::BTreeSet;
+
 use quorumfence_machine::HostId;
 use quorumfence_node_client::output::columns::listing;
+use quorumfence_node_client::view::device::how_to_confirm;
 use quorumfence_node_client::view::fence_test::Tested;
 use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_proto::pb;
@@ -23,6 +26,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     output::print(globals.output, &tests, |tests| listing(globals.output, tests))?;
     for cause in tests.iter().filter_map(Tested::cause) {
         output::remark(globals.output, &format!("{cause}\n"))?;
+    }
+    for level in BTreeSet::from_iter(tests.iter().filter(|test| test.unconfirmed).map(|test| test.level)) {
+        let remedy = how_to_confirm(&args.host, level);
+        output::remark(globals.output, &format!("No fence uses level {level} yet. Run {remedy}.\n"))?;
     }
     let is_whole = |level: usize| tests.iter().filter(|test| test.level == level).all(|test| test.fenceable);
     if tests.iter().any(|test| is_whole(test.level)) {

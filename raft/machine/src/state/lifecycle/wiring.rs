@@ -23,6 +23,11 @@ impl Host {
     pub(in crate::state) fn levels_mut(&mut self) -> &mut [Level] {
         self.enrolment.as_mut().map_or(&mut [], |enrolment| &mut enrolment.levels)
     }
+
+    /// Returns whether its fences use a level, or have no other.
+    pub fn relies_on(&self, level: &Level) -> bool {
+        level.is_usable() || !self.levels().iter().any(Level::is_usable)
+    }
 }
 
 impl Level {
