@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use quorumfence_drivers::fencing::Registration;
-use quorumfence_drivers::fencing::agent::AGENT_OPTION;
+use quorumfence_drivers::fencing::agent::{AGENT_OPTION, is_outlet};
 use quorumfence_machine::{self as machine, TargetKind};
+use quorumfence_node_client::view::enrolment::OUTLET_NEEDS_LEVEL;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::site_host::{Addresses, Levels};
 
@@ -57,14 +58,13 @@ fn levels(
 ) -> Result<Vec<pb::ClearLevel>, Obstacle> {
     let (mut levels, mut level) = (BTreeMap::<u32, pb::ClearLevel>::new(), 0_u32);
     for device in devices {
-        if device.level.is_none() && device.options.as_ref().is_some_and(|options| options.contains_key("plug")) {
-            return Err(Obstacle::Invalid(
-                "an outlet needs a level; give all power feeds of the host the same one".into(),
-            ));
-        }
         level = device.level.unwrap_or(level.saturating_add(1));
         let device = with_defaults(device, bmc);
         let mut clear = clear(&device, secrets)?;
+        let options = clear.options.iter().map(|option| (option.name.clone(), option.value.clone())).collect();
+        if device.level.is_none() && is_outlet(&options) {
+            return Err(Obstacle::Invalid(OUTLET_NEEDS_LEVEL.into()));
+        }
         let address = match (&device.address, device.driver()) {
             (Some(address), _) => address.trim().into(),
             (None, Driver::Agent) => String::new(),

@@ -6,6 +6,8 @@ use quorumfence_machine::{Device, Enrolment};
 pub const PING: &str = "ping address";
 pub const HEALTH: &str = "health endpoint";
 
+pub const OUTLET_NEEDS_LEVEL: &str = "an outlet needs a level; give all power feeds of the host the same one";
+
 /// Returns what messages call a device.
 pub fn noun(device: &Device) -> &'static str {
     if device.details.options.contains_key(agent::AGENT_OPTION) { "device" } else { "BMC" }

@@ -40,6 +40,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/hosts/{host}/test", post(submit::read_devices))
         .route("/hosts/{host}/{action}", form(forms::hosts::of as forms::Build))
         .route("/hosts/{host}/devices/{device}/{action}", form(forms::devices::of))
+        .route("/hosts/{host}/levels/{level}/vouch", form(forms::devices::vouch))
         .route("/segments", page(cluster::segments))
         .route("/segments/{segment}/{action}", form(forms::segments::of))
         .route("/instances", page(instances::list))

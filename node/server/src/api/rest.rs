@@ -69,6 +69,7 @@ fn of_hosts(api: &mut Api) {
     api.change(POST, "/hosts/{host}/power-status", "Read a host's power", reads::power);
     api.change(POST, "/hosts/{host}/fence-test", "Test a host's fencing devices", devices::test);
     api.change(POST, "/hosts/{host}/drill", "Start a fence drill", hosts::drill);
+    api.change(POST, "/hosts/{host}/levels/{level}/vouch", "Vouch for a fencing level", devices::vouch);
     api.read("/devices", "List fencing devices", reads::devices);
     api.change(POST, "/hosts/{host}/devices", "Add a fencing device", devices::add);
     api.change(PATCH, "/hosts/{host}/devices/{device}", "Change a fencing device", devices::set);

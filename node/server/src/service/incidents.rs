@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    Destination, Event, EventRecord, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Millis, State, Token, Verdict,
+    Destination, Event, EventRecord, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Millis, Power, State, Token,
+    Verdict,
 };
 use quorumfence_node_core::controller::{TimelineEvent, TimelineKind};
 
@@ -30,6 +31,9 @@ pub(crate) enum Outcome {
     Recovered,
     GuestsDown,
     CameBack,
+    /// The proof was wrong, and no guest was started meanwhile.
+    Survived,
+    RanTwice,
 }
 
 /// One bar of a timeline, in milliseconds since the incident's beginning.
@@ -146,6 +150,8 @@ impl Outcome {
             Self::Recovering => "fenced, recovering",
             Self::Recovered => "recovered",
             Self::GuestsDown => "fenced, guests are down",
+            Self::Survived => "survived its fence",
+            Self::RanTwice => "guests ran twice",
             Self::CameBack => "came back, nothing moved",
         }
     }
@@ -154,6 +160,9 @@ impl Outcome {
 impl Incident<'_> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "most events do not change the outcome")]
     pub(crate) fn outcome(&self) -> Outcome {
+        if let Some(guests) = self.double_runs() {
+            return if guests.is_empty() { Outcome::Survived } else { Outcome::RanTwice };
+        }
         let reached = self.events.iter().fold(Outcome::Lost, |before, record| match record.event {
             Event::FenceDecided { .. } => Outcome::Fencing,
             Event::FenceNeedsHuman { .. } => Outcome::NeedsPerson,
@@ -166,6 +175,26 @@ impl Incident<'_> {
         });
         let guests = self.guests(&vec![0; self.events.len()]);
         if guests.iter().any(|span| span.phase == Phase::Down) { Outcome::GuestsDown } else { reached }
+    }
+
+    /// Returns the guests that were started while the host still ran; `None` if its proof stands.
+    fn double_runs(&self) -> Option<BTreeSet<String>> {
+        let is =
+            |record: &EventRecord, wanted| matches!(&record.event, Event::HostChanged { what, .. } if *what == wanted);
+        let heard = self.events.iter().rposition(|record| is(record, HostEvent::FencedBootHeard))?;
+        let until_off =
+            self.events[heard..].iter().take_while(|record| !is(record, HostEvent::PowerChanged(Power::Off)));
+        let starts = self.events[..heard]
+            .iter()
+            .chain(until_off)
+            .filter(|record| matches!(record.event, Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. }));
+        Some(starts.filter_map(|record| Some(guest_name(record, instance_of(&record.event)?))).collect())
+    }
+
+    /// Names the guests that ran twice, if any did.
+    pub(crate) fn damage(&self) -> Option<String> {
+        let guests = Vec::from_iter(self.double_runs()?).join(", ");
+        (!guests.is_empty()).then(|| format!("These guests ran twice, so check their disks: {guests}"))
     }
 
     /// Lays the incident out. `silence` is the time from the last heartbeat to the opening event.
@@ -215,7 +244,7 @@ impl Incident<'_> {
                 _ => continue,
             };
             let Some(id) = instance_of(&record.event) else { continue };
-            let name = if record.instance_name.is_empty() { id.to_string() } else { record.instance_name.0.clone() };
+            let name = guest_name(record, id);
             let span = Span { phase, label: format!("{name} {what}"), from: time, to };
             match places.get(&id).and_then(|place| spans.get_mut::<usize>(*place)) {
                 Some(known) => *known = Span { from: known.from, ..span },
@@ -236,8 +265,9 @@ impl Incident<'_> {
             format!("# Incident {}: {}\n", self.first.sequence, plain(self.host.as_str())),
             format!("- Cluster: {}\n- Opened: {}", plain(cluster), instant(self.first.wall)),
             format!("- Outcome: {}\n- Times count from {origin}.\n", self.outcome().text()),
-            "## Phases\n\n| phase | from | took |\n| --- | ---: | ---: |".into(),
         ];
+        lines.extend(self.damage().map(|damage| plain(&damage) + "\n"));
+        lines.push("## Phases\n\n| phase | from | took |\n| --- | ---: | ---: |".into());
         lines.extend(
             spans.iter().map(|span| format!("| {} | {} | {} |", plain(&span.label), Millis(span.from), span.took())),
         );
@@ -259,6 +289,10 @@ impl Span {
             }
         }
     }
+}
+
+fn guest_name(record: &EventRecord, id: InstanceId) -> String {
+    if record.instance_name.is_empty() { id.to_string() } else { record.instance_name.0.clone() }
 }
 
 /// Escapes text so that Markdown shows it as it is, on one line.
@@ -323,5 +357,23 @@ mod tests {
             report.contains("| &lt;b&gt;\\|vm runs on host1 | 0.500 s | 0.400 s |") && !report.contains('<'),
             "{report}"
         );
+    }
+
+    #[test]
+    fn an_incident_with_a_wrong_proof_names_the_guests_that_ran_twice() {
+        let [host, other]: [HostId; 2] = ["host2", "host1"].map(|name| name.parse().unwrap());
+        let token = Token(LogIndex(5));
+        let instance = InstanceId([1; 16]);
+        let to = Destination::Host { host: other.clone(), boot: BootId([1; 16]) };
+        let proof = Proof::PowerOffVerified { level: 1, ordered: true };
+        let records = records(vec![
+            (1, Event::HostFenced { host: host.clone(), token, proof }),
+            (2, Event::RecoveryPlanned { instance, from: host.clone(), to, token }),
+            (3, Event::InstanceStarted { instance, host: other, token }),
+            (4, Event::HostChanged { host, what: HostEvent::FencedBootHeard }),
+        ]);
+        let report = collect(records.iter())[0].markdown("lab", None);
+        assert!(report.contains("Outcome: guests ran twice") && report.contains("disks: &lt;b&gt;\\|vm"), "{report}");
+        assert_eq!(collect([&records[0], &records[3]].into_iter())[0].outcome(), Outcome::Survived);
     }
 }

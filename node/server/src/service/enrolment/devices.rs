@@ -1,7 +1,8 @@
 //! Adding, changing and removing single fencing devices of an enrolled host.
 
+use quorumfence_drivers::fencing::agent::is_outlet;
 use quorumfence_machine::{Change, Device, Enrolment, HostId, Level};
-use quorumfence_node_client::view::enrolment::devices_named;
+use quorumfence_node_client::view::enrolment::{OUTLET_NEEDS_LEVEL, devices_named};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::host_device_request::{self as request, Add, Set};
 use quorumfence_proto::{convert, pb};
@@ -53,7 +54,12 @@ async fn checked<E: Environment>(node: &Node<E>, request: pb::HostDeviceRequest)
     let enrolment = enrolment(node, &host)?;
     let (old, draft, level) = match request.change.ok_or_else(|| Error::missing_field("change"))? {
         request::Change::Add(Add { device, level }) => {
-            (None, Some(Draft::new(&host, device.ok_or_else(|| Error::missing_field("add.device"))?)?), level)
+            let draft = Draft::new(&host, device.ok_or_else(|| Error::missing_field("add.device"))?)?;
+            draft.check(node)?;
+            if level.is_none() && is_outlet(&draft.config().options) {
+                return Err(Error::InvalidArgument(OUTLET_NEEDS_LEVEL.into()).at("level"));
+            }
+            (None, Some(draft), level)
         }
         request::Change::Set(Set { device, patch, unset, level, trust }) => {
             let old = select(&host, &enrolment, &device)?;

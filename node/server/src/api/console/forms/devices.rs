@@ -2,6 +2,7 @@
 
 use quorumfence_machine::Host;
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::fence::Vouch;
 use quorumfence_node_client::view::device::risk_of_leaving;
 
 use crate::api::console::form::{Field, Form, Kind};
@@ -25,7 +26,7 @@ pub(super) fn add(host: &Host, back: String) -> Form {
         Field::new("user", "User", Kind::Text),
         Field::new("password", "Password", Kind::Password),
         Field::new("level", "Level", Kind::Number(1, 255))
-            .help("Empty for a new last level. Put every power feed of a host into the same level."),
+            .help("Empty for a new last level. An outlet needs one: the same for every power feed of the host."),
         Field::new("options", "Options", Kind::Pairs).help(OPTIONS),
         secret(),
         Field::new("loginTimeoutMs", "Login timeout", Kind::Duration).help("Only for a slow device, such as 10s."),
@@ -42,6 +43,7 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             Field::new("address", "Address", Kind::Text).value(&device.address),
             Field::new("user", "User", Kind::Text).value(&device.user),
             Field::new("password", "Password", Kind::Password).help("Empty keeps it. A new address needs it again."),
+            Field::new("level", "Move to level", Kind::Number(1, 255)).help("Empty keeps it."),
             Field::new("options", "Options to set", Kind::Pairs).help(OPTIONS),
             secret(),
             Field::new("unset", "Options to remove", Kind::List),
@@ -55,4 +57,14 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
     };
     // A number names another device once one before it is removed.
     Ok(form.based_on(Vec::from_iter(host.devices().map(|device| (device.name(), &device.sealed_password)))))
+}
+
+pub(in crate::api::console) fn vouch(request: &PageRequest) -> Result<Form, Failure> {
+    let host = request.host()?;
+    let wanted = request.parameter("level").parse().ok();
+    let found = (1_u8..).zip(host.levels()).find(|(number, _)| Some(*number) == wanted);
+    let (number, level) = found.ok_or_else(|| not_found("level"))?;
+    let form =
+        Form::new(format!("Vouch for level {number} of {}", host.id), format!("/hosts/{}", host.id), devices::vouch);
+    Ok(form.says(Vouch::consequences(&host.id, level)).dangerous(&host.id).based_on(level.names()))
 }

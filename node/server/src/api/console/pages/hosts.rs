@@ -238,16 +238,21 @@ pub(super) fn device_table(snapshot: &Snapshot, devices: &[DeviceView], names_ho
             }
         };
         let path = format!("/hosts/{}/devices/{}", row.host, row.device);
-        let buttons = vec![
+        let mut buttons = vec![
             ActionKind::Form.to("Edit", format!("{path}/edit")),
             ActionKind::Danger.to("Remove", format!("{path}/remove")),
         ];
+        let needs_word = ["unconfirmed", "assumed"].contains(&row.wiring);
+        if needs_word {
+            buttons.push(ActionKind::Danger.to("Vouch", format!("/hosts/{}/levels/{}/vouch", row.host, row.level)));
+        }
         let mut cells = vec![
             text(&row.device),
             text(row.options.get("agent").unwrap_or(&row.driver)),
             text(device::name(&row.address, &row.target)),
             text(&row.user),
             if row.trust == "trusted" { Tone::Ok } else { Tone::Warn }.cell(&row.trust),
+            if needs_word { Tone::Warn } else { Tone::Ok }.cell(row.wiring),
             check,
             row.drill.as_ref().map_or_else(|| Tone::Idle.cell("never"), |drill| text(time(WallMillis(drill.at_ms)))),
         ];
@@ -258,8 +263,9 @@ pub(super) fn device_table(snapshot: &Snapshot, devices: &[DeviceView], names_ho
         }
         cells
     });
-    let columns = ["Host", "Device", "Driver", "Address", "User", "Trust", "Last check", "Last drill", "Actions"];
-    let columns = if names_hosts { &columns[..8] } else { &columns[1..] };
+    let columns =
+        ["Host", "Device", "Driver", "Address", "User", "Trust", "Wiring", "Last check", "Last drill", "Actions"];
+    let columns = if names_hosts { &columns[..9] } else { &columns[1..] };
     Block::table("Fencing devices", columns, rows, "There is no fencing device, so only a person can prove a host off.")
 }
 

@@ -24,7 +24,7 @@ const LABEL_CHARS_MAX: usize = 40;
 fn outcome(incident: &Incident<'_>) -> Cell {
     let outcome = incident.outcome();
     let tone = match outcome {
-        Outcome::NeedsPerson | Outcome::GuestsDown | Outcome::Lost => Tone::Bad,
+        Outcome::NeedsPerson | Outcome::GuestsDown | Outcome::Lost | Outcome::Survived | Outcome::RanTwice => Tone::Bad,
         Outcome::Fencing | Outcome::Recovering => Tone::Warn,
         Outcome::Recovered => Tone::Ok,
         Outcome::CameBack => Tone::Idle,
@@ -87,11 +87,14 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
             rows.iter().map(|(record, time)| vec![text(Millis(**time)), text(&record.by), events::message(record)]);
         Block::table("Events", &["Time", "By", "Event"], rows, "")
     });
-    let blocks = vec![
+    let mut blocks = vec![
         Block::new("", Body::Stats(stats)),
         Block::new("Timeline", Body::Chart(chart(&timeline.spans))).footer(footer),
         log,
     ];
+    if let Some(damage) = incident.damage() {
+        blocks.insert(0, Block::new("Double run", Body::Notes(vec![text(damage).advise("")])));
+    }
     let actions = vec![
         ActionKind::Look.to(format!("Host {}", incident.host), format!("/hosts/{}", incident.host)),
         ActionKind::Look.to("Export as Markdown", format!("/incidents/{number}/report.md")),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::enrolment::{DeviceEdit, EditDevice};
+use quorumfence_node_client::operation::fence::Vouch;
 use quorumfence_node_client::view::fence_test::Tested;
 use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
@@ -20,7 +21,7 @@ use crate::api::web::call::{Call, invalid};
 pub(crate) struct DeviceRequest {
     /// ipmi, redfish or agent; only for a new device.
     driver: Option<String>,
-    /// From 1; a new device without one gets a new last level.
+    /// From 1; a new device without one gets a new last level. An outlet needs one.
     level: Option<u32>,
     #[serde(default)]
     address: String,
@@ -110,4 +111,8 @@ pub(crate) async fn read_power(call: &mut Call) -> Result<pb::FenceTestReply, Fa
 
 pub(crate) async fn test(mut call: Call, _: OptionalReason) -> Result<Vec<Tested>, Failure> {
     Tested::list(read_power(&mut call).await?)
+}
+
+pub(crate) async fn vouch(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
+    Vouch::Level(call.path("level")?).run(&mut call.context(&reason.0), &call.path("host")?).await
 }
