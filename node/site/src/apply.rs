@@ -89,6 +89,10 @@ impl Item {
                     let request = pb::HostApplyRequest { mutation: None, host: Some(*host), prune, skip_probe_check };
                     Declare(request).run(context).await?
                 }
+                Call::Vouch(vouch, reason) => {
+                    let mut context = Context::new(context.client.clone(), &reason, RequestIds::Fresh);
+                    vouch.run(&mut context, &name.id()).await?
+                }
                 Call::SetTarget(request) => SetNotifyTarget(*request).run(context).await?,
                 Call::RemoveTarget => Revoke::NotifyTarget(name.id()).run(context).await?,
             };

@@ -47,6 +47,9 @@ pub(crate) fn host(
         health_checks: host.health.clone().map(|list| Addresses { addresses: list.0 }),
         fencing: levels.map(|levels| Levels { levels }),
         compute_name: host.compute_name.clone(),
+        whole_probes: true,
+        // The BMC that comes from the defaults is no list of all devices.
+        whole_fencing: host.fencing.is_some(),
     })
 }
 

@@ -111,6 +111,8 @@ fn host(host: &machine::Host) -> Option<Host> {
         ping: Some(List(enrolment.pings().cloned().collect())),
         health: Some(List(enrolment.health_checks().cloned().collect())).filter(|list| !list.0.is_empty()),
         reserved: (host.service.reserve != Reserve::No).then_some(true),
+        // A word is given by a person, and the cluster keeps those that it has.
+        vouch: None,
         compute_name: host.label.alias.name.clone(),
         fencing: Some(levels.flat_map(|(level, row)| row.devices.iter().map(move |one| device(level, one))).collect()),
     })

@@ -140,7 +140,19 @@ mapping! {
         /// The name of its compute service in Nova, if that is neither its own nor its own with a domain.
         compute_name: String,
         fencing: Vec<Device>,
+        /// Your word for levels that name no machine, in place of a drill.
+        vouch: Vec<Vouch>,
     }
+}
+
+/// Your word that a level cuts all of its host's power, and no other machine's.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Vouch {
+    /// All devices of the level, named as by 'host device list': pdu-a plug=3, for example.
+    pub devices: List,
+    /// How you know. It goes into the audit trail.
+    pub reason: String,
 }
 
 mapping! {

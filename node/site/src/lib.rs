@@ -23,7 +23,7 @@ use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::{Exit, Failure};
 
 pub use self::apply::Options;
-pub use self::plan::{Action, Item, Plan};
+pub use self::plan::{Action, Item, Plan, Removal};
 pub use self::secrets::Secrets;
 
 /// Size limit of a site file and of its secrets file. 10,000 hosts with three devices each take about half of it.

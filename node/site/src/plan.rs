@@ -7,6 +7,7 @@ use std::fmt;
 
 use quorumfence_machine::{Rejected, Version};
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::fence::Vouch;
 use quorumfence_node_client::operation::host::HostOperation;
 use quorumfence_node_client::operation::location::LocationOperation;
 use quorumfence_node_client::operation::segment::SegmentOperation;
@@ -65,6 +66,8 @@ pub(crate) enum Call {
     Segment(Box<SegmentOperation>),
     Declare(Box<pb::SiteHost>),
     Host(HostOperation),
+    /// With its own reason.
+    Vouch(Vouch, String),
     SetTarget(Box<pb::NotifySetRequest>),
     RemoveTarget,
 }
@@ -85,12 +88,22 @@ pub struct Plan {
     pub(crate) prune: bool,
 }
 
+/// Which of the things that a file's lists lack are removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    Nothing,
+    /// The probes and fencing devices of its hosts.
+    PartsOfHosts,
+    All,
+}
+
 /// Collects the items of a plan, and what is wrong in the file.
 struct Planner<'a> {
     site: &'a Site,
     secrets: &'a Secrets,
     current: &'a Current,
     prune: bool,
+    merges: bool,
     items: Vec<Item>,
     mistakes: Vec<String>,
 }
@@ -104,6 +117,19 @@ impl Plan {
         secrets: &Secrets,
         prune: bool,
     ) -> Result<Self, Failure> {
+        Self::removing(client, name, site, secrets, if prune { Removal::All } else { Removal::PartsOfHosts }).await
+    }
+
+    /// As [`Self::of`], with every choice of what is removed.
+    pub async fn removing(
+        client: &mut Client,
+        name: &str,
+        site: &Site,
+        secrets: &Secrets,
+        removal: Removal,
+    ) -> Result<Self, Failure> {
+        let prune = removal == Removal::All;
+        let merges = removal == Removal::Nothing;
         let current = Current::read(client).await?;
         if current.cluster.version < Version::GENERAL_DEVICES {
             return Err(Failure::of(Exit::Held, &Rejected::NeedsVersion(Version::GENERAL_DEVICES)));
@@ -114,7 +140,8 @@ impl Plan {
                 vec![format!("it is for cluster {other}, and this is {}", current.cluster.name)],
             ));
         }
-        let mut planner = Planner { site, secrets, current: &current, prune, items: Vec::new(), mistakes: Vec::new() };
+        let mut planner =
+            Planner { site, secrets, current: &current, prune, merges, items: Vec::new(), mistakes: Vec::new() };
         planner.check_names();
         if planner.mistakes.is_empty() {
             planner.policy();

@@ -112,7 +112,7 @@ fn a_file_is_applied_once_and_its_export_changes_nothing() {
 
 #[test]
 #[ignore = "needs ipmi_sim"]
-fn only_prune_removes_and_a_power_feed_never_ends_up_alone_without_it() {
+fn only_prune_removes_hosts_and_a_power_feed_never_ends_up_alone_by_merging() {
     let (lab, [first, second]) = lab();
     let (bmc, a, b) = (format!("{{address: '{}'}}", first.address), outlet(&lab, "a"), outlet(&lab, "b"));
     let whole = format!(
@@ -125,9 +125,12 @@ fn only_prune_removes_and_a_power_feed_never_ends_up_alone_without_it() {
     assert_eq!(must_apply(&lab, "hosts: [{name: host1}, {name: host2}]", &["--prune"]), [""; 0]);
 
     let less = format!("{DEFAULTS}segments: [{{name: default}}]\nhosts: [{{name: host1, fencing: [{bmc}, {a}]}}]\n");
-    assert_eq!(must_apply(&lab, &less, &[]), ["keep host host2", "keep host host1", "keep segment spare"]);
+    assert_eq!(must_apply(&lab, &less, &["--merge"]), ["keep host host2", "keep host host1", "keep segment spare"]);
     let other_account = less.replace("admin, password: {secret: bmc}", "spare, password: {secret: spare}");
-    assert_eq!(must_apply(&lab, &other_account, &[]), ["keep host host2", "change host host1", "keep segment spare"]);
+    assert_eq!(
+        must_apply(&lab, &other_account, &["--merge"]),
+        ["keep host host2", "change host host1", "keep segment spare"]
+    );
     assert_eq!(levels(&lab, "host1"), [1, 2]);
     assert_eq!(
         must_apply(&lab, &less, &["--prune"]),
@@ -287,4 +290,31 @@ fn a_bmc_that_another_host_has_is_refused_under_any_name() {
     assert!(lab.run(&["--yes", "site", "apply", "site.yaml"]).err.contains("reports the same UUID"));
     assert_eq!(lab.must(&["-o", "name", "host", "list"]), "host1\n");
     assert_eq!(must_apply(&lab, &alias, &["--prune"]), ["remove host host1", "add host twin"]);
+}
+
+#[test]
+#[ignore = "needs ipmi_sim"]
+fn a_host_that_moves_loses_its_old_outlet_its_old_address_and_the_word_for_them() {
+    let (lab, [bmc, _]) = lab();
+    let file = |ping: &str, feed: &str, vouched: &str| {
+        format!(
+            "{DEFAULTS}hosts:\n- name: host1\n  ping: {ping}\n  fencing: [{{address: '{}'}}, {}]\n  \
+             vouch: [{{devices: 'status_file={}', reason: traced}}]\n",
+            bmc.address,
+            outlet(&lab, feed),
+            lab.path(vouched).display()
+        )
+    };
+    let flags = ["--skip-probe-check"];
+    must_apply(&lab, &file("127.0.0.8", "old", "old"), &flags);
+    assert_eq!(must_apply(&lab, &file("127.0.0.8", "old", "old"), &flags), [""; 0]);
+    assert_eq!(apply(&lab, &file("127.0.0.9", "new", "old"), &flags).0, 2);
+
+    write(&lab.path("site.yaml"), &file("127.0.0.9", "new", "new"));
+    let plan = lab.must(&["site", "apply", "site.yaml", "--yes", flags[0]]);
+    assert!(plan.contains("127.0.0.8 is removed") && plan.contains("/old is removed"), "{plan}");
+    assert!(!lab.must(&["site", "export"]).contains("127.0.0.8"));
+    assert_eq!(lab.items(&["host", "device", "list"])[1]["wiring"], "vouched");
+    must_apply(&lab, &format!("{DEFAULTS}hosts: [{{name: host1}}]"), &[]);
+    assert_eq!(levels(&lab, "host1"), [1, 1], "the default BMC is no list");
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use quorumfence_machine::Reserve;
+use quorumfence_machine::{Level, Reserve};
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::fence::Vouch;
 use quorumfence_node_client::operation::host::HostOperation;
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb::site_plan_reply::Difference;
@@ -88,6 +89,9 @@ impl Planner<'_> {
         for host in hosts {
             let waits = |changes| Item::new("host", &host.name, Action::Wait, changes, Vec::new());
             match declaration::host(host, &defaults, self.current.hosts.get(host.name.as_str()), self.secrets) {
+                Ok(request) if self.merges => {
+                    requests.push((host, pb::SiteHost { whole_probes: false, whole_fencing: false, ..request }))
+                }
                 Ok(request) => requests.push((host, request)),
                 Err(Obstacle::Invalid(why)) => self.mistake("host", &host.name, &why),
                 Err(Obstacle::NoAgent) => {
@@ -108,6 +112,26 @@ impl Planner<'_> {
         }
         let known = self.current.hosts.get(host.name.as_str());
         let mut calls = Vec::from_iter((!changes.is_empty()).then(|| Call::Declare(Box::new(request.clone()))));
+        let levels = known.map(|known| known.levels()).unwrap_or_default();
+        let is_changed = !calls.is_empty();
+        for word in host.vouch.iter().flatten() {
+            let devices = BTreeSet::from_iter(word.devices.0.iter().cloned());
+            let names = word.devices.0.join(" and ");
+            let stored = levels.iter().find(|level| level.names() == devices);
+            let exists =
+                if is_changed && request.fencing.is_some() { declares(request, &devices) } else { stored.is_some() };
+            if !exists || word.reason.trim().is_empty() {
+                let why = format!(
+                    "vouch needs a reason and exactly the devices of one level, and has {names:?}; if the level has changed, \
+                     check the cables again"
+                );
+                return self.mistake("host", &host.name, &why);
+            }
+            if is_changed || stored.is_some_and(Level::needs_confirmation) {
+                calls.push(Call::Vouch(Vouch::Devices(devices), word.reason.clone()));
+                changes.push(format!("you vouch for {names}"));
+            }
+        }
         // One that stands in for a dead host returns to the reserve by itself.
         let is_reserved = known.is_some_and(|known| known.service.reserve != Reserve::No);
         if host.reserved.is_some_and(|wanted| wanted != is_reserved) {
@@ -123,4 +147,16 @@ impl Planner<'_> {
             self.items.push(Item { kept, ..Item::new("host", &host.name, action, changes, calls) });
         }
     }
+}
+
+/// Returns whether a declared level can have these names. A driver names a device by its address and some options.
+fn declares(request: &pb::SiteHost, names: &BTreeSet<String>) -> bool {
+    let is_named = |device: &pb::ClearDevice| {
+        let switch = declaration::switch(device);
+        names.iter().any(|name| {
+            name.split(' ').all(|word| word == device.address || switch.split(' ').any(|part| part == word))
+        })
+    };
+    let mut levels = request.fencing.iter().flat_map(|fencing| &fencing.levels);
+    levels.any(|level| level.devices.len() == names.len() && level.devices.iter().all(is_named))
 }

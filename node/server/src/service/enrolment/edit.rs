@@ -10,9 +10,9 @@ use crate::service::Error;
 /// How a request's list of probes is merged with the host's.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Merge {
-    /// REST, the console, `--no-ping`, and `site apply --prune`.
+    /// REST, the console, `--no-ping`, and `site apply`.
     Replace,
-    /// `host set` and `site apply`.
+    /// `host set` and `site apply --merge`.
     Add,
     /// `host enrol`, which adds a list that is shorter than the host's.
     ReplaceUnlessShorter,

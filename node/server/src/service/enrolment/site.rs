@@ -145,14 +145,16 @@ impl Wanted {
         let alias = known.as_ref().and_then(|known| known.label.alias.name.as_deref()).unwrap_or(host.as_str());
         let renamed = declared.compute_name.filter(|name| !name.eq_ignore_ascii_case(alias));
         difference.changes.extend(renamed.map(|name| format!("is compute service {name}")));
-        let mut probes = Probes { prune, difference: &mut difference, new: Vec::new() };
+        let mut probes = Probes { prune: prune || declared.whole_probes, difference: &mut difference, new: Vec::new() };
         let pings = probes.merge(PING, before.iter().flat_map(Enrolment::pings), declared.pings)?;
         let known_checks = before.iter().flat_map(Enrolment::health_checks);
         let health_checks = probes.merge(HEALTH, known_checks, declared.health_checks)?;
         let new_probes = probes.new;
         let stored = before.map(|before| before.levels).unwrap_or_default();
         let levels = match declared.fencing {
-            Some(fencing) => levels::merge(node, &host, &stored, fencing.levels, prune, &mut difference)?,
+            Some(fencing) => {
+                levels::merge(node, &host, &stored, fencing.levels, prune || declared.whole_fencing, &mut difference)?
+            }
             None => stored.into_iter().map(|level| level.devices.into_iter().map(Slot::same).collect()).collect(),
         };
         Ok(Self { host, known, segment, pings, health_checks, new_probes, levels, difference })

@@ -166,6 +166,12 @@ impl Draft {
         &self.config
     }
 
+    pub(super) fn has_other_user_or_options(&self) -> bool {
+        self.known
+            .as_ref()
+            .is_none_or(|known| known.user != self.config.user || known.details.options != self.config.options)
+    }
+
     /// Returns the timeouts that differ from the defaults.
     pub(super) fn budget(&self) -> Budget {
         self.budget

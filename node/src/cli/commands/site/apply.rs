@@ -8,7 +8,7 @@ use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::output::{self, Format};
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_site::file::Site;
-use quorumfence_node_site::{Action, Item, Options, Plan, Secrets};
+use quorumfence_node_site::{Action, Item, Options, Plan, Removal, Secrets};
 
 use crate::cli::{Globals, ReasonArgs, confirm_by_name};
 
@@ -25,9 +25,12 @@ pub struct Args {
     /// The file of secrets, instead of the one that the site file names; - is standard input.
     #[arg(long, value_name = "FILE")]
     secrets: Option<PathBuf>,
-    /// Remove what the file's lists lack. A list that the file leaves out is not touched.
+    /// Also remove the hosts, segments, locations and targets that the file's lists lack. A list that the file leaves out is not touched.
     #[arg(long)]
     prune: bool,
+    /// Keep the probes and fencing devices that a host's lists lack. A kept outlet is still switched by fences.
+    #[arg(long, conflicts_with = "prune")]
+    merge: bool,
     /// Accept new probes without trying them from the controller.
     #[arg(long)]
     skip_probe_check: bool,
@@ -45,7 +48,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let site = Site::read(&args.file)?;
     let secrets = Secrets::read(&site, &args.file, args.secrets.as_deref())?;
     let (mut client, name) = (globals.client()?.patient(), args.file.display().to_string());
-    let mut plan = Plan::of(&mut client, &name, &site, &secrets, args.prune).await?;
+    let removal = match (args.prune, args.merge) {
+        (true, _) => Removal::All,
+        (_, true) => Removal::Nothing,
+        _ => Removal::PartsOfHosts,
+    };
+    let mut plan = Plan::removing(&mut client, &name, &site, &secrets, removal).await?;
     let pending = plan.pending();
     output::remark(globals.output, &text(&plan))?;
     if !args.dry_run && pending > 0 {

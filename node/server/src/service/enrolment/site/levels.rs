@@ -1,8 +1,11 @@
 //! Merges declared fencing levels with a host's stored ones.
 
+use std::collections::BTreeSet;
+
 use quorumfence_drivers::fencing::DeviceConfig;
+use quorumfence_drivers::fencing::agent::AGENT_OPTION;
 use quorumfence_drivers::fencing::ipmi::SUITE_OPTION;
-use quorumfence_machine::{Device, HostId, LEVELS_MAX, Level};
+use quorumfence_machine::{Device, HostId, LEVELS_MAX, Level, State};
 use quorumfence_node_client::view::enrolment::noun;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
@@ -22,6 +25,17 @@ pub(super) enum Slot {
 impl Slot {
     pub(super) fn same(device: Device) -> Self {
         Self::Same(Box::new(device))
+    }
+
+    fn names_no_machine(&self) -> bool {
+        match self {
+            Self::Same(device) => device.identity.is_none(),
+            Self::Draft(draft) => draft.config().options.contains_key(AGENT_OPTION),
+        }
+    }
+
+    fn is_rewired(&self) -> bool {
+        matches!(self, Self::Draft(draft) if draft.has_other_user_or_options())
     }
 
     pub(super) async fn verify<E: Environment>(self, node: &Node<E>) -> Result<Device, Error> {
@@ -72,6 +86,14 @@ pub(super) fn merge<E: Environment>(
     check_size(levels.iter().map(Vec::len).collect())?;
     if !before.is_empty() && text(&before) != text(&names) {
         difference.changes.push(format!("fencing becomes: {}", text(&names)));
+    }
+    let confirms_levels = node.controller.replica().read(State::confirms_levels);
+    for (number, (slots, names)) in (1_usize..).zip(levels.iter().zip(names)) {
+        let names = BTreeSet::from_iter(names);
+        let is_changed = stored.iter().all(|old| old.names() != names) || slots.iter().any(Slot::is_rewired);
+        if confirms_levels && is_changed && slots.iter().any(Slot::names_no_machine) {
+            difference.changes.push(format!("level {number} is not used until it is drilled or vouched for"));
+        }
     }
     Ok(levels)
 }
