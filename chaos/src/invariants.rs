@@ -22,6 +22,7 @@ mod acknowledged_stays;
 pub(crate) mod ballot;
 mod brakes_hold;
 pub(crate) mod committed;
+mod drills;
 mod fence_first;
 pub(crate) mod fleet;
 mod fresh_reads;

@@ -447,7 +447,15 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 
 /// Levels that a person enrols for a while.
-const LEVELS: [&[&str]; 5] = [&["bmc", "pdu"], &["pdu"], &["bmc+pdu"], &["bmc", "feed-a+feed-b"], &["feed-a+feed-b"]];
+const LEVELS: [&[&str]; 7] = [
+    &["bmc", "pdu"],
+    &["pdu"],
+    &["bmc+pdu"],
+    &["bmc", "feed-a+feed-b"],
+    &["feed-a+feed-b"],
+    &["feed-a", "bmc"],
+    &["pdu-of-host1", "bmc"],
+];
 
 /// A fault, and what ends it how much later.
 type Blowing = (Fault, Option<(Millis, Fault)>);

@@ -112,6 +112,8 @@ pub enum HostFact {
     StopAnnounced { kind: StopKind, acknowledged: usize },
     /// A controller sent a power-on order for it.
     OnSent { controller: ControllerId },
+    /// Its outlet was sent an off order that was meant for another host.
+    WrongOutlet { meant: HostId },
     /// The name of the condition that the leader shows to operators at the end of a run.
     Shown { condition: Option<String> },
 }
@@ -130,6 +132,7 @@ impl HostFact {
                 };
                 write!(f, "the agent of {host} has announced {what} to {acknowledged} controller(s), and ends")
             }
+            Self::WrongOutlet { meant } => write!(f, "the order for {meant} goes to the outlet of {host}"),
             Self::OnSent { controller } => write!(f, "{controller} sends a power-on order for {host}"),
             Self::Shown { condition } => {
                 write!(f, "status shows {host}: {}", condition.as_deref().unwrap_or("no condition"))

@@ -23,6 +23,10 @@ pub enum Gear {
     StrangeBmc,
     /// The host's own BMC by its address, and another host's by its cable. It named no machine at enrolment.
     CabledTo(HostId),
+    /// Enrolled as its only outlet, but it feeds another host.
+    PduOf(HostId),
+    /// Its BMC, through a fence agent whose Off can mean "unknown".
+    Agent,
 }
 
 /// Fencing levels in the order in which they are tried; all devices of one level must be off.
@@ -55,13 +59,15 @@ impl FromStr for Gear {
             "pdu" => Ok(Self::Pdu),
             "feed-a" => Ok(Self::Feed(Feed::A)),
             "feed-b" => Ok(Self::Feed(Feed::B)),
+            "agent" => Ok(Self::Agent),
+            other if other.starts_with("pdu-of-") => host(other.trim_start_matches("pdu-of-")).map(Self::PduOf),
             "ipmi" => Ok(Self::Ipmi),
             "strange-bmc" => Ok(Self::StrangeBmc),
             other => match (other.strip_prefix("bmc-of-"), other.strip_prefix("cabled-to-")) {
                 (Some(name), _) => host(name).map(Self::BmcOf),
                 (None, Some(name)) => host(name).map(Self::CabledTo),
                 (None, None) => {
-                    let known = "bmc, pdu, feed-a, feed-b, ipmi, strange-bmc, bmc-of-HOST or cabled-to-HOST";
+                    let known = "bmc, pdu, feed-a, feed-b, agent, ipmi, strange-bmc, pdu-of-HOST, bmc-of-HOST or cabled-to-HOST";
                     Err(format!("'{other}' is not a fencing device: {known}"))
                 }
             },
@@ -76,6 +82,8 @@ impl fmt::Display for Gear {
             Self::Pdu => f.write_str("pdu"),
             Self::Feed(Feed::A) => f.write_str("feed-a"),
             Self::Feed(Feed::B) => f.write_str("feed-b"),
+            Self::Agent => f.write_str("agent"),
+            Self::PduOf(host) => write!(f, "pdu-of-{host}"),
             Self::Ipmi => f.write_str("ipmi"),
             Self::StrangeBmc => f.write_str("strange-bmc"),
             Self::BmcOf(host) => write!(f, "bmc-of-{host}"),

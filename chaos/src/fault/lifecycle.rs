@@ -105,6 +105,10 @@ pub enum HostDeed {
     EndQuarantine,
     /// `host remove`. If that is accepted, the machine is taken away.
     Remove,
+    /// `fence drill`.
+    Drill,
+    /// `fence vouch` for its last level, right or wrong.
+    Vouch,
 }
 
 impl HostDeed {
@@ -115,6 +119,8 @@ impl HostDeed {
             "cancel-fence" => Some(Self::Cancel),
             "power-on" => Some(Self::PowerOn),
             "end-quarantine" => Some(Self::EndQuarantine),
+            "drill" => Some(Self::Drill),
+            "vouch" => Some(Self::Vouch),
             "remove" => Some(Self::Remove),
             _ => None,
         }
@@ -129,6 +135,8 @@ impl fmt::Display for HostDeed {
             Self::Cancel => f.write_str("cancel-fence"),
             Self::PowerOn => f.write_str("power-on"),
             Self::EndQuarantine => f.write_str("end-quarantine"),
+            Self::Drill => f.write_str("drill"),
+            Self::Vouch => f.write_str("vouch"),
             Self::Remove => f.write_str("remove"),
         }
     }

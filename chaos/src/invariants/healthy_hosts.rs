@@ -16,6 +16,7 @@ use quorumfence_machine::{ControllerId, Event, HostId, Millis, PolicyEvent, Proo
 
 use super::ballot::Ballot;
 use super::committed::{Committed, Entry};
+use super::drills::Drills;
 use super::fleet::{Fleet, Standing};
 use super::hearing::{Hearing, STORAGE_THRESHOLD};
 use crate::fault::{Deed, Fault, HostAction, HostBlow, Place};
@@ -33,6 +34,7 @@ pub(super) struct HealthyHosts {
     committed: Committed,
     fleet: Fleet,
     ballot: Ballot,
+    drills: Drills,
     hearing: Hearing,
     threshold: Millis,
     /// The shortest of the run.
@@ -93,6 +95,10 @@ impl HealthyHosts {
             && let Ok(fault) = what.parse()
         {
             self.fault(&fault, at);
+        } else if let Seen::Host { host, fact: HostFact::WrongOutlet { meant } } = seen
+            && !self.drills.has(meant)
+        {
+            return Err(format!("the fence of {meant} cuts the power of {host}"));
         } else if let Seen::Host { host, fact } = seen {
             self.fact(host, fact, at);
         } else if let Seen::PowerOff { host, .. } = seen {
@@ -103,6 +109,7 @@ impl HealthyHosts {
             self.change(host, at, |host| host.grace = Some((at, "it was read off, and was powered on")));
         } else if let Seen::OffSent { controller, host } = seen
             && self.fleet.protects_hosts()
+            && !self.drills.has(host)
         {
             self.judged += 1;
             let forbidden = self.hosts.get(host).and_then(|row| *row.forbidden.get(controller)?);
@@ -117,6 +124,7 @@ impl HealthyHosts {
         // What these two find wrong is S4's to report.
         drop((self.ballot.take(event), self.hearing.take(event, entry.at)));
         self.fleet.take(entry, event);
+        self.drills.take(event);
         if let Event::PermitGranted { host, executor, .. } = event
             && self.fleet.protects_hosts()
         {
@@ -182,7 +190,7 @@ impl HealthyHosts {
                 host.agent_runs = false;
                 host.grace = (is_up && *acknowledged >= voters).then_some((at, "it announced a stop"));
             }
-            HostFact::Booting | HostFact::OnSent { .. } | HostFact::Shown { .. } => {}
+            HostFact::Booting | HostFact::WrongOutlet { .. } | HostFact::OnSent { .. } | HostFact::Shown { .. } => {}
         });
     }
 

@@ -7,6 +7,7 @@ use quorumfence_machine::{ControllerId, Event, HostEvent, HostId, Millis, Settin
 use super::Promise;
 use super::ballot::Ballot;
 use super::committed::{Committed, Entry};
+use super::drills::Drills;
 use super::hearing::Hearing;
 use crate::observation::{Cause, Observation, Seen};
 
@@ -23,6 +24,7 @@ use crate::observation::{Cause, Observation, Seen};
 pub struct QuorumOnly {
     committed: Committed,
     ballot: Ballot,
+    drills: Drills,
     hearing: Hearing,
     permit_life: Millis,
     hosts: BTreeMap<HostId, Leave>,
@@ -47,6 +49,12 @@ impl Promise for QuorumOnly {
 
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
         self.hearing.see(observation);
+        if let Seen::OffSent { host, .. } | Seen::OffTaken { host } | Seen::PowerOff { host, .. } = &observation.seen
+            && self.drills.has(host)
+        {
+            // The drill is the committed decision. Its permits leave no event.
+            return Ok(());
+        }
         if let Some(entry) = self.committed.entry(observation) {
             self.take(&entry)?;
         } else if let Seen::Opened { settings: Settings { permit_life, .. }, .. } = &observation.seen {
@@ -83,6 +91,7 @@ impl QuorumOnly {
 
     fn take(&mut self, entry: &Entry<'_>) -> Result<(), String> {
         for event in entry.events {
+            self.drills.take(event);
             self.judged += u64::from(matches!(
                 event,
                 Event::HostLost { .. } | Event::HostRegained { .. } | Event::HostAdmitted { .. }

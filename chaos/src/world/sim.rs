@@ -147,6 +147,9 @@ impl Sim {
         let clerk = record.clone();
         network.set_witness(Arc::new(move |event| match event {
             NetworkEvent::OffSent { controller, host } => clerk.see(Seen::OffSent { controller, host }),
+            NetworkEvent::WrongOutlet { host, meant } => {
+                clerk.see(Seen::Host { host, fact: HostFact::WrongOutlet { meant } })
+            }
             NetworkEvent::OnSent { controller, host } => {
                 clerk.see(Seen::Host { host, fact: HostFact::OnSent { controller } })
             }

@@ -84,7 +84,9 @@ pub(super) fn drives(levels: &Levels) -> Result<(), &'static str> {
     for level in &levels.0 {
         match level.as_slice() {
             [Gear::Bmc | Gear::BmcOf(_)] => {}
-            [Gear::Pdu | Gear::Feed(_)] => return Err("this world has no power outlets"),
+            [Gear::Pdu | Gear::Feed(_) | Gear::PduOf(_) | Gear::Agent] => {
+                return Err("this world has no power outlets");
+            }
             [Gear::Ipmi] => return Err("here every BMC speaks IPMI, and no driver refuses it"),
             [Gear::StrangeBmc] => return Err("every BMC of this world belongs to one of its hosts"),
             [Gear::CabledTo(_)] => return Err("the command line enrols no device that names no machine"),

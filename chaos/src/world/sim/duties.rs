@@ -1,6 +1,6 @@
 //! Operator actions after all faults are healed.
 
-use quorumfence_machine::{Change, Host, HostId, State, Trust};
+use quorumfence_machine::{Change, Enrolment, Host, HostId, HostStep, Level, State, Trust};
 
 use super::Sim;
 use crate::fault::{Gear, Levels};
@@ -57,12 +57,23 @@ impl Sim {
             let devices = enrolment.levels.iter_mut().flat_map(|level| &mut level.devices);
             let distrusted = devices.filter(|device| device.trust() == Trust::Distrusted);
             let count = distrusted.map(|device| device.details.status.trust = Trust::Trusted).count();
-            (count > 0).then(|| Change::HostEnrol { host: row.id.clone(), enrolment })
+            let lacks_word = enrolment.levels.iter().any(|level| !level.is_usable() && looks_right(level));
+            (count > 0 || lacks_word).then(|| (row.id.clone(), enrolment))
         };
         let changes = self.read(leader, |state| state.hosts().filter_map(repaired).collect::<Vec<_>>());
-        for change in changes.unwrap_or_default() {
+        for change in changes.into_iter().flatten().flat_map(|(host, enrolment)| self.enrolling(&host, enrolment)) {
             drop(self.propose(change).await);
         }
+    }
+
+    /// Returns an enrolment, and the word of an operator who has traced the power cables.
+    pub(super) fn enrolling(&self, host: &HostId, enrolment: Enrolment) -> Vec<Change> {
+        let can_vouch = self.ids().into_iter().any(|id| self.read(id, State::confirms_levels) == Some(true));
+        let traced =
+            enrolment.levels.iter().filter(|level| can_vouch && !level.names_its_machine() && looks_right(level));
+        let steps = traced.map(|level| HostStep::Vouch { devices: level.names(), reason: "cables traced".into() });
+        let words = steps.map(|step| Change::Host { host: host.clone(), step }).collect();
+        [vec![Change::HostEnrol { host: host.clone(), enrolment }], words].concat()
     }
 
     /// Enrols a host once more with another password for its fencing devices. Returns whether it is.
@@ -75,4 +86,11 @@ impl Sim {
         }
         self.propose(Change::HostEnrol { host: host.clone(), enrolment }).await.is_ok()
     }
+}
+
+/// Returns whether a level has both of a host's feeds or neither, and no outlet of another host.
+fn looks_right(level: &Level) -> bool {
+    let outlets = level.devices.iter().filter_map(|device| device.address.strip_prefix("pdu"));
+    outlets.clone().filter(|rest| rest.starts_with('-')).count() != 1
+        && outlets.into_iter().all(|rest| !rest.contains("-to-"))
 }

@@ -9,7 +9,7 @@ use quorumfence_drivers::hypervisor::{describe::describe, needs::HostView};
 use quorumfence_drivers::lab::Feed;
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
-    Added, BootId, Change, Device, DeviceDetails, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId,
+    Added, BootId, Device, DeviceDetails, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId,
     InstanceState, Joiner, Level, LogIndex, Millis, Presence, ProblemKind, Refused, Role, Segment, StopKind,
     SystemUuid,
 };
@@ -141,8 +141,9 @@ impl Sim {
             self.record.see(Seen::Host { host: host.clone(), fact: HostFact::Monitored });
         }
         if let Some(levels) = &machine.levels {
-            self.propose(Change::HostEnrol { host: host.clone(), enrolment: enrolment(number, levels, &pings) })
-                .await?;
+            for change in self.enrolling(&host, enrolment(number, levels, &pings)) {
+                self.propose(change).await?;
+            }
         }
         let node = Node::new(0);
         node.kill();
@@ -383,6 +384,8 @@ fn device(number: u8, gear: &Gear) -> Device {
         Gear::Pdu => (Driver::Laboratory, format!("pdu{number}:161"), None),
         Gear::Feed(Feed::A) => (Driver::Laboratory, "pdu-a:161".into(), None),
         Gear::Feed(Feed::B) => (Driver::Laboratory, "pdu-b:161".into(), None),
+        Gear::PduOf(other) => (Driver::Laboratory, format!("pdu{number}-to-{other}:161"), None),
+        Gear::Agent => (Driver::Laboratory, format!("agent{number}:623"), None),
         Gear::Ipmi => (Driver::Ipmi, format!("ipmi{number}:623"), None),
         Gear::BmcOf(other) => {
             let other: u8 = other.as_str().trim_start_matches("host").parse().unwrap_or_default();
@@ -392,7 +395,7 @@ fn device(number: u8, gear: &Gear) -> Device {
         Gear::CabledTo(other) => (Driver::Laboratory, format!("bmc{number}-to-{other}:623"), None),
     };
     // Before cluster version 4 a device has no target, and hosts cannot share an address.
-    let target = if matches!(gear, Gear::Feed(_)) { format!("plug={number}") } else { String::new() };
+    let target = if matches!(gear, Gear::Feed(_) | Gear::PduOf(_)) { format!("plug={number}") } else { String::new() };
     Device {
         driver,
         address,

@@ -191,7 +191,7 @@ impl Sim {
                 Change::HostConfirmDead { host: host.clone(), reason, boot }
             }
             Deed::Enrol(host, levels) => match self.enrolled_with(host, levels) {
-                Some(enrolment) => Change::HostEnrol { host: host.clone(), enrolment },
+                Some(enrolment) => return self.ask(by, self.enrolling(host, enrolment)),
                 None => return,
             },
             Deed::Set(line) => match self.settings_with(line) {

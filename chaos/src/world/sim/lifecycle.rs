@@ -157,6 +157,13 @@ impl Sim {
                 HostStep::Fence { reason, boot: self.told_boot(host), force: deed == HostDeed::ForceFence }
             }
             HostDeed::Cancel => HostStep::Cancel { reason },
+            HostDeed::Drill => HostStep::Drill { level: None, assume_empty: false },
+            HostDeed::Vouch => {
+                let last = self
+                    .leader()
+                    .and_then(|id| self.read(id, |state| Some(state.host(host)?.levels().last()?.names())));
+                HostStep::Vouch { devices: last.flatten().unwrap_or_default(), reason }
+            }
             HostDeed::PowerOn => HostStep::PowerOn,
             HostDeed::EndQuarantine => HostStep::EndQuarantine,
             HostDeed::Remove => {

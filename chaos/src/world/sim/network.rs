@@ -85,6 +85,13 @@ pub enum NetworkEvent {
         /// The host whose BMC is meant.
         host: HostId,
     },
+    /// An off order goes to an outlet that feeds another host.
+    WrongOutlet {
+        /// The host that it feeds.
+        host: HostId,
+        /// The host that is meant.
+        meant: HostId,
+    },
 }
 
 /// Hears of events at their moment. MUST NOT block, and may call the network.

@@ -30,13 +30,14 @@ pub struct SimBmc {
     /// The host that is meant, whatever the line leads to.
     host: HostId,
     device: Wired,
+    is_agent: bool,
 }
 
 impl SimBmc {
     #[cfg(test)]
     pub(in crate::world::sim) fn new(network: Arc<SimNetwork>, controller: ControllerId, host: HostId) -> Self {
         let device = Wired::Bmc(network.laboratory.bmc(&host));
-        Self { network, controller, place: host.clone(), host, device }
+        Self { network, controller, place: host.clone(), host, device, is_agent: false }
     }
 
     /// Returns the device of a host that is behind an enrolled device's address.
@@ -46,8 +47,9 @@ impl SimBmc {
         host: &HostId,
         device: &Device,
     ) -> Self {
+        let is_agent = device.address.starts_with("agent");
         let (place, device) = Wired::behind(&network.laboratory, host, device);
-        Self { network, controller, place, host: host.clone(), device }
+        Self { network, controller, place, host: host.clone(), device, is_agent }
     }
 
     async fn ask<T, F>(&self, what: &str, deadline: Duration, serve: impl Fn(Wired) -> F + Send + Sync) -> Outcome<T>
@@ -77,6 +79,10 @@ impl SimBmc {
 
 impl FenceDevice for SimBmc {
     type Session = Self;
+
+    fn off_can_mean_unknown(&self) -> bool {
+        self.is_agent
+    }
 
     async fn open(&self, deadline: Duration) -> Outcome<Self> {
         let is_swapped = self.network.lock().swapped.contains(&self.place);
@@ -109,6 +115,11 @@ impl FenceSession for SimBmc {
     async fn power_off(&mut self, _: &SendDeadline, deadline: Duration) -> Outcome<()> {
         self.network.note(format_args!("{} sends off to the BMC of {}", self.controller, self.host));
         self.network.tell(NetworkEvent::OffSent { controller: self.controller, host: self.host.clone() });
+        if let Wired::Outlet(_, fed) = &self.device
+            && *fed != self.host
+        {
+            self.network.tell(NetworkEvent::WrongOutlet { host: fed.clone(), meant: self.host.clone() });
+        }
         self.ask("off", deadline, |bmc| async move { bmc.power_off(TIMEOUT).await }).await
     }
 

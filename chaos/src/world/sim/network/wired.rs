@@ -11,7 +11,7 @@ use crate::world::sim::hosts::STRANGER;
 /// What an outlet's address begins with.
 const OUTLET: &str = "pdu";
 
-/// What stands between the two ends in the address of a BMC that is cabled to another host.
+/// What stands between the two ends in the address of a device that is cabled to another host.
 const CABLED: &str = "-to-";
 
 /// A device at the end of a line.
@@ -30,16 +30,16 @@ impl Wired {
     /// Returns what an address leads to, and the name that the network has for the place.
     pub(super) fn behind(laboratory: &Laboratory, host: &HostId, device: &Device) -> (HostId, Self) {
         let name = device.address.split(':').next().unwrap_or_default();
+        let cabled = name.split_once(CABLED).and_then(|(_, other)| other.parse::<HostId>().ok());
+        let host = cabled.unwrap_or_else(|| host.clone());
         if let (true, Ok(place)) = (name.starts_with(OUTLET), name.parse()) {
-            let (laboratory, host) = (laboratory.clone(), host.clone());
+            let laboratory = laboratory.clone();
             return match name {
                 "pdu-a" => (place, Self::Feed(laboratory, host, Feed::A)),
                 "pdu-b" => (place, Self::Feed(laboratory, host, Feed::B)),
                 _ => (place, Self::Outlet(laboratory, host)),
             };
         }
-        let cabled = name.split_once(CABLED).and_then(|(_, other)| other.parse::<HostId>().ok());
-        let host = cabled.unwrap_or_else(|| host.clone());
         let bmc = laboratory.bmc(&host);
         (host, Self::Bmc(bmc))
     }
