@@ -17,7 +17,7 @@ use self::metadata::Metadata;
 use self::options::Options;
 pub use self::options::{check_option_name, is_secret_option};
 use self::process::Ended;
-pub use self::table::is_outlet;
+pub use self::table::{is_outlet, off_can_mean_unknown};
 use super::{ConfigError, DeviceConfig, DeviceError, Discovery, Driver, LocalSettings, Notes, with_port};
 use crate::order::{DeviceNotes, FenceDevice, FenceSession, SendDeadline};
 
@@ -156,7 +156,7 @@ impl FenceDevice for Agent {
     }
 
     fn off_can_mean_unknown(&self) -> bool {
-        table::find(&self.name).is_none_or(|row| !row.off_is_sure)
+        off_can_mean_unknown(&self.name)
     }
 }
 

@@ -9,7 +9,7 @@ const TABLE: &str = include_str!("agents.txt");
 /// One agent.
 pub(super) struct Row {
     pub(super) switches_power: bool,
-    pub(super) off_is_sure: bool,
+    off_is_sure: bool,
     switches_machines: bool,
     /// Continues a sentence that begins with its name.
     pub(super) why: String,
@@ -24,6 +24,11 @@ pub(super) fn find(name: &str) -> Option<Row> {
         switches_machines: words.next()? == "machine",
         why: Vec::from_iter(words).join(" "),
     })
+}
+
+/// Returns whether an agent may say Off when it does not know. One that is not in the table may.
+pub fn off_can_mean_unknown(name: &str) -> bool {
+    find(name).is_none_or(|row| !row.off_is_sure)
 }
 
 /// Returns whether a device with these options is a power outlet, of which a host may have several.
