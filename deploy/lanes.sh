@@ -39,7 +39,7 @@ lane_filter() {
         tests_of node-server loop_tests::
         tests_of node-core controller::leader::tests::
         tests_of node::cli devices:: drilling:: enrolling:: powering:: site::a_bmc site::a_host_joins site::only_prune \
-            site::a_file_is_applied site::an_imported
+            site::a_file_is_applied site::an_imported site::a_host_that_moves
         ;;
     cli)
         tests_of node::cli seen::a_person_sees conditions:: doctoring:: measuring:: auditing::the_reason_for_taking \

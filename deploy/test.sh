@@ -120,6 +120,8 @@ if runs storage; then
 fi
 if runs fencing; then
     prepare pyghmi ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh
+fi
+if runs fencing storage; then
     prepare devices ./node/drivers/fixtures/install-devices.sh node/drivers/fixtures/devices-constraints.txt
 fi
 if runs openstack; then

@@ -6,6 +6,7 @@ use super::bmc::Bmc;
 use super::enrolling::{MACHINE, enrol, lab_with_an_agent, stored};
 use super::lab::{Lab, write};
 use super::operating::{change, each_once, refused, words};
+use super::powering::Site;
 
 /// What many boards report in place of a UUID.
 const PLACEHOLDER: &str = "03000200-0400-0500-0006-000700080009";
@@ -139,6 +140,25 @@ fn a_uuid_that_proves_nothing_is_accepted_only_when_an_operator_binds_it() {
 #[ignore = "needs ipmi_sim"]
 fn a_redfish_bmc_is_pinned_at_enrolment_and_refused_with_another_certificate() {
     let (mut lab, _bmc) = enrolled();
+    let added = add_redfish(&mut lab);
+    assert!(added.contains("is pinned"), "{added}");
+    assert_eq!(column(&lab, "identity"), json!([MACHINE, MACHINE]));
+    assert!(!stored(&lab).windows(8).any(|bytes| bytes == b"0perator"), "the password stands in the database");
+
+    let renewed =
+        std::process::Command::new("drivers/fixtures/redfish/certificate.sh").arg(lab.path("redfish")).output();
+    assert!(renewed.expect("it starts").status.success());
+    let tested = lab.run(&words("fence test host1"));
+    assert!(
+        tested.out.contains("refused: the device's certificate") && tested.out.contains("--option fingerprint="),
+        "{tested:?}"
+    );
+    assert!(change(&lab, "host device set host1 2.1 --unset fingerprint").contains("is pinned"));
+    assert_eq!(lab.must(&words("fence test host1")).matches("power is on").count(), 2);
+}
+
+/// Starts a Redfish mock in the folder `redfish`, and adds it to the host.
+fn add_redfish(lab: &mut Lab) -> String {
     let (fixtures, directory) =
         (std::env::current_dir().expect("a package").join("drivers/fixtures/redfish"), lab.path("redfish"));
     std::fs::create_dir_all(&directory).expect("a folder");
@@ -150,18 +170,32 @@ fn a_redfish_bmc_is_pinned_at_enrolment_and_refused_with_another_certificate() {
     lab.eventually(&["status"], |_| !port().is_empty());
 
     let device = format!("--address 127.0.0.1:{} --user fence --password-file redfish.password", port().trim());
-    let added = change(&lab, &format!("host device add host1 --driver redfish {device}"));
-    assert!(added.contains("is pinned"), "{added}");
-    assert_eq!(column(&lab, "identity"), json!([MACHINE, MACHINE]));
-    assert!(!stored(&lab).windows(8).any(|bytes| bytes == b"0perator"), "the password stands in the database");
+    change(lab, &format!("host device add host1 --driver redfish {device}"))
+}
 
-    let renewed = std::process::Command::new(fixtures.join("certificate.sh")).arg(&directory).output();
-    assert!(renewed.expect("it starts").status.success());
-    let tested = lab.run(&words("fence test host1"));
-    assert!(
-        tested.out.contains("refused: the device's certificate") && tested.out.contains("--option fingerprint="),
-        "{tested:?}"
-    );
-    assert!(change(&lab, "host device set host1 2.1 --unset fingerprint").contains("is pinned"));
-    assert_eq!(lab.must(&words("fence test host1")).matches("power is on").count(), 2);
+#[test]
+#[ignore = "needs ipmi_sim"]
+fn a_passing_test_clears_a_password_that_a_check_found_refused() {
+    let (mut lab, _bmc) = enrolled();
+    add_redfish(&mut lab);
+    write(&lab.path("redfish/habits"), r#"{"faults": {"login": 401}}"#);
+    change(&lab, "host device remove host1 1.1 --yes");
+    lab.eventually(&words("doctor"), |ran| ran.out.contains("host1 cannot be fenced"));
+    write(&lab.path("redfish/habits"), "{}");
+    lab.must(&words("fence test host1"));
+    assert!(lab.run(&words("doctor")).out.contains("1 of 1 hosts could be fenced"));
+}
+
+#[test]
+#[ignore = "needs ipmi_sim"]
+fn a_bmc_that_has_become_slow_still_fences() {
+    let Site { mut lab, agent, .. } = Site::start(None);
+    write(&lab.path("settings.toml"), "attempts_per_level = 3\n");
+    change(&lab, "settings apply settings.toml");
+    add_redfish(&mut lab);
+    change(&lab, "host device remove host1 1.1 --yes");
+    write(&lab.path("redfish/habits"), r#"{"delay_seconds": {"system": 3.5}}"#);
+    lab.kill(agent);
+    change(&lab, "host fence host1 --force --reason slow --yes --timeout 3m");
+    assert_eq!(std::fs::read_to_string(lab.path("redfish/power")).expect("it is there"), "0");
 }

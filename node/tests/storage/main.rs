@@ -7,6 +7,7 @@
 mod agent;
 mod ceph;
 mod devices;
+mod feeds;
 mod folders;
 mod heartbeats;
 mod nfs;

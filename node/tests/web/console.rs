@@ -179,3 +179,39 @@ fn over_https_the_cookie_is_secure() {
     assert!(session.base.starts_with("https://") && session.credential.1.starts_with("__Host-"), "{session:?}");
     assert_eq!(session.get("/").status, 200);
 }
+
+#[test]
+#[ignore = "needs fence_dummy"]
+fn outlets_are_put_into_one_level_and_vouched_for_in_the_console_and_over_rest() {
+    let mut site = Site::start(1);
+    site.kill_controller(1);
+    site.run_controller(1, "fence_agents = ['fence_dummy']");
+    let session = Http::log_in(&site.link(1), None);
+    write(&site.lab.path("site.yaml"), "{segments: [{name: rack}], hosts: [{name: a, segment: rack}]}");
+    site.must("site apply site.yaml --yes");
+    let add = |option: &str| {
+        let options = format!("agent=fence_dummy\n{option}");
+        Form::open(&session, "/hosts/a/add-device").send(&session, &[("driver", "agent"), ("options", &options)])
+    };
+    assert!(add("plug=3").text.contains("outlet needs a level"));
+    for feed in ["left", "right"] {
+        assert_eq!(add(&format!("status_file={}", site.lab.path(feed).display())).status, 303);
+    }
+    let listed = || {
+        site.must("host device list --columns device,wiring").split_whitespace().skip(2).collect::<Vec<_>>().join(" ")
+    };
+    let api = site.api(1, "operator");
+    let vouch = |level, body| api.send("POST", &format!("/hosts/a/levels/{level}/vouch"), &[], body).status;
+    let reason = r#"{"reason": "traced"}"#;
+    assert_eq!([vouch(1, "{}"), vouch(3, reason), vouch(1, reason)], [400, 404, 200]);
+    assert_eq!(listed(), "1.1 vouched 2.1 unconfirmed");
+
+    let stale = Form::open(&session, "/hosts/a/levels/1/vouch");
+    assert_eq!(Form::open(&session, "/hosts/a/devices/2.1/edit").send(&session, &[("level", "1")]).status, 303);
+    let word = [("confirm", "a"), ("reason", "traced both")];
+    assert_eq!(stale.send(&session, &word).status, 409);
+    assert_eq!(listed(), "1.1 unconfirmed 1.2 unconfirmed");
+    assert_eq!(Form::open(&session, &stale.path).send(&session, &word).status, 303);
+    assert_eq!(listed(), "1.1 vouched 1.2 vouched");
+    assert!(site.must("event list").contains("vouches: traced both"));
+}
