@@ -7,7 +7,7 @@ from typing import Any
 Values = Mapping[str, Any]
 
 BMC_KEYS = ("driver", "address", "network", "user", "password", "options", "secrets", "bind_identity")
-HOST_KEYS = ("health", "reserved", "compute_name")
+HOST_KEYS = ("health", "reserved", "compute_name", "vouch")
 
 
 class Secrets:

@@ -9,6 +9,8 @@ quorumfence_cluster_name: quorumfence
 quorumfence_arm: false
 # Removes hosts, devices, probes, segments and notification targets that the inventory lacks.
 quorumfence_prune: false
+# Keeps the probes and fencing devices that a host's variables lack.
+quorumfence_merge: false
 
 # Parts of the site file. Segments, locations and targets are mappings from a name to its values.
 quorumfence_settings: {}
@@ -47,4 +49,5 @@ quorumfence_remove_data: false
 #   quorumfence_bmc_user, quorumfence_bmc_password
 #   quorumfence_bmc_address    default: what in-band IPMI says, which must lie in quorumfence_bmc_network if that is set
 #   quorumfence_bmc_driver, quorumfence_bmc_options, quorumfence_bmc_secrets, quorumfence_bmc_bind_identity
+#   quorumfence_vouch          your word for levels of outlets, as in a site file
 #   quorumfence_fencing        further devices as in a site file, but with the secrets themselves

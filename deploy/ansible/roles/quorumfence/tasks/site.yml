@@ -16,7 +16,7 @@
       ansible.builtin.command:
         argv: >-
           {{ ['quorumfence', 'site', 'apply', '/etc/quorumfence/site.yaml', '--secrets', '-', '--yes', '--output', 'json']
-          + (['--prune'] if quorumfence_prune | bool else []) }}
+          + (['--prune'] if quorumfence_prune | bool else ['--merge'] if quorumfence_merge | bool else []) }}
         stdin: "{{ quorumfence_generated.secrets | to_json(ensure_ascii=false) }}"
       no_log: true
       register: quorumfence_apply
