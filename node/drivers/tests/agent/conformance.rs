@@ -147,3 +147,10 @@ async fn an_order_gets_more_time_than_a_reading() {
     let order = OffOrder { answer: SHORT_TIMEOUT, ..order_within(TIMEOUT) };
     assert!(prove(&fake.setup().device(), order).await.ordered);
 }
+
+#[tokio::test]
+async fn a_doubtful_off_after_an_order_that_failed_is_no_proof() {
+    let fake = Fake::new("if grep -q action=off input; then touch broken; exit 1; elif [ -e broken ]; then exit 2; fi");
+    let order = OffOrder { doubts_off: true, ..order_within(TIMEOUT) };
+    assert_eq!(fence(&fake.setup().device(), order).await, Outcome::Unknown(Doubt::Unreachable));
+}

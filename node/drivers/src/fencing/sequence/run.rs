@@ -37,7 +37,7 @@ pub(super) struct Run {
     /// When the first and the last order were sent.
     orders: Option<(Duration, Duration)>,
     is_accepted: bool,
-    /// Whether an order followed a reading of On.
+    /// Whether an order followed a reading of On, and did not fail.
     was_on: bool,
     latency: Mutex<Latency>,
     retries: u32,
@@ -113,10 +113,14 @@ impl Run {
     ) -> Result<(), Stop> {
         let left = self.order.deadline.saturating_sub(self.elapsed());
         let limit = if session.has_long_orders() { left } else { left.min(self.order.answer) };
-        match power {
-            Power::Off => within(limit, session.power_off(permit, limit)).await?,
-            Power::On => within(limit, session.power_on(permit, limit)).await?,
-        }
+        let sent = match power {
+            Power::Off => within(limit, session.power_off(permit, limit)).await,
+            Power::On => within(limit, session.power_on(permit, limit)).await,
+        };
+        // An order that was cut short may have worked. After one that failed, an Off is more likely part of the failure.
+        self.was_on &=
+            matches!(sent, Ok(()) | Err(Stop::Unknown(Doubt::Timeout) | Stop::Refused(Refusal::PermitEnded)));
+        sent?;
         self.is_accepted = true;
         Ok(())
     }
