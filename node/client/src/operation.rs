@@ -22,6 +22,9 @@ pub mod settings;
 pub use self::context::{Context, Outcome};
 pub use self::request_id::{RequestIds, canonical_text};
 
+/// Longest reason that an operator may give.
+pub const REASON_BYTES_MAX: usize = 1024;
+
 /// Makes one call with retries: `rpc!(client.read, host_list, request)` or `rpc!(client.change, arm, request)`.
 #[macro_export]
 macro_rules! rpc {

@@ -309,6 +309,7 @@ fn a_host_that_moves_loses_its_old_outlet_its_old_address_and_the_word_for_them(
     must_apply(&lab, &file("127.0.0.8", "old", "old"), &flags);
     assert_eq!(must_apply(&lab, &file("127.0.0.8", "old", "old"), &flags), [""; 0]);
     assert_eq!(apply(&lab, &file("127.0.0.9", "new", "old"), &flags).0, 2);
+    assert_eq!(apply(&lab, &file("127.0.0.9", "new", "new").replace("traced", &"a".repeat(3000)), &flags).0, 2);
 
     write(&lab.path("site.yaml"), &file("127.0.0.9", "new", "new"));
     let plan = lab.must(&["site", "apply", "site.yaml", "--yes", flags[0]]);
@@ -317,4 +318,8 @@ fn a_host_that_moves_loses_its_old_outlet_its_old_address_and_the_word_for_them(
     assert_eq!(lab.items(&["host", "device", "list"])[1]["wiring"], "vouched");
     must_apply(&lab, &format!("{DEFAULTS}hosts: [{{name: host1}}]"), &[]);
     assert_eq!(levels(&lab, "host1"), [1, 1], "the default BMC is no list");
+
+    must_apply(&lab, &file("127.0.0.9", "third", "third"), &["--merge"]);
+    let devices = lab.items(&["host", "device", "list"]);
+    assert_eq!([&devices[1]["wiring"], &devices[2]["wiring"]], ["vouched", "unconfirmed"]);
 }

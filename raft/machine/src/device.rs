@@ -111,7 +111,7 @@ pub struct DeviceStatus {
     pub drill: Option<DrillRecord>,
     /// The log entry as of which this holds. An enrolment that carries an older status does not replace it.
     pub as_of: LogIndex,
-    /// The same for all devices of a level. Only the state machine sets it.
+    /// The same for all devices of a level. An enrolment can only make it `Unconfirmed`.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub wiring: Added<Wiring>,
 }

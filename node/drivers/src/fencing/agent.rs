@@ -15,7 +15,7 @@ use quorumfence_machine::{Budget, Doubt, Millis, Outcome, Power, Refusal, System
 
 use self::metadata::Metadata;
 use self::options::Options;
-pub use self::options::{check_option_name, is_secret_option};
+pub use self::options::{check_option_name, is_secret_option, target};
 use self::process::Ended;
 pub use self::table::{is_outlet, off_can_mean_unknown};
 use super::{ConfigError, DeviceConfig, DeviceError, Discovery, Driver, LocalSettings, Notes, with_port};

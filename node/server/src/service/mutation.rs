@@ -1,14 +1,12 @@
 //! Mutations: proposes an operator's change with its request id and reason.
 
 use quorumfence_machine::{Actor, Change, RequestId};
+use quorumfence_node_client::operation::REASON_BYTES_MAX;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 use sha2::{Digest, Sha256};
 
 use super::{Error, Node};
-
-/// Longest reason that an operator may give.
-const REASON_BYTES_MAX: usize = 1024;
 
 /// Proposes an operator's change under its request id.
 pub(super) async fn propose<E: Environment>(

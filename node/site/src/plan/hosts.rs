@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
+use quorumfence_drivers::fencing::agent;
 use quorumfence_machine::{Level, Reserve};
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::REASON_BYTES_MAX;
 use quorumfence_node_client::operation::fence::Vouch;
 use quorumfence_node_client::operation::host::HostOperation;
-use quorumfence_node_client::{Exit, Failure, rpc};
+use quorumfence_node_client::{Exit, Failure, rpc, view};
 use quorumfence_proto::pb::site_plan_reply::Difference;
 use quorumfence_proto::{CONTROL_MESSAGE_BYTES_MAX, pb};
 
@@ -120,10 +122,17 @@ impl Planner<'_> {
             let stored = levels.iter().find(|level| level.names() == devices);
             let exists =
                 if is_changed && request.fencing.is_some() { declares(request, &devices) } else { stored.is_some() };
-            if !exists || word.reason.trim().is_empty() {
+            if !(1..=REASON_BYTES_MAX).contains(&word.reason.trim().len()) {
+                return self.mistake(
+                    "host",
+                    &host.name,
+                    &format!("vouch needs a reason of 1 to {REASON_BYTES_MAX} bytes"),
+                );
+            }
+            if !exists {
                 let why = format!(
-                    "vouch needs a reason and exactly the devices of one level, and has {names:?}; if the level has changed, \
-                     check the cables again"
+                    "vouch names {names:?}, which is no whole level. Write each device like 'pdu-a plug=3'; if the level \
+                     has changed, check the cables again"
                 );
                 return self.mistake("host", &host.name, &why);
             }
@@ -149,14 +158,21 @@ impl Planner<'_> {
     }
 }
 
-/// Returns whether a declared level can have these names. A driver names a device by its address and some options.
+/// Returns whether a declared level has exactly the devices of these names.
 fn declares(request: &pb::SiteHost, names: &BTreeSet<String>) -> bool {
-    let is_named = |device: &pb::ClearDevice| {
-        let switch = declaration::switch(device);
-        names.iter().any(|name| {
-            name.split(' ').all(|word| word == device.address || switch.split(' ').any(|part| part == word))
-        })
-    };
     let mut levels = request.fencing.iter().flat_map(|fencing| &fencing.levels);
-    levels.any(|level| level.devices.len() == names.len() && level.devices.iter().all(is_named))
+    levels.any(|level| {
+        level.devices.len() == names.len()
+            && level.devices.iter().all(|device| names.iter().any(|name| has_name(device, name)))
+    })
+}
+
+fn has_name(device: &pb::ClearDevice, name: &str) -> bool {
+    let mut options =
+        BTreeMap::from_iter(device.options.iter().map(|option| (option.name.clone(), option.value.clone())));
+    if options.remove(agent::AGENT_OPTION).is_none() {
+        // Only the login finds a Redfish System.
+        return name.split(' ').next() == Some(&device.address);
+    }
+    name == view::device::name(&device.address, &agent::target(&options, !device.address.is_empty()))
 }

@@ -116,15 +116,8 @@ impl Options {
         }
     }
 
-    /// Returns the options that choose the machine. A device without an address or any such option is named by all.
     pub(super) fn target(&self) -> String {
-        let names: Vec<&String> = self.plain.keys().filter(|name| TARGET.contains(&name.as_str())).collect();
-        let names =
-            if names.is_empty() && !self.plain.contains_key("ip") { self.plain.keys().collect() } else { names };
-        // Outlet 03 is outlet 3.
-        let plain = |value: &String| value.parse::<u64>().map_or_else(|_| value.clone(), |number| number.to_string());
-        let pairs: Vec<String> = names.into_iter().map(|name| format!("{name}={}", plain(&self.plain[name]))).collect();
-        pairs.join(" ")
+        target(&self.plain, self.plain.contains_key("ip"))
     }
 
     /// Returns the options with the last known address in place of a name that does not resolve now. Otherwise the name
@@ -157,6 +150,16 @@ impl Options {
         let plain = self.plain.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
         plain.chain(self.secret.iter().map(|(name, value)| (name.as_str(), value.expose())))
     }
+}
+
+/// Returns the options that choose the machine. A device without an address or any such option is named by all.
+pub fn target(options: &BTreeMap<String, String>, has_address: bool) -> String {
+    let names: Vec<&String> = options.keys().filter(|name| TARGET.contains(&name.as_str())).collect();
+    let names = if names.is_empty() && !has_address { options.keys().collect() } else { names };
+    // Outlet 03 is outlet 3.
+    let plain = |value: &String| value.parse::<u64>().map_or_else(|_| value.clone(), |number| number.to_string());
+    let pairs: Vec<String> = names.into_iter().map(|name| format!("{name}={}", plain(&options[name]))).collect();
+    pairs.join(" ")
 }
 
 /// Returns whether an agent's option holds a secret.

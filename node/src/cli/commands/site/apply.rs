@@ -28,7 +28,7 @@ pub struct Args {
     /// Also remove the hosts, segments, locations and targets that the file's lists lack. A list that the file leaves out is not touched.
     #[arg(long)]
     prune: bool,
-    /// Keep the probes and fencing devices that a host's lists lack. A kept outlet is still switched by fences.
+    /// Keep the probes and fencing devices that a host's lists lack.
     #[arg(long, conflicts_with = "prune")]
     merge: bool,
     /// Accept new probes without trying them from the controller.
@@ -106,7 +106,7 @@ fn text(plan: &Plan) -> String {
             Action::Keep => ('=', ""),
             Action::Wait => ('?', " waits"),
         };
-        let kept = kept.iter().map(|part| format!("{part} is not in the file, and stays without --prune"));
+        let kept = kept.iter().map(|part| format!("{part} is not in the file, and stays"));
         let details: String = changes.iter().cloned().chain(kept).map(|line| format!("    {line}\n")).collect();
         write!(text, "{sign} {kind} {name}{note}\n{details}").expect("writing to a string cannot fail");
     }

@@ -60,7 +60,8 @@ pub(in crate::state) fn carry_over(before: &[Level], host: &mut Host) {
             old.names() == level.names()
                 && level.devices.iter().all(|new| old.devices.iter().any(|old| is_unchanged(old, new)))
         };
-        match before.iter().find(is_same) {
+        let is_withdrawn = level.devices.iter().all(|device| *device.details.status.wiring == Wiring::Unconfirmed);
+        match before.iter().find(is_same).filter(|_| !is_withdrawn) {
             Some(old) => level.set_wiring(old.wiring().unwrap_or_default()),
             None => level.void(),
         }

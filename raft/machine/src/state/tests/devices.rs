@@ -180,7 +180,11 @@ fn a_level_from_before_the_upgrade_keeps_fencing() {
 #[test]
 fn a_change_of_what_a_level_switches_voids_the_word_for_it() {
     type Edit = fn(&mut Vec<Device>);
-    let edits: [(Edit, Wiring); 8] = [
+    let edits: [(Edit, Wiring); 9] = [
+        (
+            |devices| devices.iter_mut().for_each(|device| *device.details.status.wiring = Wiring::Unconfirmed),
+            Wiring::Unconfirmed,
+        ),
         (|devices| devices.reverse(), Wiring::Vouched),
         (|devices| devices[0].sealed_password = vec![9], Wiring::Vouched),
         (|devices| devices[0].details.budget.off = Some(Millis(9000)), Wiring::Vouched),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorumfence_drivers::fencing::DeviceConfig;
 use quorumfence_drivers::fencing::agent::AGENT_OPTION;
 use quorumfence_drivers::fencing::ipmi::SUITE_OPTION;
-use quorumfence_machine::{Device, HostId, LEVELS_MAX, Level, State};
+use quorumfence_machine::{Device, HostId, LEVELS_MAX, Level, State, Wiring};
 use quorumfence_node_client::view::enrolment::noun;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
@@ -31,6 +31,12 @@ impl Slot {
         match self {
             Self::Same(device) => device.identity.is_none(),
             Self::Draft(draft) => draft.config().options.contains_key(AGENT_OPTION),
+        }
+    }
+
+    fn withdraw(&mut self) {
+        if let Self::Same(device) = self {
+            *device.details.status.wiring = Wiring::Unconfirmed;
         }
     }
 
@@ -75,6 +81,7 @@ pub(super) fn merge<E: Environment>(
         let name = format!("{} {}", noun(extra), extra.name());
         if prune { difference.changes.push(format!("{name} is removed")) } else { difference.kept.push(name) }
     }
+    let declared_count = levels.len();
     if !prune {
         names = with_undeclared(&before, names);
         levels.resize_with(names.len(), Vec::new);
@@ -87,15 +94,31 @@ pub(super) fn merge<E: Environment>(
     if !before.is_empty() && text(&before) != text(&names) {
         difference.changes.push(format!("fencing becomes: {}", text(&names)));
     }
-    let confirms_levels = node.controller.replica().read(State::confirms_levels);
-    for (number, (slots, names)) in (1_usize..).zip(levels.iter().zip(names)) {
-        let names = BTreeSet::from_iter(names);
-        let is_changed = stored.iter().all(|old| old.names() != names) || slots.iter().any(Slot::is_rewired);
-        if confirms_levels && is_changed && slots.iter().any(Slot::names_no_machine) {
-            difference.changes.push(format!("level {number} is not used until it is drilled or vouched for"));
+    if node.controller.replica().read(State::confirms_levels) {
+        for number in voided(stored, &mut levels, names, declared_count) {
+            difference.changes.push(format!("level {number} needs a new drill or word before fences use it"));
         }
     }
     Ok(levels)
+}
+
+/// Returns the numbers of the levels that become unconfirmed. Those after the declared ones are only kept, and are voided
+/// if the file brings new outlets: the host has probably left the old ones.
+fn voided(stored: &[Level], levels: &mut [Vec<Slot>], names: Vec<Vec<String>>, declared: usize) -> Vec<usize> {
+    let mut numbers = Vec::new();
+    for (number, (slots, names)) in (1..).zip(levels.iter_mut().zip(names)) {
+        if !slots.iter().any(Slot::names_no_machine) {
+            continue;
+        }
+        let names = BTreeSet::from_iter(names);
+        if number > declared && !numbers.is_empty() {
+            slots.iter_mut().for_each(Slot::withdraw);
+            numbers.push(number);
+        } else if stored.iter().all(|old| old.names() != names) || slots.iter().any(Slot::is_rewired) {
+            numbers.push(number);
+        }
+    }
+    numbers
 }
 
 /// Adds the stored devices that are not declared. Each stays beside the devices that it shared a level with: alone, one
