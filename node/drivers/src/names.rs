@@ -1,6 +1,6 @@
 //! Name resolution that falls back on the last known addresses. The name server may be a guest of the host that died.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -33,6 +33,8 @@ pub struct Resolver {
 #[derive(Debug, Default)]
 struct Known {
     addresses: Mutex<BTreeMap<String, Vec<SocketAddr>>>,
+    /// The known names whose last lookup failed.
+    failing: Mutex<BTreeSet<String>>,
     /// It has its own lock, so that readers do not wait for the disk.
     file: Mutex<Option<PathBuf>>,
 }
@@ -84,14 +86,28 @@ impl Resolver {
         let lookup = self.lookup;
         let known = Arc::clone(&self.known);
         let name = host.to_owned();
-        let call = move || lookup(&name).inspect(|found| known.note(name, found)).map_err(|error| error.to_string());
+        let call = move || {
+            let found = lookup(&name).map_err(|error| error.to_string());
+            match &found {
+                Ok(found) => known.note(name, found),
+                Err(error) => known.warn_once(name, error),
+            }
+            found
+        };
         let answer = self.flights.run(&host.into(), limit, call).await;
         answer.unwrap_or_else(|| Err("the name server did not answer in time".into())).map_err(io::Error::other)
     }
 }
 
 impl Known {
+    fn warn_once(&self, name: String, error: &str) {
+        if lock(&self.addresses).contains_key(&name) && lock(&self.failing).insert(name.clone()) {
+            tracing::warn!(name, error, "a name does not resolve, so its last known address is used");
+        }
+    }
+
     fn note(&self, name: String, found: &[SocketAddr]) {
+        lock(&self.failing).remove(&name);
         let before = lock(&self.addresses).insert(name, found.into()).unwrap_or_default();
         // Name servers rotate the order.
         if before.len() == found.len() && found.iter().all(|address| before.contains(address)) {

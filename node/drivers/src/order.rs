@@ -46,6 +46,9 @@ pub trait FenceDevice: Send + Sync + 'static {
     }
 }
 
+/// What people are told about an Off that can mean "unknown".
+pub const OFF_IN_DOUBT: &str = "it says off, but also does when it does not know; the host may be running";
+
 /// What a driver has learnt beside its outcomes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeviceNotes {

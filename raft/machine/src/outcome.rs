@@ -181,7 +181,7 @@ impl fmt::Display for Doubt {
             Self::Unreachable => "could not be reached",
             Self::Busy => "no session free",
             Self::Garbled => "the answer could not be understood",
-            Self::Ambiguous => "the answer was neither on nor off",
+            Self::Ambiguous => "the answer was neither on nor a definite off",
             Self::Internal => "the driver failed",
             Self::NoEffect => "the order had no effect in time",
         })

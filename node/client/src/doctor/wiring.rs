@@ -36,15 +36,15 @@ fn unconfirmed(cluster: &ClusterView, host: &Host, number: usize, level: &Level)
         Wiring::Vouched | Wiring::Drilled => return None,
         Wiring::Assumed => (
             "Fences use it. If it misses a power feed or switches another machine, guests run twice.",
-            "hosts are fenced by a level that needs a drill or an operator's word",
+            "levels are in use, and need a drill or an operator's word",
         ),
         Wiring::Unconfirmed if host.levels().iter().any(Level::is_usable) => (
             "No fence uses it until then, so there is less to fall back on.",
-            "hosts have an unused level that needs a drill or an operator's word",
+            "levels are unused until they have a drill or an operator's word",
         ),
         Wiring::Unconfirmed => (
             "No fence uses it until then, and the host has no other level. If it dies, its guests stay down.",
-            "hosts cannot be fenced until a level has a drill or an operator's word",
+            "levels leave their hosts unfenceable until they have a drill or an operator's word",
         ),
     };
     let can_confirm = cluster.version >= Version::CONFIRMS_LEVELS;
@@ -54,7 +54,7 @@ fn unconfirmed(cluster: &ClusterView, host: &Host, number: usize, level: &Level)
         meaning,
         format!("{first} {}.", how_to_confirm(id, number)),
     );
-    Some(stop_if(can_confirm && host.relies_on(level), finding).grouped_as(group, id))
+    Some(stop_if(can_confirm && host.relies_on(level), finding).grouped_as(group, format!("{id} level {number}")))
 }
 
 fn too_few(host: &Host, number: usize, level: &Level, supplies: usize) -> Option<Finding> {
@@ -67,7 +67,7 @@ fn too_few(host: &Host, number: usize, level: &Level, supplies: usize) -> Option
     );
     Some(
         stop_if(is_used_untried(level), finding)
-            .grouped_as("hosts have fewer outlets in a level than power supplies", id),
+            .grouped_as("levels have fewer outlets than their host has power supplies", format!("{id} level {number}")),
     )
 }
 

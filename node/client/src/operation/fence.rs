@@ -5,6 +5,7 @@ use std::fmt;
 use std::num::NonZeroU8;
 use std::time::Duration;
 
+use quorumfence_drivers::fencing::agent::is_outlet;
 use quorumfence_machine::{Change, Fence, Host, HostId, HostState, HostStep, Millis, Rejected, Settings, Version};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
@@ -176,19 +177,27 @@ impl Vouch {
         }
         // A repeated request must not vouch for the devices that have come since.
         context.identity = Some(format!("fence vouch {host} {self:?}").into());
+        let record = read::host_record(&read::host(&mut context.client, host).await?)?;
         let devices = match self {
             Self::Devices(devices) => devices,
             Self::Level(number) => {
-                let record = read::host_record(&read::host(&mut context.client, host).await?)?;
                 let missing = format!("host {host} has no level {number}; see 'quorumfence host device list {host}'");
                 let level = record.levels().get(usize::from(number.get()) - 1);
                 level.ok_or_else(|| Failure::new(Exit::NotFound, missing).at("level"))?.names()
             }
         };
         let names = Vec::from_iter(devices.clone()).join(" and ");
-        context.confirm(host, &Self::consequences(host, &names))?;
+        let other =
+            record.devices().find(|device| is_outlet(&device.details.options) && !devices.contains(&device.name()));
+        let caution = other
+            .map(|other| format!(" Note that its outlet {} is in another level.", other.name()))
+            .unwrap_or_default();
+        context.confirm(host, &(Self::consequences(host, &names) + &caution))?;
         let step = HostStep::Vouch { devices, reason: context.reason.clone() };
         context.commit_as("vouch", Change::Host { host: host.clone(), step }).await?;
-        context.done(format!("fences of host {host} may use {names}, until that level is changed"))
+        context.done(
+            format!("fences of host {host} may use {names}, until that level is changed.{caution}")
+                .trim_end_matches('.'),
+        )
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    Cluster, Device, Enrolment, Host, HostId, Outcome, Power, SystemUuid, Trust, WallMillis, Wiring,
+    Cluster, Device, Enrolment, Host, HostId, Level, Outcome, Power, SystemUuid, Trust, WallMillis, Wiring,
 };
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -114,13 +114,7 @@ impl DeviceView {
                     identity: device.identity,
                     bound_uuid: details.bound,
                     trust: device.trust().to_string(),
-                    wiring: match row.wiring() {
-                        None => "identified",
-                        Some(Wiring::Assumed) => "assumed",
-                        Some(Wiring::Unconfirmed) => "unconfirmed",
-                        Some(Wiring::Vouched) => "vouched",
-                        Some(Wiring::Drilled) => "drilled",
-                    },
+                    wiring: wiring(row),
                     login_timeout_ms: timeouts.login.0,
                     answer_timeout_ms: timeouts.answer.0,
                     off_timeout_ms: timeouts.off.0,
@@ -209,4 +203,14 @@ pub fn risk_of_leaving(host: &HostId, enrolment: &Enrolment, device: &Device, to
     (to.is_none() && enrolment.devices().all(|other| other.is_same(device))).then(|| {
         format!("Without a fencing device host {host} cannot be fenced: when it dies, its instances wait for a person.")
     })
+}
+
+pub(super) fn wiring(level: &Level) -> &'static str {
+    match level.wiring() {
+        None => "identified",
+        Some(Wiring::Assumed) => "assumed",
+        Some(Wiring::Unconfirmed) => "unconfirmed",
+        Some(Wiring::Vouched) => "vouched",
+        Some(Wiring::Drilled) => "drilled",
+    }
 }

@@ -113,6 +113,7 @@ pub struct DeviceView {
     pub address: String,
     pub target: String,
     pub trust: String,
+    pub wiring: &'static str,
     pub user: String,
     pub suite: Option<u8>,
     #[schema(value_type = Option<String>)]
@@ -252,6 +253,7 @@ impl LevelView {
             driver: device.driver_name().into(),
             target: device.details.target.clone(),
             trust: device.trust().to_string(),
+            wiring: device::wiring(level),
             address: device.address.clone(),
             user: device.user.clone(),
             suite: device.suite,
@@ -413,7 +415,7 @@ impl DeviceView {
         };
         let identity = match &self.identity {
             Some(identity) => format!("machine {identity}"),
-            None => "offers no identity: the cluster cannot verify that it belongs to this host".into(),
+            None => format!("offers no identity, wiring {}", self.wiring),
         };
         format!("{} {}{user}{suite}{trust}, {identity}", self.driver, device::name(&self.address, &self.target))
     }

@@ -2,8 +2,8 @@
 
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{OffOrder, Reading, read_once};
-use quorumfence_drivers::order::{DeviceNotes, FenceDevice};
-use quorumfence_machine::{Device, Fence, Host, HostId, Millis, Outcome, Power, Refusal, Wiring};
+use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT};
+use quorumfence_machine::{Device, Doubt, Fence, Host, HostId, HostState, Millis, Outcome, Power, Refusal, Wiring};
 use quorumfence_node_core::environment::{Devices, Environment};
 use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Clock;
@@ -95,7 +95,16 @@ async fn read_device<E: Environment>(node: &Node<E>, host: &Host, device: &Devic
     let order = OffOrder { inspects: true, ..OffOrder::of(device, machine, timeouts, timeouts.login.into()) };
     let began = node.clock.now();
     let (Reading { named, power }, notes) = match node.devices.device(&host.id, device) {
-        Outcome::Observed(driver) => (read_once(&driver, order).await, driver.notes()),
+        Outcome::Observed(driver) => {
+            let mut reading = read_once(&driver, order).await;
+            let mut notes = driver.notes();
+            let is_fenced = matches!(host.state, HostState::Fenced { .. });
+            if reading.power == Outcome::Observed(Power::Off) && driver.off_can_mean_unknown() && !is_fenced {
+                reading.power = Outcome::Unknown(Doubt::Ambiguous);
+                notes.error = Some(OFF_IN_DOUBT.into());
+            }
+            (reading, notes)
+        }
         Outcome::Refused(refusal) => {
             (Reading { named: None, power: Outcome::Refused(refusal) }, DeviceNotes::default())
         }

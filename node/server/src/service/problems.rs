@@ -191,15 +191,20 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
             .unwrap_or_default(),
     });
     let mut problems = Vec::from_iter(logged.or_else(|| fenced(state, host, now)));
-    if matches!(host.state, HostState::Fenced { .. }) {
-        return problems;
-    }
     let kind = condition.map(|condition| condition.kind);
     // A BMC that shares its port with the host loses its link during a reboot.
     let is_planned = host.maintenance.is_some() || kind == Some(ConditionKind::Rebooting);
     let mut add = |kind, lasted, is_due: bool, advice| {
         problems.push(Problem { kind, lasted, needs_person: is_due && !is_planned, advice, details: String::new() });
     };
+    if host.devices().any(|device| device.trust() == Trust::Distrusted) {
+        let advice = "No fence uses its level. Find it with 'quorumfence host device list {host}'; correct it, or if it was right \
+                      after all, run 'quorumfence host device set {host} DEVICE --trust'.";
+        add(ProblemKind::DeviceDistrusted, None, true, advice);
+    }
+    if matches!(host.state, HostState::Fenced { .. }) {
+        return problems;
+    }
     // Without heartbeats, the last reported hypervisor status is stale.
     let has_heartbeats = host.up_boot().is_some() && kind.is_none_or(|kind| kind == ConditionKind::Quarantined);
     if health.crash_looping {
@@ -216,15 +221,11 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
         let advice = "'quorumfence fence test {host}' shows what each device answers; repair it or the route to it.";
         add(ProblemKind::Unfenceable, Some(Millis(now.wall.0.saturating_sub(since.0))), true, advice);
     }
-    if host.devices().any(|device| device.trust() == Trust::Distrusted) {
-        let advice = "No fence uses its level. Find it with 'quorumfence host device list {host}'; correct it, or if it was right \
-                      after all, run 'quorumfence host device set {host} DEVICE --trust'.";
-        add(ProblemKind::DeviceDistrusted, None, true, advice);
-    }
-    let unconfirmed = Vec::from_iter(host.levels().iter().filter(|level| level.needs_confirmation()));
+    let unconfirmed =
+        Vec::from_iter(host.levels().iter().filter(|level| level.needs_confirmation() && !level.is_distrusted()));
     if state.confirms_levels() && !unconfirmed.is_empty() {
-        let advice = "Run 'quorumfence fence drill {host}', or check the cables and run 'quorumfence fence vouch {host} --level LEVEL \
-                      --reason TEXT'.";
+        let advice = "Find it with 'quorumfence host device list {host}'. Check the cables and run 'quorumfence fence vouch {host} \
+                      --level LEVEL --reason TEXT', or drill it while the host is up.";
         add(ProblemKind::LevelUnconfirmed, None, unconfirmed.iter().any(|level| host.relies_on(level)), advice);
     }
     if probes(host, health).any(|(_, outcome)| matches!(outcome, Outcome::Refused(_))) {

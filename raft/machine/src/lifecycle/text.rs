@@ -49,7 +49,9 @@ impl fmt::Display for HostEvent {
             Self::Quarantined => f.write_str("was lost three times in an hour, and is quarantined for two hours"),
             Self::QuarantineEnded => f.write_str("is out of quarantine"),
             Self::Monitor(what) => what.fmt(f),
-            Self::Vouched { devices, reason } => write!(f, "is stopped by {devices}, as an operator vouches: {reason}"),
+            Self::Vouched { devices, reason } => {
+                write!(f, "can be fenced by {devices}, as an operator vouches: {reason}")
+            }
             Self::DrillSilenced { other } => {
                 write!(f, "may have a device of host {other}, which fell silent in the drill")
             }

@@ -45,7 +45,7 @@ fn everything_that_is_said_has_words_of_its_own() {
         (&Doubt::Unreachable, "could not be reached"),
         (&Doubt::Busy, "no session free"),
         (&Doubt::Garbled, "the answer could not be understood"),
-        (&Doubt::Ambiguous, "the answer was neither on nor off"),
+        (&Doubt::Ambiguous, "the answer was neither on nor a definite off"),
         (&Doubt::Internal, "the driver failed"),
         (&Power::On, "on"),
         (&Power::Off, "off"),

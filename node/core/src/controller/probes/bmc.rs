@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{Latency, OffOrder, read_timed};
-use quorumfence_drivers::order::{DeviceNotes, FenceDevice};
+use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT};
 use quorumfence_machine::{
     BootId, Device, Doubt, Host, HostId, HostState, Level, LogIndex, Millis, Outcome, PasswordRetry, Power,
     PowerReading, Refusal, Settings, State, SystemUuid, Verdict, Version, WallMillis, Wiring,
@@ -122,9 +122,18 @@ impl DeviceReading {
         if is_untrusted { Outcome::Refused(Refusal::Untrusted) } else { self.power.clone() }
     }
 
-    /// Returns what it says about the chances of a fence.
-    fn check(&self, device: &Device) -> Outcome<Power> {
-        if self.notes.may_switch == Some(false) { Outcome::Refused(Refusal::Privilege) } else { self.believed(device) }
+    /// Returns what it says about the chances of a fence. The sweep also reads hosts that a fence has switched off.
+    fn check(&self, device: &Device, trigger: Trigger) -> DeviceCheck {
+        let mut notes = self.notes.clone();
+        let power = match self.believed(device) {
+            _ if notes.may_switch == Some(false) => Outcome::Refused(Refusal::Privilege),
+            Outcome::Observed(Power::Off) if self.off_can_mean_unknown && trigger == Trigger::Suspect => {
+                notes.error = Some(OFF_IN_DOUBT.into());
+                Outcome::Unknown(Doubt::Ambiguous)
+            }
+            power @ (Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_)) => power,
+        };
+        DeviceCheck { address: device.address.clone(), target: device.details.target.clone(), power, notes }
     }
 }
 
@@ -229,7 +238,11 @@ impl ProbeResult {
     /// Returns whether every device of some usable level answered, is believed, and may switch.
     pub(crate) fn is_fenceable(&self) -> bool {
         self.request.levels.iter().zip(&self.levels).any(|(level, readings)| {
-            let mut checks = level.devices.iter().zip(readings).map(|(device, reading)| reading.check(device));
+            let mut checks = level
+                .devices
+                .iter()
+                .zip(readings)
+                .map(|(device, reading)| reading.check(device, self.request.trigger).power);
             level.is_usable() && checks.all(|check| matches!(check, Outcome::Observed(_)))
         })
     }
@@ -272,16 +285,10 @@ impl ProbeResult {
 
     /// Returns the host's fencing readiness after this probe.
     pub(crate) fn readiness(&self, at: WallMillis, before: Option<&Readiness>) -> Readiness {
-        let check = |(device, reading): (&Device, &DeviceReading)| DeviceCheck {
-            address: device.address.clone(),
-            target: device.details.target.clone(),
-            power: reading.check(device),
-            notes: reading.notes.clone(),
-        };
         let earlier = before.and_then(|before| before.fenceable_at);
         Readiness {
             at,
-            devices: self.devices().map(check).collect(),
+            devices: self.devices().map(|(device, reading)| reading.check(device, self.request.trigger)).collect(),
             fenceable_at: if self.is_fenceable() { Some(at) } else { earlier },
             unfenceable_since: (!self.is_fenceable())
                 .then(|| before.and_then(|before| before.unfenceable_since).unwrap_or(at)),

@@ -216,7 +216,7 @@ fn an_off_in_doubt_is_no_evidence_and_an_account_that_may_not_switch_stays_known
     let request = Scheduler::default().suspects(&[(log.state.host(&host("a")).unwrap(), None)], 0, Millis(0)).remove(0);
     let mut first = result(request.clone(), Outcome::Observed(Power::Off));
     first.levels[0][0].off_can_mean_unknown = true;
-    assert_eq!(first.reading(), None);
+    assert_eq!((first.reading(), first.is_fenceable()), (None, false));
     first.levels[0][0].notes.may_switch = Some(false);
     let mut second = result(request, Outcome::Observed(Power::Off));
     second.keep_inspection(Some(&first.readiness(WallMillis(1), None)));

@@ -161,6 +161,7 @@ fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
     let fence = host.fence().and_then(|token| state.fence(&token));
     let first = match (host.state, fence.map(|fence| &fence.stage)) {
         _ if host.enrolment.is_none() => Tone::Idle.cell("It is not enrolled, so it is never fenced."),
+        _ if state.fenced_but_alive(host).is_some() => Tone::Bad.cell("It was declared fenced, but is still running."),
         (_, Some(Stage::Proven { proof, .. })) => Tone::Warn.cell(format!("It is fenced: {proof}.")),
         (_, Some(Stage::NeedsHuman)) => Tone::Bad.cell("No fencing level has proven it off, so its guests wait."),
         (_, Some(Stage::Working)) => Tone::Bad.cell("A quorum found it dead, and it is being fenced."),
