@@ -145,7 +145,7 @@ fn what_is_no_fault_is_refused_with_the_word_that_is_wrong() {
         ("operator enrol host2", "a level such as bmc or bmc+pdu, or 'none', is missing"),
         (
             "operator enrol host2 axe",
-            "'axe' is not a fencing device: bmc, pdu, feed-a, feed-b, ipmi, strange-bmc, bmc-of-HOST or cabled-to-HOST",
+            "'axe' is not a fencing device: bmc, pdu, feed-a, feed-b, agent, ipmi, strange-bmc, pdu-of-HOST, bmc-of-HOST or cabled-to-HOST",
         ),
         ("operator set speed", "'speed' is no setting such as permit_life = 20000"),
         ("isolate rack 1", "'rack' is no place: controller, host or bmc"),

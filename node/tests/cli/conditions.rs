@@ -113,7 +113,7 @@ fn on_host1(action: &str) -> Value {
 #[ignore = "needs ipmi_sim"]
 fn a_silent_host_is_shown_long_before_it_is_lost_and_a_planned_stop_needs_no_person() {
     let mut site = Site::start("30s");
-    site.shows("host show host1", "lost after 90 s; fenced within 4 min ");
+    site.shows("host show host1", "lost after 90 s; fenced within 5 min 45 s");
     site.shows("status", "host2 is unfenceable (no fencing device)");
     site.lab.signal(site.agent, Signal::STOP);
     site.reports("silent", "silent");

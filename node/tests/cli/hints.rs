@@ -44,6 +44,7 @@ pub(crate) fn hints(text: &str) -> Vec<String> {
 fn error(hint: &str) -> Option<String> {
     let filled = hint.split_whitespace().map(|word| match word {
         "ADDRESS" => "192.0.2.1",
+        "LEVEL" => "2",
         "PERCENT" => "30",
         "KINDS" => "tpm",
         "PATH" => "/srv",

@@ -191,7 +191,7 @@ impl FenceDevice for Machine {
 
 impl FenceSession for Machine {
     async fn identity(&mut self, _: Duration) -> Outcome<Option<SystemUuid>> {
-        Outcome::Observed(None)
+        Outcome::Observed(Some(SystemUuid([1; 16])))
     }
 
     async fn power(&mut self, _: Duration) -> Outcome<Power> {

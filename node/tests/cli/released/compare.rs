@@ -4,8 +4,10 @@ use std::mem::discriminant;
 
 use serde_json::{Value, json};
 
-/// Keys whose values may change: wording, the build's version, and what depends on the moment. They keep their shape.
-const VOLATILE: [&str; 13] = [
+/// Keys whose values may change: wording, the build's version, time bounds, and what depends on the moment. They keep their shape.
+const VOLATILE: [&str; 15] = [
+    "deadFencedWithinMs",
+    "silentFencedWithinMs",
     "message",
     "reasons",
     "version",

@@ -30,11 +30,12 @@ fn a_fence_that_the_old_account_could_not_carry_out_begins_anew() {
     let token = rig.decide(2);
     let permit = rig.permit(token);
     rig.ok(Change::FenceResult { token, permit, outcomes: vec![Outcome::Refused(Refusal::Credentials)] });
-    assert_eq!(rig.state.work(), Vec::new());
+    assert_eq!(rig.state.fence(&token).unwrap().not_before.0, rig.clock + 60_000);
     rig.ok(login(2, "127.0.0.2:0"));
     let work = rig.state.work();
     let [Work::Fence(work)] = work.as_slice() else { panic!("one attempt is due: {work:?}") };
     assert_eq!((work.token, work.devices[0].user.as_str()), (token, "other"));
+    assert!(work.not_before.0 <= rig.clock);
 }
 
 #[test]
