@@ -134,7 +134,7 @@ fn a_follower_sets_a_site_up_and_answers_with_the_documents_of_the_command_line(
 }
 
 /// Requests with generated addresses would make the controller connect to them, so those operations only get the
-/// requests of the other tests.
+/// requests of the other tests. So does revoking a token, with which the fuzzer would lock itself out.
 #[test]
 #[ignore = "needs schemathesis"]
 fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
@@ -144,7 +144,8 @@ fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
         'path.host' = { dictionary = 'host', probability = 0.8 }\n'path.segment' = { dictionary = 'segment', probability = 0.8 }\n";
     write(&site.lab.path("schemathesis.toml"), config);
     let place = std::env::var("QUORUMFENCE_TEST_WEB").expect("deploy/cargo.sh sets it");
-    let connects = "^(enrol_a_host.*|(add|change)_a_fencing_device|set_a_notification_target|follow_events)$";
+    let connects =
+        "^(enrol_a_host.*|(add|change)_a_fencing_device|set_a_notification_target|follow_events|revoke_an_api_token)$";
     let checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
     let ran = Command::new(format!("{place}/../schemathesis/bin/schemathesis"))
         .args([
@@ -162,6 +163,7 @@ fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
         .expect("'deploy/test.sh web' installs schemathesis");
     let said = String::from_utf8_lossy(&ran.stdout);
     assert!(ran.status.success() && said.contains("Tested: 62"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
+    assert_eq!(api.get("/settings").status, 200, "the token was valid to the end");
 }
 
 #[test]
