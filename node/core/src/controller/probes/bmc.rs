@@ -3,54 +3,21 @@
 //! A host is probed as soon as its heartbeats are late. A slow sweep covers all hosts, to find unfenceable ones in
 //! advance. Probes only read; the executor switches power.
 
+mod schedule;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{Latency, OffOrder, read_timed};
 use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT};
 use quorumfence_machine::{
-    BootId, Device, Doubt, Host, HostId, HostState, Level, LogIndex, Millis, Outcome, PasswordRetry, Power,
-    PowerReading, Refusal, Settings, State, SystemUuid, Verdict, Version, WallMillis, Wiring,
+    BootId, Device, Doubt, HostId, Level, Millis, Outcome, Power, PowerReading, Refusal, Settings, SystemUuid, Version,
+    WallMillis, Wiring,
 };
 
-use super::round_robin;
+pub(crate) use self::schedule::Scheduler;
 use crate::controller::{DeviceCheck, Readiness};
 use crate::environment::Devices;
-
-/// Suspects that this controller probes concurrently. A dead device holds its place for its whole login timeout, so
-/// there is room for several racks of them.
-const IN_FLIGHT_MAX: usize = 256;
-
-/// The same for the sweep, which has places of its own.
-const SWEEPS_MAX: usize = 128;
-
-/// Sweep probes that start in one tick.
-const SWEEPS_PER_TICK: usize = 4;
-
-/// Shortest pause between probes of one host: BMCs are slow and have few sessions.
-const PAUSE_MIN: Millis = Millis(1000);
-
-/// Pause after a sweep probe, which runs once a minute. Short, so that a host failing just then is probed promptly.
-const PAUSE_AFTER_SWEEP: Millis = Millis(100);
-
-/// Longest pause between probes of a host that stays suspect.
-const PAUSE_MAX: Millis = Millis(8000);
-
-/// Shortest sweep interval per host. At most four probes start per tick, so thousands of hosts take minutes.
-const SWEEP_INTERVAL: Millis = Millis(60_000);
-
-/// Each voter asks this much later than the one before it, so that one BMC serves one session at a time.
-const STAGGER: Millis = Millis(40);
-
-/// The same for the sweep, where a slow device takes seconds.
-const SWEEP_STAGGER: Millis = Millis(5000);
-
-/// A reading of Off is reused for this long.
-const OFF_MAX_AGE: Millis = Millis(10_000);
-
-/// How often a sweep also looks up the account and the power supplies, which takes a BMC several requests.
-const INSPECT_INTERVAL: Millis = Millis(600_000);
 
 /// How long a device takes for a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -301,196 +268,6 @@ fn power(outcomes: &[Outcome<Power>]) -> Option<Outcome<Power>> {
     let on = outcomes.iter().find(|outcome| matches!(outcome, Outcome::Observed(Power::On)));
     let doubt = outcomes.iter().find(|outcome| !matches!(outcome, Outcome::Observed(_)));
     on.or(doubt).or(outcomes.first()).cloned()
-}
-
-/// Decides when each host's devices are probed. Pure.
-#[derive(Debug, Default)]
-pub(crate) struct Scheduler {
-    hosts: BTreeMap<HostId, HostSchedule>,
-    in_flight: BTreeMap<HostId, Trigger>,
-    /// Where the sweep resumes.
-    next: Option<HostId>,
-}
-
-#[derive(Debug, Default)]
-struct HostSchedule {
-    suspect_since: Option<Millis>,
-    pause: Millis,
-    not_before: Millis,
-    next_sweep: Millis,
-    /// The latest vote of Off that has cut the backoff short.
-    voted_off: Option<LogIndex>,
-    /// The devices that were asked last, with their accounts.
-    asked: Option<Vec<Level>>,
-    /// The accounts that were refused (rule 11 in deploy/docs/safety.md).
-    refused: BTreeMap<Account, Refusals>,
-    next_inspection: Millis,
-}
-
-#[derive(Debug, Default)]
-struct Refusals {
-    count: u32,
-    last: Millis,
-}
-
-impl Refusals {
-    /// Each voter waits longer than the one before it, so that their tries do not add up to a lock-out.
-    fn is_due(&self, rank: u64, now: Millis) -> bool {
-        now >= self.last + PasswordRetry::pause(self.count).times(1 + 2 * rank)
-    }
-}
-
-impl Scheduler {
-    /// Returns the due probes of suspects, and marks them in flight. `rank` is this controller's among the voters.
-    pub(crate) fn suspects(
-        &mut self,
-        suspects: &[(&Host, Option<PowerReading>)],
-        rank: u64,
-        now: Millis,
-    ) -> Vec<ProbeRequest> {
-        let names: BTreeSet<&HostId> = suspects.iter().map(|(host, _)| &host.id).collect();
-        for (host, schedule) in &mut self.hosts {
-            if schedule.suspect_since.is_some() && !names.contains(host) {
-                schedule.suspect_since = None;
-                schedule.pause = Millis::ZERO;
-            }
-        }
-        let mut suspects = suspects.to_vec();
-        if suspects.len() > IN_FLIGHT_MAX {
-            // Longest wait first, or a rack of silent devices would keep every slot from the hosts named after it.
-            suspects.sort_by_cached_key(|(host, _)| self.hosts.get(&host.id).map(|schedule| schedule.not_before));
-        }
-        let (mut requests, room) = (Vec::new(), IN_FLIGHT_MAX.saturating_sub(self.in_flight(Trigger::Suspect)));
-        for (host, off) in suspects {
-            let schedule = self.hosts.entry(host.id.clone()).or_default();
-            let since = *schedule.suspect_since.get_or_insert(now);
-            let known_off =
-                off.is_some_and(|off| off.power == Power::Off && off.at >= since && now - off.at < OFF_MAX_AGE);
-            // A voter that has just read Off needs a second one, which should not wait out its backoff.
-            let voted_off =
-                host.votes.values().filter(|vote| vote.verdict == Verdict::PoweredOff).map(|vote| vote.at).max();
-            if voted_off > schedule.voted_off {
-                (schedule.voted_off, schedule.not_before) = (voted_off, schedule.not_before.min(now + PAUSE_MIN));
-            }
-            let due = now >= since + STAGGER.times(rank) && now >= schedule.not_before;
-            if due && !known_off && requests.len() < room {
-                let pause = (schedule.pause + schedule.pause).max(PAUSE_MIN).min(PAUSE_MAX);
-                requests.extend(self.request(host, Trigger::Suspect, pause, rank, now));
-            }
-        }
-        requests
-    }
-
-    /// Returns the due probes of the sweep, and marks them in flight.
-    pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<ProbeRequest> {
-        let (mut requests, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
-        let room = SWEEPS_PER_TICK.min(SWEEPS_MAX.saturating_sub(self.in_flight(Trigger::Sweep)));
-        self.next = round_robin(state, self.next.take(), |host| {
-            // A fence in flight has the device to itself, and a lost host is a suspect.
-            let is_free = match host.state {
-                HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => host.maintenance.is_none(),
-                HostState::Lost { .. } | HostState::Fencing { .. } => false,
-            };
-            let Some(enrolment) = host.enrolment.as_ref().filter(|_| is_free) else { return ControlFlow::Continue(()) };
-            let schedule = self
-                .hosts
-                .entry(host.id.clone())
-                .or_insert_with(|| HostSchedule { next_sweep: soon, ..HostSchedule::default() });
-            if schedule.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
-                // An operator changed the devices, and wants to see whether it helped.
-                (schedule.asked, schedule.next_sweep) = (None, schedule.next_sweep.min(soon));
-                schedule.next_inspection = Millis::ZERO;
-            }
-            let is_due = schedule.suspect_since.is_none() && now >= schedule.next_sweep && now >= schedule.not_before;
-            if !is_due || self.in_flight.contains_key(&host.id) {
-                return ControlFlow::Continue(());
-            }
-            if requests.len() >= room {
-                return ControlFlow::Break(());
-            }
-            requests.extend(self.request(host, Trigger::Sweep, Millis::ZERO, rank, now));
-            ControlFlow::Continue(())
-        });
-        requests
-    }
-
-    /// Records a probe's result.
-    pub(crate) fn ended(&mut self, result: &ProbeResult, now: Millis) {
-        self.in_flight.remove(&result.request.host);
-        let Some(schedule) = self.hosts.get_mut(&result.request.host) else { return };
-        schedule.not_before = match result.request.trigger {
-            Trigger::Suspect => now + schedule.pause,
-            Trigger::Sweep => now + PAUSE_AFTER_SWEEP,
-        };
-        schedule.next_sweep = now + SWEEP_INTERVAL;
-        schedule.asked = Some(result.request.levels.clone());
-        let is_inspected = |(_, reading): (_, &DeviceReading)| {
-            reading.power == Outcome::Observed(Power::On) && reading.notes.may_switch != Some(false)
-        };
-        if result.request.inspects && result.devices().all(is_inspected) {
-            schedule.next_inspection = now + INSPECT_INTERVAL;
-        }
-        for (device, reading) in
-            result.devices().filter(|(device, _)| !result.request.refused.contains(&account(device)))
-        {
-            if reading.power == Outcome::Refused(Refusal::Credentials) {
-                let refusals = schedule.refused.entry(account(device)).or_default();
-                *refusals = Refusals { count: refusals.count.saturating_add(1), last: now };
-            } else if matches!(reading.power, Outcome::Observed(_)) {
-                schedule.refused.remove(&account(device));
-            }
-        }
-    }
-
-    /// Makes a host's sweep due, with all of its accounts.
-    pub(crate) fn recheck(&mut self, host: &HostId) {
-        let Some(schedule) = self.hosts.get_mut(host) else { return };
-        schedule.refused.clear();
-        schedule.next_sweep = Millis::ZERO;
-        schedule.next_inspection = Millis::ZERO;
-    }
-
-    fn in_flight(&self, trigger: Trigger) -> usize {
-        self.in_flight.values().filter(|of| **of == trigger).count()
-    }
-
-    fn request(
-        &mut self,
-        host: &Host,
-        trigger: Trigger,
-        pause: Millis,
-        rank: u64,
-        now: Millis,
-    ) -> Option<ProbeRequest> {
-        let enrolment = host.enrolment.as_ref().filter(|enrolment| !enrolment.levels.is_empty())?;
-        let schedule = self.hosts.get_mut(&host.id)?;
-        schedule.refused.retain(|refused, _| enrolment.devices().any(|device| account(device) == *refused));
-        let accounts = |is_picked: &dyn Fn(&Refusals) -> bool| {
-            BTreeSet::from_iter(
-                schedule.refused.iter().filter(|(_, of)| is_picked(of)).map(|(account, _)| account.clone()),
-            )
-        };
-        let refused = accounts(&|refusals| !refusals.is_due(rank, now));
-        let varied = accounts(&|refusals| refusals.count % 2 == 1);
-        let is_locked_out = enrolment.devices().all(|device| refused.contains(&account(device)));
-        if is_locked_out || self.in_flight.contains_key(&host.id) {
-            return None;
-        }
-        schedule.pause = pause;
-        self.in_flight.insert(host.id.clone(), trigger);
-        Some(ProbeRequest {
-            host: host.id.clone(),
-            trigger,
-            levels: enrolment.levels.clone(),
-            refused,
-            varied,
-            inspects: trigger == Trigger::Sweep && now >= schedule.next_inspection,
-            paces: BTreeMap::new(),
-            heard: None,
-            identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
-            asked: now,
-        })
-    }
 }
 
 #[cfg(test)]

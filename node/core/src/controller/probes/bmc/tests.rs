@@ -1,5 +1,6 @@
-use quorumfence_machine::{Actor, Change, Doubt, Trust, Vote};
+use quorumfence_machine::{Actor, Change, Doubt, Host, Trust, Verdict, Vote};
 
+use super::schedule::IN_FLIGHT_MAX;
 use super::*;
 use crate::sample::{Log, ME, enrolment, host};
 
