@@ -325,22 +325,11 @@ impl Figures {
         // A follower repeats the order of a slow start, which adds no delay.
         let mut first_orders: BTreeMap<InstanceId, Millis> = BTreeMap::new();
         for (_, event) in timeline.iter().filter(|(_, event)| event.host == demo.victim) {
-            match &event.kind {
-                TimelineKind::OffSent { since_lost, .. } => vote_to_order = vote_to_order.or(*since_lost),
-                TimelineKind::StartOrdered { instance, since_proof: Some(time), .. } => {
-                    let first = first_orders.entry(*instance).or_insert(*time);
-                    *first = (*first).min(*time);
-                }
-                TimelineKind::StartOrdered { .. }
-                | TimelineKind::LastHeartbeat
-                | TimelineKind::BmcAsked
-                | TimelineKind::BmcRead(_)
-                | TimelineKind::Voted(_)
-                | TimelineKind::Committed { .. }
-                | TimelineKind::OffAccepted { .. }
-                | TimelineKind::OffRead { .. }
-                | TimelineKind::OffConfirmed { .. }
-                | TimelineKind::StartAnswered { .. } => {}
+            if let TimelineKind::OffSent { since_lost, .. } = &event.kind {
+                vote_to_order = vote_to_order.or(*since_lost);
+            } else if let TimelineKind::StartOrdered { instance, since_proof: Some(time), .. } = &event.kind {
+                let first = first_orders.entry(*instance).or_insert(*time);
+                *first = (*first).min(*time);
             }
         }
         let proof_to_start = first_orders.into_values().max();

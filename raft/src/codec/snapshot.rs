@@ -99,23 +99,9 @@ fn values(mut data: &[u8]) -> impl Iterator<Item = Result<&[u8], CodecError>> {
 ///
 /// Decodes nothing else: a later version may have added rows that this release does not know.
 pub(crate) fn version<'a>(mut rows: impl Iterator<Item = &'a [u8]>) -> Version {
-    let of_cluster = |row| match pb::Record::decode(row).ok()?.kind? {
-        pb::record::Kind::Cluster(row) => Some(Version(row.version).max(Version::FIRST)),
-        pb::record::Kind::Controller(_)
-        | pb::record::Kind::JoinToken(_)
-        | pb::record::Kind::Segment(_)
-        | pb::record::Kind::Host(_)
-        | pb::record::Kind::Instance(_)
-        | pb::record::Kind::Fence(_)
-        | pb::record::Kind::Request(_)
-        | pb::record::Kind::Event(_)
-        | pb::record::Kind::Certificates(_)
-        | pb::record::Kind::Location(_)
-        | pb::record::Kind::ApiToken(_)
-        | pb::record::Kind::NotifyTarget(_)
-        | pb::record::Kind::Authority(_)
-        | pb::record::Kind::Notification(_)
-        | pb::record::Kind::Evacuation(_) => None,
+    let of_cluster = |row| {
+        let pb::record::Kind::Cluster(cluster) = pb::Record::decode(row).ok()?.kind? else { return None };
+        Some(Version(cluster.version).max(Version::FIRST))
     };
     rows.find_map(of_cluster).unwrap_or(Version::FIRST)
 }

@@ -141,18 +141,8 @@ impl Timeline {
 
     /// Returns when this controller applied the newest entry about `host` that `predicate` picks.
     pub(crate) fn committed_at(&self, host: &HostId, predicate: impl Fn(&Event) -> bool) -> Option<Millis> {
-        let picks = |entry: &&TimelineEvent| match &entry.kind {
-            TimelineKind::Committed { event, .. } => entry.host == *host && predicate(event),
-            TimelineKind::LastHeartbeat
-            | TimelineKind::BmcAsked
-            | TimelineKind::BmcRead(_)
-            | TimelineKind::Voted(_)
-            | TimelineKind::OffSent { .. }
-            | TimelineKind::OffAccepted { .. }
-            | TimelineKind::OffRead { .. }
-            | TimelineKind::OffConfirmed { .. }
-            | TimelineKind::StartOrdered { .. }
-            | TimelineKind::StartAnswered { .. } => false,
+        let picks = |entry: &&TimelineEvent| {
+            entry.host == *host && matches!(&entry.kind, TimelineKind::Committed { event, .. } if predicate(event))
         };
         self.events().iter().rev().find(picks).map(|entry| entry.at)
     }

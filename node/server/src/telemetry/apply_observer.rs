@@ -160,19 +160,7 @@ fn write_record(mut stream: &UnixStream, record: &ObserverRecord) -> io::Result<
 }
 
 fn is_off_order(kind: &TimelineKind) -> bool {
-    match kind {
-        TimelineKind::OffSent { .. } => true,
-        TimelineKind::LastHeartbeat
-        | TimelineKind::BmcAsked
-        | TimelineKind::BmcRead(_)
-        | TimelineKind::Voted(_)
-        | TimelineKind::Committed { .. }
-        | TimelineKind::OffAccepted { .. }
-        | TimelineKind::OffRead { .. }
-        | TimelineKind::OffConfirmed { .. }
-        | TimelineKind::StartOrdered { .. }
-        | TimelineKind::StartAnswered { .. } => false,
-    }
+    matches!(kind, TimelineKind::OffSent { .. })
 }
 
 /// Returns the time on the clock that all records use.

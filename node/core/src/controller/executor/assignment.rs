@@ -30,18 +30,7 @@ pub(crate) enum ExecutorRole {
 
 /// Returns the leader's work: all but the attempts assigned to it, which it runs like any other voter.
 pub(crate) fn leader_work(work: Vec<Work>, me: ControllerId) -> Vec<Work> {
-    let is_mine = |work: &Work| match work {
-        Work::Fence(work) => work.executor == Some(me),
-        Work::Start(_)
-        | Work::Stop(_)
-        | Work::Survey(_)
-        | Work::Tags(_)
-        | Work::Evacuate(_)
-        | Work::Service(_)
-        | Work::Power(_)
-        | Work::Restart(_) => false,
-    };
-    work.into_iter().filter(|work| !is_mine(work)).collect()
+    work.into_iter().filter(|work| !matches!(work, Work::Fence(fence) if fence.executor == Some(me))).collect()
 }
 
 /// Returns the attempts assigned to this controller, except those against its own machine (`boot`). The leader takes
@@ -51,17 +40,8 @@ pub(crate) fn assigned_attempts(state: &State, me: ControllerId, boot: Option<Bo
     if state.fences().all(|fence| fence.executor != Some(me)) {
         return Vec::new();
     }
-    let attempts = state.work().into_iter().filter_map(|work| match work {
-        Work::Fence(work) => Some(work),
-        Work::Start(_)
-        | Work::Stop(_)
-        | Work::Survey(_)
-        | Work::Tags(_)
-        | Work::Evacuate(_)
-        | Work::Service(_)
-        | Work::Power(_)
-        | Work::Restart(_) => None,
-    });
+    let attempts =
+        state.work().into_iter().filter_map(|work| if let Work::Fence(work) = work { Some(work) } else { None });
     let is_own_host = |work: &FenceWork| {
         let fenced = state.fence(&work.token).and_then(|fence| fence.boot);
         fenced.is_some() && fenced == boot

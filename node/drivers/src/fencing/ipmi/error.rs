@@ -92,24 +92,10 @@ impl Error {
     /// Returns whether the handshake may be begun again: a datagram came twice and the BMC went on from the other.
     /// The BMC has proven by then that it knows the password, so no account is locked by it.
     pub(super) fn is_transient_handshake_error(&self) -> bool {
-        match self {
-            Self::Setup { stage: Stage::Rakp4, status } => {
-                matches!(*status, INVALID_SESSION | INACTIVE_SESSION | INVALID_INTEGRITY_CHECK)
-            }
-            Self::Setup { stage: Stage::OpenSession | Stage::Rakp2, .. }
-            | Self::Timeout
-            | Self::LoginTimeout
-            | Self::PermitEnded
-            | Self::Network(_)
-            | Self::SuiteRefused { .. }
-            | Self::Downgraded { .. }
-            | Self::Password
-            | Self::BmcKey
-            | Self::Privilege { .. }
-            | Self::Completion { .. }
-            | Self::Truncated
-            | Self::Over => false,
-        }
+        matches!(
+            self,
+            Self::Setup { stage: Stage::Rakp4, status: INVALID_SESSION | INACTIVE_SESSION | INVALID_INTEGRITY_CHECK }
+        )
     }
 }
 
