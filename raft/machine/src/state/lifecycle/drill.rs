@@ -8,7 +8,7 @@ use crate::state::{Host, State, fence};
 use crate::{
     BootId, Change, ClusterTime, ControllerId, Device, Drill, DrillFailure, DrillPhase, DrillRecord, Event, HostEvent,
     HostId, HostStep, LogIndex, Millis, ORDER_LIFE, Outcome, Power, PowerWork, Reason, Refusal, Rejected, Reply, Trust,
-    WallMillis, Wiring,
+    Verdict, WallMillis, Wiring,
 };
 
 /// Pause before each power-on through the BMC, which has to boot after its outlets came back.
@@ -105,6 +105,14 @@ fn has_rebooted(host: &Host, drill: &Drill) -> bool {
     host.agent.as_ref().is_some_and(|agent| agent.boot != drill.boot)
 }
 
+/// Returns whether a majority hears the boot that the drill took for switched off.
+fn is_heard_again(state: &State, host: &Host, drill: &Drill) -> bool {
+    let hearing = host.votes.values().filter(|vote| vote.verdict == Verdict::Alive { boot: drill.boot }).count();
+    state.confirms_levels()
+        && !has_rebooted(host, drill)
+        && state.cluster().is_some_and(|cluster| hearing >= cluster.majority())
+}
+
 /// Returns whether the leader should end the phase, other than by beginning the power-off.
 pub(crate) fn is_due(state: &State, host: &Host, drill: &Drill, clock: ClusterTime) -> bool {
     let waited = clock.since(drill.since);
@@ -113,7 +121,9 @@ pub(crate) fn is_due(state: &State, host: &Host, drill: &Drill, clock: ClusterTi
         DrillPhase::Off => waited >= ORDER_LIFE && !may_power_off(state, host),
         DrillPhase::On => false,
         DrillPhase::Booting => {
-            host.up_boot().is_some_and(|boot| boot != drill.boot) || waited >= state.stop_grace(host)
+            host.up_boot().is_some_and(|boot| boot != drill.boot)
+                || is_heard_again(state, host, drill)
+                || waited >= state.stop_grace(host)
         }
     }
 }
@@ -156,6 +166,11 @@ pub(super) fn advance(
         }
         (DrillPhase::Ready | DrillPhase::Off, true, _) | (DrillPhase::Ready, false, Some(_)) => {
             abort(state, at, host, drill, DrillFailure::Held)
+        }
+        // It was silent for another reason. If the drill went on waiting, any later reboot would pass it.
+        (DrillPhase::Booting, true, None) if is_heard_again(state, &host, &drill) => {
+            refute(state, at, &mut host, drill.level);
+            fail(state, host, drill, DrillFailure::StillRuns)
         }
         (DrillPhase::Booting, true, None) => fail(state, host, drill, DrillFailure::NoReturn),
         (DrillPhase::Booting, true, Some(boot)) => {
@@ -204,7 +219,6 @@ pub(super) fn grant(
         return Err(Rejected::Held(Reason::WaitsForPermits));
     }
     fence::Request { executor, level: drill.level, life }.check(state)?;
-    drill.permit = Some(at);
     let mut events = Vec::new();
     if drill.phase == DrillPhase::Off {
         let late = devices(&mut host, drill.level).filter_map(|device| device.details.budget.off);
@@ -213,26 +227,48 @@ pub(super) fn grant(
     } else if drill.phase == DrillPhase::On && drill.failure.is_none() && drill.failed == 0 {
         events = judge(state, at, &mut host, &mut drill);
     }
+    drill.permit = Some(at);
     events.extend(update(state, host, drill, None));
     Ok((Reply::Permit(at), events))
 }
 
+/// Returns whether the host runs although the level is off.
+fn has_survived(state: &State, host: &Host, drill: &Drill) -> bool {
+    let votes = VoteCount::of(state, host, state.clock());
+    if !has_rebooted(host, drill) {
+        return votes.missed_since(host).is_none();
+    }
+    // An earlier permit may have restored the power, and a person may start a host that its BMC has switched off. But no
+    // host boots without its outlets.
+    let needs_drill = host.levels().get(usize::from(drill.level)).is_some_and(|level| !level.names_its_machine());
+    state.confirms_levels() && drill.permit.is_none() && needs_drill && votes.is_heard()
+}
+
+/// Distrusts a level that read Off while its host ran.
+fn refute(state: &State, at: LogIndex, host: &mut Host, level: u8) {
+    let Some(level) = host.levels_mut().get_mut(usize::from(level)) else { return };
+    for device in &mut level.devices {
+        device.details.status.trust = Trust::Distrusted;
+        device.details.status.as_of = at;
+    }
+    if state.confirms_levels() {
+        level.void();
+    }
+}
+
 /// Finds out whom the power-off has stopped, before the power returns.
 fn judge(state: &mut State, at: LogIndex, host: &mut Host, drill: &mut Drill) -> Vec<Event> {
-    let survived = !has_rebooted(host, drill) && VoteCount::of(state, host, state.clock()).missed_since(host).is_none();
+    let survived = has_survived(state, host, drill);
     if survived {
         drill.failure = Some(DrillFailure::StillRuns);
-        for device in devices(host, drill.level) {
-            device.details.status.trust = Trust::Distrusted;
-            device.details.status.as_of = at;
-        }
+        refute(state, at, host, drill.level);
     }
     let mut silenced = silenced_others(state, host, drill);
     let level = host.levels_mut().get_mut(usize::from(drill.level));
     let Some(level) = level.filter(|_| state.confirms_levels()) else { return Vec::new() };
     // A BMC that names this host and has stopped it switches no other.
     silenced.retain(|_| survived || !level.names_its_machine());
-    if survived || !silenced.is_empty() {
+    if !silenced.is_empty() {
         drill.failure.get_or_insert(DrillFailure::PowerOff);
         level.void();
     }

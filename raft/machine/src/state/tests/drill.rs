@@ -205,3 +205,44 @@ fn a_drill_that_silences_another_host_fails_and_names_it() {
         assert_eq!(usable, [false, why != DrillFailure::StillRuns, true]);
     }
 }
+
+fn assert_refuted(rig: &Rig) {
+    assert_eq!((phase(rig), rig.last_event()), (None, failed(1, DrillFailure::StillRuns)));
+    let level = &first(rig).levels()[1];
+    assert_eq!((level.is_distrusted(), level.wiring()), (true, Some(Wiring::Unconfirmed)));
+}
+
+#[test]
+fn a_host_that_was_silent_for_another_reason_fails_the_drill_when_it_is_heard_again() {
+    let mut rig = started(Some(1));
+    switch(&mut rig, Power::Off, DONE);
+    rig.vote_all(1, Verdict::Unreachable);
+    switch(&mut rig, Power::On, DONE);
+    rig.vote_all(1, Verdict::Alive { boot: boot(1) });
+    let clock = rig.clock;
+    lead(&mut rig, clock);
+    assert_refuted(&rig);
+}
+
+#[test]
+fn a_host_that_boots_while_its_outlets_are_off_fails_the_drill() {
+    let mut rig = started(Some(1));
+    switch(&mut rig, Power::Off, DONE);
+    come_back(&mut rig, 11);
+    switch(&mut rig, Power::On, DONE);
+    assert_refuted(&rig);
+}
+
+#[test]
+fn a_host_that_boots_after_a_power_on_without_a_result_passes_the_drill() {
+    let mut rig = started(Some(1));
+    switch(&mut rig, Power::Off, DONE);
+    rig.vote_all(1, Verdict::PoweredOff);
+    let power_on = work(&rig).unwrap();
+    rig.clock = power_on.not_before.0;
+    rig.ok(permit(&power_on));
+    come_back(&mut rig, 11);
+    switch(&mut rig, Power::On, DONE);
+    come_back(&mut rig, 11);
+    assert_eq!((phase(&rig), first(&rig).levels()[1].wiring()), (None, Some(Wiring::Drilled)));
+}
