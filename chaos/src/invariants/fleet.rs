@@ -169,6 +169,11 @@ impl Fleet {
         self.switched_off(Some(row)).or(reasons.into_iter().find(|(holds, _)| *holds).map(|(_, why)| why))
     }
 
+    /// Returns whether a host is in maintenance.
+    pub(crate) fn is_in_maintenance(&self, host: &HostId) -> bool {
+        self.hosts.get(host).is_some_and(|host| host.maintenance)
+    }
+
     /// Returns whether the log has armed the cluster.
     pub(crate) fn is_armed(&self) -> bool {
         self.armed

@@ -3,6 +3,8 @@
 //! | by | no power-off |
 //! | --- | --- |
 //! | the log | under a permit that was granted while disarmed, cancelled, in maintenance, read Off, or heard by a majority |
+//! | the log | in a drill, to a host that is not in maintenance |
+//! | the world | to an outlet of another host, except in a drill |
 //! | the world | to a host that can be heard, pinged or seen writing, was so within the threshold, announced a stop, or is booting after Off |
 //!
 //! The world's facts count only while nothing troubles the controllers, and not against an operator's order.
@@ -109,11 +111,9 @@ impl HealthyHosts {
             self.change(host, at, |host| host.grace = Some((at, "it was read off, and was powered on")));
         } else if let Seen::OffSent { controller, host } = seen
             && self.fleet.protects_hosts()
-            && !self.drills.has(host)
         {
             self.judged += 1;
-            let forbidden = self.hosts.get(host).and_then(|row| *row.forbidden.get(controller)?);
-            if let Some(why) = forbidden.map(String::from).or_else(|| self.healthy(host, at)) {
+            if let Some(why) = self.objection(controller, host, at) {
                 return Err(format!("{controller} sends a power-off to {host}, although {why}"));
             }
         }
@@ -141,6 +141,15 @@ impl HealthyHosts {
         } else if let Event::SettingsChanged { settings: Some(settings) } = event {
             self.cuts_new_boots |= !settings.proofs.contains(&ProofClass::NewBootId);
         }
+    }
+
+    /// Returns what speaks against a controller's power-off.
+    fn objection(&self, controller: &ControllerId, host: &HostId, at: Millis) -> Option<String> {
+        if self.drills.has(host) {
+            return (!self.fleet.is_in_maintenance(host)).then(|| "it is drilled outside of maintenance".into());
+        }
+        let forbidden = self.hosts.get(host).and_then(|row| *row.forbidden.get(controller)?);
+        forbidden.map(String::from).or_else(|| self.healthy(host, at))
     }
 
     /// Returns what the world says against powering a host off.

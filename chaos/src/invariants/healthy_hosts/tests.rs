@@ -72,3 +72,26 @@ fn a_planned_stop_and_a_boot_after_off_have_their_grace() {
         assert_holds::<NoNeedlessOutage>(&fenced(scenario, 940, vec![]));
     }
 }
+
+fn maintenance() -> Event {
+    Event::MaintenanceStarted { host: host("a"), reason: String::new() }
+}
+
+/// Begins a drill after these events, and sends its order.
+fn drilled(mut events: Vec<Event>) -> Scenario {
+    events.push(Event::HostChanged { host: host("a"), what: HostEvent::DrillStarted { level: 0 } });
+    healthy().entry(5, events).sent(1, "a")
+}
+
+#[test]
+fn a_drill_powers_a_healthy_host_off_only_in_maintenance() {
+    assert_violation::<NoNeedlessOutage>(&drilled(vec![]), "outside of maintenance");
+    assert_holds::<NoNeedlessOutage>(&drilled(vec![maintenance()]));
+}
+
+#[test]
+fn only_a_drill_may_switch_the_outlet_of_another_host() {
+    let switched = Seen::Host { host: host("b"), fact: HostFact::WrongOutlet { meant: host("a") } };
+    assert_violation::<NoNeedlessOutage>(&healthy().seen(switched.clone()), "the fence of a cuts the power of b");
+    assert_holds::<NoNeedlessOutage>(&drilled(vec![maintenance()]).seen(switched));
+}
