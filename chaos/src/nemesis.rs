@@ -5,6 +5,7 @@
 //! of the protocol to strike at (an *ambush*). What it does goes into a script, which plays again without it.
 
 mod ambush;
+mod drill;
 mod lifecycle;
 mod monitored;
 mod owners;
@@ -25,6 +26,7 @@ use crate::fault::{
 use crate::rng::Rng;
 use crate::swarm::{Kind, Plan};
 use ambush::Ambush;
+use drill::Drill;
 pub use vocabulary::vocabulary;
 
 /// The shortest time in which a storm and an ambush have room.
@@ -72,6 +74,7 @@ pub struct Nemesis {
     next: Millis,
     storm: Option<Millis>,
     ambushes: Vec<Ambush>,
+    drill: Drill,
 }
 
 impl Nemesis {
@@ -83,8 +86,17 @@ impl Nemesis {
         let mut hardware = Rng::new(seed, "chassis");
         let chassis = hardware.percent(10).then(|| Ambush::shared_chassis(&mut hardware, plan.chaos));
         let ambushes = ambush.into_iter().chain(chassis).collect();
-        let (variety, pending, returning) = (Rng::new(seed, "variety"), Vec::new(), BTreeSet::new());
-        Self { rng, variety, plan, pending, returning, next: Millis::ZERO, storm, ambushes }
+        Self {
+            rng,
+            variety: Rng::new(seed, "variety"),
+            drill: Drill::plan(seed, &plan),
+            plan,
+            pending: Vec::new(),
+            returning: BTreeSet::new(),
+            next: Millis::ZERO,
+            storm,
+            ambushes,
+        }
     }
 
     /// Returns what goes wrong, or is put right, by `now`, which counts from the start of the chaos.
@@ -104,6 +116,8 @@ impl Nemesis {
             let sprung = ambush.due(&mut self.rng, now, sight);
             self.pending.extend(sprung.into_iter().map(|(after, fault)| (now + after, fault)));
         }
+        let deeds = self.drill.due(now, sight);
+        self.pending.extend(deeds.into_iter().map(|(after, fault)| (now + after, fault)));
         // Stable: what was decided first happens first.
         self.pending.sort_by_key(|(at, _)| *at);
         let due = self.pending.iter().take_while(|(at, _)| *at <= now).count();
@@ -385,7 +399,7 @@ impl Nemesis {
             }
             6 => {
                 let host = host(&mut self.rng, sight)?;
-                let other = self.rng.pick(&LEVELS).and_then(|words| Levels::read(words.iter().copied()).ok())?;
+                let other = levels(&mut self.rng)?;
                 let usual = Levels(vec![vec![Gear::Bmc]]);
                 let end = Fault::Operator(Deed::Enrol(host.clone(), usual));
                 Some((Fault::Operator(Deed::Enrol(host, other)), Some((after, end))))
@@ -456,6 +470,10 @@ const LEVELS: [&[&str]; 7] = [
     &["feed-a", "bmc"],
     &["pdu-of-host1", "bmc"],
 ];
+
+fn levels(rng: &mut Rng) -> Option<Levels> {
+    rng.pick(&LEVELS).and_then(|words| Levels::read(words.iter().copied()).ok())
+}
 
 /// A fault, and what ends it how much later.
 type Blowing = (Fault, Option<(Millis, Fault)>);

@@ -400,9 +400,9 @@ fn is_settled(state: &State, stays_off: Option<&Dark>) -> bool {
     let is_degraded = |host: &Host| {
         !host.life.monitors.unnotified.is_empty() || (host.up_boot().is_some() && host.life.monitors.degraded)
     };
-    let is_idle = state
-        .hosts()
-        .all(|host| host.life.power.is_none() && !has_results(host) && !updates_nova(host) && !is_degraded(host));
+    let is_switched = |host: &Host| host.life.power.is_some() || host.life.drill.is_some();
+    let is_idle =
+        state.hosts().all(|host| !is_switched(host) && !has_results(host) && !updates_nova(host) && !is_degraded(host));
     agreed
         && is_idle
         && !is_asked
