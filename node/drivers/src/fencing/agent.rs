@@ -30,6 +30,9 @@ const DIRECTORY: &str = "/usr/sbin";
 /// The exit code of `status` for a machine that is off.
 const STATUS_OFF: i32 = 2;
 
+/// What ClusterLabs' library prints with that exit code.
+const SAYS_OFF: &str = "Status: OFF";
+
 /// Agents end most errors with this advice, which does not apply here.
 const USAGE_HINT: &str = "'-h' for usage";
 
@@ -118,9 +121,15 @@ impl Agent {
         let ended = self.run(&self.options.input("status"), None, deadline).await?;
         match ended.code {
             Some(0) => Ok(Power::On),
-            Some(STATUS_OFF) => Ok(Power::Off),
+            Some(STATUS_OFF) if self.means_off(&ended) => Ok(Power::Off),
             Some(_) | None => Err(self.failure("status", &ended)),
         }
+    }
+
+    /// Python and the shell also exit with 2, for a script that they cannot open or parse. The agents in the table say
+    /// Off in words too. The Off of any other is in doubt anyway.
+    fn means_off(&self, ended: &Ended) -> bool {
+        table::find(&self.name).is_none() || String::from_utf8_lossy(&ended.output).lines().any(|line| line == SAYS_OFF)
     }
 
     async fn switch(&self, action: &str, permit: &SendDeadline, deadline: Duration) -> Result<(), DeviceError> {

@@ -142,6 +142,15 @@ async fn an_off_that_can_mean_unknown_counts_only_after_on_and_an_order() {
 }
 
 #[tokio::test]
+async fn a_known_agent_that_its_interpreter_cannot_run_is_not_off() {
+    let fake = Fake::new("exec python3 missing.py");
+    std::fs::rename(fake.path("fence_fake"), fake.path("fence_ipmilan")).unwrap();
+    let device = Setup::new("agent", "").agent(&fake.path("fence_ipmilan")).device();
+    assert_eq!(read_off_twice(&device, order_within(TIMEOUT)).await, Outcome::Unknown(Doubt::Unreachable));
+    assert_says(&device.notes().error.expect("a cause"), "exit code 2");
+}
+
+#[tokio::test]
 async fn an_order_gets_more_time_than_a_reading() {
     let fake = Fake::new("if grep -q action=off input; then sleep 3; touch off; elif [ -e off ]; then exit 2; fi");
     let order = OffOrder { answer: SHORT_TIMEOUT, ..order_within(TIMEOUT) };
