@@ -104,6 +104,7 @@ const EVERYTHING_ELSE: &str = "
 9s isolate controller 1
 9s bmc host1 swapped
 10s operator set storm_fences_max = 3
+10500ms bmc host1 slow 300ms
 11s rejoin controller 1
 11s bmc host1 works
 11s instance vm3a end
@@ -255,7 +256,7 @@ fn what_this_world_cannot_do_is_an_error_that_names_it() {
     let (code, _, err) =
         chaos(place.path(), &["run", "--world", "processes", "--scenario", scenario.to_str().unwrap()]);
     assert_eq!(code, Some(2), "{err}");
-    assert!(err.contains("host2: the product has no driver for power outlets"), "{err}");
+    assert!(err.contains("host2: this world has no power outlets"), "{err}");
 }
 
 fn scenarios() -> PathBuf {

@@ -113,7 +113,7 @@ pub struct Processes {
     /// What people were told.
     asides: Asides,
     stations: BTreeMap<HostId, Station>,
-    /// The host whose BMC lies from the beginning.
+    /// The host whose BMC lies once the cluster is founded.
     lie: Option<HostId>,
     /// So many power cuts of controllers: each loses something else.
     power_cuts: u64,

@@ -14,7 +14,7 @@ use super::controllers::ControllerNode;
 use super::hosts::{BMC_PORT, PASSWORD, USER};
 use super::net::{bmc, endpoint};
 use super::{Processes, wait_until};
-use crate::fault::{Gear, Levels, Place};
+use crate::fault::{BmcTrouble, Gear, Levels, Place};
 use crate::observation::Seen;
 use crate::scenario::{Machine, Scene};
 use crate::swarm::Profile;
@@ -58,6 +58,10 @@ impl Processes {
         .await?;
         if scene.armed {
             self.operator.run(&["arm", "--reason", "the run begins", "--despite", "a run is for faults"])?;
+        }
+        // Only now: the product refuses to enrol a BMC that reads off while its host sends heartbeats.
+        if let Some(liar) = &self.lie {
+            self.trouble_bmc(liar, BmcTrouble::SaysOff);
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use quorumfence_drivers::lab::{BmcMode, remote};
+use quorumfence_drivers::lab::remote;
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{BootId, HostId, InstanceId, Millis, SystemUuid};
 use rustix::process::Signal;
@@ -75,13 +75,6 @@ impl Processes {
         let host = &host(number);
         let machine = SystemUuid([number; 16]);
         self.laboratory.add_host(host.clone(), machine, first_boot(number));
-        let mut boots = 0;
-        if self.lie.as_ref() == Some(host) {
-            self.laboratory.cut_power(host);
-            self.laboratory.set_bmc(host, BmcMode::Stale);
-            boots += 1;
-            self.laboratory.restore_power(host, next_boot(number, boots));
-        }
         for vm in &described_as.instances {
             let domain = described(InstanceId([INSTANCES + u8::try_from(self.domains.len())?; 16]), vm);
             self.laboratory.seed_instance(host, domain.clone());
@@ -100,8 +93,9 @@ impl Processes {
         let password = Secret::new(PASSWORD);
         let account = Account { user: USER.into(), password, kg: None, level: Level::Administrator };
         let bmc = BmcServer::serve(self.laboratory.clone(), host.clone(), socket, account).context("a BMC")?;
-        let (agent, boot, booted) = (None, None, Booted::now());
-        let station = Station { number, directory, agent, boot, boots, booted, due: None, still_until: None, bmc };
+        let booted = Booted::now();
+        let station =
+            Station { number, directory, agent: None, boot: None, boots: 0, booted, due: None, still_until: None, bmc };
         self.stations.insert(host.clone(), station);
         Ok(())
     }
