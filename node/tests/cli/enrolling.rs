@@ -145,7 +145,8 @@ fn a_wrong_password_is_refused_and_nothing_is_written() {
          tried once only, because BMCs lock accounts\n",
         bmc.address
     );
-    let events = lab.must(&["event", "list"]);
+    // The controller's vote on the new host is the last event that follows from the enrolment.
+    let events = lab.eventually(&["event", "list"], |ran| ran.out.contains("votes: host1")).out;
     assert_eq!(lab.run(&enrol(&bmc.address, "admin", "wrong")), failed(4, &expected));
     assert_eq!(lab.must(&["event", "list"]), events);
 }
