@@ -49,16 +49,17 @@ impl Sim {
         }
     }
 
-    /// Does what `host device set --trust` does for each distrusted device, now that it is repaired.
+    /// Removes the levels with another host's outlet, and trusts the other devices again, now that they are repaired.
     async fn trust_devices_again(&self) {
         let Some(leader) = self.leader() else { return };
         let repaired = |row: &Host| {
             let mut enrolment = row.enrolment.clone()?;
+            let miswired = enrolment.levels.extract_if(.., |level| feeds_another_host(level)).count();
             let devices = enrolment.levels.iter_mut().flat_map(|level| &mut level.devices);
             let distrusted = devices.filter(|device| device.trust() == Trust::Distrusted);
             let count = distrusted.map(|device| device.details.status.trust = Trust::Trusted).count();
             let lacks_word = enrolment.levels.iter().any(|level| !level.is_usable() && looks_right(level));
-            (count > 0 || lacks_word).then(|| (row.id.clone(), enrolment))
+            (miswired > 0 || count > 0 || lacks_word).then(|| (row.id.clone(), enrolment))
         };
         let changes = self.read(leader, |state| state.hosts().filter_map(repaired).collect::<Vec<_>>());
         for change in changes.into_iter().flatten().flat_map(|(host, enrolment)| self.enrolling(&host, enrolment)) {
@@ -91,6 +92,9 @@ impl Sim {
 /// Returns whether a level has both of a host's feeds or neither, and no outlet of another host.
 fn looks_right(level: &Level) -> bool {
     let outlets = level.devices.iter().filter_map(|device| device.address.strip_prefix("pdu"));
-    outlets.clone().filter(|rest| rest.starts_with('-')).count() != 1
-        && outlets.into_iter().all(|rest| !rest.contains("-to-"))
+    outlets.filter(|rest| rest.starts_with('-')).count() != 1 && !feeds_another_host(level)
+}
+
+fn feeds_another_host(level: &Level) -> bool {
+    level.devices.iter().any(|device| device.address.starts_with("pdu") && device.address.contains("-to-"))
 }
