@@ -27,6 +27,7 @@
 //! | 4 | Nova: failures are shown as notifications and maintenance; aliases; restored states; longer intents |
 //! | 4 | API tokens; notification targets and their cursors |
 //! | 5 | storage: identities and checks of stores, I/O errors, a segment's heartbeats; a start can be cancelled |
+//! | 5 | a guest is restarted also if no report of its run reached the log |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
 
 use std::fmt;
@@ -78,6 +79,8 @@ impl Version {
     pub const CONFIRMS_LEVELS: Self = Self(5);
     /// From this one on a fence tries a refused password again.
     pub const RETRIES_PASSWORDS: Self = Self(5);
+    /// From this one on a crash counts also if no report of the guest's run reached the log.
+    pub const TAKES_UNREPORTED_RUNS: Self = Self(5);
 }
 
 impl Default for Version {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::indexed::Grouped;
-use super::{AgentFacts, Host, HostState, State, guest, recovery};
+use super::{AgentFacts, Host, HostState, State, guest, monitor, recovery};
 use crate::{
     Added, AgentReport, BootId, ClusterTime, Event, FaultKind, GuestDetails, HostId, InstanceId, InstanceReport,
     InstanceState, LogIndex, Parking, Refusal, Token, Tracking,
@@ -252,6 +252,7 @@ pub(super) fn inventory(
             let has_arrived = !facts.moving.contains(&row.id) || known.started_at > Some(facts.list_at);
             known.state == InstanceState::Running && has_arrived
         });
+        let ran = ran || monitor::crashed_in_unreported_run(state, &row.id, report, before);
         events.extend(apply_row(state, at, host, report, row, RowContext { may_own, newly_running, ran }));
     }
     if may_own {

@@ -8,10 +8,10 @@ pub(super) mod notice;
 use std::collections::BTreeMap;
 
 use super::openstack::{restart, service};
-use super::{AgentFacts, Host, State, guest};
+use super::{AgentFacts, Host, Instance, State, guest};
 use crate::{
-    AgentReport, ClusterTime, Event, Failure, FaultKind, HostEvent, HostId, LogIndex, Millis, MonitorEvent,
-    MonitorReport, SegmentId, UnitFault, UnitRestarts, WallMillis,
+    AgentReport, ClusterTime, Event, Failure, FaultKind, HostEvent, HostId, InstanceId, InstanceState, LogIndex,
+    Millis, MonitorEvent, MonitorReport, SegmentId, UnitFault, UnitRestarts, Version, WallMillis,
 };
 
 /// A host becomes degraded, or recovers, once its report has not changed for this long. That outlasts the restarts of a
@@ -89,6 +89,22 @@ impl Host {
 fn host_faults(report: &MonitorReport) -> impl Iterator<Item = (Failure, u64, &String)> {
     let units = report.units.iter().map(|(name, unit)| (Failure::Unit(name.clone()), unit.failure, &unit.reason));
     units.chain(report.lost_directories().map(|(path, reason)| (Failure::Directory(path.clone()), 0, reason)))
+}
+
+/// Returns whether a report brings the crash of a guest that its agent saw running, and that the log has as stopped. That
+/// happens when its owner starts it while there is no quorum.
+pub(super) fn crashed_in_unreported_run(
+    state: &State,
+    id: &InstanceId,
+    report: &AgentReport,
+    before: Option<&AgentFacts>,
+) -> bool {
+    let fault = report.details.as_ref().and_then(|details| details.monitors.guests.get(id));
+    let known_fault = before.and_then(AgentFacts::monitors).and_then(|earlier| earlier.guests.get(id));
+    let is_new = fault != known_fault && fault.is_some_and(|new| new.kind == FaultKind::Crashed && new.since.is_some());
+    // The result of an open start says whether the guest has crashed.
+    let was_stopped = |row: &Instance| row.state == InstanceState::Stopped && row.requested_power().is_none();
+    is_new && state.version() >= Version::TAKES_UNREPORTED_RUNS && state.instance(id).is_some_and(was_stopped)
 }
 
 /// Queues the notification of a failure.

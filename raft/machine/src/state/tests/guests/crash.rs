@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{first, list, request, running, send, site};
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{Change, GuestAction, GuestDetails, InstanceState, Location, RequestResult};
+use crate::{Change, FaultKind, GuestAction, GuestDetails, GuestFault, InstanceState, Location, Millis, RequestResult};
 
 fn report(rig: &mut Rig, state: InstanceState) {
     send(rig, 1, list(1, &[1], state, &GuestDetails::default()));
@@ -122,6 +122,19 @@ fn a_crash_before_the_first_inventory_after_a_start_counts() {
     rig.ok(request(GuestAction::Start));
     answer(&mut rig, InstanceState::Crashed, "");
     assert_eq!(due(&rig), [0]);
+}
+
+#[test]
+fn a_crash_counts_if_only_the_agent_saw_the_guest_run() {
+    for (since, delays) in [(Some(Millis(5000)), vec![0]), (None, vec![])] {
+        let mut rig = site();
+        report(&mut rig, InstanceState::Stopped);
+        let mut crashed = list(1, &[1], InstanceState::Crashed, &GuestDetails::default());
+        let monitors = &mut Arc::make_mut(crashed.details.as_mut().unwrap()).monitors;
+        monitors.guests.insert(instance(1), GuestFault { kind: FaultKind::Crashed, since });
+        send(&mut rig, 1, crashed);
+        assert_eq!(due(&rig), delays, "{since:?}");
+    }
 }
 
 #[test]
