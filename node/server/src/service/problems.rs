@@ -78,8 +78,10 @@ impl ProblemKind {
             Self::Fenced => "fenced",
             Self::AgentCrashing => "degraded (the agent keeps crashing)",
             Self::HypervisorDown => "degraded (the hypervisor does not answer)",
-            Self::Unfenceable => "unfenceable (no fencing level answers)",
-            Self::DeviceDistrusted => "enrolled with a distrusted fencing device (it read off while the host ran)",
+            Self::Unfenceable => "unfenceable (no usable fencing level answers)",
+            Self::DeviceDistrusted => {
+                "enrolled with a distrusted fencing device (it read off while the host ran, or failed a drill)"
+            }
             Self::LevelUnconfirmed => "enrolled with a fencing level that is neither drilled nor vouched for",
             Self::ProbesNotSent => "unfenceable when silent (a probe cannot be sent)",
             Self::NoFencingDevice => "unfenceable (no fencing device)",

@@ -244,7 +244,7 @@ fn has_survived(state: &State, host: &Host, drill: &Drill) -> bool {
     state.confirms_levels() && drill.permit.is_none() && needs_drill && votes.is_heard()
 }
 
-/// Distrusts a level that read Off while its host ran.
+/// Distrusts a level that did not stop its host, or may have stopped another.
 fn refute(state: &State, at: LogIndex, host: &mut Host, level: u8) {
     let Some(level) = host.levels_mut().get_mut(usize::from(level)) else { return };
     for device in &mut level.devices {
@@ -264,13 +264,14 @@ fn judge(state: &mut State, at: LogIndex, host: &mut Host, drill: &mut Drill) ->
         refute(state, at, host, drill.level);
     }
     let mut silenced = silenced_others(state, host, drill);
-    let level = host.levels_mut().get_mut(usize::from(drill.level));
+    let level = host.levels().get(usize::from(drill.level));
     let Some(level) = level.filter(|_| state.confirms_levels()) else { return Vec::new() };
     // A BMC that names this host and has stopped it switches no other.
     silenced.retain(|_| survived || !level.names_its_machine());
     if !silenced.is_empty() {
         drill.failure.get_or_insert(DrillFailure::PowerOff);
-        level.void();
+        // Were it only unconfirmed, the next apply of a site file would vouch for it again.
+        refute(state, at, host, drill.level);
     }
     let mut events = Vec::new();
     for other in silenced {
