@@ -323,3 +323,22 @@ fn a_host_that_moves_loses_its_old_outlet_its_old_address_and_the_word_for_them(
     let devices = lab.items(&["host", "device", "list"]);
     assert_eq!([&devices[1]["wiring"], &devices[2]["wiring"]], ["vouched", "unconfirmed"]);
 }
+
+#[test]
+#[ignore = "needs ipmi_sim"]
+fn a_merge_that_would_keep_an_old_feed_in_a_vouched_level_changes_nothing() {
+    let (lab, _bmcs) = lab();
+    let file = |feeds: [&str; 2]| {
+        let outlets = feeds.map(|feed| outlet(&lab, feed).replace("level: 2", "level: 1")).join(", ");
+        let names = feeds.map(|feed| format!("'status_file={}'", lab.path(feed).display())).join(", ");
+        format!(
+            "{DEFAULTS}hosts:\n- name: host1\n  fencing: [{outlets}]\n  vouch: [{{devices: [{names}], reason: traced}}]\n"
+        )
+    };
+    must_apply(&lab, &file(["a", "b"]), &[]);
+
+    assert_eq!(apply(&lab, &file(["a", "c"]), &["--merge"]).0, 2);
+
+    assert_eq!(levels(&lab, "host1"), [2]);
+    assert_eq!(lab.items(&["host", "device", "list"])[0]["wiring"], "vouched");
+}

@@ -136,6 +136,13 @@ impl Planner<'_> {
                 );
                 return self.mistake("host", &host.name, &why);
             }
+            if let Some(kept) = kept_beside(request, levels, &devices).filter(|_| !self.prune) {
+                let why = format!(
+                    "vouch names {names:?}, but --merge keeps {kept} in that level. Apply without --merge to remove it, or \
+                     list it in the level and in vouch"
+                );
+                return self.mistake("host", &host.name, &why);
+            }
             if is_changed || stored.is_some_and(Level::needs_confirmation) {
                 calls.push(Call::Vouch(Vouch::Devices(devices), word.reason.clone()));
                 changes.push(format!("you vouch for {names}"));
@@ -156,6 +163,14 @@ impl Planner<'_> {
             self.items.push(Item { kept, ..Item::new("host", &host.name, action, changes, calls) });
         }
     }
+}
+
+/// Returns a stored device that a merge would keep in one level with these, because the file does not list it.
+fn kept_beside(request: &pb::SiteHost, stored: &[Level], names: &BTreeSet<String>) -> Option<String> {
+    let fencing = request.fencing.as_ref().filter(|_| !request.whole_fencing)?;
+    let declared = Vec::from_iter(fencing.levels.iter().flat_map(|level| &level.devices));
+    let mut beside = stored.iter().map(Level::names).filter(|level| !level.is_disjoint(names)).flatten();
+    beside.find(|name| !names.contains(name) && !declared.iter().any(|device| has_name(device, name)))
 }
 
 /// Returns whether a declared level has exactly the devices of these names.
