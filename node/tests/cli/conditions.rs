@@ -233,7 +233,7 @@ fn a_host_whose_bmc_stops_answering_is_shown_as_unfenceable() {
     // Devices are read once a minute, and when a controller starts.
     site.lab.stop(site.process);
     site.lab.start_controller("c1");
-    site.shows("status", "host1 has been unfenceable (no fencing level answers) for ");
+    site.shows("status", "host1 has been unfenceable (no usable fencing level answers) for ");
     site.shows("doctor", "host host1 cannot be fenced");
     site.exports("host_needs_person{host=\"host1\",problem=\"unfenceable\"} 1");
     assert_eq!(site.check(), 4);

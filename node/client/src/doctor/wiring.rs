@@ -80,7 +80,10 @@ fn scattered(host: &Host) -> Option<Finding> {
     let finding = Finding::warning(
         format!("the outlets of host {id} are in different levels"),
         "Each level counts by itself, so a fence would cut one power feed and leave the host running.",
-        format!("Put them into one with 'quorumfence host device set {id} DEVICE --level LEVEL', or drill each."),
+        format!(
+            "Remove those that do not feed it with 'quorumfence host device remove {id} DEVICE'. Put the others into one \
+             level with 'quorumfence host device set {id} DEVICE --level LEVEL', or drill each."
+        ),
     );
     Some(
         stop_if(levels.into_iter().any(is_used_untried), finding)

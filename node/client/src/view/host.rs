@@ -398,8 +398,8 @@ impl ReadinessView {
         let checked = instant(WallMillis(self.checked_at_ms));
         match self.proven_fenceable_at_ms {
             Some(_) if self.fenceable => format!("yes, proven {checked}"),
-            Some(at) => format!("no: no level answered {checked}; last proven {}", instant(WallMillis(at))),
-            None => format!("no: no level answered {checked}, and none ever did"),
+            Some(at) => format!("no: no usable level answered {checked}; last proven {}", instant(WallMillis(at))),
+            None => format!("no: no usable level answered {checked}, and none ever did"),
         }
     }
 }

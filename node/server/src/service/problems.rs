@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, Outcome, Stage, State, Trust, Verdict,
-    WallMillis,
+    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Level, Millis, Outcome, Stage, State, Trust,
+    Verdict, WallMillis,
 };
 use quorumfence_node_core::controller::HostHealth;
 use quorumfence_node_core::environment::Environment;
@@ -28,6 +28,10 @@ const HYPERVISOR_RESTART: Millis = Millis(30_000);
 
 const CONFIRM_DEAD: &str = "No fencing level has proven it off. Repair the device ('quorumfence fence test {host}'), or power \
     the host off by hand and run 'quorumfence host confirm-dead {host} --reason TEXT'.";
+
+const VOUCH_OR_CONFIRM_DEAD: &str = "No fencing level has proven it off, and one is unused for want of a drill. Check its \
+    cables and run 'quorumfence fence vouch {host} --level LEVEL --reason TEXT', or power the host off by hand and run \
+    'quorumfence host confirm-dead {host} --reason TEXT'.";
 
 /// A kind of problem, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -220,7 +224,11 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
         let advice = "Add one with 'quorumfence host enrol {host} --bmc ADDRESS --user USER --password-file FILE'.";
         add(ProblemKind::NoFencingDevice, None, false, advice);
     } else if let Some(since) = health.readiness.as_ref().and_then(|readiness| readiness.unfenceable_since) {
-        let advice = "'quorumfence fence test {host}' shows what each device answers; repair it or the route to it.";
+        let advice = if host.levels().iter().any(Level::is_usable) {
+            "'quorumfence fence test {host}' shows what each device answers; repair it or the route to it."
+        } else {
+            "Each of its levels is unconfirmed or distrusted; 'quorumfence host device list {host}' shows which."
+        };
         add(ProblemKind::Unfenceable, Some(Millis(now.wall.0.saturating_sub(since.0))), true, advice);
     }
     let unconfirmed =
@@ -336,7 +344,9 @@ fn advice(state: &State, host: &Host, condition: HostCondition) -> &'static str 
 
 fn advice_for_silence(state: &State, host: &Host, needs_person: bool) -> &'static str {
     let fence = host.fence().and_then(|token| state.fence(&token)).filter(|fence| state.fence_hold(fence).is_none());
+    let can_vouch = host.levels().iter().any(|level| !level.is_usable() && !level.is_distrusted());
     match fence {
+        Some(fence) if fence.stage == Stage::NeedsHuman && can_vouch => VOUCH_OR_CONFIRM_DEAD,
         Some(fence) if fence.stage == Stage::NeedsHuman => CONFIRM_DEAD,
         Some(_) if !state.protects_hosts() => "It is being fenced.",
         Some(_) => "It is being fenced; 'quorumfence fence cancel {host}' stops that.",

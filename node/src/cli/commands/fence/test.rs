@@ -27,16 +27,20 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     for cause in tests.iter().filter_map(Tested::cause) {
         output::remark(globals.output, &format!("{cause}\n"))?;
     }
-    for level in BTreeSet::from_iter(tests.iter().filter(|test| test.unconfirmed).map(|test| test.level)) {
+    let is_whole = |level: usize| tests.iter().filter(|test| test.level == level).all(|test| test.fenceable);
+    let answering = Vec::from_iter(tests.iter().filter(|test| is_whole(test.level)));
+    for level in BTreeSet::from_iter(answering.iter().filter(|test| test.unconfirmed).map(|test| test.level)) {
         let remedy = how_to_confirm(&args.host, level);
         output::remark(globals.output, &format!("No fence uses level {level} yet. Run {remedy}.\n"))?;
     }
-    let is_whole = |level: usize| tests.iter().filter(|test| test.level == level).all(|test| test.fenceable);
-    if tests.iter().any(|test| is_whole(test.level)) {
+    if answering.iter().any(|test| !test.unconfirmed) {
         return Ok(());
     }
     let message = match tests.len() {
         0 => format!("host {} has no fencing level, so only a new boot or a person can prove it dead", args.host),
+        _ if !answering.is_empty() => {
+            format!("host {} cannot be fenced until a level that answers is drilled or vouched for", args.host)
+        }
         _ => format!(
             "no fencing level of host {} has all its devices answering, so it cannot be fenced now; see the answers above",
             args.host
