@@ -13,7 +13,7 @@ use crate::{
 pub enum Presence {
     /// It holds.
     AsReported,
-    /// The guest ran, and ended with its host.
+    /// The guest ran, and ended with its host or is ending with its shutdown.
     Down,
     /// The guest ran, and its host is lost.
     Unknown,
@@ -70,6 +70,9 @@ impl State {
         if row.recovery.is_none() && row.state != InstanceState::Running {
             return Presence::AsReported;
         }
+        if self.is_shutting_down(owner) && row.recovery.is_none() {
+            return Presence::Down;
+        }
         if self.is_silent(owner) && row.recovery.is_none() {
             let off = owner.votes.values().filter(|vote| vote.verdict == Verdict::PoweredOff).count();
             let reads_off = self.cluster().is_some_and(|cluster| off >= cluster.majority());
@@ -77,6 +80,11 @@ impl State {
         }
         let has_died = row.recovery.is_some() || !matches!(owner.state, HostState::New | HostState::Up { .. });
         if has_died && !recovery::may_run(self, owner, row.id) { Presence::Down } else { Presence::AsReported }
+    }
+
+    /// Returns whether a host has announced a shutdown or a reboot, and is within its grace.
+    fn is_shutting_down(&self, host: &Host) -> bool {
+        host.fence().is_none() && self.planned_stop(host, self.clock()) == Some(StopKind::Host)
     }
 
     /// Returns whether a host is lost, and has not reported another boot.
@@ -124,9 +132,7 @@ impl State {
 
     fn why_down(&self, row: &Instance) -> Option<String> {
         let host = &row.owner;
-        let is_rebooting =
-            |owner: &Host| owner.fence().is_none() && self.planned_stop(owner, self.clock()) == Some(StopKind::Host);
-        if row.recovery.is_none() && self.host(host).is_some_and(is_rebooting) {
+        if row.recovery.is_none() && self.host(host).is_some_and(|owner| self.is_shutting_down(owner)) {
             return None;
         }
 

@@ -1,7 +1,7 @@
 use super::rig::{OFF, Rig, boot, host, instance};
 use crate::{
     Actor, Added, Announcement, Change, ClusterTime, ConditionKind, ControllerId, Doubt, Evidence, Hold, Host,
-    HostState, HostStep, LogIndex, Millis, Outcome, PolicyChange, Power, Reason, Rejected, Reply, Segment,
+    HostState, HostStep, LogIndex, Millis, Outcome, PolicyChange, Power, Presence, Reason, Rejected, Reply, Segment,
     SegmentPatch, Settings, StopKind, Token, Uncertainty, Verdict, View, Vote, Work, decide,
 };
 
@@ -57,6 +57,16 @@ fn announce(rig: &mut Rig, sent: u64, stop: Option<StopKind>) {
         evidence: Evidence { announcement, ..Evidence::default() },
     };
     rig.ok(Change::Votes { controller: ControllerId(3), votes: vec![vote] });
+}
+
+#[test]
+fn the_guests_of_a_host_that_shuts_down_are_listed_as_down() {
+    for (stop, presence) in [(StopKind::Host, Presence::Down), (StopKind::Agent, Presence::AsReported)] {
+        let mut rig = rig();
+        announce(&mut rig, 1, Some(stop));
+        let guest = rig.state.instances().find(|row| row.owner == host(1)).unwrap();
+        assert_eq!(rig.state.presence(guest), presence, "{stop:?}");
+    }
 }
 
 #[test]
