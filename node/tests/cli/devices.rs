@@ -1,5 +1,8 @@
 //! Fencing devices through the command line: levels and groups, the three drivers, identity and trust.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+
 use serde_json::{Value, json};
 
 use super::bmc::Bmc;
@@ -54,6 +57,31 @@ fn levels_and_groups_are_built_changed_and_taken_apart() {
     assert_eq!(column(&lab, "driver"), json!(["agent", "agent", "ipmi"]));
     change(&lab, "host device remove host1 1.2 --yes");
     assert_eq!(column(&lab, "offTimeoutMs"), json!([60_000, 60_000]));
+}
+
+#[test]
+#[ignore = "needs ipmi_sim"]
+fn the_test_fails_while_the_only_level_is_unconfirmed_or_too_slow_for_a_permit() {
+    let (lab, _bmc) = enrolled();
+    let own = lab.path("fence_own");
+    write(&own, "#!/bin/sh\n[ -e \"$0.slow\" ] && sleep 6.7\nexec /usr/sbin/fence_dummy\n");
+    std::fs::set_permissions(&own, Permissions::from_mode(0o755)).expect("it is there");
+    let device = outlet(&lab, "feed-a").replace("fence_dummy", "fence_own");
+    change(&lab, &format!("host device add host1 --level 2 {device}"));
+    change(&lab, "host device remove host1 1.1 --yes");
+    let unconfirmed = lab.run(&words("fence test host1"));
+    assert!(unconfirmed.code == 4 && unconfirmed.err.contains("drilled or vouched for"), "{unconfirmed:?}");
+    change(&lab, "fence vouch host1 --level 1 --reason traced --yes");
+    lab.must(&words("fence test host1"));
+
+    write(&lab.path("fence_own.slow"), "");
+    let slow = lab.run(&words("fence test host1"));
+    assert!(slow.code == 4 && slow.out.contains("--permit-life"), "{slow:?}");
+    lab.eventually(&words("status"), |ran| ran.out.contains("unfenceable"));
+    let doctor = lab.run(&words("doctor"));
+    assert!(doctor.code != 0 && doctor.out.contains("too slow to fence"), "{doctor:?}");
+    change(&lab, "settings set --permit-life 60s");
+    lab.must(&words("fence test host1"));
 }
 
 #[test]

@@ -25,7 +25,8 @@ pub(crate) fn lab_with_a_host() -> Lab {
     let mut lab = Lab::empty();
     let known = lab.found();
     std::fs::create_dir_all(lab.path("c1/controller.d")).expect("a folder");
-    write(&lab.path("c1/controller.d/agents.toml"), "fence_agents = ['fence_dummy', 'fence_missing']\n");
+    let agents = format!("fence_agents = ['fence_dummy', 'fence_missing', '{}']\n", lab.path("fence_own").display());
+    write(&lab.path("c1/controller.d/agents.toml"), &agents);
     lab.start_controller("c1");
     lab.eventually(&["status"], |ran| ran.code == 0);
     join_host(&lab, &known);

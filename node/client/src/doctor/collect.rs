@@ -183,7 +183,7 @@ async fn test(mut client: Client, host: HostId) -> Result<(HostId, Readings), Fa
         for pb::DeviceTest { address, target, power, error, restore_policy, objection, power_supplies, .. } in
             level.devices
         {
-            let refusal = [Refusal::Untrusted, Refusal::Privilege]
+            let refusal = [Refusal::Untrusted, Refusal::Privilege, Refusal::PermitEnded]
                 .into_iter()
                 .find(|refusal| objection == Some(pb::Refusal::from(*refusal).into()));
             let power = refusal.map(|refusal| Outcome::<Power>::Refused(refusal).into()).or(power);

@@ -5,13 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorumfence_machine::{Host, HostState, Outcome, Power, Refusal, Wiring};
 
 use super::{Check, ClusterView, Finding, Readings};
+use crate::view::device::objection;
 
 pub(super) fn check(cluster: &ClusterView) -> Check {
     let watched = cluster.hosts.iter().filter(|host| host.enrolment.is_some() && host.maintenance.is_none());
     let watched: Vec<&Host> = watched
         .filter(|host| match host.state {
             HostState::New | HostState::Up { .. } => true,
-            HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
+            // Its guests wait for the fence.
+            HostState::Lost { .. } | HostState::Fencing { .. } => {
+                readings(cluster, host).is_some_and(|seen| !seen.fenceable)
+            }
+            HostState::Fenced { .. } => false,
         })
         .collect();
     let can = watched.iter().filter(|host| readings(cluster, host).is_some_and(|seen| seen.fenceable)).count();
@@ -68,7 +73,7 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
     }
     let mut findings = Vec::new();
     let is_off = reading.iter().any(|(_, reading)| *reading == Outcome::Observed(Power::Off));
-    if is_off && host.up_boot().is_some() {
+    if is_off && host.up_boot().is_some() && host.announced_stop().is_none() {
         findings.push(
             Finding::stop(
                 format!("host {id} is up, and its fencing device says that it is off: {}", descriptions(seen)),
@@ -106,7 +111,7 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
 fn causes(devices: &[(String, Outcome<Power>)]) -> String {
     let causes = devices.iter().filter_map(|(_, reading)| match reading {
         Outcome::Observed(_) => None,
-        Outcome::Refused(refusal) => Some(refusal.to_string()),
+        Outcome::Refused(refusal) => Some(objection(*refusal)),
         Outcome::Unknown(doubt) => Some(doubt.to_string()),
     });
     Vec::from_iter(causes.collect::<BTreeSet<_>>()).join("; ")
@@ -119,7 +124,7 @@ fn descriptions(seen: &Readings) -> String {
         seen.devices.iter().map(|(address, reading)| (address, reading)).collect();
     let devices = devices.into_iter().map(|(address, reading)| match reading {
         Outcome::Observed(power) => format!("{address} says {power}"),
-        Outcome::Refused(refusal) => format!("{address} refuses, {refusal}{}", error(address)),
+        Outcome::Refused(refusal) => format!("{address} refuses, {}{}", objection(*refusal), error(address)),
         Outcome::Unknown(doubt) => format!("{address} is unclear, {doubt}{}", error(address)),
     });
     devices.collect::<Vec<_>>().join("; ")
@@ -127,7 +132,7 @@ fn descriptions(seen: &Readings) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::Doubt;
+    use quorumfence_machine::{Announcement, Doubt, LogIndex, Millis, StopKind};
 
     use super::super::Severity;
     use super::super::sample::{cluster, observed_host};
@@ -165,6 +170,19 @@ mod tests {
     }
 
     #[test]
+    fn a_lost_host_that_cannot_be_fenced_fails_the_check() {
+        let findings = found(|cluster| {
+            let boot = cluster.hosts[0].up_boot().expect("it is up");
+            cluster.hosts[0].state = HostState::Lost { boot, at: LogIndex(9) };
+            for by in 1..=3 {
+                observed_host(cluster, by, "a").readings = Some(reading(Outcome::Unknown(Doubt::Timeout)));
+            }
+        });
+        let what = "host a cannot be fenced: bmc-a:623 is unclear, no answer before the deadline";
+        assert_eq!(findings, [(Severity::Stop, what.into())]);
+    }
+
+    #[test]
     fn what_was_asked_for_this_counts_more_than_what_was_seen_before() {
         let mended = found(|cluster| {
             for by in 1..=3 {
@@ -182,6 +200,19 @@ mod tests {
         });
         let what = "host a is up, and its fencing device says that it is off: bmc-a:623 says off";
         assert_eq!(other, [(Severity::Stop, what.into())]);
+    }
+
+    #[test]
+    fn the_bmc_of_a_host_that_was_shut_down_is_not_blamed_for_reading_off() {
+        let findings = found(|cluster| {
+            let boot = cluster.hosts[0].up_boot().expect("it is up");
+            cluster.hosts[0].life.announcement =
+                Some(Announcement { boot, sent: Millis(1), stop: Some(StopKind::Host) });
+            for by in 1..=3 {
+                observed_host(cluster, by, "a").readings = Some(reading(Outcome::Observed(Power::Off)));
+            }
+        });
+        assert_eq!(findings, []);
     }
 
     #[test]

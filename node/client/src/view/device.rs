@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    Cluster, Device, Enrolment, Host, HostId, Level, Outcome, Power, SystemUuid, Trust, WallMillis, Wiring,
+    Cluster, Device, Enrolment, Host, HostId, Level, Outcome, Power, Refusal, SystemUuid, Trust, WallMillis, Wiring,
 };
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -153,10 +153,15 @@ pub fn name(address: &str, target: &str) -> String {
 pub fn answer(power: &Outcome<Power>, error: Option<&str>) -> String {
     let words = match power {
         Outcome::Observed(power) => return format!("power is {power}"),
-        Outcome::Refused(refusal) => format!("refused: {refusal}"),
+        Outcome::Refused(refusal) => format!("refused: {}", objection(*refusal)),
         Outcome::Unknown(doubt) => format!("unknown: {doubt}"),
     };
     error.map_or_else(|| words.clone(), |error| format!("{words} ({error})"))
+}
+
+/// Says why a check found a device unfit for a fence. A check has no permit: it foresees that one would end too soon.
+pub fn objection(refusal: Refusal) -> String {
+    if refusal == Refusal::PermitEnded { "the device is too slow to fence".into() } else { refusal.to_string() }
 }
 
 /// Returns what an operator should know about a device that was just stored, as sentences without their full stops.

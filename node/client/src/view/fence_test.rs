@@ -84,7 +84,8 @@ fn tested(level: usize, unconfirmed: bool, device: pb::DeviceTest) -> Result<Tes
         address: device.address,
         target: device.target,
         fenceable: matches!(power, Outcome::Observed(_)) && objection.is_none(),
-        answer: device::answer(&power, None) + &objection.map(|why| format!("; {why}")).unwrap_or_default(),
+        answer: device::answer(&power, None)
+            + &objection.map(|why| format!("; {}", device::objection(why))).unwrap_or_default(),
         error: device.error,
         restore_policy: device.restore_policy,
         identity: identity.map(SystemUuid),

@@ -11,7 +11,7 @@ mod table;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorumfence_machine::{Budget, Doubt, Millis, Outcome, Power, Refusal, SystemUuid};
+use quorumfence_machine::{Budget, Device, Doubt, Millis, Outcome, Power, Refusal, Settings, SystemUuid};
 
 use self::metadata::Metadata;
 use self::options::Options;
@@ -36,6 +36,9 @@ const SAYS_OFF: &str = "Status: OFF";
 /// Agents end most errors with this advice, which does not apply here.
 const USAGE_HINT: &str = "'-h' for usage";
 
+/// Requests in a fence until an agent's order is answered: our reading, the agent's own reading, and the order.
+const REQUESTS_FOR_AN_ORDER: u64 = 3;
+
 /// A fence agent with the options of one device. It has no sessions, so it is its own.
 #[derive(Debug, Clone)]
 pub struct Agent {
@@ -54,6 +57,19 @@ pub fn allowed_program(entry: &str) -> Result<(&str, PathBuf), ConfigError> {
     Err(ConfigError(format!(
         "{entry:?} is neither the name of a fence agent, such as fence_apc_snmp, nor its absolute path"
     )))
+}
+
+/// Says why a fence agent whose reading takes this long cannot switch within a permit; `None` for any other device.
+pub fn too_slow(device: &Device, reading: Millis, settings: &Settings) -> Option<String> {
+    let needed = reading.times(REQUESTS_FOR_AN_ORDER) + settings.device_deadline;
+    (device.details.options.contains_key(AGENT_OPTION) && needed > settings.permit_life).then(|| {
+        format!(
+            "a reading takes {reading}, so a power-off needs {needed}, and permit_life is {}; raise it with \
+             'quorumfence settings set --permit-life {}s'",
+            settings.permit_life,
+            (needed + reading).0.div_ceil(1000)
+        )
+    })
 }
 
 fn is_name(name: &str) -> bool {

@@ -1,6 +1,7 @@
 //! Fence listing, and the read-only test of fencing devices.
 
 use futures_util::future::join_all;
+use quorumfence_drivers::fencing::agent::too_slow;
 use quorumfence_drivers::fencing::sequence::{OffOrder, Reading, read_once};
 use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT};
 use quorumfence_machine::{Device, Doubt, Fence, Host, HostId, HostState, Millis, Outcome, Power, Refusal, Wiring};
@@ -64,9 +65,10 @@ async fn update_readiness<E: Environment>(node: &Node<E>, host: &HostId, tested:
     let Some(before) = readiness() else { return };
     let tests = tested.levels.iter().flat_map(|level| &level.devices);
     let differs = tests.zip(&before.devices).any(|(test, check)| {
-        let was_refused = matches!(check.power, Outcome::Refused(Refusal::Credentials | Refusal::Privilege));
+        let was_refused =
+            matches!(check.power, Outcome::Refused(Refusal::Credentials | Refusal::Privilege | Refusal::PermitEnded));
         test.power == Some(Outcome::Observed(Power::On).into())
-            && was_refused != (test.objection() == pb::Refusal::Privilege)
+            && was_refused != matches!(test.objection(), pb::Refusal::Privilege | pb::Refusal::PermitEnded)
     });
     if differs {
         node.controller.recheck_devices(host);
@@ -94,7 +96,7 @@ async fn read_device<E: Environment>(node: &Node<E>, host: &Host, device: &Devic
     let machine = host.agent.as_ref().and_then(|agent| agent.system_uuid);
     let order = OffOrder { inspects: true, ..OffOrder::of(device, machine, timeouts, timeouts.login.into()) };
     let began = node.clock.now();
-    let (Reading { named, power }, notes) = match node.devices.device(&host.id, device) {
+    let (Reading { named, power }, mut notes) = match node.devices.device(&host.id, device) {
         Outcome::Observed(driver) => {
             let mut reading = read_once(&driver, order).await;
             let mut notes = driver.notes();
@@ -111,10 +113,15 @@ async fn read_device<E: Environment>(node: &Node<E>, host: &Host, device: &Devic
         Outcome::Unknown(doubt) => (Reading { named: None, power: Outcome::Unknown(doubt) }, DeviceNotes::default()),
     };
     let took_ms = (node.clock.now() - began).0;
+    let too_slow = node.controller.replica().read(|state| too_slow(device, Millis(took_ms), &state.settings()));
     let objection = match power {
         Outcome::Observed(power) if !device.trust().believes(power) => Some(pb::Refusal::Untrusted),
         Outcome::Observed(_) if notes.may_switch == Some(false) => Some(pb::Refusal::Privilege),
         Outcome::Observed(Power::Off) if keeps_running(node, &host.id).await => Some(pb::Refusal::StillRuns),
+        Outcome::Observed(Power::On) if too_slow.is_some() => {
+            notes.error = too_slow;
+            Some(pb::Refusal::PermitEnded)
+        }
         Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => None,
     };
     pb::DeviceTest {

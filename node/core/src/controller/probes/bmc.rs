@@ -8,6 +8,7 @@ mod schedule;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use quorumfence_drivers::fencing::agent::too_slow;
 use quorumfence_drivers::fencing::sequence::{Latency, OffOrder, read_timed};
 use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT};
 use quorumfence_machine::{
@@ -76,11 +77,19 @@ pub(crate) struct DeviceReading {
     pub(crate) notes: DeviceNotes,
     latency: Latency,
     off_can_mean_unknown: bool,
+    /// Why an order would not get through in time, although it answered.
+    too_slow: Option<String>,
 }
 
 impl DeviceReading {
     fn of(power: Outcome<Power>) -> Self {
-        Self { power, notes: DeviceNotes::default(), latency: Latency::default(), off_can_mean_unknown: false }
+        Self {
+            power,
+            notes: DeviceNotes::default(),
+            latency: Latency::default(),
+            off_can_mean_unknown: false,
+            too_slow: None,
+        }
     }
 
     /// Returns the reading as far as the device's trust allows.
@@ -97,6 +106,10 @@ impl DeviceReading {
             Outcome::Observed(Power::Off) if self.off_can_mean_unknown && trigger == Trigger::Suspect => {
                 notes.error = Some(OFF_IN_DOUBT.into());
                 Outcome::Unknown(Doubt::Ambiguous)
+            }
+            Outcome::Observed(Power::On) if self.too_slow.is_some() => {
+                notes.error.clone_from(&self.too_slow);
+                Outcome::Refused(Refusal::PermitEnded)
             }
             power @ (Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_)) => power,
         };
@@ -137,7 +150,7 @@ pub(crate) async fn probe<D: Devices>(
             {
                 driver.vary_login();
             }
-            read(driver, order)
+            read(driver, order, device, &settings)
         });
         let readings = join_all(asked).await;
         let is_known = matches!(power(&evidence(level, &readings)), Some(Outcome::Observed(_)));
@@ -150,11 +163,23 @@ pub(crate) async fn probe<D: Devices>(
     ProbeResult { request, levels }
 }
 
-async fn read<D: FenceDevice>(driver: Outcome<D>, order: OffOrder) -> DeviceReading {
+async fn read<D: FenceDevice>(
+    driver: Outcome<D>,
+    order: OffOrder,
+    device: &Device,
+    settings: &Settings,
+) -> DeviceReading {
     match driver {
         Outcome::Observed(driver) => {
             let (power, latency) = read_timed(&driver, order).await;
-            DeviceReading { power, notes: driver.notes(), latency, off_can_mean_unknown: driver.off_can_mean_unknown() }
+            let took = Millis(latency.answer.as_millis().try_into().unwrap_or(u64::MAX));
+            DeviceReading {
+                power,
+                notes: driver.notes(),
+                latency,
+                off_can_mean_unknown: driver.off_can_mean_unknown(),
+                too_slow: too_slow(device, took, settings),
+            }
         }
         Outcome::Refused(refusal) => DeviceReading::of(Outcome::Refused(refusal)),
         Outcome::Unknown(doubt) => DeviceReading::of(Outcome::Unknown(doubt)),
