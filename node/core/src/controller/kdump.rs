@@ -14,6 +14,11 @@ impl<E: Environment> Controller<E> {
         self.shared.local().addresses.insert(host.clone(), address.to_canonical());
     }
 
+    /// Says that kdump messages are received, so that a crash kernel gets the time to send its first.
+    pub fn expect_dumps(&self) {
+        self.shared.local().view.hears_dumps = true;
+    }
+
     /// Takes a kdump message from the address of a host's agent or of one of its ping probes.
     pub fn note_dump(&self, from: IpAddr) {
         let (from, now) = (from.to_canonical(), self.shared.clock.now());

@@ -270,6 +270,7 @@ fn start_tasks<E: DaemonEnvironment>(
     tasks.spawn(crate::notify::run(Arc::clone(node)));
     if let Some(socket) = kdump {
         let controller = node.controller.clone();
+        controller.expect_dumps();
         tasks.spawn(crate::net::kdump::serve(socket, move |from| controller.note_dump(from)));
     }
     if let Some(observer) = observer {

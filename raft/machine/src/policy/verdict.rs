@@ -13,6 +13,9 @@ pub const ANSWER_FRESH: Millis = Millis(10_000);
 /// A kdump message counts for this long. `fence_kdump_send` repeats it every 10 s.
 const DUMP_FRESH: Millis = Millis(30_000);
 
+/// Time that a crash kernel gets for its first message, as under `fence_kdump`.
+const FIRST_DUMP_MESSAGE: Millis = Millis(60_000);
+
 /// Longest time from a host's last heartbeat for which kdump messages delay its power-off. Anybody can forge them.
 const DUMP_MAX: Millis = Millis(600_000);
 
@@ -148,6 +151,8 @@ impl VerdictInput<'_> {
                 == Some(Segment::default().silence_limit(self.settings))
         };
         match (has_stopped, self.host.working_directories().next()) {
+            // A crash kernel writes no storage heartbeats either.
+            (true, _) if is_default() && self.view.hears_dumps => threshold.min(FIRST_DUMP_MESSAGE),
             (true, _) if is_default() => threshold.min(STORAGE_SILENCE),
             (false, Some(_)) => threshold.max(STORAGE_SILENCE),
             (true, _) | (false, None) => threshold,

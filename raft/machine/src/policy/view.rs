@@ -24,6 +24,8 @@ pub struct View {
     pub hosts: BTreeMap<HostId, HostObservation>,
     /// The hosts whose last heartbeat said that their hypervisor does not answer.
     pub hypervisors_down: BTreeSet<HostId>,
+    /// Whether this controller receives kdump messages.
+    pub hears_dumps: bool,
 }
 
 /// An outage of one controller's network.

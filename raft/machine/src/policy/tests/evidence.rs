@@ -3,8 +3,8 @@
 use super::{NOW, alive, verdicts, view, vote};
 use crate::state::tests_rig::{Rig, boot, host};
 use crate::{
-    Change, ControllerId, Evidence, Heartbeat, HostId, HostObservation, Millis, Power, PowerReading, Uncertainty,
-    Verdict, View, Vote, changed_votes, judge, suspects,
+    Change, ControllerId, Evidence, Heartbeat, HostId, HostObservation, Millis, PolicyChange, Power, PowerReading,
+    Segment, SegmentPatch, Uncertainty, Verdict, View, Vote, changed_votes, judge, suspects,
 };
 
 const NEVER_SEEN: Verdict = Verdict::CannotTell(Uncertainty::NeverSeen);
@@ -285,4 +285,20 @@ fn a_host_that_a_monitor_reports_dead_is_suspect_as_soon_as_a_heartbeat_is_missi
     assert_eq!(suspects(&rig.state, &view([1501, 1500, 0]), NOW), Vec::<HostId>::new(), "it was heard a moment ago");
     assert_eq!(suspects(&rig.state, &view([1501, 1501, 0]), NOW), [host(2)]);
     assert_eq!(verdicts(&rig, &view([1501, 1501, 0])), [alive(1), alive(2), alive(3)], "a report condemns nobody");
+}
+
+#[test]
+fn a_stopped_storage_heartbeat_leaves_a_crash_kernel_the_time_for_its_first_message() {
+    let mut rig = Rig::green().upgraded();
+    let Segment { id, check_interval, .. } = Segment::default();
+    let patch = SegmentPatch { check_interval: Some(check_interval), ..SegmentPatch::default() };
+    rig.ok(Change::Policy(PolicyChange::Segment { segment: id, patch }));
+    let waiting = Verdict::CannotTell(Uncertainty::Waiting);
+    for (hears_dumps, silence, verdict) in
+        [(false, 15_001, Verdict::Unreachable), (true, 60_000, waiting), (true, 60_001, Verdict::Unreachable)]
+    {
+        let mut view = View { hears_dumps, ..view([0, silence, 0]) };
+        view.hosts.get_mut(&host(2)).unwrap().storage.stopped = Some(NOW);
+        assert_eq!(verdicts(&rig, &view)[1], verdict, "{hears_dumps} {silence}");
+    }
 }
