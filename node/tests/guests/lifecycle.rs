@@ -49,3 +49,19 @@ fn a_host_that_reboots_after_its_agent_was_stopped_gets_its_guest_back_without_a
         [true, false, true]
     );
 }
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_clone_does_not_inherit_the_autostart_that_the_cluster_took_over() {
+    let site = Site::armed();
+    site.define(1, &guest("db", ""));
+    site.sh(1, "virsh autostart db");
+    until(|| site.sh(1, "virsh dumpxml db"), |definition| definition.contains("xmlns/autostart"));
+    site.sh(1, "XDG_CACHE_HOME=/run PATH=/usr/sbin:/usr/bin virt-clone --original db --name copy --auto-clone");
+    until(|| site.show("copy"), |row| row["state"] == "stopped");
+
+    site.kill(1);
+    site.boot(1);
+    site.runs_on("db", &[1]);
+    assert_eq!((site.sh(1, "virsh domstate copy").trim(), site.events("requested autostart")), ("shut off", 1));
+}

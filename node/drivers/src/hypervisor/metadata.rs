@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{RESTARTS_MAX, StateKind, TagChange};
+use quorumfence_machine::{InstanceId, RESTARTS_MAX, StateKind, TagChange};
 use roxmltree::Node;
 
 use super::definition::{self, Error, PRIORITY_DEFAULT, TAG_NAMESPACE, child};
@@ -12,8 +12,19 @@ use super::definition::{self, Error, PRIORITY_DEFAULT, TAG_NAMESPACE, child};
 /// The XML namespace of the note `<autostart/>`.
 pub const AUTOSTART_NAMESPACE: &str = "https://quorumfence.dev/xmlns/autostart/1";
 
-/// The note, without its namespace.
+/// The note as releases up to 0.2.0 wrote it, without its namespace. It names no guest.
 pub const AUTOSTART_ELEMENT: &str = "<autostart/>";
+
+/// Returns a guest's note, without its namespace. It names the guest, because a clone gets a copy of the metadata.
+pub(crate) fn autostart_note(instance: InstanceId) -> String {
+    format!("<autostart of='{instance}'/>")
+}
+
+/// Returns whether a definition has the note, and that is not another guest's.
+pub(super) fn has_autostart_note(domain: Node<'_, '_>, instance: InstanceId) -> bool {
+    element(domain, AUTOSTART_NAMESPACE)
+        .is_some_and(|note| note.attribute("of").is_none_or(|of| of == instance.to_string()))
+}
 
 /// What a guest's tag asks for. A value that cannot be read has its default.
 #[derive(Debug, Clone, PartialEq, Eq)]

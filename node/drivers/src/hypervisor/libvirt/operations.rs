@@ -9,7 +9,7 @@ use super::session::Session;
 use super::state::{find, runs};
 use super::{Failure, inventory};
 use crate::hypervisor::definition::{TAG_KEY, TAG_NAMESPACE};
-use crate::hypervisor::metadata::{AUTOSTART_ELEMENT, AUTOSTART_NAMESPACE, Protection};
+use crate::hypervisor::metadata::{AUTOSTART_NAMESPACE, Protection, autostart_note};
 use crate::hypervisor::needs::{HostView, has_managed_state};
 
 /// Stops a guest at once, and reads back that it has stopped.
@@ -42,7 +42,7 @@ pub(super) fn tag(session: &Session, instance: InstanceId, change: &TagChange) -
 /// The note is written first, so that the autostart is not lost if the agent ends in between.
 pub(super) fn take_autostart(session: &Session, instance: InstanceId) -> Result<(), Failure> {
     let guest = defined(session, instance)?;
-    set_metadata(&guest, AUTOSTART_NAMESPACE, Some(AUTOSTART_ELEMENT))?;
+    set_metadata(&guest, AUTOSTART_NAMESPACE, Some(&autostart_note(instance)))?;
     Ok(guest.set_autostart(false)?)
 }
 

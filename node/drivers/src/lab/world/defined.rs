@@ -11,7 +11,7 @@ use quorumfence_machine::{
 use super::{Machine, World};
 use crate::hypervisor::definition::TAG_NAMESPACE;
 use crate::hypervisor::describe::describe;
-use crate::hypervisor::metadata::{self, AUTOSTART_ELEMENT, AUTOSTART_NAMESPACE, Protection};
+use crate::hypervisor::metadata::{self, AUTOSTART_NAMESPACE, Protection, autostart_note};
 use crate::hypervisor::needs::HostView;
 use crate::lab::{FactKind, GuestChange};
 use crate::order::{Domain, StartPlan};
@@ -192,7 +192,7 @@ impl World {
     pub(in crate::lab) fn move_autostart(&mut self, host: &HostId, instance: InstanceId, is_taken: bool) {
         self.edit(host, instance, |domain| {
             domain.autostart = !is_taken;
-            set_metadata(domain, AUTOSTART_NAMESPACE, is_taken.then_some(AUTOSTART_ELEMENT));
+            set_metadata(domain, AUTOSTART_NAMESPACE, is_taken.then(|| autostart_note(instance)).as_deref());
         });
         self.changed(
             host,
