@@ -17,14 +17,14 @@ fn qemu(site: &Site, host: u8, name: &str) -> String {
 
 /// Does something to a guest, and waits until it has another process on the same host.
 #[track_caller]
-fn is_restarted(site: &Site, host: u8, name: &str, fault: impl FnOnce(&str)) {
+pub(crate) fn is_restarted(site: &Site, host: u8, name: &str, fault: impl FnOnce(&str)) {
     let first = qemu(site, host, name);
     fault(&first);
     until(|| qemu(site, host, name), |pid| !pid.is_empty() && *pid != first);
     site.runs_on(name, &[host]);
 }
 
-fn kill(site: &Site, host: u8) -> impl Fn(&str) {
+pub(crate) fn kill(site: &Site, host: u8) -> impl Fn(&str) {
     move |pid| drop(site.sh(host, &format!("kill -KILL {pid}")))
 }
 
@@ -67,6 +67,28 @@ fn a_killed_guest_is_restarted_then_moved_then_parked_and_a_destroyed_one_stays_
     assert_eq!([qemu(&site, host, "web"), qemu(&site, 1, "ended")], ["", ""]);
     site.run("instance start web");
     site.runs_on("web", &[host]);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_a_signal_ends_is_restarted_also_across_a_restart_of_libvirt() {
+    let site = Site::armed();
+    for name in ["web", "halts"] {
+        site.start(1, name, &guest(name, ""));
+    }
+    // This write to the ACPI port is how a guest switches itself off. It works once the firmware has set the port up.
+    let halt = "virsh qemu-monitor-command --hmp halts 'o /h 0x604 0x2000' || true; virsh domstate halts --reason";
+    until(|| site.sh(1, halt), |said| said.contains("shut off (shutdown)"));
+    is_restarted(&site, 1, "web", |pid| drop(site.sh(1, &format!("kill -TERM {pid}"))));
+
+    // The second restart waits for ten seconds, in which libvirt forgets why the guest is off.
+    is_restarted(&site, 1, "web", |pid| {
+        kill(&site, 1)(pid);
+        until(|| site.events("requested restart"), |restarts| *restarts == 2);
+        site.stop_libvirtd(1);
+        site.start_libvirtd(1);
+    });
+    assert_eq!((&site.show("halts")["state"], site.events("requested restart")), (&"stopped".into(), 2));
 }
 
 #[test]

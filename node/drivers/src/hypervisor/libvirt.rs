@@ -243,7 +243,10 @@ impl Hypervisor for Libvirt {
                 domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
             });
             let domains = self.memory.with_mounts_in_use(domains);
+            // A domain passes from these to the crashed ones, so they are read first.
+            let signalled = self.event_state.signalled();
             // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
+            let domains = self.memory.with_signalled(domains, &signalled);
             let domains = self.memory.with_crashed(domains, &self.event_state.crashed());
             self.memory.with_migrated(domains, &self.event_state.migrated())
         })

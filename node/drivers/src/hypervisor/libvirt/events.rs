@@ -24,6 +24,9 @@ const MIGRATED_MAX: usize = 1024;
 /// How long an I/O error is reported. A guest that has made its file system read-only causes no further ones.
 const IO_ERROR_LIFE: Duration = Duration::from_secs(900);
 
+/// How long the stop of a domain is awaited after its signal. The event is lost if libvirt ends meanwhile.
+const SIGNAL_LIFE: Duration = Duration::from_secs(60);
+
 /// State that the event callbacks update.
 #[derive(Debug, Default)]
 pub(super) struct EventState {
@@ -31,6 +34,8 @@ pub(super) struct EventState {
     pub(super) change: Notify,
     migrated: Mutex<VecDeque<Migrated>>,
     crashed: Mutex<VecDeque<InstanceId>>,
+    /// When the QEMU of each domain got a signal to end, until it has stopped.
+    signalled: Mutex<BTreeMap<InstanceId, Instant>>,
     /// The first disk that failed, and the time of the last error.
     io_errors: Mutex<BTreeMap<InstanceId, (String, Instant)>>,
 }
@@ -54,6 +59,13 @@ impl EventState {
         super::lock(&self.crashed).iter().copied().collect()
     }
 
+    /// Returns the domains whose QEMU got a signal to end, from libvirt or from outside, and has not stopped yet.
+    pub(super) fn signalled(&self) -> BTreeSet<InstanceId> {
+        let mut signalled = super::lock(&self.signalled);
+        signalled.retain(|_, at| at.elapsed() < SIGNAL_LIFE);
+        signalled.keys().copied().collect()
+    }
+
     /// Returns the running domains that were recently given an I/O error, each with the disk.
     pub(super) fn io_errors(&self) -> BTreeMap<InstanceId, String> {
         let mut errors = super::lock(&self.io_errors);
@@ -74,15 +86,25 @@ impl EventState {
     }
 
     fn note_crash(&self, instance: InstanceId, event: u32, detail: u32) {
+        let mut signalled = super::lock(&self.signalled);
         let has_crashed = match event {
+            sys::VIR_DOMAIN_EVENT_SHUTDOWN if detail == sys::VIR_DOMAIN_EVENT_SHUTDOWN_HOST => {
+                signalled.insert(instance, Instant::now());
+                return;
+            }
+            // After a signal of its own, libvirt says why it sent that.
+            sys::VIR_DOMAIN_EVENT_STOPPED if detail == sys::VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN => {
+                signalled.contains_key(&instance)
+            }
             // The list may lack a panicked domain before the event of its stop arrives.
             sys::VIR_DOMAIN_EVENT_CRASHED => detail == sys::VIR_DOMAIN_EVENT_CRASHED_PANICKED,
             sys::VIR_DOMAIN_EVENT_STOPPED => {
                 matches!(detail, sys::VIR_DOMAIN_EVENT_STOPPED_CRASHED | sys::VIR_DOMAIN_EVENT_STOPPED_FAILED)
             }
-            sys::VIR_DOMAIN_EVENT_STARTED | sys::VIR_DOMAIN_EVENT_RESUMED => false,
+            sys::VIR_DOMAIN_EVENT_STARTED | sys::VIR_DOMAIN_EVENT_RESUMED | sys::VIR_DOMAIN_EVENT_UNDEFINED => false,
             _ => return,
         };
+        signalled.remove(&instance);
         let mut crashed = super::lock(&self.crashed);
         crashed.retain(|id| *id != instance);
         crashed.extend(has_crashed.then_some(instance));
@@ -424,6 +446,30 @@ mod tests {
             (&[], false),
         ] {
             assert_eq!(after(events), has_migrated, "{events:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_signal_from_outside_libvirt_is_a_crash() {
+        let by_signal = (sys::VIR_DOMAIN_EVENT_SHUTDOWN, sys::VIR_DOMAIN_EVENT_SHUTDOWN_HOST);
+        let by_guest = (sys::VIR_DOMAIN_EVENT_SHUTDOWN, sys::VIR_DOMAIN_EVENT_SHUTDOWN_GUEST);
+        let shut_down = (sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN);
+        let destroyed = (sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_DESTROYED);
+        let booted = (sys::VIR_DOMAIN_EVENT_STARTED, sys::VIR_DOMAIN_EVENT_STARTED_BOOTED);
+        for (events, signalled, crashed) in [
+            (&[by_signal][..], 1, 0),
+            (&[by_signal, shut_down], 0, 1),
+            (&[by_signal, destroyed], 0, 0),
+            (&[by_guest, shut_down], 0, 0),
+            (&[by_signal, shut_down, booted, by_guest, shut_down], 0, 0),
+        ] {
+            let event_state = EventState::default();
+            events.iter().for_each(|(event, detail)| event_state.note_crash(VM, *event, *detail));
+            assert_eq!(
+                (event_state.signalled().len(), event_state.crashed().len()),
+                (signalled, crashed),
+                "{events:?}"
+            );
         }
     }
 

@@ -37,9 +37,27 @@ impl InventoryCache {
         listed
     }
 
-    /// Returns the inventory with the protected transient domains that vanished when they crashed.
+    /// Returns the inventory in which a domain that got a signal still runs. Only the event of its stop tells whether its
+    /// owner has destroyed it, and a guest that was listed as stopped or in transit would not be restarted.
+    pub(super) fn with_signalled(&self, mut listed: Vec<Domain>, signalled: &BTreeSet<InstanceId>) -> Vec<Domain> {
+        let last = super::lock(&self.0);
+        let ran = signalled.iter().filter_map(|id| last.get(id)).filter(|row| row.lists == 0);
+        for CachedDomain { domain, .. } in ran.filter(|row| row.domain.state == InstanceState::Running) {
+            listed.retain(|row| row.instance != domain.instance);
+            listed.push(domain.clone());
+        }
+        listed
+    }
+
+    /// Returns the inventory with the crashes that libvirt does not show. A transient domain vanishes. A persistent one
+    /// looks shut down after a signal, and after a restart of libvirt.
     pub(super) fn with_crashed(&self, mut listed: Vec<Domain>, crashed: &BTreeSet<InstanceId>) -> Vec<Domain> {
         let last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for row in
+            listed.iter_mut().filter(|row| row.state == InstanceState::Stopped && crashed.contains(&row.instance))
+        {
+            row.state = InstanceState::Crashed;
+        }
         for domain in crashed.iter().filter_map(|id| Some(&last.get(id)?.domain)) {
             let ran = matches!(domain.state, InstanceState::Running | InstanceState::Crashed);
             if ran
@@ -123,6 +141,18 @@ mod tests {
             }
             let told = memory.with_migrated(Vec::new(), &BTreeSet::from([VM]));
             assert_eq!(told.len(), usize::from(is_known), "{lists} lists later");
+        }
+    }
+
+    #[test]
+    fn what_got_a_signal_runs_until_its_stop_is_known() {
+        let running = domain(VM, InstanceState::Running);
+        let only = BTreeSet::from([VM]);
+        for listed in [vec![], vec![domain(VM, InstanceState::Moving)], vec![domain(VM, InstanceState::Stopped)]] {
+            let memory = InventoryCache::default();
+            assert_eq!(memory.with_signalled(listed.clone(), &only), listed, "it was never seen running");
+            drop(memory.with_migrated(vec![running.clone()], &BTreeSet::new()));
+            assert_eq!(memory.with_signalled(listed, &only), std::slice::from_ref(&running));
         }
     }
 
