@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop")]
 #![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
 
+mod arrival;
 mod commands;
 mod crash;
 mod drain;

@@ -3,14 +3,14 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{GuestDetails, InstanceState};
 use roxmltree::Node;
 use sha2::{Digest, Sha256};
 
 use super::definition::{self, DEFINITION_BYTES_MAX, Error, TAG_NAMESPACE, child, devices, document_of_any_length};
-use super::metadata::{self, AUTOSTART_NAMESPACE, Protection};
+use super::metadata::{self, Protection};
 use super::needs::{HostView, Needs};
 use crate::order::Domain;
 
@@ -47,7 +47,7 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
     }
 
     let mut details = GuestDetails {
-        autostart: metadata::element(domain, AUTOSTART_NAMESPACE).is_some(),
+        autostart: metadata::has_autostart_note(domain, guest.instance),
         may_lose: protection.may_lose,
         max_restarts: protection.max_restarts,
         heartbeat: protection.heartbeat,
@@ -81,6 +81,17 @@ pub fn one_line(message: &str) -> String {
     let mut letters = message.trim().chars().map(|letter| if letter.is_control() { ' ' } else { letter });
     let line: String = letters.by_ref().take(MESSAGE_CHARACTERS_MAX).collect();
     if letters.next().is_some() { line + " [shortened]" } else { line }
+}
+
+/// Returns whether two definitions have the same disks, each with the same source.
+pub(super) fn has_same_disks(one: &str, other: &str) -> Result<bool, Error> {
+    let one = document_of_any_length(one)?;
+    let other = document_of_any_length(other)?;
+    Ok(sources(one.root_element()) == sources(other.root_element()))
+}
+
+fn sources<'a>(domain: Node<'a, '_>) -> BTreeMap<&'a str, [Option<&'a str>; 5]> {
+    disks(domain).into_iter().map(|(target, disk)| (target, source(disk))).collect()
 }
 
 /// Returns the persistent definition, in which each disk that has another source at run time is replaced by the live one.

@@ -28,6 +28,7 @@ use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, Star
 use crate::single_flight::lock;
 use crate::store::Stores;
 
+mod arrival;
 mod attempts;
 mod events;
 mod guest_agents;
@@ -219,9 +220,14 @@ impl Hypervisor for Libvirt {
         let pools = self.pools.list(deadline / 3).await;
         let deadline = deadline.saturating_sub(began.elapsed());
         let files = self.files.clone();
+        let table = lock(&self.seen).table.clone();
         let list = move |session: &Session| {
             let mut host = host::view(session.connect(), session.cpus(), &pools);
             let mut domains = inventory::list(session.connect(), &host)?;
+            // This comes before the report, which would make an old definition the cluster's.
+            if files.as_ref().is_some_and(|files| arrival::define_all(session, &domains, &table, files)) {
+                domains = inventory::list(session.connect(), &host)?;
+            }
             host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
             if let Some(files) = files {
                 host.details.guard_missing = !files.is_loaded();
