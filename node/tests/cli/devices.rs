@@ -61,7 +61,7 @@ fn levels_and_groups_are_built_changed_and_taken_apart() {
 
 #[test]
 #[ignore = "needs ipmi_sim"]
-fn the_test_fails_while_the_only_level_is_unconfirmed_or_too_slow_for_a_permit() {
+fn the_test_names_an_unconfirmed_level_and_fails_an_agent_that_is_too_slow_for_a_permit() {
     let (lab, _bmc) = enrolled();
     let own = lab.path("fence_own");
     write(&own, "#!/bin/sh\n[ -e \"$0.slow\" ] && sleep 6.7\nexec /usr/sbin/fence_dummy\n");
@@ -70,7 +70,7 @@ fn the_test_fails_while_the_only_level_is_unconfirmed_or_too_slow_for_a_permit()
     change(&lab, &format!("host device add host1 --level 2 {device}"));
     change(&lab, "host device remove host1 1.1 --yes");
     let unconfirmed = lab.run(&words("fence test host1"));
-    assert!(unconfirmed.code == 4 && unconfirmed.err.contains("drilled or vouched for"), "{unconfirmed:?}");
+    assert!(unconfirmed.code == 0 && unconfirmed.out.contains("No fence uses level 1 yet"), "{unconfirmed:?}");
     change(&lab, "fence vouch host1 --level 1 --reason traced --yes");
     lab.must(&words("fence test host1"));
 

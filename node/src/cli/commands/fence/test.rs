@@ -33,14 +33,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let remedy = how_to_confirm(&args.host, level);
         output::remark(globals.output, &format!("No fence uses level {level} yet. Run {remedy}.\n"))?;
     }
-    if answering.iter().any(|test| !test.unconfirmed) {
+    // An unconfirmed level passes: scripts test a device right after adding it, before a drill can have taken place.
+    if !answering.is_empty() {
         return Ok(());
     }
     let message = match tests.len() {
         0 => format!("host {} has no fencing level, so only a new boot or a person can prove it dead", args.host),
-        _ if !answering.is_empty() => {
-            format!("host {} cannot be fenced until a level that answers is drilled or vouched for", args.host)
-        }
         _ => format!(
             "no fencing level of host {} has all its devices answering, so it cannot be fenced now; see the answers above",
             args.host
