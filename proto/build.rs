@@ -5,10 +5,11 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "fencing/v1/store.proto",
     "fencing/v1/monitor.proto",
     "fencing/v1/types.proto",
+    "fencing/v1/state_copy.proto",
     "fencing/v1/integration.proto",
     "fencing/v1/lifecycle.proto",
     "fencing/v1/log.proto",
@@ -18,7 +19,7 @@ const FILES: [&str; 9] = [
 ];
 
 /// Messages that hold a secret in clear; `src/secrets.rs` writes their `Debug`.
-const SECRET: [&str; 8] = [
+const SECRET: [&str; 9] = [
     ".fencing.v1.ClearAuthority",
     ".fencing.v1.JoinRequest",
     ".fencing.v1.ControllerSecrets",
@@ -27,6 +28,7 @@ const SECRET: [&str; 8] = [
     ".fencing.v1.ClearTarget",
     ".fencing.v1.ConsoleLoginReply",
     ".fencing.v1.HostCredentialsRequest",
+    ".fencing.v1.StateCopy",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

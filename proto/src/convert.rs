@@ -29,6 +29,7 @@ mod restart;
 mod segment;
 mod service;
 mod settings;
+mod state_copy;
 mod store;
 mod vote;
 

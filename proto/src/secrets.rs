@@ -4,7 +4,7 @@ use std::fmt::{Debug, Formatter, Result};
 
 use crate::pb::{
     ClearAuthority, ClearDevice, ClearTarget, ConsoleLoginReply, ControllerSecrets, HostCredentialsRequest,
-    JoinRequest, TokenCreateReply,
+    JoinRequest, StateCopy, TokenCreateReply,
 };
 
 impl Debug for JoinRequest {
@@ -55,6 +55,12 @@ impl Debug for ClearDevice {
 impl Debug for ClearTarget {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("ClearTarget").field("kind", &self.kind).field("to", &self.to).finish_non_exhaustive()
+    }
+}
+
+impl Debug for StateCopy {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("StateCopy").field("instance", &self.instance).field("kind", &self.kind).finish_non_exhaustive()
     }
 }
 

@@ -99,6 +99,7 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::Location(_)
         | Record::ApiToken(_)
         | Record::NotifyTarget(_)
+        | Record::StateCopy(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

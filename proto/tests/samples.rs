@@ -18,6 +18,7 @@ mod records;
 mod rejections;
 mod restarts;
 mod services;
+mod state_copies;
 mod stores;
 mod tags;
 mod wiring;

@@ -111,6 +111,9 @@ impl From<Change> for pb::Change {
                 instance: instance.0.into(),
                 action: Some(action.into()),
             }),
+            Change::StateCopy { host, upload } => {
+                Kind::StateCopy(pb::StateCopyChange { host: host.into(), upload: Some(upload.into()) })
+            }
             Change::InstanceForget { instance } => Kind::InstanceForget(instance.0.into()),
             Change::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
                 Kind::SegmentPlacement(change::SegmentPlacement {
@@ -274,6 +277,10 @@ impl TryFrom<pb::Change> for Change {
             Kind::InstanceRequest(change::InstanceRequest { instance, action }) => Self::InstanceRequest {
                 instance: InstanceId(uuid(instance, "instance_request.instance")?),
                 action: required(action, "instance_request.action")?,
+            },
+            Kind::StateCopy(change) => Self::StateCopy {
+                host: name(change.host, "state_copy.host")?,
+                upload: required(change.upload, "state_copy.upload")?,
             },
             Kind::InstanceForget(instance) => {
                 Self::InstanceForget { instance: InstanceId(uuid(instance, "instance_forget")?) }

@@ -69,6 +69,7 @@ impl From<Custody> for pb::Custody {
             mode: pb::CustodyMode::from(custody.mode).into(),
             takes_details: custody.takes_details,
             storage: unshared(custody.storage),
+            watched_state: custody.watched_state.into_iter().map(Into::into).collect(),
             guests: custody.guests.into_iter().map(Into::into).collect(),
             requests: custody.requests.into_iter().map(Into::into).collect(),
             definitions_wanted: custody.definitions_wanted.into_iter().map(|id| id.0.into()).collect(),
@@ -88,6 +89,7 @@ impl TryFrom<pb::Custody> for Custody {
             mode: number::<pb::CustodyMode, _>(message.mode, "mode")?,
             takes_details: message.takes_details,
             storage: shared(message.storage, "storage")?,
+            watched_state: list(message.watched_state, "watched_state")?.into_iter().collect(),
             guests: list(message.guests, "guests")?.into_iter().collect(),
             requests: list(message.requests, "requests")?,
             definitions_wanted: ids(message.definitions_wanted, "definitions_wanted")?,
@@ -106,6 +108,8 @@ impl From<GuestRecord> for pb::GuestRecord {
             requests: record.requests.into_iter().map(Into::into).collect(),
             definition: record.definition,
             conditions: record.conditions.into_set().map(Into::into),
+            restores: record.restores.0.into_iter().map(Into::into).collect(),
+            died_on_arrival: record.died_on_arrival.0,
         }
     }
 }
@@ -121,6 +125,8 @@ impl TryFrom<pb::GuestRecord> for GuestRecord {
             requests: list(message.requests, "requests")?,
             definition: message.definition,
             conditions: Added(optional(message.conditions, "conditions")?.unwrap_or_default()),
+            restores: Added(list(message.restores, "restores")?),
+            died_on_arrival: Added(message.died_on_arrival),
         })
     }
 }

@@ -97,6 +97,19 @@ impl TryFrom<pb::guest_details::Need> for Need {
     }
 }
 
+impl From<(StateKind, String)> for pb::guest_details::CopiedState {
+    fn from((kind, failure): (StateKind, String)) -> Self {
+        Self { kind: pb::StateKind::from(kind).into(), failure }
+    }
+}
+
+impl TryFrom<pb::guest_details::CopiedState> for (StateKind, String) {
+    type Error = Error;
+    fn try_from(message: pb::guest_details::CopiedState) -> Result<Self, Error> {
+        Ok((number::<pb::StateKind, _>(message.kind, "kind")?, message.failure))
+    }
+}
+
 impl From<GuestDetails> for pb::GuestDetails {
     fn from(details: GuestDetails) -> Self {
         Self {
@@ -112,6 +125,8 @@ impl From<GuestDetails> for pb::GuestDetails {
             max_restarts: details.max_restarts,
             heartbeat: details.heartbeat,
             network_disks: details.network_disks.0.into_iter().map(Into::into).collect(),
+            copied_state: details.copied_state.0.into_iter().map(Into::into).collect(),
+            refuses_copies: details.refuses_copies.0,
         }
     }
 }
@@ -132,6 +147,8 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
             max_restarts: message.max_restarts,
             heartbeat: message.heartbeat,
             network_disks: Added(list(message.network_disks, "network_disks")?),
+            copied_state: Added(list(message.copied_state, "copied_state")?.into_iter().collect()),
+            refuses_copies: Added(message.refuses_copies),
         })
     }
 }
@@ -176,6 +193,7 @@ impl From<HostDetails> for pb::HostDetails {
             monitors: unless_empty(details.monitors),
             storage: details.storage.0.map(Into::into),
             bmc_address: details.bmc_address.map(|address| address.to_string()),
+            restores_state: details.restores_state.0,
         }
     }
 }
@@ -192,6 +210,7 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             storage: Added(optional(message.storage, "storage")?),
             // It is a hint, and no reason to refuse a report.
             bmc_address: Added(message.bmc_address.and_then(|address| address.parse().ok())),
+            restores_state: Added(message.restores_state),
         })
     }
 }
@@ -221,6 +240,7 @@ impl From<TagChange> for pb::guest_action::Tag {
             autostart: change.autostart,
             max_restarts: change.max_restarts,
             heartbeat: change.heartbeat,
+            copy_state: change.copy_state.0,
         }
     }
 }
@@ -235,6 +255,7 @@ impl TryFrom<pb::guest_action::Tag> for TagChange {
             autostart: message.autostart,
             max_restarts: message.max_restarts,
             heartbeat: message.heartbeat,
+            copy_state: Added(message.copy_state),
         })
     }
 }
@@ -333,6 +354,8 @@ impl From<Tracking> for pb::Tracking {
             definition_outdated: tracking.definition_outdated,
             left_down: tracking.left_down,
             stores: tracking.stores.0.0.into_iter().map(Into::into).collect(),
+            state_copies: tracking.state_copies.0.into_iter().map(Into::into).collect(),
+            died_on_arrival: tracking.died_on_arrival.0,
             crash_restarts: tracking.crashes.restarts,
             crashes_since_ms: tracking.crashes.since.0,
             keeps_crashing: tracking.crashes.is_parked,
@@ -354,6 +377,8 @@ impl TryFrom<pb::Tracking> for Tracking {
             definition_outdated: message.definition_outdated,
             left_down: message.left_down,
             stores: Added(StoreIdentities(list(message.stores, "stores")?.into_iter().collect())),
+            state_copies: Added(list(message.state_copies, "state_copies")?.into_iter().collect()),
+            died_on_arrival: Added(message.died_on_arrival),
             crashes: Crashes {
                 restarts: message.crash_restarts,
                 since: ClusterTime(message.crashes_since_ms),

@@ -39,6 +39,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::Location(id) => (61, id.as_str().into()),
         RecordKey::ApiToken(id) => (62, id.as_str().into()),
         RecordKey::NotifyTarget(id) => (63, id.as_str().into()),
+        RecordKey::StateCopy((id, kind)) => (64, [&id.0[..], &[pb::StateKind::from(*kind) as u8]].concat()),
     }
 }
 
@@ -72,6 +73,7 @@ impl From<Record> for pb::Record {
             Record::Location(row) => Kind::Location(row.into()),
             Record::ApiToken(row) => Kind::ApiToken(row.into()),
             Record::NotifyTarget(row) => Kind::NotifyTarget(row.into()),
+            Record::StateCopy(row) => Kind::StateCopy(row.into()),
         };
         Self { kind: Some(kind) }
     }
@@ -97,6 +99,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::Location(row) => Self::Location(required(Some(row), "location")?),
             Kind::ApiToken(row) => Self::ApiToken(required(Some(row), "api_token")?),
             Kind::NotifyTarget(row) => Self::NotifyTarget(required(Some(row), "notify_target")?),
+            Kind::StateCopy(row) => Self::StateCopy(required(Some(row), "state_copy")?),
         })
     }
 }

@@ -16,6 +16,7 @@ use super::{
 names!(Change, CHANGE_NAMES, change_name, {
     InstanceRequest => "instance_request",
     InstanceForget => "instance_forget",
+    StateCopy => "state_copy",
     SegmentPlacement => "segment_placement",
     Host => "host",
     Policy => "policy",
@@ -127,6 +128,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.push(Change::Host { host: host(), step: quorumfence_machine::HostStep::Declare });
     changes.extend(super::stores::changes());
     changes.extend(super::wiring::changes());
+    changes.extend(super::state_copies::changes());
     named(changes, change_name)
 }
 

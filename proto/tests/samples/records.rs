@@ -31,6 +31,7 @@ names!(Record, RECORD_NAMES, record_name, {
     Location => "location",
     ApiToken => "api_token",
     NotifyTarget => "notify_target",
+    StateCopy => "state_copy",
     Notification => "notification",
     Evacuation => "evacuation",
 });
@@ -100,6 +101,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::crashes::records(&records));
     records.extend(super::stores::records(&records));
     records.extend(super::wiring::records(&records));
+    records.extend(super::state_copies::records(&records));
     named(records, record_name)
 }
 

@@ -20,7 +20,7 @@ use crate::{
     Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, HostStep, InstanceId,
     InstanceState, IntegrationChange, JoinTokenId, Label, Level, LogIndex, Millis, Notice, NovaInstance, Outcome,
     PolicyChange, RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings,
-    Token, Version, WallMillis,
+    StateUpload, Token, Version, WallMillis,
 };
 
 /// A request to change the replicated state, with who asked and when.
@@ -357,6 +357,8 @@ pub enum Change {
     Policy(PolicyChange),
     /// Changes an API token or a notification target.
     Integration(IntegrationChange),
+    /// Stores a copy of a guest's TPM state or UEFI variables.
+    StateCopy { host: HostId, upload: StateUpload },
 }
 
 /// Where a host belongs, how to probe it and how to fence it.

@@ -3,6 +3,7 @@
 mod guard;
 mod migration;
 mod request;
+mod state_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,6 +14,9 @@ use serde::{Deserialize, Serialize};
 pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
 pub use self::migration::Migration;
 pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange};
+pub use self::state_copy::{
+    CopySummary, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateDigest, StateFileId, StateRestore, StateUpload,
+};
 use crate::{
     Added, ClusterTime, HostId, InstanceId, MonitorReport, NetworkDisk, StorageReport, StoreIdentities, Token,
 };
@@ -52,6 +56,12 @@ pub struct GuestDetails {
     /// Its disks on Ceph and on other servers.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub network_disks: Added<Vec<NetworkDisk>>,
+    /// The kinds of its state that its host copies to the cluster, each with why that fails; empty while it works.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub copied_state: Added<BTreeMap<StateKind, String>>,
+    /// Its tag says that its state is not to be copied.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub refuses_copies: Added<bool>,
 }
 
 /// A kind of state that may exist on one host only.
@@ -132,6 +142,9 @@ pub struct HostDetails {
     /// What it has found out about storage; `None` from an agent that checks none.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub storage: Added<Option<StorageReport>>,
+    /// Whether it can put state copies in place.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub restores_state: Added<bool>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.
@@ -156,6 +169,13 @@ pub struct Tracking {
     /// The storage that it last ran on.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub stores: Added<StoreIdentities>,
+    /// The cluster's copies of its state.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub state_copies: Added<BTreeMap<StateKind, CopySummary>>,
+    /// Its owner died as a live migration brought it, and it has not run since. What that host has on disk may be from
+    /// an earlier stay.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub died_on_arrival: Added<bool>,
 }
 
 /// How often a guest was restarted after a crash.
@@ -213,6 +233,14 @@ impl Placement {
     }
 }
 
+impl GuestDetails {
+    /// Adds to what is wrong with the guest.
+    pub fn add_problem(&mut self, problem: &str) {
+        let separator = if self.problem.is_empty() { "" } else { "; " };
+        self.problem = format!("{}{separator}{problem}", self.problem);
+    }
+}
+
 impl HostDetails {
     /// Returns whether the host offers something.
     pub fn has(&self, resource: Resource, name: &str) -> bool {
@@ -238,6 +266,17 @@ impl StateKind {
             Self::Tpm => "tpm",
             Self::Nvram => "nvram",
             Self::Device => "device",
+        }
+    }
+
+    /// Returns its name in a sentence.
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::Disk => "disk",
+            Self::Media => "image",
+            Self::Tpm => "TPM state",
+            Self::Nvram => "UEFI variables",
+            Self::Device => "host device",
         }
     }
 
@@ -268,14 +307,7 @@ impl FromStr for StateKind {
 
 impl fmt::Display for GuestFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = match self.kind {
-            StateKind::Disk => "disk",
-            StateKind::Media => "image",
-            StateKind::Tpm => "TPM state",
-            StateKind::Nvram => "UEFI variables",
-            StateKind::Device => "host device",
-        };
-        write!(f, "{kind} {}", self.path)
+        write!(f, "{} {}", self.kind.noun(), self.path)
     }
 }
 

@@ -59,7 +59,7 @@ pub use self::openstack::notification::{Notification, Settled};
 use crate::{
     Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState,
     IntegrationId, JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, Segment, SegmentId,
-    Token, Version, Work,
+    StateCopy, StateFileId, Token, Version, Work,
 };
 
 /// Events kept in the state; older ones leave with the oldest first. The audit trail keeps them all outside.
@@ -86,6 +86,7 @@ pub struct State {
     locations: Table<LocationId, LocationPolicy>,
     api_tokens: Table<IntegrationId, ApiToken>,
     notify_targets: Table<IntegrationId, NotifyTarget>,
+    state_copies: Table<StateFileId, StateCopy>,
 }
 
 impl State {

@@ -28,6 +28,7 @@
 //! | 4 | API tokens; notification targets and their cursors |
 //! | 5 | storage: identities and checks of stores, I/O errors, a segment's heartbeats; a start can be cancelled |
 //! | 5 | a guest is restarted also if no report of its run reached the log |
+//! | 5 | guests: copies of TPM state and UEFI variables, their disks, forgotten UUIDs, moves of stopped guests |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
 
 use std::fmt;
@@ -36,8 +37,8 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Event, Finding, HostEvent, HostStep, Joiner, Label, MonitorEvent, Move,
-    Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, Uncertainty, Verdict, Vote,
+    Change, Destination, Device, Driver, Event, Finding, GuestAction, HostEvent, HostStep, Joiner, Label, MonitorEvent,
+    Move, Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -81,6 +82,8 @@ impl Version {
     pub const RETRIES_PASSWORDS: Self = Self(5);
     /// From this one on a crash counts also if no report of the guest's run reached the log.
     pub const TAKES_UNREPORTED_RUNS: Self = Self(5);
+    /// From this one on the log has guests' state copies and disks, and remembers forgotten guests.
+    pub const RECORDS_GUESTS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -162,6 +165,11 @@ impl Change {
                 if enrolment.devices().any(|one| !one.details.status.wiring.is_unset()) =>
             {
                 Version::CONFIRMS_LEVELS
+            }
+            Self::StateCopy { .. } => Version::RECORDS_GUESTS,
+            Self::AgentReport { report, .. } if report.has_guest_records() => Version::RECORDS_GUESTS,
+            Self::InstanceRequest { action: GuestAction::Tag(change), .. } if change.copy_state.is_some() => {
+                Version::RECORDS_GUESTS
             }
             Self::AgentReport { report, .. } if report.has_storage() => Version::IDENTIFIES_STORAGE,
             Self::SegmentCreate { segment } if !segment.policy.storage_heartbeat.is_unset() => {

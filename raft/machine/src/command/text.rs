@@ -17,6 +17,9 @@ impl fmt::Display for Change {
             Self::Disarm { reason } => write!(f, "disarm: {reason}"),
             Self::DisarmFor { reason, lasts } => write!(f, "disarm for {lasts}: {reason}"),
             Self::InstanceRequest { instance, action } => write!(f, "act on instance {instance}: {action}"),
+            Self::StateCopy { host, upload } => {
+                write!(f, "copy the {} of {} from {host}", upload.copy.kind.noun(), upload.copy.instance)
+            }
             Self::InstanceForget { instance } => write!(f, "forget instance {instance}"),
             Self::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
                 write!(

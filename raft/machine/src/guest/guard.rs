@@ -10,7 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, BootId, GuestDetails, GuestRequest, HostId, InstanceId, LogIndex, SegmentStorage, StartConditions, Token,
+    Added, BootId, GuestDetails, GuestRequest, HostId, InstanceId, LogIndex, SegmentStorage, StartConditions,
+    StateDigest, StateFileId, StateRestore, Token,
 };
 
 /// How much an agent may change on its host.
@@ -42,6 +43,8 @@ pub struct Custody {
     pub unit_restarts: BTreeMap<String, u64>,
     /// The storage of the host's segment; `None` until the cluster version has it.
     pub storage: Option<Arc<SegmentStorage>>,
+    /// The state files to copy when they change, each with the digest of the cluster's copy.
+    pub watched_state: BTreeMap<StateFileId, Option<StateDigest>>,
 }
 
 /// Where a guest belongs, seen from one host.
@@ -77,7 +80,7 @@ pub struct GuestRecord {
     pub boot: BootId,
     /// Where the guest belongs.
     pub ownership: Ownership,
-    /// Whether the asking host owns it, so that the definition there is the newest.
+    /// Whether the asking host owns it.
     pub is_owner: bool,
     /// What its owner reported last.
     pub details: Option<Arc<GuestDetails>>,
@@ -88,6 +91,12 @@ pub struct GuestRecord {
     /// What to check and clear before a start.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub conditions: Added<StartConditions>,
+    /// The state copies to put in place, if the asking host is to start it.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub restores: Added<Vec<StateRestore>>,
+    /// The asking host owns it, but may have an older definition than the log.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub died_on_arrival: Added<bool>,
 }
 
 /// What an agent keeps on disk for the start guard.

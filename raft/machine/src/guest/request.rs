@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{FaultKind, InstanceId, Migration, Millis, StateKind, Token};
+use crate::{Added, FaultKind, InstanceId, Migration, Millis, StateKind, Token};
 
 /// A request that the agent of a guest's owner has yet to carry out.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -56,6 +56,9 @@ pub struct TagChange {
     pub max_restarts: Option<u32>,
     /// Whether it is checked through its QEMU guest agent.
     pub heartbeat: Option<bool>,
+    /// Whether its TPM state and UEFI variables are copied to the cluster.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub copy_state: Added<Option<bool>>,
 }
 
 /// The result of a request.
@@ -144,6 +147,7 @@ impl TagChange {
             autostart: self.autostart.or(earlier.autostart),
             max_restarts: self.max_restarts.or(earlier.max_restarts),
             heartbeat: self.heartbeat.or(earlier.heartbeat),
+            copy_state: Added(self.copy_state.or(*earlier.copy_state)),
         }
     }
 }
@@ -170,6 +174,7 @@ impl fmt::Display for GuestAction {
                     change.autostart.map(|on| format!("autostart {}", switch(on))),
                     change.max_restarts.map(|most| format!("at most {most} restart(s)")),
                     change.heartbeat.map(|on| format!("heartbeat {}", switch(on))),
+                    change.copy_state.map(|on| format!("state copies {}", switch(on))),
                 ];
                 f.write_str(&Vec::from_iter(parts.into_iter().flatten()).join(", "))
             }

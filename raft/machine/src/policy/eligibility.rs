@@ -13,6 +13,8 @@ use crate::{
 pub enum Obstacle {
     /// These files are not on shared storage, and the guest's tag does not give them up.
     LocalState(Vec<GuestFile>),
+    /// The cluster has no current copy of this state, for this reason.
+    NoStateCopy(StateKind, String),
     /// The log lacks the guest's present definition.
     DefinitionOutdated,
     /// The host does not offer this.
@@ -29,15 +31,34 @@ pub enum Obstacle {
 
 /// Returns what keeps a guest on its owner, whatever other hosts offer.
 pub fn pinned(guest: &Instance, placement: &Placement) -> Option<Obstacle> {
-    let local: Vec<GuestFile> = needed_files(guest).filter(|file| !placement.is_shared(file)).cloned().collect();
-    if local.is_empty() {
-        return guest.tracking.definition_outdated.then_some(Obstacle::DefinitionOutdated);
+    let local = needed_files(guest, placement).filter(|file| !placement.is_shared(file));
+    let local: Vec<GuestFile> = local.cloned().collect();
+    if !local.is_empty() {
+        return Some(Obstacle::LocalState(local));
     }
-    Some(Obstacle::LocalState(local))
+    let missing = needed_copies(guest, placement).find_map(|kind| Some((kind, guest.missing_copy(kind)?)));
+    let missing = missing.map(|(kind, why)| Obstacle::NoStateCopy(kind, why.into()));
+    missing.or(guest.tracking.definition_outdated.then_some(Obstacle::DefinitionOutdated))
 }
 
-fn needed_files(guest: &Instance) -> impl Iterator<Item = &GuestFile> {
-    guest.details.iter().flat_map(|details| details.files.iter().filter(|file| !details.may_lose.contains(&file.kind)))
+fn may_lose(guest: &Instance, kind: StateKind) -> bool {
+    guest.details.as_ref().is_some_and(|details| details.may_lose.contains(&kind))
+}
+
+/// Returns the files that a guest must find on its next host.
+fn needed_files<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iterator<Item = &'a GuestFile> {
+    let files = guest.details.iter().flat_map(|details| &details.files);
+    files.filter(|file| !may_lose(guest, file.kind) && guest.copied_state(placement).all(|kind| kind != file.kind))
+}
+
+/// Returns the state that the cluster must bring to a guest's next host.
+fn needed_copies<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iterator<Item = StateKind> {
+    guest.copied_state(placement).filter(|kind| !may_lose(guest, *kind))
+}
+
+fn restore_obstacle(guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
+    let why = "cannot restore TPM state or UEFI variables, because quorumfence-state.service does not run there";
+    (!host.restores_state() && needed_copies(guest, placement).next().is_some()).then_some(Obstacle::Unavailable(why))
 }
 
 /// Returns the stores that a guest needs wherever it starts, each with the identity that it had when the guest last
@@ -46,7 +67,7 @@ fn needed_files(guest: &Instance) -> impl Iterator<Item = &GuestFile> {
 /// Local folders are left out: no other host is taken to have them, and their mounts are compared by name.
 pub fn store_needs(guest: &Instance, placement: &Placement, owner: Option<&Host>) -> Vec<StoreNeed> {
     let mut written: BTreeMap<Store, bool> = BTreeMap::new();
-    for file in needed_files(guest) {
+    for file in needed_files(guest, placement) {
         if let Some(store) = file.store().filter(|store| matches!(store, Store::Device(_)) || placement.is_shared(file))
         {
             *written.entry(store).or_default() |= file.kind != StateKind::Media;
@@ -77,8 +98,9 @@ pub(super) fn storage_mismatch(state: &State, guest: &Instance, host: &Host) -> 
 }
 
 /// Returns why a host cannot run a guest that is not pinned. Agents of release 0.1.0 report nothing to check.
-pub(super) fn mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
-    mismatch_with(state, guest, host, needed_files(guest))
+pub(super) fn mismatch(state: &State, guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
+    mismatch_with(state, guest, host, needed_files(guest, placement))
+        .or_else(|| restore_obstacle(guest, placement, host))
 }
 
 fn mismatch_with<'a>(
@@ -104,7 +126,8 @@ fn mismatch_with<'a>(
 
 /// Returns why a host of a segment could not take a guest that is not pinned, if that guest alone had to move now.
 pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
-    obstacle_with(state, segment, guest, host, needed_files(guest))
+    obstacle_with(state, segment, guest, host, needed_files(guest, &segment.placement))
+        .or_else(|| restore_obstacle(guest, &segment.placement, host))
 }
 
 /// Like [`obstacle`], for a guest that needs the mounts of these files.
@@ -143,6 +166,7 @@ impl fmt::Display for Obstacle {
             Self::LocalState(files) => {
                 write!(f, "not on shared storage: {}", Vec::from_iter(files.iter().map(ToString::to_string)).join(", "))
             }
+            Self::NoStateCopy(kind, why) => write!(f, "the cluster has no current copy of its {}: {why}", kind.noun()),
             Self::DefinitionOutdated => f.write_str("its present definition has not reached the cluster"),
             Self::Lacks(need) => write!(f, "lacks the {need}"),
             Self::Storage(why) => f.write_str(why),

@@ -181,7 +181,7 @@ fn destination(
         if *id == instance.owner {
             return storage_mismatch(state, instance, host).is_none();
         }
-        !is_pinned && !is_spared(host) && mismatch(state, instance, host).is_none()
+        !is_pinned && !is_spared(host) && mismatch(state, instance, &segment.placement, host).is_none()
     };
     let targets = by_segment.entry(segment.id.clone()).or_insert_with(|| Targets::of(state, segment, healthy));
     let refusers = &instance.tracking.refused_by;

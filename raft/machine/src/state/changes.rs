@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     Actor, ApiToken, ControllerId, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId, LocationId,
-    LocationPolicy, LogIndex, NotifyTarget, RequestId, Segment, SegmentId, Token,
+    LocationPolicy, LogIndex, NotifyTarget, RequestId, Segment, SegmentId, StateCopy, StateFileId, Token,
 };
 
 /// One row of the state.
@@ -45,6 +45,8 @@ pub enum Record {
     ApiToken(ApiToken),
     /// A notification target.
     NotifyTarget(NotifyTarget),
+    /// A copy of a guest's TPM state or UEFI variables.
+    StateCopy(StateCopy),
 }
 
 /// The name of a row.
@@ -82,6 +84,8 @@ pub enum RecordKey {
     ApiToken(IntegrationId),
     /// A notification target.
     NotifyTarget(IntegrationId),
+    /// A state copy.
+    StateCopy(StateFileId),
 }
 
 impl Record {
@@ -104,6 +108,7 @@ impl Record {
             Self::Location(row) => RecordKey::Location(row.id.clone()),
             Self::ApiToken(row) => RecordKey::ApiToken(row.id.clone()),
             Self::NotifyTarget(row) => RecordKey::NotifyTarget(row.id.clone()),
+            Self::StateCopy(row) => RecordKey::StateCopy(row.file()),
         }
     }
 }
@@ -128,6 +133,7 @@ impl State {
         records.extend(self.locations.values().cloned().map(Record::Location));
         records.extend(self.api_tokens.values().cloned().map(Record::ApiToken));
         records.extend(self.notify_targets.values().cloned().map(Record::NotifyTarget));
+        records.extend(self.state_copies.values().cloned().map(Record::StateCopy));
         records
     }
 
@@ -155,6 +161,7 @@ impl State {
                 Record::Location(row) => state.locations.load(row.id.clone(), row),
                 Record::ApiToken(row) => state.api_tokens.load(row.id.clone(), row),
                 Record::NotifyTarget(row) => state.notify_targets.load(row.id.clone(), row),
+                Record::StateCopy(row) => state.state_copies.load(row.file(), row),
             }
         }
         state
@@ -186,6 +193,7 @@ impl State {
         take!(locations, Location, RecordKey::Location);
         take!(api_tokens, ApiToken, RecordKey::ApiToken);
         take!(notify_targets, NotifyTarget, RecordKey::NotifyTarget);
+        take!(state_copies, StateCopy, RecordKey::StateCopy);
         changes
     }
 }

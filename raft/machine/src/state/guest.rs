@@ -6,6 +6,7 @@ mod crash;
 mod custody;
 mod migration;
 pub(super) mod request;
+pub(super) mod state_copy;
 mod status;
 pub(super) mod storage;
 
@@ -21,14 +22,19 @@ pub(super) use self::request::{forget, request};
 pub use self::status::{GuestProblem, Presence, ProblemKind};
 use super::{Host, HostState, Instance, State};
 use crate::{
-    Added, AgentReport, Event, GuestAction, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState, LogIndex,
-    Version,
+    Added, AgentReport, Event, GuestAction, GuestDetails, GuestEvent, HostId, InstanceId, InstanceReport,
+    InstanceState, LogIndex, Version,
 };
 
 impl State {
     /// Returns whether the cluster version in force has the start guard, guests' details and requests.
     pub fn guards_guests(&self) -> bool {
         self.version() >= Version::GUARDS_GUESTS
+    }
+
+    /// Returns whether the cluster version in force has state copies, guests' disks and forgotten guests.
+    pub fn records_guests(&self) -> bool {
+        self.version() >= Version::RECORDS_GUESTS
     }
 
     /// Returns the part of a report that the cluster version in force stores.
@@ -41,6 +47,9 @@ impl State {
         }
         if !self.identifies_storage() && report.has_storage() {
             report.to_mut().strip_storage();
+        }
+        if !self.records_guests() && report.has_guest_records() {
+            report.to_mut().strip_guest_records();
         }
         report
     }
@@ -57,6 +66,20 @@ impl AgentReport {
         let mut guests = self.instances.iter().filter_map(|row| row.details.as_ref());
         self.details.as_ref().is_some_and(|host| host.storage.is_some())
             || guests.any(|guest| !guest.network_disks.is_empty())
+    }
+
+    /// Returns whether the report needs [`Version::RECORDS_GUESTS`].
+    pub(crate) fn has_guest_records(&self) -> bool {
+        let mut guests = self.instances.iter().filter_map(|row| row.details.as_ref());
+        self.details.as_ref().is_some_and(|host| *host.restores_state) || guests.any(|guest| guest.has_records())
+    }
+
+    fn strip_guest_records(&mut self) {
+        if let Some(host) = self.details.as_mut() {
+            *Arc::make_mut(host).restores_state = false;
+        }
+        let guests = self.instances.iter_mut().filter_map(|row| row.details.as_mut());
+        guests.filter(|guest| guest.has_records()).for_each(|guest| Arc::make_mut(guest).strip_records());
     }
 
     fn strip_storage(&mut self) {
@@ -80,6 +103,17 @@ impl AgentReport {
     }
 }
 
+impl GuestDetails {
+    fn has_records(&self) -> bool {
+        !self.copied_state.is_empty() || *self.refuses_copies
+    }
+
+    fn strip_records(&mut self) {
+        self.copied_state.clear();
+        *self.refuses_copies = false;
+    }
+}
+
 impl InstanceReport {
     /// Returns whether the digest in the details stands for the definition.
     pub fn omits_definition(&self) -> bool {
@@ -88,10 +122,11 @@ impl InstanceReport {
 }
 
 impl Instance {
-    /// Returns whether a row was listed before the cluster started the instance there: it shows a definition that was
-    /// replaced.
+    /// Returns whether a row may show a definition that is older than the log's: it was listed before the cluster
+    /// started the instance there, or the instance died there before it had settled.
     pub(crate) fn is_newer_than(&self, row: &InstanceReport, as_of: Option<LogIndex>) -> bool {
-        row.details.is_some() && !row.state.is_here() && as_of < self.started_at
+        let may_be_older = as_of < self.started_at || *self.tracking.died_on_arrival;
+        row.details.is_some() && !row.state.is_here() && may_be_older
     }
 
     /// Returns whether the definition and the details of a row are stored already.
@@ -140,6 +175,7 @@ impl Instance {
         self.tracking.ordered_elsewhere = false;
         self.tracking.undefined = false;
         self.tracking.left_down = false;
+        *self.tracking.died_on_arrival = false;
         self.tracking.crashes.is_parked = false;
     }
 
@@ -209,9 +245,11 @@ pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &
 /// Returns the event that says what a recovery on `target` leaves on the guest's former host.
 pub(super) fn state_left_behind(state: &State, id: InstanceId, target: &HostId) -> Option<Event> {
     let row = state.instance(&id).filter(|row| row.owner != *target)?;
-    let segment = state.segment(state.host(target)?.segment()?)?;
+    let host = state.host(target)?;
+    let segment = state.segment(host.segment()?)?;
     let local = row.details.as_ref()?.files.iter().filter(|file| !segment.placement.is_shared(file));
-    let kinds: BTreeSet<_> = local.map(|file| file.kind).collect();
+    let mut kinds: BTreeSet<_> = local.map(|file| file.kind).collect();
+    kinds.retain(|kind| row.missing_copy(*kind).is_some() || !host.restores_state());
     let what = (!kinds.is_empty()).then_some(GuestEvent::StateLeftBehind(kinds))?;
     Some(Event::InstanceChanged { instance: id, host: target.clone(), what })
 }

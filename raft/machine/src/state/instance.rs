@@ -445,6 +445,7 @@ fn update(state: &mut State, row: &InstanceReport, as_of: Option<LogIndex>) {
     instance.memory_mib = row.memory_mib;
     instance.take_definition(row, version);
     instance.state = instance.state_after(row.state, as_of);
+    guest::state_copy::drop_unwanted(state, row.id);
 }
 
 /// Records when its owner last listed an instance as running, or first as migrated. An instance that is still migrating

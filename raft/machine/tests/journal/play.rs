@@ -239,6 +239,7 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::Location(id) => format!("location {id}"),
         RecordKey::ApiToken(id) => format!("API token {id}"),
         RecordKey::NotifyTarget(id) => format!("notification target {id}"),
+        RecordKey::StateCopy((id, kind)) => format!("copy of the {} of {id}", kind.noun()),
         RecordKey::Authority => "authority".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

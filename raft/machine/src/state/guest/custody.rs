@@ -42,6 +42,7 @@ impl State {
             definitions_wanted: outdated.map(|row| row.id).collect(),
             unit_restarts,
             storage: None,
+            watched_state: self.watched_state(host, boot),
         }
     }
 
@@ -67,8 +68,16 @@ impl State {
         }
         let starts = requests.iter().any(|open| open.action.power() == Some(true) || open.action.migration().is_some());
         let current = row.filter(|row| starts && !row.tracking.definition_outdated);
+        // The copies hold a guest's keys, so only a host that is to start it gets them.
+        let is_to_start = |row: &&Instance| {
+            row.assignment().is_some_and(|order| order.host == *name)
+                || requests.iter().any(|open| open.action.power() == Some(true))
+        };
+        let restores = row.filter(is_to_start).map(|row| self.restores(row, name)).unwrap_or_default();
         Some(GuestRecord {
             boot,
+            restores: Added(restores),
+            died_on_arrival: row.map(|row| row.tracking.died_on_arrival).unwrap_or_default(),
             ownership,
             is_owner: row.is_some_and(|row| row.owner == *name),
             details: row.and_then(|row| row.details.0.clone()),
@@ -108,7 +117,7 @@ impl State {
 }
 
 /// A lost boot keeps its guests until it is fenced, and a host that was never admitted loses none.
-fn is_admitted(host: &Host, boot: BootId) -> bool {
+pub(super) fn is_admitted(host: &Host, boot: BootId) -> bool {
     host.state == HostState::New || host.admitted_boot() == Some(boot)
 }
 

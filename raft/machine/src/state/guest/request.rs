@@ -191,7 +191,7 @@ pub(in crate::state) fn forget(state: &mut State, id: InstanceId) -> Effect {
         )));
     }
     let mut events = vec![row.event(GuestEvent::Forgotten(name.clone()))];
-    let recovery = state.instances.remove(&id).and_then(|row| row.recovery);
+    let recovery = state.remove_instance(id).and_then(|row| row.recovery);
     events.extend(recovery.and_then(|recovery| recovery::finished(state, recovery.fence)));
     Ok((Reply::Done, events))
 }

@@ -117,7 +117,7 @@ impl<'a> Claim<'a> {
         match (self.on_its_way, is_migrated) {
             (true, false) => Some(Resolution::Ended { id }),
             (_, true) if self.possible_targets(state, incoming).next().is_some() => None,
-            (_, true) | (false, false) => Some(Resolution::Died { id, dead, fence }),
+            (_, true) | (false, false) => Some(Resolution::Died { id, dead, fence, on_its_way: self.on_its_way }),
         }
     }
 
@@ -251,7 +251,7 @@ enum Resolution {
     /// Another host runs it.
     Moved { id: InstanceId, to: HostId },
     /// It died with the host.
-    Died { id: InstanceId, dead: HostId, fence: Token },
+    Died { id: InstanceId, dead: HostId, fence: Token, on_its_way: bool },
 }
 
 fn end_claims(state: &mut State, at: LogIndex, resolutions: Vec<Resolution>) -> Vec<Event> {
@@ -260,10 +260,16 @@ fn end_claims(state: &mut State, at: LogIndex, resolutions: Vec<Resolution>) -> 
         match resolution {
             Resolution::Lives { id } | Resolution::Ended { id } => forget_deaths(state, id),
             Resolution::Moved { id, to } => events.extend(transfer(state, at, vec![(id, to)])),
-            Resolution::Died { id, dead, fence } => {
+            Resolution::Died { id, dead, fence, on_its_way } => {
                 let fenced_since =
                     state.host(&dead).and_then(|host| dead_boot(state, host)).map(|(_, fence, ..)| fence);
                 events.extend(transfer(state, at, vec![(id, dead)]));
+                if on_its_way
+                    && state.records_guests()
+                    && let Some(instance) = state.instances.get_mut(&id)
+                {
+                    *instance.tracking.died_on_arrival = instance.details.is_some();
+                }
                 match Some(fence).filter(|fence| *fence != UNFENCED).or(fenced_since) {
                     Some(fence) => wait(state, id, fence),
                     None => events.extend(guest::ended_on_arrival(state, at, id)),

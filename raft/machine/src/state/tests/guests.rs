@@ -2,6 +2,7 @@
 
 mod crash;
 mod drain;
+mod state_copies;
 mod storage;
 
 use std::sync::Arc;

@@ -1,0 +1,153 @@
+//! State copies in the replicated state: which are wanted, which are accepted, and which are restored (S11).
+
+use std::collections::BTreeMap;
+
+use super::custody::is_admitted;
+use crate::state::apply::Effect;
+use crate::state::{Host, Instance, State};
+use crate::{
+    BootId, CopySummary, HostId, InstanceId, InstanceState, LogIndex, Placement, Rejected, Reply, STATE_COPY_BYTES_MAX,
+    StateCopy, StateDigest, StateFileId, StateKind, StateRestore, StateUpload, WallMillis,
+};
+
+/// Room for the nonce and the tag of a sealed copy.
+const SEAL_BYTES_MAX: usize = 64;
+
+impl Instance {
+    /// Returns the kinds of its state that follow it by copies. State on shared storage needs none, and must never be
+    /// replaced by one.
+    pub fn copied_state<'a>(&'a self, placement: &'a Placement) -> impl Iterator<Item = StateKind> + use<'a> {
+        self.details.iter().flat_map(move |details| {
+            let local = details.files.iter().filter(|file| !placement.is_shared(file));
+            local.map(|file| file.kind).filter(|kind| details.copied_state.contains_key(kind))
+        })
+    }
+
+    /// Returns why the cluster has no current copy of this state; `None` if it has one.
+    pub fn missing_copy(&self, kind: StateKind) -> Option<&str> {
+        match self.details.as_ref().and_then(|details| details.copied_state.get(&kind)) {
+            None => Some("it is not copied"),
+            Some(failure) if !failure.is_empty() => Some(failure),
+            Some(_) => (!self.tracking.state_copies.contains_key(&kind)).then_some("no copy has arrived yet"),
+        }
+    }
+
+    /// Returns whether its owner has the newest state files and the newest definition.
+    pub(super) fn is_newest_on(&self, host: &HostId) -> bool {
+        self.owner == *host && !*self.tracking.died_on_arrival
+    }
+
+    fn takes_copies_from(&self, host: &Host, boot: BootId) -> bool {
+        let is_there = self.recovery.is_none() && self.state != InstanceState::Migrated;
+        self.is_newest_on(&host.id) && is_there && is_admitted(host, boot)
+    }
+}
+
+impl Host {
+    /// Returns whether its agent can put state copies in place.
+    pub fn restores_state(&self) -> bool {
+        self.agent.as_ref().and_then(|agent| agent.details.as_ref()).is_some_and(|details| *details.restores_state)
+    }
+}
+
+impl State {
+    /// Returns the cluster's copy of a state file, which is sealed.
+    pub fn state_copy(&self, file: &StateFileId) -> Option<&StateCopy> {
+        self.state_copies.get(file)
+    }
+
+    fn copied_kinds(&self, guest: &Instance) -> Vec<StateKind> {
+        let undeclared = Placement::default();
+        let placement = self.segment_of(&guest.owner).map_or(&undeclared, |segment| &segment.placement);
+        guest.copied_state(placement).collect()
+    }
+
+    /// Returns the state files that a host's agent is to watch, each with the digest of the cluster's copy.
+    pub(super) fn watched_state(&self, host: &Host, boot: BootId) -> BTreeMap<StateFileId, Option<StateDigest>> {
+        let mut files = BTreeMap::new();
+        for guest in self.instances_of(&host.id).filter(|guest| guest.takes_copies_from(host, boot)) {
+            for kind in self.copied_kinds(guest) {
+                // A copy that came from a backup has no summary, and counts only once the host has confirmed it.
+                let copy = guest.tracking.state_copies.get(&kind).and(self.state_copies.get(&(guest.id, kind)));
+                files.insert((guest.id, kind), copy.map(|copy| copy.digest));
+            }
+        }
+        files
+    }
+
+    /// Returns the copies that a host is to put in place before it starts or defines a guest.
+    pub(super) fn restores(&self, guest: &Instance, host: &HostId) -> Vec<StateRestore> {
+        let only_if_missing = guest.is_newest_on(host);
+        let restores = self.copied_kinds(guest).into_iter().filter_map(|kind| {
+            let summary = guest.tracking.state_copies.get(&kind);
+            // A copy from a backup is better than no state, but it must not replace any.
+            let copy = self.state_copies.get(&(guest.id, kind))?;
+            Some(StateRestore {
+                copy: copy.clone(),
+                at: summary.map(|summary| summary.at).unwrap_or_default(),
+                only_if_missing: only_if_missing || summary.is_none(),
+                may_fail: guest.details.as_ref().is_some_and(|details| details.may_lose.contains(&kind)),
+            })
+        });
+        restores.collect()
+    }
+
+    /// Removes a guest with its copies.
+    pub(in crate::state) fn remove_instance(&mut self, id: InstanceId) -> Option<Instance> {
+        for kind in [StateKind::Tpm, StateKind::Nvram] {
+            self.state_copies.remove(&(id, kind));
+        }
+        self.instances.remove(&id)
+    }
+}
+
+/// Stores a copy, if it is known to be newer than the one that it replaces.
+pub(in crate::state) fn store(
+    state: &mut State,
+    at: LogIndex,
+    wall: WallMillis,
+    host: &HostId,
+    upload: &StateUpload,
+) -> Effect {
+    state.check_upload(host, upload)?;
+    let (id, kind) = upload.copy.file();
+    state.state_copies.insert((id, kind), upload.copy.clone());
+    if let Some(guest) = state.instances.get_mut(&id) {
+        guest.tracking.state_copies.insert(kind, CopySummary { at, stored: wall });
+    }
+    Ok((Reply::Done, Vec::new()))
+}
+
+impl State {
+    /// Returns why a copy would be refused. Controllers ask before they propose one, so that it costs the log nothing.
+    pub fn check_upload(&self, host: &HostId, upload: &StateUpload) -> Result<(), Rejected> {
+        let (id, kind) = upload.copy.file();
+        if upload.copy.data.0.len() > STATE_COPY_BYTES_MAX + SEAL_BYTES_MAX {
+            return Err(Rejected::Invalid(format!("a state copy has at most {STATE_COPY_BYTES_MAX} bytes")));
+        }
+        let sender = self.host(host).ok_or_else(|| Rejected::UnknownHost(host.clone()))?;
+        let guest = self.instance(&id).filter(|guest| guest.takes_copies_from(sender, upload.boot));
+        let Some(guest) = guest.filter(|guest| self.copied_kinds(guest).contains(&kind)) else {
+            return Err(Rejected::Conflict(format!("the cluster takes no such copy of {id} from {host}")));
+        };
+        // The file must have been read after the guest came to this host, and after the last copy was.
+        let last_copy = guest.tracking.state_copies.get(&kind).map(|summary| summary.at);
+        if upload.as_of < guest.token.0 || Some(upload.as_of) < last_copy {
+            return Err(Rejected::Conflict(format!("the copy of {id} may be older than the cluster's")));
+        }
+        Ok(())
+    }
+}
+
+/// Deletes the copies of state that a guest's owner no longer copies: the guest has opted out, or lost that device.
+pub(in crate::state) fn drop_unwanted(state: &mut State, id: InstanceId) {
+    let Some(guest) = state.instance(&id) else { return };
+    let wanted = state.copied_kinds(guest);
+    let stored = guest.tracking.state_copies.keys().copied();
+    for kind in stored.filter(|kind| !wanted.contains(kind)).collect::<Vec<_>>() {
+        state.state_copies.remove(&(id, kind));
+        if let Some(guest) = state.instances.get_mut(&id) {
+            guest.tracking.state_copies.remove(&kind);
+        }
+    }
+}
