@@ -15,7 +15,9 @@ pub use self::evacuator::{
     CallOutcome, ComputeServices, Condition, Consent, Disks, EvacuationStatus, Evacuator, Restarter, SendDeadline,
 };
 pub use self::guests::{GuestControl, MigrationPlan, Operation, StartPlan};
-pub use self::monitors::{GuestProbe, HeartbeatDirectory, StorageAccess, UnitControl, UnitGroup, UnitStatus};
+pub use self::monitors::{
+    GuestProbe, HeartbeatDirectory, StateReader, StateReading, StorageAccess, UnitControl, UnitGroup, UnitStatus,
+};
 use crate::secret::Secret;
 
 #[doc(hidden)]

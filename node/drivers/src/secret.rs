@@ -4,6 +4,7 @@
 //! who can move sealed bytes around. Callers supply the randomness, so that a seed reproduces a simulated run.
 
 mod definition;
+mod state_copy;
 
 use std::fmt;
 

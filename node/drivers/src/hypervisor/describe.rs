@@ -4,14 +4,17 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-use quorumfence_machine::{GuestDetails, InstanceState};
+use quorumfence_machine::{Added, GuestDetails, GuestFile, InstanceState, StateKind};
 use roxmltree::Node;
 use sha2::{Digest, Sha256};
 
 use super::definition::{self, DEFINITION_BYTES_MAX, Error, TAG_NAMESPACE, child, devices, document_of_any_length};
 use super::metadata::{self, Protection};
+use super::mounts::Mount;
 use super::needs::{HostView, Needs};
+use super::state_files::Place;
 use crate::order::Domain;
 
 /// Longest text about one guest that enters the log. A longer one ends with a mark that says so.
@@ -51,6 +54,7 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         may_lose: protection.may_lose,
         max_restarts: protection.max_restarts,
         heartbeat: protection.heartbeat,
+        refuses_copies: Added(!protection.copies_state),
         problem: one_line(&Vec::from_iter(problems).join("; ")),
         digest,
         ..GuestDetails::default()
@@ -62,6 +66,9 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         details.files = Vec::from_iter(needs.files);
         details.needs = Vec::from_iter(needs.resources);
         *details.network_disks = Vec::from_iter(needs.network_disks);
+        if protection.copies_state {
+            *details.copied_state = copied_state(&Place::all(domain, &guest), &details.files, host);
+        }
     }
     Ok(Domain {
         instance: guest.instance,
@@ -74,6 +81,14 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         autostart: false,
         details,
     })
+}
+
+/// Returns the kinds of state that can be copied. What is on a cluster file system may be seen by other hosts, where a
+/// copy would replace it.
+fn copied_state(places: &[Place], files: &[GuestFile], host: &HostView) -> BTreeMap<StateKind, String> {
+    let local = files.iter().filter(|file| host.mounts.file_system(Path::new(&file.path)).is_none_or(Mount::is_local));
+    let kinds = local.map(|file| file.kind).filter(|kind| places.iter().any(|place| place.kind() == *kind));
+    kinds.map(|kind| (kind, String::new())).collect()
 }
 
 /// Returns a message on one line, and of bounded length.

@@ -16,6 +16,7 @@ use quorumfence_machine::{GuardTable, InstanceId, Ownership};
 use serde::{Deserialize, Serialize};
 
 pub use self::hook::{ANSWER_TIMEOUT, Hook, OVERRIDE_LIFE};
+use super::state_files::StateClient;
 
 /// What every refusal of the hook begins with.
 pub const REFUSAL: &str = "Quorumfence refuses to start";
@@ -60,6 +61,11 @@ impl GuardFiles {
     /// Returns the files of the agent with this directory.
     pub fn new(data_dir: &Path) -> Self {
         Self { data_dir: data_dir.into(), root: "/".into() }
+    }
+
+    /// Returns the client of the state service on the same host.
+    pub fn state_client(&self) -> StateClient {
+        StateClient::new(&self.root)
     }
 
     /// Returns whether libvirt has loaded the hook. The daemon hook leaves a file when it does.

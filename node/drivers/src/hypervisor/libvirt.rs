@@ -231,6 +231,7 @@ impl Hypervisor for Libvirt {
             host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
             if let Some(files) = files {
                 host.details.guard_missing = !files.is_loaded();
+                *host.details.restores_state = files.state_client().is_available();
                 domains
                     .iter_mut()
                     .for_each(|domain| domain.details.start_deferred = files.is_deferred(domain.instance));

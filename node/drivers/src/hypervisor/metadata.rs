@@ -39,6 +39,8 @@ pub struct Protection {
     pub max_restarts: Option<u32>,
     /// Whether it is checked through its QEMU guest agent.
     pub heartbeat: bool,
+    /// Whether its TPM state and UEFI variables are copied to the cluster.
+    pub copies_state: bool,
 }
 
 impl Default for Protection {
@@ -49,6 +51,7 @@ impl Default for Protection {
             may_lose: BTreeSet::new(),
             max_restarts: None,
             heartbeat: false,
+            copies_state: true,
         }
     }
 }
@@ -76,7 +79,12 @@ impl Protection {
         }
         let heartbeat = definition::enabled(tag.attribute("heartbeat"));
         let heartbeat = heartbeat.map_err(|_| problems.insert("the tag's heartbeat is neither true nor false".into()));
+        let copies_state = definition::enabled(tag.attribute("copy-state").or(Some("true")));
+        let copies_state =
+            copies_state.map_err(|_| problems.insert("the tag's copy-state is neither true nor false".into()));
         Some(Self {
+            // A misspelt opt-out must not send a guest's keys to the cluster.
+            copies_state: copies_state.unwrap_or(false),
             enabled: enabled.unwrap_or(false),
             priority: priority.unwrap_or(PRIORITY_DEFAULT),
             may_lose: may_lose.unwrap_or_default(),
@@ -95,6 +103,7 @@ impl Protection {
                 may_lose: &persistent.may_lose & &live.may_lose,
                 max_restarts: persistent.max_restarts,
                 heartbeat: persistent.heartbeat && live.heartbeat,
+                copies_state: persistent.copies_state && live.copies_state,
             },
             (one, other) => one.or(other).unwrap_or_default(),
         }
@@ -108,17 +117,19 @@ impl Protection {
             may_lose: change.may_lose.as_ref().unwrap_or(&guest.details.may_lose).clone(),
             max_restarts: change.max_restarts.or(guest.details.max_restarts),
             heartbeat: change.heartbeat.unwrap_or(guest.details.heartbeat),
+            copies_state: change.copy_state.unwrap_or(!*guest.details.refuses_copies),
         })
     }
 
     /// Returns the tag, without its namespace.
     pub fn element(&self) -> String {
-        let Self { enabled, priority, may_lose, max_restarts, heartbeat } = self;
+        let Self { enabled, priority, may_lose, max_restarts, heartbeat, copies_state } = self;
         let may_lose =
             if may_lose.is_empty() { String::new() } else { format!(" may-lose='{}'", StateKind::list(may_lose)) };
         let max_restarts = max_restarts.map(|most| format!(" max-restarts='{most}'")).unwrap_or_default();
         let heartbeat = if *heartbeat { " heartbeat='true'" } else { "" };
-        format!("<vm enabled='{enabled}' priority='{priority}'{may_lose}{max_restarts}{heartbeat}/>")
+        let copy_state = if *copies_state { "" } else { " copy-state='false'" };
+        format!("<vm enabled='{enabled}' priority='{priority}'{may_lose}{max_restarts}{heartbeat}{copy_state}/>")
     }
 }
 

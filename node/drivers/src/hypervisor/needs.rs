@@ -8,12 +8,7 @@ use roxmltree::Node;
 use super::definition::{self, Definition, child, devices};
 use super::mounts::Mounts;
 use super::network_disk::{self, is_served_locally};
-
-/// Where libvirt keeps the state of emulated TPMs, by UUID.
-const TPM_DIRECTORY: &str = "/var/lib/libvirt/swtpm";
-
-/// Where libvirt keeps UEFI variables if the definition names no file.
-const NVRAM_DIRECTORY: &str = "/var/lib/libvirt/qemu/nvram";
+use super::state_files::{TPM_DIRECTORY, has_nvram, nvram_path};
 
 /// What is known of the host on which definitions are read.
 #[derive(Debug, Clone, Default)]
@@ -148,12 +143,10 @@ impl<'a> Needs<'a> {
         for path in ["kernel", "initrd", "dtb"].iter().filter_map(|name| child(os, name)?.text()) {
             self.file(StateKind::Media, path);
         }
-        let nvram = child(os, "nvram");
-        if let Some(source) = nvram.and_then(|nvram| child(nvram, "source")) {
+        if let Some(source) = child(os, "nvram").and_then(|nvram| child(nvram, "source")) {
             self.source(StateKind::Nvram, source);
-        } else if has_nvram(os) {
-            let path = nvram.and_then(|nvram| nvram.text());
-            self.file(StateKind::Nvram, path.unwrap_or(&format!("{NVRAM_DIRECTORY}/{}_VARS.fd", guest.name)));
+        } else if let Some(path) = nvram_path(os, guest) {
+            self.file(StateKind::Nvram, &path);
         }
     }
 
@@ -216,12 +209,6 @@ pub(super) fn volumes(xml: &str) -> BTreeSet<(String, String)> {
     let Ok(document) = definition::document_of_any_length(xml) else { return BTreeSet::new() };
     let sources = document.descendants().filter(|node| node.has_tag_name("source"));
     sources.filter_map(|source| Some((source.attribute("pool")?.into(), source.attribute("volume")?.into()))).collect()
-}
-
-fn has_nvram(os: Node<'_, '_>) -> bool {
-    let loader = |attribute| child(os, "loader").and_then(|loader| loader.attribute(attribute));
-    let is_uefi = os.attribute("firmware") == Some("efi") || loader("type") == Some("pflash");
-    child(os, "nvram").is_some() || (is_uefi && loader("stateless") != Some("yes"))
 }
 
 /// Returns whether a domain has a TPM or UEFI variables, which libvirt deletes with a transient domain.

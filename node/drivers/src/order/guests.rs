@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumfence_machine::{
     GuardTable, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration, NetworkDisk, Outcome,
-    StartConditions, StoreNeed, TagChange,
+    StartConditions, StateRestore, StoreNeed, TagChange,
 };
 use serde::{Deserialize, Serialize};
 
@@ -107,6 +107,8 @@ pub struct StartPlan {
     pub network_disks: Vec<NetworkDisk>,
     /// What to check and clear first.
     pub conditions: StartConditions,
+    /// The state copies to put in place.
+    pub restores: Vec<StateRestore>,
 }
 
 impl StartPlan {
@@ -117,7 +119,8 @@ impl StartPlan {
         Self {
             // Without details there is no start guard either, and a definition that stayed behind could be started.
             persistent: details.is_some_and(|details| !details.transient),
-            keeps_definition: record.is_owner,
+            keeps_definition: record.is_owner && !*record.died_on_arrival,
+            restores: record.restores.0.clone(),
             network_disks: details.map(|details| details.network_disks.to_vec()).unwrap_or_default(),
             conditions: record.conditions.0.clone(),
             resumes: !record.ownership.stale,

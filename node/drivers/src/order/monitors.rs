@@ -7,7 +7,9 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorumfence_machine::{HeartbeatStore, HostId, InstanceId, Pulse, Stamp, Store, StoreReading, UnitFault};
+use quorumfence_machine::{
+    HeartbeatStore, HostId, InstanceId, Pulse, Stamp, StateCopy, StateFileId, Store, StoreReading, UnitFault,
+};
 
 /// Checks guests through their guest agents.
 #[async_trait]
@@ -48,6 +50,25 @@ pub struct UnitGroup {
     pub name: String,
     /// Its units.
     pub units: Vec<String>,
+}
+
+/// Reads guests' TPM state and UEFI variables. Both methods MUST return in bounded time.
+#[async_trait]
+pub trait StateReader: Debug + Send + Sync {
+    /// Returns for each file a number that changes when it does; `None` if it is missing.
+    async fn stamps(&self, files: Vec<StateFileId>) -> Result<Vec<Option<u64>>, String>;
+
+    /// Returns a consistent copy of a file; `None` if it is missing. What is copied MUST survive a power cut of this host.
+    async fn read(&self, file: StateFileId) -> Result<Option<StateReading>, String>;
+}
+
+/// One reading of a state file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StateReading {
+    /// Its stamp; `None` if a later change may leave the stamp as it is.
+    pub stamp: Option<u64>,
+    /// Its content.
+    pub copy: StateCopy,
 }
 
 /// This host's access to the storage of guests.

@@ -19,3 +19,8 @@ pub fn raise_file_limit() {
         tracing::warn!(%error, limit = ?files.current, "cannot raise the open file limit, which caps connections; raise LimitNOFILE");
     }
 }
+
+/// Tells systemd that a service without signal handlers of its own is ready.
+pub fn notify_ready() {
+    super::systemd::notify(&[sd_notify::NotifyState::Ready]);
+}

@@ -4,6 +4,7 @@ mod guard;
 mod join;
 mod release;
 mod run;
+mod state_service;
 
 use quorumfence_node_client::{Exit, Failure};
 
@@ -21,6 +22,8 @@ pub enum Verb {
     /// Manage the libvirt hook that keeps protected guests from being started twice.
     #[command(subcommand)]
     Guard(guard::Verb),
+    /// Read and restore guests' TPM state and UEFI variables for this host's agent. Needs root; the package starts it.
+    StateService,
     /// Talk to Ceph for the agent, which starts this command itself.
     #[command(hide = true)]
     CephClient,
@@ -33,6 +36,7 @@ impl Verb {
             Self::Join(args) => join::run(args, globals).await,
             Self::Release(args) => release::run(args, globals).await,
             Self::Guard(verb) => verb.run(globals),
+            Self::StateService => state_service::run(),
             Self::CephClient => {
                 quorumfence_drivers::store::ceph::serve().map_err(|error| Failure::of(Exit::Failed, &error))
             }

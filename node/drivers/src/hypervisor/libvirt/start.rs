@@ -163,7 +163,14 @@ impl Start {
         Ok(())
     }
 
+    /// The guest must be defined by now: the state service finds its files by its definition.
+    fn restore_state(&self) -> Result<(), Failure> {
+        let client = self.files.as_ref().map(GuardFiles::state_client);
+        client.map_or(Ok(()), |client| client.restore_all(&self.plan.restores)).map_err(Failure::Refused)
+    }
+
     fn boot(&self, session: &Session, guest: &Guest) -> Result<(), Failure> {
+        self.restore_state()?;
         let has_stale_image = !self.plan.resumes && guest.has_managed_save(0)?;
         session.before_deadline()?;
         if has_stale_image {
