@@ -28,6 +28,7 @@ pub mod power;
 pub mod problem;
 pub mod segment;
 pub mod settings;
+pub mod state_copy;
 pub mod status;
 pub mod targets;
 pub mod what_if;

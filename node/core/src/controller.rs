@@ -23,6 +23,7 @@ mod local_state;
 mod phases;
 mod probes;
 mod segment_storage;
+mod state_copies;
 mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,7 @@ use quorumfence_machine::{
     Token, WallMillis,
 };
 use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 pub use self::agent_session::AgentSession;
 pub use self::backlog::Backlog;
@@ -148,7 +149,9 @@ impl<E: Environment> Controller<E> {
     /// Starts the loops of a controller on the environment's runtime.
     pub fn start(setup: Setup<E>) -> Self {
         let Setup { replica, devices, probes, clock, boot, nova } = setup;
+        let (uploads, waiting_uploads) = mpsc::channel(state_copies::QUEUE_MAX);
         let shared = Arc::new(Shared {
+            uploads,
             replica,
             devices,
             probes,
@@ -175,6 +178,9 @@ impl<E: Environment> Controller<E> {
             ),
             E::Runtime::spawn(shared.stop.clone().guard("leader", leader::run(Arc::clone(&shared)))),
             E::Runtime::spawn(shared.stop.clone().guard("follower_tasks", follower_tasks::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(
+                shared.stop.clone().guard("state_copies", state_copies::run(Arc::clone(&shared), waiting_uploads)),
+            ),
         ];
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
@@ -356,6 +362,8 @@ pub struct Shared<E: Environment> {
     pub(crate) reports: Notify,
     pub(crate) report: watch::Sender<Arc<Report>>,
     pub(crate) stop: Stop,
+    /// The state copies that agents have sent.
+    uploads: mpsc::Sender<state_copies::Upload>,
     local: Mutex<LocalState>,
     /// The sequence number of the last logged event.
     followed: Mutex<u64>,

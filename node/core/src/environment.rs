@@ -11,6 +11,7 @@ use futures_util::FutureExt;
 use quorumfence_drivers::order::{
     ComputeServices, Consent, Evacuator, FenceDevice, GuestControl, Hypervisor, Restarter,
 };
+use quorumfence_drivers::secret::NONCE_BYTES;
 use quorumfence_machine::{Device, Holding, HostId, InstanceId, Outcome, RequestId};
 use quorumfence_raft::{Clock, Failpoint, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
@@ -109,6 +110,13 @@ pub fn request<E: Environment>() -> RequestId {
     bytes[..8].copy_from_slice(&high);
     bytes[8..].copy_from_slice(&low);
     RequestId(bytes)
+}
+
+/// Draws a nonce for sealing a secret.
+pub fn nonce<E: Environment>() -> [u8; NONCE_BYTES] {
+    let mut nonce = [0; NONCE_BYTES];
+    nonce.chunks_exact_mut(8).for_each(|chunk| chunk.copy_from_slice(&E::random().to_be_bytes()));
+    nonce
 }
 
 /// Shutdown signal for a group of tasks. They end at their next await.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, Custody, HostId, LogIndex, Millis, Order, PeerReading, StopKind,
+    AgentReport, Answer, BootId, Custody, HostId, LogIndex, Millis, Order, PeerReading, StateUpload, StopKind,
 };
 use quorumfence_raft::Peer;
 
@@ -18,6 +18,8 @@ pub enum AgentMessage {
     Answer(Answer),
     /// The storage heartbeats that an acknowledgement asked about.
     Peers(Vec<PeerReading>),
+    /// A copy of a guest's TPM state or UEFI variables.
+    State(Arc<StateUpload>),
 }
 
 /// One heartbeat.

@@ -185,7 +185,9 @@ impl Real {
         let text = toml::to_string(&agent).expect("configurations have texts and lists, which TOML has too");
         fs::write(&config, text).map_err(|error| failed(&error))?;
         let program = shell.program().display();
-        let script = format!("exec '{program}' agent run --config '{}'\n", config.display());
+        // The script runs again whenever the agent ends, and a second state service ends at once.
+        let state_service = format!("'{program}' agent state-service >>/run/quorumfence-state.log 2>&1 &");
+        let script = format!("{state_service}\nexec '{program}' agent run --config '{}'\n", config.display());
         host.set_command(&script).and_then(|()| host.power_on()).map_err(|error| failed(&error))?;
         self.console.print(&format!(
             "  {}$ quorumfence agent run --config {} &",

@@ -10,6 +10,7 @@ mod guard;
 mod lifecycle;
 mod site;
 mod state;
+mod state_copies;
 mod storage;
 mod targets;
 mod upgrade;

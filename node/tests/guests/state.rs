@@ -21,7 +21,7 @@ fn a_guest_with_local_state_waits_for_its_host_and_keeps_all_of_it_through_a_ref
     let lists = "virsh snapshot-list vault --name; virsh checkpoint-list vault --name";
     let state = || site.sh(1, &format!("cat /etc/libvirt/qemu/vault.xml; {lists}; {READ_MARK}"));
     let before = state();
-    site.says("doctor", &format!("vault stays on host1: not on shared storage: disk {image}, TPM state"));
+    site.says("doctor", &format!("vault stays on host1: not on shared storage: disk {image}\n"));
 
     site.kill(1);
     site.says("status", "vault is down: it is parked");
@@ -38,7 +38,7 @@ fn a_guest_with_local_state_waits_for_its_host_and_keeps_all_of_it_through_a_ref
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
-fn a_guest_of_virt_install_moves_once_its_owner_accepts_the_loss_and_is_persistent_there() {
+fn a_guest_that_opts_out_of_copies_moves_once_its_owner_accepts_the_loss_and_is_persistent_there() {
     let site = Site::armed();
     let image = site.shared("desk.qcow2");
     site.sh(1, &format!(
@@ -47,7 +47,7 @@ fn a_guest_of_virt_install_moves_once_its_owner_accepts_the_loss_and_is_persiste
          --tpm default --network none --graphics none --autostart --noautoconsole"
     ));
     site.runs_on("desk", &[1]);
-    site.run("instance set desk --protection on");
+    site.run("instance set desk --protection on --copy-state off");
     site.says("doctor", "UEFI variables /var/lib/libvirt/qemu/nvram/desk_VARS.fd");
     site.says("instance show desk", "by the cluster");
     site.kill(1);

@@ -79,6 +79,23 @@ impl Fleet {
         machine.until_prints("ss --udp --listening --numeric", &format!("{address}:623"));
     }
 
+    /// Founds a cluster on the third machine, enrols all three in a segment with these options, and arms it.
+    pub(crate) fn arm(&self, segment_options: &str) {
+        let third = self.host(3);
+        third.must(
+            "quorumfence cluster init --name lab --advertise 192.0.2.3:7420 && systemctl start quorumfence-controller",
+        );
+        third.must(&format!("quorumfence segment create default {segment_options}"));
+        for number in 1..=3 {
+            self.host(number).start_agent(&format!("host{number}"), third, "192.0.2.3", "qemu:///system");
+            third.must(&format!(
+                "echo {PASSWORD} | quorumfence host enrol host{number} --segment default --bmc 192.0.2.10{number} --user admin \
+                 --password-file - --wait"
+            ));
+        }
+        third.must("quorumfence arm --reason tested --despite 'the controller runs on a host'");
+    }
+
     /// Lets a machine's ipmitool reach its BMC. The kernel here has no IPMI device, so it goes over the network.
     pub(crate) fn wire_in_band(&self, number: usize) {
         self.host(number).must(&format!(

@@ -11,6 +11,7 @@ mod libvirt;
 mod monitors;
 mod probes;
 mod site;
+mod state_copies;
 mod stops;
 mod storage;
 

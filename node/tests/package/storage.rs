@@ -1,6 +1,6 @@
 //! Storage checks, RADOS heartbeats and the removal of locks under the shipped unit, as the agent's own user.
 
-use crate::fleet::{Fleet, PASSWORD};
+use crate::fleet::Fleet;
 use crate::{Machine, package};
 
 const CEPH: &str = "export CEPH_CONF=/ceph/ceph.conf";
@@ -36,20 +36,7 @@ fn fleet_on_ceph() -> Fleet {
         );
         machine.must("virsh secret-set-value $(virsh --quiet secret-list | cut -d' ' -f2) --file /shared/key");
     }
-    third.must(
-        "quorumfence cluster init --name lab --advertise 192.0.2.3:7420 && systemctl start quorumfence-controller",
-    );
-    third.must(
-        "quorumfence segment create default --shared-storage /dev/san --shared-storage /shared --shared-storage /tmp",
-    );
-    for number in 1..=3 {
-        fleet.host(number).start_agent(&format!("host{number}"), third, "192.0.2.3", "qemu:///system");
-        third.must(&format!(
-            "echo {PASSWORD} | quorumfence host enrol host{number} --segment default --bmc 192.0.2.10{number} --user admin \
-             --password-file - --wait"
-        ));
-    }
-    third.must("quorumfence arm --reason tested --despite 'the controller runs on a host'");
+    fleet.arm("--shared-storage /dev/san --shared-storage /shared --shared-storage /tmp");
     fleet
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::output::Format;
 use crate::view::targets::TargetsView;
 use quorumfence_drivers::hypervisor::host_dependencies::{HostDependency, dependencies};
-use quorumfence_machine::{GuestProblem, Host, HostId, Instance, ProblemKind};
+use quorumfence_machine::{GuestProblem, Host, HostId, Instance, Obstacle, ProblemKind, pinned};
 
 use super::{Check, ClusterView, Finding, named, short_table};
 
@@ -141,6 +141,15 @@ fn is_declared_shared(cluster: &ClusterView, problem: &GuestProblem) -> bool {
     cluster.targets.iter().any(|guest| guest.name == problem.name && guest.pinned.is_none())
 }
 
+fn lacks_only_a_copy(cluster: &ClusterView, problem: &GuestProblem) -> bool {
+    let obstacle = || {
+        let guest = cluster.instances.iter().find(|guest| guest.id == problem.instance)?;
+        let segment = cluster.hosts.iter().find(|host| host.id == guest.owner)?.segment()?;
+        pinned(guest, &cluster.segments.iter().find(|known| known.id == *segment)?.placement)
+    };
+    matches!(obstacle(), Some(Obstacle::NoStateCopy(..)))
+}
+
 fn problem(cluster: &ClusterView, problem: &GuestProblem, protected: &[&Instance]) -> Finding {
     let what = format!("{} {}", problem.name, problem.text);
     match problem.kind {
@@ -163,6 +172,12 @@ fn problem(cluster: &ClusterView, problem: &GuestProblem, protected: &[&Instance
             what,
             "It may not be recovered as its owner intends.",
             "Correct its definition; 'quorumfence instance set GUEST --protection on' (or off) rewrites both of its tags.",
+        ),
+        ProblemKind::Pinned if lacks_only_a_copy(cluster, problem) => Finding::warning(
+            what,
+            "If its host dies, it stays down until that host is back.",
+            "A copy arrives within seconds of a guest's first start. If none does, see 'systemctl status quorumfence-state' \
+             on its host.",
         ),
         ProblemKind::Pinned if is_declared_shared(cluster, problem) => Finding::warning(
             what,

@@ -10,6 +10,7 @@ use super::super::Failure;
 use super::super::client::from_proto;
 use super::super::output::{Printed, facts};
 use super::dash;
+use super::state_copy::StateCopyView;
 use super::targets::TargetsView;
 use crate::output::columns::{Column, Listed};
 
@@ -37,6 +38,9 @@ pub struct InstanceView {
     /// `None` where the cluster's setting counts.
     pub max_restart_attempts: Option<u32>,
     pub heartbeat: bool,
+    /// False if it has opted out of state copies.
+    pub copy_state: bool,
+    pub state_copies: Vec<StateCopyView>,
     pub disk_lock: Option<&'static str>,
     pub pending: Vec<String>,
     pub problem: Option<String>,
@@ -65,6 +69,7 @@ impl InstanceView {
     pub fn of(row: pb::Instance) -> Result<Self, Failure> {
         let presence = row.presence();
         let instance: Instance = from_proto(row)?;
+        let state_copies = StateCopyView::all(&instance);
         let details = instance.details.as_deref();
         let text = |text: &String| (!text.is_empty()).then(|| text.clone());
         Ok(Self {
@@ -83,6 +88,8 @@ impl InstanceView {
             may_lose: details.iter().flat_map(|details| &details.may_lose).copied().map(StateKind::name).collect(),
             max_restart_attempts: details.and_then(|details| details.max_restarts),
             heartbeat: details.is_some_and(|details| details.heartbeat),
+            copy_state: details.is_none_or(|details| !*details.refuses_copies),
+            state_copies,
             disk_lock: disk_lock(&instance.definition),
             pending: instance.tracking.requests.iter().map(|request| request.action.to_string()).collect(),
             problem: details.and_then(|details| text(&details.problem)),
@@ -163,6 +170,8 @@ pub fn instance_facts(instance: &InstanceView) -> String {
     lines.extend((!instance.may_lose.is_empty()).then(|| ("may lose", instance.may_lose.join(", "))));
     lines.extend(instance.max_restart_attempts.map(|most| ("restart attempts", most.to_string())));
     lines.extend(instance.heartbeat.then(|| ("heartbeat", "through its guest agent".into())));
+    lines.extend((!instance.copy_state).then(|| ("state copies", "off".into())));
+    lines.extend(instance.state_copies.iter().map(|copy| (copy.title(), copy.description())));
     lines.extend(instance.pending.iter().map(|request| ("pending", request.clone())));
     lines.extend(instance.problem.clone().map(|problem| ("problem", problem)));
     lines.extend(instance.last_failure.clone().map(|failure| ("last failure", failure)));

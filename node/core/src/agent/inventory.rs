@@ -95,6 +95,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     let last = shared.report.borrow().clone();
     let digests =
         last.iter().flat_map(|last| &last.instances).filter_map(|row| Some((row.id, row.details.as_ref()?.digest)));
+    monitors::state_copies::listed(shared, &mut domains).await;
     limits::fit(&mut domains, &shared.guests.custody(), &digests.collect());
     shared.guests.listed(&domains, shared.hypervisor.guard_table().enforced);
     monitors::guests::listed(shared, &domains);

@@ -54,6 +54,7 @@ pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap
 fn refuse(domain: &mut Domain, why: String) {
     domain.ha_enabled = false;
     domain.details.network_disks.clear();
+    domain.details.copied_state.clear();
     (domain.details.problem, domain.details.files, domain.details.needs) = (why, Vec::new(), Vec::new());
 }
 
@@ -62,7 +63,9 @@ fn size(domain: &Domain) -> usize {
     let needs = domain.details.needs.iter().map(|need| need.name.len() + ITEM_BYTES);
     // The debug form holds every text of a disk, and is longer than its encoding.
     let disks = domain.details.network_disks.iter().map(|disk| format!("{disk:?}").len());
-    ROW_BYTES + domain.name.len() + domain.details.problem.len() + files.chain(needs).chain(disks).sum::<usize>()
+    let copies = domain.details.copied_state.values().map(|failure| failure.len() + ITEM_BYTES);
+    let items: usize = files.chain(needs).chain(disks).chain(copies).sum();
+    ROW_BYTES + domain.name.len() + domain.details.problem.len() + items
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 pub(super) mod guests;
 mod services;
+pub(super) mod state_copies;
 pub(super) mod storage;
 pub(super) mod stores;
 
@@ -12,7 +13,7 @@ use std::sync::{Arc, MutexGuard};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorumfence_drivers::order::{GuestProbe, HeartbeatDirectory, StorageAccess, UnitControl, UnitGroup};
+use quorumfence_drivers::order::{GuestProbe, HeartbeatDirectory, StateReader, StorageAccess, UnitControl, UnitGroup};
 use quorumfence_machine::{AgentReport, Millis, MonitorReport, StorageReport, UnitFault};
 
 use super::Shared;
@@ -29,6 +30,8 @@ pub struct Monitors {
     pub directories: Vec<Arc<dyn HeartbeatDirectory>>,
     /// The stores of guests, and the storage heartbeats of the host's segment.
     pub storage: Option<Arc<dyn StorageAccess>>,
+    /// The TPM state and UEFI variables of guests.
+    pub state: Option<Arc<dyn StateReader>>,
     /// The agent has died several times in a row, and says so until this time.
     pub crash_looping_until: Option<Millis>,
     /// What is wrong with the configuration of these.
@@ -52,6 +55,7 @@ pub struct GuestChecks {
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     guests: guests::Findings,
+    state_copies: state_copies::Findings,
     storage: storage::Findings,
     stores: stores::Findings,
     units: BTreeMap<String, UnitFault>,
@@ -60,7 +64,8 @@ pub(super) struct Findings {
 
 impl Monitors {
     pub(super) fn has_work(&self) -> bool {
-        self.guests.is_some() || self.services.is_some() || !self.directories.is_empty() || self.storage.is_some()
+        let watches_storage = !self.directories.is_empty() || self.storage.is_some();
+        self.guests.is_some() || self.services.is_some() || self.state.is_some() || watches_storage
     }
 }
 
@@ -70,6 +75,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     let mut loops = Vec::from_iter(directories.iter().map(|directory| storage::run(&shared, &**directory).boxed()));
     loops.extend(guests.iter().map(|checks| guests::run(&shared, checks).boxed()));
     loops.extend(services.iter().map(|(control, groups)| services::run(&shared, &**control, groups).boxed()));
+    loops.extend(shared.monitors.state.iter().map(|reader| state_copies::run(&shared, &**reader).boxed()));
     if let Some(access) = &shared.monitors.storage {
         loops.push(stores::run(&shared, &**access).boxed());
         loops.push(storage::follow_segment(&shared, &**access).boxed());

@@ -117,6 +117,10 @@ async fn attempt<'a, E: AgentEnvironment>(
         // A stop can take long, so what follows is confirmed again.
         return Some(Millis::ZERO);
     }
+    // Its next host must get the state that it ended with. If that cannot be copied, the log keeps the guest here.
+    if action == GuestAction::Evict && monitors::state_copies::is_copied(shared, instance).await == Ok(false) {
+        return Some(RETRY_UNANSWERED);
+    }
     let Operation::Migrate(plan) = &operation else {
         return execute(shared, instance, token, operation, DEADLINE, action.is_automatic()).await;
     };

@@ -111,6 +111,8 @@ impl<E: Environment> AgentSession<E> {
             AgentMessage::Report(report) => self.report(report),
             AgentMessage::Answer(answer) => self.answer(answer),
             AgentMessage::Peers(readings) => self.peers(&readings),
+            // If the queue is full, the agent sends it again.
+            AgentMessage::State(upload) => drop(self.shared.uploads.try_send((self.host.clone(), upload))),
         }
         None
     }

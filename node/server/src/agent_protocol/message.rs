@@ -28,6 +28,7 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
             stop: beat.stop.map(|stop| pb::StopKind::from(stop).into()),
         }),
         AgentMessage::Report(report) => FromAgent::Report(Arc::unwrap_or_clone(report).into()),
+        AgentMessage::State(upload) => FromAgent::State(Arc::unwrap_or_clone(upload).into()),
         AgentMessage::Answer(answer) => FromAgent::Answer(answer.into()),
         AgentMessage::Peers(readings) => {
             FromAgent::Peers(pb::PeerReadings { readings: readings.into_iter().map(Into::into).collect() })
@@ -52,6 +53,7 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
             stop: beat.stop.map(|stop| convert::number::<pb::StopKind, _>(stop, "heartbeat.stop")).transpose()?,
         })),
         Some(FromAgent::Report(report)) => Some(AgentMessage::Report(Arc::new(report.try_into()?))),
+        Some(FromAgent::State(upload)) => Some(AgentMessage::State(Arc::new(upload.try_into()?))),
         Some(FromAgent::Answer(answer)) => Some(AgentMessage::Answer(answer.try_into()?)),
         Some(FromAgent::Peers(peers)) => Some(AgentMessage::Peers(convert::list(peers.readings, "peers.readings")?)),
         None => None,
@@ -165,6 +167,7 @@ mod tests {
                 })),
                 mode: CustodyMode::Guard,
                 takes_details: true,
+                watched_state: [((InstanceId([1; 16]), quorumfence_machine::StateKind::Tpm), Some([2; 32]))].into(),
                 guests: [(
                     InstanceId([1; 16]),
                     Ownership { protected: true, location: Location::Undecided, stale: false },

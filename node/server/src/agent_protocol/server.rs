@@ -207,6 +207,7 @@ impl<E: Environment> AgentConnection<E> {
         let Node { controller, cluster_key, .. } = &*self.node;
         let session =
             self.session.get_or_insert_with(|| controller.open_session(self.host.clone(), take(&mut self.backlog)));
+        let message = seal::seal_copy::<E>(cluster_key, message);
         let passed = self.seal.pass(cluster_key, controller.replica().version(), message);
         // Of these only the last can be a heartbeat, and nothing else is answered.
         let answer = passed.into_iter().fold(None, |_, message| session.receive(message));

@@ -70,7 +70,7 @@ fn checked<E: Environment>(
     }
     let kind = convert::number::<pb::TargetKind, _>(clear.kind, "kind")?;
     let destination = Channel::open(&clear).map_err(Error::InvalidArgument)?.destination();
-    let nonce = std::array::from_fn(|_| E::random().to_le_bytes()[0]);
+    let nonce = quorumfence_node_core::environment::nonce::<E>();
     let sealed = node.cluster_key.seal_target(id.as_str(), &Secret::new(clear.encode_to_vec()), nonce);
     let sealed = sealed.map_err(|error| Error::Internal(error.to_string()))?.0;
     Ok((NotifyTarget { id, kind, destination, topics, sealed, cursor: 0 }, clear))

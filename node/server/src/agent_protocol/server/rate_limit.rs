@@ -7,7 +7,7 @@ use quorumfence_machine::Millis;
 use quorumfence_proto::pb::AgentMessage;
 use quorumfence_proto::pb::agent_message::Kind;
 
-/// Cost of a heartbeat or an answer: there are five heartbeats a second, and an answer for each order.
+/// Cost of any other message: there are five heartbeats and at most 32 state copies a second, and an answer for each order.
 const MESSAGE_COST: Millis = Millis(5);
 
 /// Cost of an inventory report, which may be of maximum size: an agent sends fewer than ten a second.
@@ -28,7 +28,7 @@ impl MessageRateLimiter {
     pub(super) fn wait(&mut self, message: &AgentMessage, now: Millis) -> Millis {
         let cost = match message.kind {
             Some(Kind::Report(_)) => REPORT_COST,
-            Some(Kind::Heartbeat(_) | Kind::Answer(_) | Kind::Peers(_)) | None => MESSAGE_COST,
+            Some(Kind::Heartbeat(_) | Kind::Answer(_) | Kind::Peers(_) | Kind::State(_)) | None => MESSAGE_COST,
         };
         self.taken_until = self.taken_until.max(now) + cost;
         self.taken_until - (now + BURST)

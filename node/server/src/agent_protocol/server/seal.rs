@@ -1,9 +1,10 @@
-//! Sealing of instance definitions: plaintext in the agent protocol, encrypted everywhere else in a controller.
+//! Sealing of instance definitions and state copies: plaintext in the agent protocol, encrypted everywhere else in a controller.
 
 use std::sync::Arc;
 
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::{Action, AgentReport, Holding, InstanceId, Version};
+use quorumfence_machine::{Action, AgentReport, Holding, InstanceId, StateData, StateUpload, Version};
+use quorumfence_node_core::environment::{self, Environment};
 use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
 
 /// Seals the definitions in one agent's reports.
@@ -50,6 +51,13 @@ fn sealed(key: &ClusterKey, version: Version, report: Arc<AgentReport>) -> Agent
     AgentMessage::Report(Arc::new(report))
 }
 
+/// Seals the copy in a message that has one.
+pub(super) fn seal_copy<E: Environment>(key: &ClusterKey, message: AgentMessage) -> AgentMessage {
+    let AgentMessage::State(upload) = message else { return message };
+    let copy = key.seal_state(&upload.copy, environment::nonce::<E>());
+    AgentMessage::State(Arc::new(StateUpload { copy, ..*upload }))
+}
+
 /// Unseals the definition in an order. On failure the order is logged and dropped; the leader resends it until it
 /// is answered.
 pub(super) fn unseal_order(key: &ClusterKey, message: ControllerMessage) -> Option<ControllerMessage> {
@@ -74,10 +82,14 @@ pub(super) fn unseal_order(key: &ClusterKey, message: ControllerMessage) -> Opti
     Some(ControllerMessage::Order(order))
 }
 
-/// Unseals the definition for a requested start. On failure it is left out: the host may have its own.
+/// Unseals the definition and the state copies for a start. What does not open is left empty: the host may have its own
+/// definition, and it refuses an empty copy as damaged.
 pub(super) fn unseal_holding(key: &ClusterKey, instance: InstanceId, mut holding: Holding) -> Holding {
     if let Some(guest) = holding.guest.as_mut() {
         guest.definition = key.open_definition(instance, &guest.definition).unwrap_or_default();
+        for restore in guest.restores.iter_mut() {
+            restore.copy.data = key.open_state(&restore.copy).map_or_else(|_| StateData::default(), |copy| copy.data);
+        }
     }
     holding
 }

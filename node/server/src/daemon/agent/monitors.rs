@@ -41,6 +41,7 @@ pub(super) fn configured(config: &config::Agent, hypervisor: &HostHypervisor, is
             HostHypervisor::Libvirt(libvirt) => Some(libvirt.stores()),
             HostHypervisor::Laboratory(_) => None,
         },
+        state: super::guard_files(config).map(|files| Arc::new(files.state_client()) as _),
         crash_looping_until: is_crash_looping.then(|| SystemClock.now() + STABLE_AFTER),
         errors,
     }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use quorumfence_drivers::fencing::identity::{is_placeholder, same_machine};
 use quorumfence_drivers::fencing::ipmi::SUITE_OPTION;
 use quorumfence_drivers::fencing::{ConfigError, DeviceConfig, DeviceError, Discovery, Registration};
-use quorumfence_drivers::secret::{NONCE_BYTES, Purpose, Secret, SecretPart};
+use quorumfence_drivers::secret::{Purpose, Secret, SecretPart};
 use quorumfence_machine::{
     Added, Budget, Device, DeviceDetails, DeviceStatus, Doubt, Driver, Enrolment, Host, HostId, Outcome, Power,
     Refusal, Rejected, State, SystemUuid, Trust, Version,
 };
 use quorumfence_node_client::view::enrolment::noun;
-use quorumfence_node_core::environment::Environment;
+use quorumfence_node_core::environment::{self, Environment};
 use quorumfence_proto::{convert, pb};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -295,7 +295,8 @@ impl Draft {
     fn sealed<E: Environment>(&self, node: &Node<E>) -> Result<Device, Error> {
         let DeviceConfig { address, user, password, options, secrets } = &self.config;
         let seal = |part, secret| {
-            let sealed = node.cluster_key.seal(&Purpose { host: &self.host, address, part }, secret, nonce::<E>());
+            let sealed =
+                node.cluster_key.seal(&Purpose { host: &self.host, address, part }, secret, environment::nonce::<E>());
             sealed.map(|sealed| sealed.0).map_err(|error| Error::Internal(error.to_string()))
         };
         let sealed_secrets =
@@ -349,10 +350,4 @@ fn failure(device: &Device, DeviceError { outcome, message }: DeviceError) -> Er
             Error::FailedPrecondition(format!("{it} cannot be used, so nothing was changed: {message}"))
         }
     }
-}
-
-fn nonce<E: Environment>() -> [u8; NONCE_BYTES] {
-    let mut nonce = [0; NONCE_BYTES];
-    nonce.chunks_exact_mut(8).for_each(|chunk| chunk.copy_from_slice(&E::random().to_be_bytes()));
-    nonce
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::ArgGroup;
-use quorumfence_machine::{GuestAction, PRIORITY_MAX, RESTARTS_MAX, StateKind, TagChange};
+use quorumfence_machine::{Added, GuestAction, PRIORITY_MAX, RESTARTS_MAX, StateKind, TagChange};
 use quorumfence_node_client::Failure;
 
 use super::request::Request;
@@ -31,15 +31,25 @@ pub struct Args {
     /// Whether it is checked through its QEMU guest agent, and restarted when it hangs: on or off.
     #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
     heartbeat: Option<bool>,
+    /// Whether the cluster keeps a sealed copy of its TPM state and UEFI variables, with which it can start on other
+    /// hosts: on or off.
+    #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
+    copy_state: Option<bool>,
     #[command(flatten)]
     request: Request,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { protection, priority, may_lose, autostart, max_restart_attempts: max_restarts, heartbeat, request } =
-        args;
-    let change = TagChange { enabled: protection, priority, may_lose, autostart, max_restarts, heartbeat };
-    request.send(globals, GuestAction::Tag(change)).await
+    let change = TagChange {
+        enabled: args.protection,
+        priority: args.priority,
+        may_lose: args.may_lose,
+        autostart: args.autostart,
+        max_restarts: args.max_restart_attempts,
+        heartbeat: args.heartbeat,
+        copy_state: Added(args.copy_state),
+    };
+    args.request.send(globals, GuestAction::Tag(change)).await
 }
 
 fn switch(word: &str) -> Result<bool, &'static str> {

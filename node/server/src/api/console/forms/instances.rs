@@ -22,6 +22,8 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
                     .help("Restarts in place within an hour, before it is moved. The cluster's setting applies until you give one."),
                 Field::switch("heartbeat", "Heartbeat", details.is_some_and(|details| details.heartbeat))
                     .help("Restarts it when its guest agent stops answering and it does no I/O."),
+                Field::switch("copyState", "State copies", details.is_none_or(|details| !*details.refuses_copies))
+                    .help("The cluster keeps a sealed copy of its TPM state and UEFI variables, so that it can start on other hosts."),
                 Field::switch("clusterAutostart", "Autostart", details.is_some_and(|details| details.autostart)),
                 reason(),
             ])

@@ -96,6 +96,12 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         ("Disk lock", text(dash(view.disk_lock))),
         ("UUID", text(row.id)),
     ];
+    facts.extend(view.state_copies.iter().map(|copy| {
+        (
+            copy.title(),
+            if copy.problem.is_some() { Tone::Warn.cell(copy.description()) } else { text(copy.description()) },
+        )
+    }));
     facts.extend(view.pending.iter().map(|request| ("Pending", Tone::Idle.cell(request))));
     facts.extend(view.last_failure.iter().map(|failure| ("Last failure", Tone::Warn.cell(failure))));
     let targets = snapshot.targets(row, ROWS_MAX / 2);

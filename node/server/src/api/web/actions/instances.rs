@@ -1,6 +1,6 @@
 //! Actions on instances. A request is committed, and the guest's agent carries it out afterwards.
 
-use quorumfence_machine::{GuestAction, StateKind, TagChange};
+use quorumfence_machine::{Added, GuestAction, StateKind, TagChange};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::guest::{Forget, Guest, GuestRequest};
@@ -25,6 +25,8 @@ pub(crate) struct InstancePatch {
     max_restart_attempts: Option<u32>,
     /// Whether it is checked through its guest agent.
     heartbeat: Option<bool>,
+    /// Whether its TPM state and UEFI variables are copied to the cluster.
+    copy_state: Option<bool>,
     /// For the audit trail.
     #[serde(default)]
     reason: String,
@@ -40,6 +42,7 @@ pub(crate) async fn set(call: Call, given: InstancePatch) -> Result<Outcome, Fai
         autostart: given.cluster_autostart,
         max_restarts: given.max_restart_attempts,
         heartbeat: given.heartbeat,
+        copy_state: Added(given.copy_state),
     };
     request(call, GuestAction::Tag(change), &given.reason).await
 }
