@@ -45,6 +45,7 @@ impl Guilt {
             nova: false,
             defined: false,
             monitors: false,
+            versions: false,
             lifecycle: None,
             profile: Profile::Fast,
             drift: Vec::new(),

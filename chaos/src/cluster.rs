@@ -88,6 +88,8 @@ pub struct Vm {
     pub local_disk: bool,
     /// Whether its host starts it at boot, if it is defined.
     pub autostart: bool,
+    /// It has a TPM and a shared disk, both with versions, if it is defined.
+    pub tpm: bool,
 }
 
 /// What is wrong with a `cluster.toml`.
@@ -182,6 +184,8 @@ struct InstanceRow {
     autostart: Option<bool>,
     #[serde(default)]
     local_disk: bool,
+    #[serde(default)]
+    tpm: bool,
 }
 
 fn three() -> u8 {
@@ -367,7 +371,15 @@ fn name(number: u8) -> String {
 impl Vm {
     /// Returns an instance as it is where a scenario says nothing but its name.
     pub fn of(name: String) -> Self {
-        Self { name, priority: PRIORITY, memory_mib: INSTANCE_MEMORY_MIB, ha: true, local_disk: false, autostart: true }
+        Self {
+            name,
+            priority: PRIORITY,
+            memory_mib: INSTANCE_MEMORY_MIB,
+            ha: true,
+            local_disk: false,
+            autostart: true,
+            tpm: false,
+        }
     }
 }
 
@@ -379,6 +391,7 @@ impl From<&InstanceRow> for Vm {
             memory_mib: row.memory_mib.unwrap_or(usual.memory_mib),
             ha: row.ha.unwrap_or(usual.ha),
             local_disk: row.local_disk,
+            tpm: row.tpm,
             autostart: row.autostart.unwrap_or(usual.autostart),
             name: usual.name,
         }

@@ -359,10 +359,14 @@ pub enum GuestStep {
     IoError,
     /// It recovers from one of those three by itself.
     Recover,
+    /// It writes to its TPM.
+    WriteState,
+    /// It gets an external snapshot.
+    Snapshot,
 }
 
 impl GuestStep {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 13] = [
         Self::Save,
         Self::OptIn,
         Self::OptOut,
@@ -374,6 +378,8 @@ impl GuestStep {
         Self::FreezeAgent,
         Self::IoError,
         Self::Recover,
+        Self::WriteState,
+        Self::Snapshot,
     ];
 
     fn word(self) -> &'static str {
@@ -389,6 +395,8 @@ impl GuestStep {
             Self::FreezeAgent => "freeze-agent",
             Self::IoError => "io-error",
             Self::Recover => "recover",
+            Self::WriteState => "write-state",
+            Self::Snapshot => "snapshot",
         }
     }
 }

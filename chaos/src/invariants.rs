@@ -38,6 +38,7 @@ mod restarts;
 #[cfg(test)]
 pub(crate) mod sample;
 mod token_order;
+mod versions;
 mod wrong_proof;
 
 use std::fmt;

@@ -152,6 +152,7 @@ impl Nemesis {
             Kind::Damage => self.damage(sight),
             Kind::People => self.person(sight),
             Kind::Hands => self.operator_action(now, sight),
+            Kind::Writes => self.writes(now, sight),
             Kind::Owners => self.owners(now, sight),
             Kind::Lifecycle => self.lifecycle(now, sight),
             Kind::Orders => self.order(now, sight),

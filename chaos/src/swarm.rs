@@ -53,6 +53,9 @@ pub struct Shape {
     /// Agents check their guests, watch a service, and write storage heartbeats.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub monitors: bool,
+    /// Defined guests have versions of their disks, and half of them of a TPM.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub versions: bool,
     /// Set if the cluster is at the newest version and its hosts go through planned stops, slow boots and operators' orders.
     #[serde(default)]
     pub lifecycle: Option<Lifecycle>,
@@ -208,6 +211,8 @@ pub enum Kind {
     GuestFaults,
     /// Services fail, mounts hang, and hosts save crash dumps.
     HostFaults,
+    /// Guests write to their TPMs and get snapshots, often right before they move or die.
+    Writes,
 }
 
 impl Kind {
@@ -258,6 +263,7 @@ impl Plan {
             ping: Rng::new(seed, "ping").percent(30),
             nova: false,
             defined: false,
+            versions: false,
             monitors: false,
             lifecycle: None,
             profile: if rng.percent(60) { Profile::Fast } else { Profile::Default },
@@ -314,6 +320,14 @@ impl Plan {
     pub fn with_defined_guests(mut self) -> Self {
         self.shape = Shape { defined: true, room_for: None, ..self.shape };
         self.kinds.push(Kind::Owners);
+        self
+    }
+
+    /// Returns the same plan with versions of disks and state. Its guests must be defined.
+    #[must_use]
+    pub fn with_versions(mut self) -> Self {
+        self.shape.versions = true;
+        self.kinds.extend([Kind::Writes, Kind::Writes]);
         self
     }
 

@@ -16,7 +16,7 @@ pub(crate) struct Making {
     /// Lets OpenStack Nova manage the instances. Simulator only.
     #[arg(long)]
     pub(crate) nova: bool,
-    /// Uses persistent guests, with autostart, saved images and the start guard. Simulator only.
+    /// Uses persistent guests, with autostart, saved images, snapshots, TPMs and the start guard. Simulator only.
     #[arg(long, conflicts_with_all = ["nova", "around"])]
     pub(crate) defined: bool,
     /// Adds agents' monitors and the faults that they find, to persistent guests or with --nova. Simulator only.
@@ -40,7 +40,8 @@ impl Making {
             places => Run::around(seed, &known(places)?).context("--around found no case that can be varied")?,
         };
         let chaos = self.seconds.map(|seconds| Millis(seconds * 1000).max(CHAOS_MIN));
-        let shape = Shape { monitors: self.monitors || run.shape.monitors, ..run.shape };
+        let versions = self.has_defined_guests() || run.shape.versions;
+        let shape = Shape { monitors: self.monitors || run.shape.monitors, versions, ..run.shape };
         Ok(Run { chaos: chaos.unwrap_or(run.chaos), shape, ..run })
     }
 
@@ -70,7 +71,7 @@ impl Making {
     /// Returns the kinds of trouble that its seeds draw from.
     pub(crate) fn kinds(&self) -> Vec<Kind> {
         let all = Plan { kinds: [&Kind::ALL[..], &[Kind::Lifecycle, Kind::Orders]].concat(), ..Plan::of(0) };
-        let all = if self.has_defined_guests() { all.with_defined_guests() } else { all };
+        let all = if self.has_defined_guests() { all.with_defined_guests().with_versions() } else { all };
         let all = if self.monitors { all.with_monitors() } else { all };
         if self.nova { all.on_nova().kinds } else { all.kinds }
     }

@@ -1,4 +1,4 @@
-//! S11: no guest goes back to an older definition, memory image or disk, and nothing is changed before the first `arm`.
+//! S11: no guest goes back to an older definition, memory image, disk or TPM state, and nothing is changed before the first `arm`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +6,7 @@ use quorumfence_machine::{Event, HostId, InstanceId};
 
 use super::Promise;
 use super::committed::Committed;
+use super::versions::VersionFloors;
 use crate::observation::{GuestChange, Observation, Seen};
 
 /// Checks S11 at each change of a defined guest.
@@ -18,6 +19,7 @@ pub struct NothingDestroyed {
     last_host: BTreeMap<InstanceId, HostId>,
     /// The guests that have not run since they were saved.
     saved: BTreeSet<InstanceId>,
+    versions: VersionFloors,
     judged: u64,
 }
 
@@ -32,6 +34,7 @@ impl Promise for NothingDestroyed {
         } else if let Seen::Started { instance, host, .. } = &observation.seen {
             self.last_host.insert(*instance, host.clone());
             self.saved.remove(instance);
+            self.versions.started(*instance, host);
         } else if let Seen::Changed { instance, host, change } = &observation.seen
             && let Some(why) = self.violation(*instance, host, *change)
         {
@@ -57,6 +60,9 @@ impl NothingDestroyed {
             | GuestChange::Paused
             | GuestChange::Working
             | GuestChange::Destroyed => return None,
+            GuestChange::Booted(_) | GuestChange::Wrote(_) | GuestChange::Recorded(_) => {
+                self.versions.violation(instance, host, change)
+            }
             GuestChange::Resumed => {
                 (!ran_here_last || !self.saved.contains(&instance)).then_some("and has run since it was saved")
             }

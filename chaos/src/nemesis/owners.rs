@@ -27,4 +27,24 @@ impl Nemesis {
         self.pending.extend(rest);
         Some((first, None))
     }
+
+    /// A guest changes its disks or its TPM. Then it often moves, crashes or loses its host, before or after the log knows.
+    pub(super) fn writes(&mut self, now: Millis, sight: &Sight) -> Option<Blowing> {
+        let (name, home) = self.rng.pick(&sight.homes)?.clone();
+        let other = self.rng.pick(&sight.up)?.clone();
+        let guest = |action| Fault::Instance(name.clone(), action);
+        let step = if self.rng.percent(50) { GuestStep::WriteState } else { GuestStep::Snapshot };
+        let soon = now + self.rng.time(Millis::ZERO, Millis(3000));
+        let later = soon + self.rng.time(Millis(300), Millis(3000));
+        self.pending.extend(match self.rng.below(5) {
+            0 => vec![(soon, Fault::Host(home, HostBlow::Reboot))],
+            1 => vec![(soon, guest(OperatorAction::Defined(GuestStep::Crash)))],
+            2 => {
+                vec![(soon, guest(OperatorAction::Move(other.clone()))), (later, Fault::Host(other, HostBlow::Reboot))]
+            }
+            3 => vec![(soon, guest(OperatorAction::Move(other)))],
+            _ => Vec::new(),
+        });
+        Some((guest(OperatorAction::Defined(step)), None))
+    }
 }

@@ -25,6 +25,7 @@ fn a_plan_tells_every_choice() {
         workload: Workload::default(),
         defined: false,
         monitors: false,
+        versions: false,
         lifecycle: None,
     };
     let plan = Plan { shape, kinds: vec![Kind::Hosts, Kind::Cuts], pause: Millis(1500), chaos: CHAOS };

@@ -87,6 +87,8 @@ pub struct Sim {
     guests: Guests,
     /// Whether its agent has monitors.
     monitors: bool,
+    /// Whether guests have versions of their disks and state.
+    versions: bool,
     members: members::Members,
     /// How fast the clocks of controllers go; true where nothing is said.
     rates: BTreeMap<ControllerId, Rate>,
@@ -171,6 +173,7 @@ impl Sim {
             pending: lifecycle::Pending::default(),
             guests: Guests::Transient,
             monitors: false,
+            versions: false,
             members: members::Members::default(),
             rates: BTreeMap::new(),
             host_rates: BTreeMap::new(),

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use bmc::LaboratoryBmc;
-pub use fact::{Cause, Fact, FactKind, GuestChange};
+pub use fact::{Cause, Fact, FactKind, GuestChange, Versions};
 pub use mode::{BmcMode, Feed, GuestMode, HypervisorMode, ServiceMode};
 pub use monitors::{LaboratoryMonitors, SERVICE};
 use quorumfence_machine::{BootId, HostId, InstanceId, Millis, Power, SystemUuid, TagChange};
@@ -94,6 +94,16 @@ impl Laboratory {
     /// Saves a defined guest as libvirt-guests does at shutdown: its host resumes it at the next boot.
     pub fn save_instance(&self, instance: InstanceId) {
         self.world().save(instance);
+    }
+
+    /// Lets a running guest write to its TPM.
+    pub fn write_state(&self, instance: InstanceId) {
+        self.world().write_state(instance);
+    }
+
+    /// Takes an external snapshot of a running guest whose disk has [versions](Versions::disk).
+    pub fn snapshot(&self, instance: InstanceId) {
+        self.world().snapshot(instance);
     }
 
     /// Opts a guest in or out on the host where it runs.

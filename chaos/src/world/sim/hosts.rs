@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use quorumfence_drivers::hypervisor::{describe::describe, needs::HostView};
 use quorumfence_drivers::lab::Feed;
+use quorumfence_drivers::lab::Versions;
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
     Added, BootId, Device, DeviceDetails, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId,
@@ -79,8 +80,11 @@ impl Sim {
 
     pub(super) async fn add_host(&mut self, number: u8, instances: u8) -> anyhow::Result<()> {
         let autostart = |which: u8| self.guests != Guests::Transient && (number + which).is_multiple_of(2);
-        let domains =
-            (0..instances).map(|which| Domain { autostart: autostart(which), ..domain(number, which) }).collect();
+        let guest = |which: u8| {
+            let plain = Domain { autostart: autostart(which), ..domain(number, which) };
+            if self.versions { with_versions(plain, (number / 2 + which).is_multiple_of(2)) } else { plain }
+        };
+        let domains = (0..instances).map(guest).collect();
         let levels = Levels(vec![vec![Gear::Bmc]]);
         let machine = Machine {
             number,
@@ -425,7 +429,14 @@ pub(in crate::world) fn described(id: InstanceId, vm: &Vm) -> Domain {
 fn defined(id: InstanceId, vm: &Vm) -> Domain {
     let disk = "<devices><disk type='block'><source dev='/dev/local/disk'/></disk></devices></domain>";
     let definition = described(id, vm).definition.replace("</domain>", if vm.local_disk { disk } else { "</domain>" });
-    Domain { autostart: vm.autostart, ..running(&definition) }
+    let domain = Domain { autostart: vm.autostart, ..running(&definition) };
+    if vm.tpm { with_versions(domain, true) } else { domain }
+}
+
+fn with_versions(domain: Domain, has_tpm: bool) -> Domain {
+    let tpm = if has_tpm { "<tpm><backend type='emulator'/></tpm>" } else { "" };
+    let devices = format!("<devices>{}{tpm}</devices></domain>", Versions::disk(domain.instance));
+    Domain { autostart: domain.autostart, ..running(&domain.definition.replace("</domain>", &devices)) }
 }
 
 fn running(definition: &str) -> Domain {

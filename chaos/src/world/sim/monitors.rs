@@ -13,11 +13,13 @@ use super::Sim;
 impl Sim {
     /// Guests are checked often, so that a hang is found within one run.
     pub(super) fn monitors_of(&self, host: &HostId) -> Monitors {
-        if !self.monitors {
-            return Monitors::default();
-        }
         let drivers = Arc::new(self.laboratory().monitors(host));
+        let state = self.versions.then(|| drivers.clone() as _);
+        if !self.monitors {
+            return Monitors { state, ..Monitors::default() };
+        }
         Monitors {
+            state,
             guests: Some(GuestChecks {
                 probe: drivers.clone(),
                 interval: Millis(2000),

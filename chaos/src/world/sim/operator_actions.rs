@@ -99,6 +99,8 @@ impl Sim {
             GuestStep::OptIn | GuestStep::OptOut => {
                 return self.laboratory().tag_instance(instance, step == GuestStep::OptIn);
             }
+            GuestStep::WriteState => return self.laboratory().write_state(instance),
+            GuestStep::Snapshot => return self.laboratory().snapshot(instance),
             GuestStep::Crash => return self.kill_guest(instance),
             GuestStep::Hang => return self.laboratory().set_guest(instance, GuestMode::Hangs),
             GuestStep::FreezeAgent => return self.laboratory().set_guest(instance, GuestMode::AgentFrozen),

@@ -101,6 +101,7 @@ impl Run {
         let plan = if self.shape.nova { plan.on_nova() } else { plan };
         let plan = if self.shape.defined { plan.with_defined_guests() } else { plan };
         let plan = if self.shape.monitors { plan.with_monitors() } else { plan };
+        let plan = if self.shape.versions { plan.with_versions() } else { plan };
         Plan { shape: self.shape.clone(), chaos: self.chaos, ..plan }.with_lifecycle(self.shape.lifecycle)
     }
 
@@ -182,6 +183,7 @@ impl Sim {
         self.upgraded = shape.lifecycle.is_some();
         self.guests = shape.guests();
         self.monitors = shape.monitors;
+        self.versions = shape.versions;
         for (drift, id) in shape.drift.iter().zip(1..) {
             self.rates.insert(ControllerId(id), Rate::new(*drift));
         }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorumfence_drivers::lab::{self, FactKind, Laboratory};
-use quorumfence_machine::{ClusterTime, ControllerId, InvariantViolation, LogIndex, State};
+use quorumfence_drivers::lab::{self, FactKind, GuestChange, Laboratory, Versions};
+use quorumfence_machine::{ClusterTime, ControllerId, InstanceId, InvariantViolation, LogIndex, State, StateKind};
 use quorumfence_proto::pb;
 use quorumfence_raft::{AppliedEntry, ApplyObserver};
 
@@ -36,6 +36,8 @@ struct Inner {
     flawed: Option<Broken>,
     /// The newest entry that anybody applied, and the cluster's clock behind it.
     clock: (LogIndex, ClusterTime),
+    /// The versions that the log has of each guest, as of that entry.
+    versions: BTreeMap<InstanceId, Versions>,
     journal: Journal,
     durable_stores: DurableStores,
 }
@@ -76,6 +78,22 @@ impl Record {
         self.lock().clock = (at, clock);
         if clock < before {
             self.doubt("state", format!("the cluster's clock goes back at {at}, by {} ms", before.0 - clock.0));
+        }
+    }
+
+    /// Tells the checkers which versions of guests' disks and state an entry has recorded, the first time that it is
+    /// applied.
+    fn read_versions(&self, at: LogIndex, state: &State) {
+        if at <= self.lock().clock.0 {
+            return;
+        }
+        for guest in state.instances() {
+            let versions = Versions::of(&guest.definition, state.state_copy(&(guest.id, StateKind::Tpm)));
+            let Some(versions) = versions else { continue };
+            if self.lock().versions.insert(guest.id, versions) != Some(versions) {
+                let change = GuestChange::Recorded(versions);
+                self.see(Seen::Changed { instance: guest.id, host: guest.owner.clone(), change });
+            }
         }
     }
 
@@ -166,6 +184,7 @@ impl ApplyObserver for Clerk {
             self.record.doubt("S6", why);
         }
         self.record.accept(self.controller, *at, &state.check());
+        self.record.read_versions(*at, state);
         self.record.read_clock(*at, state.cluster().map(|cluster| cluster.clock).unwrap_or_default());
         self.record.see(Seen::Applied {
             controller: self.controller,

@@ -89,6 +89,7 @@ impl Sim {
         self.host_nova(&segment);
         self.guests = scene.guests;
         self.monitors = scene.monitors;
+        self.versions = scene.machines.iter().flat_map(|machine| &machine.instances).any(|vm| vm.tpm);
         self.first_controller(settings).await?;
         for number in 2..=scene.controllers {
             self.join_controller(u64::from(number)).await?;

@@ -103,11 +103,35 @@ pub enum GuestChange {
     Working,
     /// Its agent is about to destroy it.
     Destroyed,
+    /// It has booted with these versions.
+    Booted(Versions),
+    /// It has these versions after a write or a snapshot.
+    Wrote(Versions),
+    /// The log has these versions of it.
+    Recorded(Versions),
+}
+
+/// The versions of a guest's disks and of its TPM state. Zero is what a guest begins with.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Versions {
+    /// Of the overlay that its definition names.
+    pub disks: u32,
+    /// Of its TPM state.
+    pub state: u32,
+}
+
+impl fmt::Display for Versions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "disks of version {} and state of version {}", self.disks, self.state)
+    }
 }
 
 impl fmt::Display for GuestChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Booted(versions) => return write!(f, "boots with {versions}"),
+            Self::Wrote(versions) => return write!(f, "has written {versions}"),
+            Self::Recorded(versions) => return write!(f, "is recorded with {versions}"),
             Self::OptedIn => "is opted in",
             Self::OptedOut => "is opted out",
             Self::Saved => "is saved",

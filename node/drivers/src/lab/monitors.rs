@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorumfence_machine::{HostId, InstanceId, Pulse, Stamp};
+use quorumfence_machine::{HostId, InstanceId, Pulse, Stamp, StateFileId};
 use tokio::time::sleep;
 
 use super::{GuestMode, Laboratory, ServiceMode};
-use crate::order::{GuestProbe, HeartbeatDirectory, UnitControl, UnitStatus};
+use crate::order::{GuestProbe, HeartbeatDirectory, StateReader, StateReading, UnitControl, UnitStatus};
 
 /// The one unit of a simulated host.
 pub const SERVICE: &str = "compute.service";
@@ -54,6 +54,18 @@ impl Laboratory {
 impl GuestProbe for LaboratoryMonitors {
     async fn pulse(&self, instance: InstanceId) -> Pulse {
         self.laboratory.world().pulse(&self.host, instance)
+    }
+}
+
+#[async_trait]
+impl StateReader for LaboratoryMonitors {
+    async fn stamps(&self, files: Vec<StateFileId>) -> Result<Vec<Option<u64>>, String> {
+        let world = self.laboratory.world();
+        Ok(files.into_iter().map(|(instance, _)| world.state_stamp(&self.host, instance)).collect())
+    }
+
+    async fn read(&self, (instance, _): StateFileId) -> Result<Option<StateReading>, String> {
+        Ok(self.laboratory.world().read_state(&self.host, instance))
     }
 }
 

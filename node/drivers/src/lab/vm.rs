@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Doubt, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport, Outcome, Refusal,
+    Added, Doubt, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport, Outcome, Refusal,
 };
 use tokio::time::{sleep, timeout};
 
@@ -165,7 +165,12 @@ impl GuestControl for LaboratoryHypervisor {
     fn host_details(&self) -> HostDetails {
         let world = self.laboratory.world();
         let monitors = MonitorReport { guests: world.paused(&self.host), ..MonitorReport::default() };
-        HostDetails { guard_missing: world.lacks_guard(&self.host), monitors, ..HostDetails::default() }
+        HostDetails {
+            guard_missing: world.lacks_guard(&self.host),
+            monitors,
+            restores_state: Added(true),
+            ..HostDetails::default()
+        }
     }
 
     async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {

@@ -4,6 +4,7 @@ mod boot;
 mod defined;
 mod devices;
 mod health;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,8 @@ pub(super) struct World {
     /// Scheduled events, by time and then by insertion. They run even if the caller has stopped waiting.
     due: BTreeMap<(Millis, u64), Due>,
     orders: u64,
+    /// The last version of any guest's disks or state.
+    last_version: u32,
     facts: Vec<Fact>,
     /// The number of facts.
     pub(super) fact_count: watch::Sender<usize>,
@@ -296,6 +299,7 @@ impl World {
                 | BmcMode::Falters,
             ) => None,
         };
+        machine.lose_unflushed_state();
         machine.incoming.clear();
         machine.departed.clear();
         machine.deferred.clear();
@@ -373,6 +377,7 @@ impl World {
         }
         let domain = self.hosts.get_mut(&to).and_then(|machine| machine.incoming.remove(&instance));
         for from in self.runs_on(instance) {
+            self.migrate_state(instance, &from, &to);
             self.stop(&from, instance);
             if let (Some(source), Some(domain)) = (self.hosts.get_mut(&from), &domain) {
                 source.departed.insert(instance, domain.clone());

@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    GuardTable, GuestDetails, HostId, InstanceId, InstanceState, StartVerdict, TagChange, Token,
+    GuardTable, GuestDetails, HostId, InstanceId, InstanceState, StartVerdict, StateKind, TagChange, Token,
 };
 
+use super::versions::Tpm;
 use super::{Machine, World};
 use crate::hypervisor::definition::TAG_NAMESPACE;
 use crate::hypervisor::describe::describe;
@@ -24,6 +25,7 @@ pub(super) struct Disk {
     images: BTreeSet<InstanceId>,
     /// The guests that libvirt-guests starts at the next boot.
     to_resume: BTreeSet<InstanceId>,
+    pub(super) tpms: BTreeMap<InstanceId, Tpm>,
     has_guard: bool,
     table: GuardTable,
 }
@@ -114,6 +116,7 @@ impl World {
         if machine.running.contains_key(&instance) || machine.incoming.contains_key(&instance) {
             return;
         }
+        machine.restore_state(&plan.restores);
         let disk = &mut machine.disk;
         disk.images.retain(|saved| *saved != instance || plan.resumes);
         let present = disk.definitions.get(&instance).cloned();
@@ -127,7 +130,7 @@ impl World {
         if present.is_some_and(|old| old.definition != domain.definition) {
             self.changed(host, instance, GuestChange::Redefined);
         }
-        if !domain.details.files.is_empty() {
+        if domain.details.files.iter().any(|file| file.kind == StateKind::Disk) {
             self.changed(host, instance, GuestChange::StartedOnLocalDisk);
         }
         self.boot_guest(host, domain, token);
@@ -138,7 +141,9 @@ impl World {
             self.changed(host, domain.instance, GuestChange::Resumed);
         }
         (domain.state, domain.details.booted) = (InstanceState::Running, true);
+        let instance = domain.instance;
         self.start(host, domain, token);
+        self.booted_with_versions(host, instance);
     }
 
     /// Runs a guest that a live migration has brought. A persistent one is defined there, as with `--persistent`.
@@ -201,6 +206,11 @@ impl World {
         );
     }
 
+    /// Changes a guest's definition on a host.
+    pub(super) fn redefine(&mut self, host: &HostId, instance: InstanceId, change: impl Fn(&str) -> String) {
+        self.edit(host, instance, |domain| set_definition(domain, &change(&domain.definition)));
+    }
+
     fn edit(&mut self, host: &HostId, instance: InstanceId, edit: impl Fn(&mut Domain)) {
         let Some(machine) = self.hosts.get_mut(host) else { return };
         let places =
@@ -216,8 +226,13 @@ impl World {
 }
 
 fn set_metadata(domain: &mut Domain, namespace: &str, element: Option<&str>) {
-    let text = metadata::with_element(&domain.definition, namespace, element);
-    let Ok(read) = text.and_then(|text| describe(&text, None, &HostView::default())) else { return };
+    if let Ok(text) = metadata::with_element(&domain.definition, namespace, element) {
+        set_definition(domain, &text);
+    }
+}
+
+fn set_definition(domain: &mut Domain, text: &str) {
+    let Ok(read) = describe(text, None, &HostView::default()) else { return };
     let details = GuestDetails { transient: domain.details.transient, booted: domain.details.booted, ..read.details };
     *domain = Domain { state: domain.state, autostart: domain.autostart, details, ..read };
 }
