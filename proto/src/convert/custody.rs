@@ -1,6 +1,8 @@
 //! Conversions of the guest ownership table that controllers send to an agent.
 
-use quorumfence_machine::{Added, BootId, Custody, GuestRecord, InstanceId, Location, LogIndex, Ownership, Token};
+use quorumfence_machine::{
+    Added, BootId, Custody, ForgottenGuest, GuestRecord, InstanceId, Location, LogIndex, Ownership, Token,
+};
 
 use super::guest::{ids, shared, unshared};
 use super::{Error, list, missing, name, number, optional, plain_enum, required, uuid};
@@ -18,7 +20,14 @@ impl From<Ownership> for pb::Ownership {
             Location::Migrated => Wire::Migrated(pb::Unit {}),
             Location::Elsewhere(host) => Wire::Elsewhere(host.into()),
         };
-        Self { protected: ownership.protected, stale: ownership.stale, location: Some(location) }
+        Self {
+            protected: ownership.protected,
+            stale: ownership.stale,
+            location: Some(location),
+            disks_digest: ownership.disks_digest.0,
+            has_newer_state: ownership.has_newer_state.0,
+            is_forgotten: ownership.is_forgotten.0,
+        }
     }
 }
 
@@ -33,7 +42,28 @@ impl TryFrom<pb::Ownership> for Ownership {
             Wire::Migrated(pb::Unit {}) => Location::Migrated,
             Wire::Elsewhere(host) => Location::Elsewhere(name(host, "elsewhere")?),
         };
-        Ok(Self { protected: message.protected, stale: message.stale, location })
+        Ok(Self {
+            protected: message.protected,
+            stale: message.stale,
+            location,
+            disks_digest: Added(message.disks_digest),
+            has_newer_state: Added(message.has_newer_state),
+            is_forgotten: Added(message.is_forgotten),
+        })
+    }
+}
+
+impl From<ForgottenGuest> for pb::ForgottenGuest {
+    fn from(guest: ForgottenGuest) -> Self {
+        Self { instance: guest.id.0.into(), at: guest.at.0, was_protected: guest.was_protected }
+    }
+}
+
+impl TryFrom<pb::ForgottenGuest> for ForgottenGuest {
+    type Error = Error;
+    fn try_from(message: pb::ForgottenGuest) -> Result<Self, Error> {
+        let id = InstanceId(uuid(message.instance, "instance")?);
+        Ok(Self { id, at: LogIndex(message.at), was_protected: message.was_protected })
     }
 }
 

@@ -127,6 +127,8 @@ impl From<GuestDetails> for pb::GuestDetails {
             network_disks: details.network_disks.0.into_iter().map(Into::into).collect(),
             copied_state: details.copied_state.0.into_iter().map(Into::into).collect(),
             refuses_copies: details.refuses_copies.0,
+            disks_digest: details.disks_digest.0,
+            exclusive_disks: details.exclusive_disks.0.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -149,6 +151,8 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
             network_disks: Added(list(message.network_disks, "network_disks")?),
             copied_state: Added(list(message.copied_state, "copied_state")?.into_iter().collect()),
             refuses_copies: Added(message.refuses_copies),
+            disks_digest: Added(message.disks_digest),
+            exclusive_disks: Added(list(message.exclusive_disks, "exclusive_disks")?),
         })
     }
 }
@@ -400,6 +404,7 @@ impl From<GuestEvent> for pb::GuestEvent {
             GuestEvent::KeepsCrashing(restarts) => Kind::KeepsCrashing(restarts),
             GuestEvent::Fault(kind) => Kind::Fault(pb::FaultKind::from(kind).into()),
             GuestEvent::ProvenStopped => Kind::ProvenStopped(pb::Unit {}),
+            GuestEvent::ProtectionLost => Kind::ProtectionLost(pb::Unit {}),
             GuestEvent::Forgotten(name) => Kind::Forgotten(name),
             GuestEvent::CopyStopped { was_only } => Kind::CopyStopped(was_only),
             GuestEvent::StateLeftBehind(kinds) => Kind::StateLeftBehind(kinds.into()),
@@ -419,6 +424,7 @@ impl TryFrom<pb::GuestEvent> for GuestEvent {
             Kind::KeepsCrashing(restarts) => Self::KeepsCrashing(restarts),
             Kind::Fault(kind) => Self::Fault(number::<pb::FaultKind, _>(kind, "fault")?),
             Kind::ProvenStopped(pb::Unit {}) => Self::ProvenStopped,
+            Kind::ProtectionLost(pb::Unit {}) => Self::ProtectionLost,
             Kind::Forgotten(name) => Self::Forgotten(name),
             Kind::CopyStopped(was_only) => Self::CopyStopped { was_only },
             Kind::StateLeftBehind(kinds) => Self::StateLeftBehind(required(Some(kinds), "state_left_behind")?),

@@ -39,6 +39,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::Location(id) => (61, id.as_str().into()),
         RecordKey::ApiToken(id) => (62, id.as_str().into()),
         RecordKey::NotifyTarget(id) => (63, id.as_str().into()),
+        RecordKey::Forgotten(id) => (65, id.0.into()),
         RecordKey::StateCopy((id, kind)) => (64, [&id.0[..], &[pb::StateKind::from(*kind) as u8]].concat()),
     }
 }
@@ -74,6 +75,7 @@ impl From<Record> for pb::Record {
             Record::ApiToken(row) => Kind::ApiToken(row.into()),
             Record::NotifyTarget(row) => Kind::NotifyTarget(row.into()),
             Record::StateCopy(row) => Kind::StateCopy(row.into()),
+            Record::Forgotten(row) => Kind::Forgotten(row.into()),
         };
         Self { kind: Some(kind) }
     }
@@ -100,6 +102,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::ApiToken(row) => Self::ApiToken(required(Some(row), "api_token")?),
             Kind::NotifyTarget(row) => Self::NotifyTarget(required(Some(row), "notify_target")?),
             Kind::StateCopy(row) => Self::StateCopy(required(Some(row), "state_copy")?),
+            Kind::Forgotten(row) => Self::Forgotten(required(Some(row), "forgotten")?),
         })
     }
 }

@@ -199,6 +199,7 @@ impl From<StartConditions> for pb::StartConditions {
             stores: conditions.stores.into_iter().map(Into::into).collect(),
             dead_clients: conditions.dead_clients.into_iter().collect(),
             is_cancelled: conditions.is_cancelled,
+            conflict: conditions.conflict,
         }
     }
 }
@@ -210,6 +211,7 @@ impl TryFrom<pb::StartConditions> for StartConditions {
             stores: list(message.stores, "stores")?,
             dead_clients: message.dead_clients.into_iter().collect(),
             is_cancelled: message.is_cancelled,
+            conflict: message.conflict,
         })
     }
 }

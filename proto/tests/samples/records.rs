@@ -32,6 +32,7 @@ names!(Record, RECORD_NAMES, record_name, {
     ApiToken => "api_token",
     NotifyTarget => "notify_target",
     StateCopy => "state_copy",
+    Forgotten => "forgotten",
     Notification => "notification",
     Evacuation => "evacuation",
 });

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Added, Change, CopySummary, GuestAction, GuestDetails, HostDetails, LogIndex, Record, StateCopy, StateData,
-    StateKind, StateUpload, TagChange, WallMillis,
+    Actor, Added, Change, ClusterTime, CopySummary, Event, EventRecord, ForgottenGuest, GuestAction, GuestDetails,
+    GuestEvent, GuestFile, HostDetails, LogIndex, Record, StateCopy, StateData, StateKind, StateUpload, TagChange,
+    WallMillis,
 };
 
 use super::{BOOT, INSTANCE, host};
@@ -28,10 +29,27 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
     *guest.details = Some(Arc::new(GuestDetails {
         copied_state: Added([(StateKind::Tpm, String::new()), (StateKind::Nvram, "why".into())].into()),
         refuses_copies: Added(true),
+        disks_digest: Added(Some(7)),
+        exclusive_disks: Added(vec![GuestFile {
+            kind: StateKind::Disk,
+            path: "/a".into(),
+            mount: String::new(),
+            is_remote: true,
+        }]),
         ..GuestDetails::default()
     }));
     let details = HostDetails { restores_state: Added(true), ..HostDetails::default() };
     *host.agent.as_mut().expect("it has an agent").details = Some(Arc::new(details));
     records.extend([StateKind::Tpm, StateKind::Nvram].map(|kind| Record::StateCopy(copy(kind))));
+    records.push(Record::Forgotten(ForgottenGuest { id: INSTANCE, at: LogIndex(4711), was_protected: true }));
+    records.push(Record::Event(EventRecord {
+        sequence: 1,
+        at: LogIndex(4711),
+        wall: WallMillis(1_700_000_000_000),
+        clock: ClusterTime(90_000),
+        by: Actor::Agent(super::host()),
+        event: Event::InstanceChanged { instance: INSTANCE, host: super::host(), what: GuestEvent::ProtectionLost },
+        instance_name: Added::default(),
+    }));
     records
 }

@@ -62,6 +62,12 @@ pub struct GuestDetails {
     /// Its tag says that its state is not to be copied.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub refuses_copies: Added<bool>,
+    /// Fingerprint of the disks that it writes, if it is protected.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub disks_digest: Added<Option<u64>>,
+    /// The disks that it writes and that are not marked shareable. A network disk has its address as its path.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub exclusive_disks: Added<Vec<GuestFile>>,
 }
 
 /// A kind of state that may exist on one host only.

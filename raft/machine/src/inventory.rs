@@ -68,7 +68,7 @@ pub fn contradict(known: Option<SystemUuid>, reported: Option<SystemUuid>) -> bo
 }
 
 fn row_differs(state: &State, host: &Host, report: &AgentReport, row: &InstanceReport, may_own: bool) -> bool {
-    let Some(known) = state.instance(&row.id) else { return may_own && row.state != InstanceState::Migrated };
+    let Some(known) = state.instance(&row.id) else { return may_own && state.registers(row) };
     let is_running = row.state == InstanceState::Running;
     if known.assignment().is_some_and(|to| to.host == host.id && to.boot == report.boot) {
         return is_running && known.is_located_by(report.as_of);

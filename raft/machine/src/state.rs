@@ -44,7 +44,7 @@ pub use digest::Digest;
 pub use facts::AgentFacts;
 pub(crate) use fence::unclear_since;
 pub use fence::{Fence, Permit, Proof, ProofClass, Stage};
-pub use guest::{GuestProblem, Presence, ProblemKind};
+pub use guest::{FORGOTTEN_MAX, ForgottenGuest, GuestProblem, Presence, ProblemKind};
 pub(crate) use guest::{definedness_changes, is_readmitted_in_place};
 pub(crate) use host::admission_waits_for;
 pub use host::{CastVote, Host, HostState, Maintenance};
@@ -87,6 +87,7 @@ pub struct State {
     api_tokens: Table<IntegrationId, ApiToken>,
     notify_targets: Table<IntegrationId, NotifyTarget>,
     state_copies: Table<StateFileId, StateCopy>,
+    forgotten: Table<InstanceId, ForgottenGuest>,
 }
 
 impl State {

@@ -132,6 +132,9 @@ pub struct StartConditions {
     pub dead_clients: BTreeSet<String>,
     /// An operator has stopped the guest since its start was ordered.
     pub is_cancelled: bool,
+    /// Why it must not start although it is ordered to: another guest writes one of its disks.
+    #[serde(default)]
+    pub conflict: Option<String>,
 }
 
 impl StoreReading {

@@ -37,8 +37,8 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Event, Finding, GuestAction, HostEvent, HostStep, Joiner, Label, MonitorEvent,
-    Move, Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, Uncertainty, Verdict, Vote,
+    Change, Destination, Device, Driver, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep, Joiner, Label,
+    MonitorEvent, Move, Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -120,6 +120,9 @@ impl Event {
         }
         if let Self::HostChanged { what: HostEvent::Vouched { .. } | HostEvent::DrillSilenced { .. }, .. } = self {
             return version >= Version::CONFIRMS_LEVELS;
+        }
+        if let Self::InstanceChanged { what: GuestEvent::ProtectionLost, .. } = self {
+            return version >= Version::RECORDS_GUESTS;
         }
         let is_new = matches!(
             self,

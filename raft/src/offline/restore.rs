@@ -181,6 +181,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         Record::Location(_)
         | Record::NotifyTarget(_)
         | Record::StateCopy(_)
+        | Record::Forgotten(_)
         | Record::Segment(_)
         | Record::Event(_)
         | Record::Certificates(_)

@@ -161,7 +161,8 @@ fn problem(cluster: &ClusterView, problem: &GuestProblem, protected: &[&Instance
         ProblemKind::RunsTwice => Finding::stop(
             what,
             "Two copies that write to one disk corrupt it. If a live migration has just ended, look again.",
-            "Stop the copy on the host that it does not belong to with 'virsh destroy', then check its file systems.",
+            "Stop the one that does not belong there with 'virsh destroy', then check the file systems. A disk that is meant to \
+             be shared needs <shareable/>.",
         ),
         ProblemKind::Down => Finding::warning(
             what,

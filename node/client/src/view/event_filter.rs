@@ -191,7 +191,11 @@ pub fn status_of(event: &Event) -> EventStatus {
         | Event::InstanceStays { .. }
         | Event::VoteCast { verdict: Verdict::Unreachable | Verdict::PoweredOff, .. }
         | Event::InstanceChanged {
-            what: GuestEvent::Fault(_) | GuestEvent::CopyStopped { .. } | GuestEvent::StateLeftBehind(_),
+            what:
+                GuestEvent::Fault(_)
+                | GuestEvent::CopyStopped { .. }
+                | GuestEvent::StateLeftBehind(_)
+                | GuestEvent::ProtectionLost,
             ..
         }
         | Event::HostChanged {

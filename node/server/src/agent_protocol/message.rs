@@ -113,13 +113,13 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
 #[cfg(test)]
 mod tests {
     use quorumfence_machine::{
-        Answer, Custody, CustodyMode, Doubt, InstanceId, Location, Order, Outcome, Ownership, PeerReading, Token,
+        Added, Answer, Custody, CustodyMode, Doubt, InstanceId, Location, Order, Outcome, Ownership, PeerReading, Token,
     };
 
     use super::*;
 
     #[test]
-    fn messages_survive_the_wire() {
+    fn an_agents_messages_survive_the_wire() {
         let (sent, lease_left) = (Millis(9), Millis(11));
         let beat = Beat {
             sequence: 7,
@@ -148,6 +148,10 @@ mod tests {
         for message in [AgentMessage::Beat(beat), AgentMessage::Answer(answer), AgentMessage::Peers(vec![reading])] {
             assert_eq!(agent_from_wire(agent_to_wire(message.clone())), Ok(Some(message)));
         }
+    }
+
+    #[test]
+    fn a_controllers_messages_survive_the_wire() {
         let ack = Ack {
             sequence: 7,
             sent: Millis(9),
@@ -170,7 +174,14 @@ mod tests {
                 watched_state: [((InstanceId([1; 16]), quorumfence_machine::StateKind::Tpm), Some([2; 32]))].into(),
                 guests: [(
                     InstanceId([1; 16]),
-                    Ownership { protected: true, location: Location::Undecided, stale: false },
+                    Ownership {
+                        protected: true,
+                        location: Location::Undecided,
+                        stale: false,
+                        disks_digest: Added(Some(7)),
+                        has_newer_state: Added(true),
+                        is_forgotten: Added(true),
+                    },
                 )]
                 .into(),
                 requests: vec![(InstanceId([2; 16]), Token(LogIndex(4)))],

@@ -114,6 +114,7 @@ fn topic(state: &State, event: &Event, of_outage: impl Fn() -> Option<&'static s
         Event::InstanceStray { .. }
         | Event::InstanceChanged { what: GuestEvent::CopyStopped { was_only: false }, .. } => DOUBLE_RUN,
         Event::FenceNeedsHuman { .. }
+        | Event::InstanceChanged { what: GuestEvent::ProtectionLost, .. }
         | Event::StormBrakeClosed { .. }
         | Event::EvacuationUnknown { .. }
         | Event::HostChanged { what: HostEvent::FencedBootHeard | HostEvent::PowerFailed { .. }, .. } => PERSON_NEEDED,

@@ -48,7 +48,7 @@ pub struct Custody {
 }
 
 /// Where a guest belongs, seen from one host.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Ownership {
     /// Whether the log has it as protected.
     pub protected: bool,
@@ -56,18 +56,29 @@ pub struct Ownership {
     pub location: Location,
     /// It may have run on another host since it last ran here, so a saved image here may not match its disks.
     pub stale: bool,
+    /// Fingerprint of the disks that it last wrote, unless this host has its newest definition.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub disks_digest: Added<Option<u64>>,
+    /// The cluster has TPM state or UEFI variables of it that may be newer than this host's.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub has_newer_state: Added<bool>,
+    /// An operator has removed it from the registry.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub is_forgotten: Added<bool>,
 }
 
 /// Where a guest belongs.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Location {
     /// The log does not know it.
+    #[default]
     Unregistered,
     /// On this host, in this boot.
     Here,
     /// It belonged here, and the host is not admitted yet or the guest is being recovered.
     Undecided,
-    /// A live migration took it away, and its target has not reported it.
+    /// A live migration took it away, and its target has not reported it. Or it is forgotten: agents of every release
+    /// refuse a start for this location.
     Migrated,
     /// On another host.
     Elsewhere(HostId),
@@ -125,6 +136,12 @@ pub enum StartVerdict {
     Migrated,
     /// Refused: it is tagged, and the cluster could not be asked about it.
     Unknown,
+    /// Refused: an operator has removed it from the registry.
+    Forgotten,
+    /// Refused: the definition that is being started names other disks than the guest last wrote.
+    OldDisks,
+    /// Refused: this host's TPM state or UEFI variables may be older than the cluster's.
+    OldState,
 }
 
 impl StartVerdict {
@@ -134,6 +151,8 @@ impl StartVerdict {
             return Self::Allow;
         }
         match ownership.map(|known| &known.location) {
+            _ if ownership.is_some_and(|known| *known.is_forgotten) => Self::Forgotten,
+            Some(Location::Here) if ownership.is_some_and(|known| *known.has_newer_state) => Self::OldState,
             Some(Location::Here | Location::Unregistered) => Self::Allow,
             Some(Location::Undecided) => Self::Defer,
             Some(Location::Migrated) => Self::Migrated,
@@ -144,6 +163,16 @@ impl StartVerdict {
 }
 
 impl Ownership {
+    /// Returns the refusal that no override lifts, because the start would lose data (rule 53 in deploy/docs/safety.md).
+    ///
+    /// Without a quorum nothing can bring newer state here, so old state is then left to the operator.
+    pub fn outdated(&self, disks_digest: u64, has_quorum: bool) -> Option<StartVerdict> {
+        if self.disks_digest.is_some_and(|last| last != disks_digest) {
+            return Some(StartVerdict::OldDisks);
+        }
+        (*self.has_newer_state && has_quorum).then_some(StartVerdict::OldState)
+    }
+
     /// Returns what still holds in another boot of the host.
     #[must_use]
     pub fn after_reboot(self) -> Self {

@@ -96,6 +96,8 @@ pub enum GuestEvent {
     Fault(FaultKind),
     /// Its host has stopped it and will not start it, so it is recovered on another.
     ProvenStopped,
+    /// Its definition no longer protects it, and nobody asked the cluster for that.
+    ProtectionLost,
 }
 
 impl GuestAction {
@@ -113,6 +115,11 @@ impl GuestAction {
     /// Returns whether it changes only metadata, and so still holds on another host or in another boot.
     pub(crate) fn is_tag(&self) -> bool {
         matches!(self, Self::Tag(_))
+    }
+
+    /// Returns the change of metadata that it asks for.
+    pub(crate) fn tag_change(&self) -> Option<&TagChange> {
+        if let Self::Tag(change) = self { Some(change) } else { None }
     }
 
     /// Returns the delay of a restart after a crash.
@@ -194,6 +201,9 @@ impl fmt::Display for GuestEvent {
             Self::KeepsCrashing(restarts) => write!(f, "it failed again after {restarts} restart(s), and is parked"),
             Self::Fault(kind) => write!(f, "it {kind}"),
             Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
+            Self::ProtectionLost => {
+                f.write_str("it is no longer protected, because its definition was changed on its host")
+            }
             Self::StateLeftBehind(kinds) => {
                 write!(f, "recovered without the state of its former host ({})", StateKind::list(kinds))
             }

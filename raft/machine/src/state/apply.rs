@@ -193,7 +193,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::Policy(change) => location::change(state, change),
         Change::Integration(change) => integration::change(state, change),
         Change::StateCopy { host, upload } => guest::state_copy::store(state, at, command.wall, host, upload),
-        Change::InstanceForget { instance } => guest::forget(state, *instance),
+        Change::InstanceForget { instance } => guest::forget(state, at, *instance),
         Change::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
             segment::change_placement(state, segment, *overcommit_percent, shared_storage.as_ref())
         }

@@ -1,8 +1,8 @@
 //! Records: the state cut into rows, for disk and for snapshots.
 
 use super::{
-    AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, Host, Instance, JoinToken, Notification,
-    State, StoredReply,
+    AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, ForgottenGuest, Host, Instance, JoinToken,
+    Notification, State, StoredReply,
 };
 use crate::{
     Actor, ApiToken, ControllerId, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId, LocationId,
@@ -47,6 +47,8 @@ pub enum Record {
     NotifyTarget(NotifyTarget),
     /// A copy of a guest's TPM state or UEFI variables.
     StateCopy(StateCopy),
+    /// A guest that was removed from the registry.
+    Forgotten(ForgottenGuest),
 }
 
 /// The name of a row.
@@ -86,6 +88,8 @@ pub enum RecordKey {
     NotifyTarget(IntegrationId),
     /// A state copy.
     StateCopy(StateFileId),
+    /// A forgotten guest.
+    Forgotten(InstanceId),
 }
 
 impl Record {
@@ -109,6 +113,7 @@ impl Record {
             Self::ApiToken(row) => RecordKey::ApiToken(row.id.clone()),
             Self::NotifyTarget(row) => RecordKey::NotifyTarget(row.id.clone()),
             Self::StateCopy(row) => RecordKey::StateCopy(row.file()),
+            Self::Forgotten(row) => RecordKey::Forgotten(row.id),
         }
     }
 }
@@ -134,6 +139,7 @@ impl State {
         records.extend(self.api_tokens.values().cloned().map(Record::ApiToken));
         records.extend(self.notify_targets.values().cloned().map(Record::NotifyTarget));
         records.extend(self.state_copies.values().cloned().map(Record::StateCopy));
+        records.extend(self.forgotten.values().cloned().map(Record::Forgotten));
         records
     }
 
@@ -162,6 +168,7 @@ impl State {
                 Record::ApiToken(row) => state.api_tokens.load(row.id.clone(), row),
                 Record::NotifyTarget(row) => state.notify_targets.load(row.id.clone(), row),
                 Record::StateCopy(row) => state.state_copies.load(row.file(), row),
+                Record::Forgotten(row) => state.forgotten.load(row.id, row),
             }
         }
         state
@@ -194,6 +201,7 @@ impl State {
         take!(api_tokens, ApiToken, RecordKey::ApiToken);
         take!(notify_targets, NotifyTarget, RecordKey::NotifyTarget);
         take!(state_copies, StateCopy, RecordKey::StateCopy);
+        take!(forgotten, Forgotten, RecordKey::Forgotten);
         changes
     }
 }

@@ -47,8 +47,8 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.api_tokens.len() + state.notify_targets.len() > 0 {
         feed!(api_tokens, notify_targets);
     }
-    if state.state_copies.len() > 0 {
-        feed!(state_copies);
+    if state.state_copies.len() + state.forgotten.len() > 0 {
+        feed!(state_copies, forgotten);
     }
     Digest(fnv.0)
 }

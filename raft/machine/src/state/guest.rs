@@ -4,6 +4,9 @@ mod boot;
 mod copies;
 mod crash;
 mod custody;
+mod disks;
+mod forgotten;
+pub(super) mod intent;
 mod migration;
 pub(super) mod request;
 pub(super) mod state_copy;
@@ -18,6 +21,7 @@ pub(crate) use self::boot::is_readmitted_in_place;
 pub(super) use self::boot::{admitted, ended_on_arrival, owner_died};
 pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy, second_copies, stopped_copies};
 pub(super) use self::crash::{RESTART_WINDOW, failed, restarts_on};
+pub use self::forgotten::{FORGOTTEN_MAX, ForgottenGuest};
 pub(super) use self::request::{forget, request};
 pub use self::status::{GuestProblem, Presence, ProblemKind};
 use super::{Host, HostState, Instance, State};
@@ -105,12 +109,15 @@ impl AgentReport {
 
 impl GuestDetails {
     fn has_records(&self) -> bool {
-        !self.copied_state.is_empty() || *self.refuses_copies
+        let has_disks = self.disks_digest.is_some() || !self.exclusive_disks.is_empty();
+        has_disks || !self.copied_state.is_empty() || *self.refuses_copies
     }
 
     fn strip_records(&mut self) {
         self.copied_state.clear();
         *self.refuses_copies = false;
+        *self.disks_digest = None;
+        self.exclusive_disks.clear();
     }
 }
 

@@ -333,8 +333,7 @@ fn apply_row(
     context: RowContext,
 ) -> Vec<Event> {
     let Some(known) = state.instances.get(&row.id) else {
-        // An instance that migrated away is registered by its new host.
-        let is_new = context.may_own && row.state != InstanceState::Migrated;
+        let is_new = context.may_own && state.registers(row);
         let events = if is_new { register(state, at, host, row) } else { Vec::new() };
         track_presence(state, at, row, report.as_of);
         return events;
@@ -365,11 +364,11 @@ fn apply_row(
         let is_back = is_lost_here && known.left_at.is_some() && row.state == InstanceState::Running;
         if (context.may_own || is_back) && known.recovery.is_none() && !known.is_newer_than(row, report.as_of) {
             let event = guest::listed(state, at, row, context.newly_running);
-            update(state, row, report.as_of);
+            let changes = update(state, at, row, report.as_of);
             track_presence(state, at, row, report.as_of);
             let is_crashed = state.instance(&row.id).is_some_and(|known| known.state == InstanceState::Crashed);
             let crash = (context.ran && is_crashed).then(|| guest::failed(state, at, row.id, FaultKind::Crashed));
-            return event.into_iter().chain(crash.into_iter().flatten()).collect();
+            return event.into_iter().chain(changes).chain(crash.into_iter().flatten()).collect();
         }
         return Vec::new();
     }
@@ -380,12 +379,12 @@ fn apply_row(
     };
     let is_last = known.is_located_by(report.as_of) && state.hosts.get(host).is_some_and(is_last);
     if may_move && is_last && state.has_released(&owner, row.id) {
-        update(state, row, report.as_of);
+        let changes = update(state, at, row, report.as_of);
         if let Some(instance) = state.instances.get_mut(&row.id) {
             instance.set_owner(host.clone(), Token(at));
         }
         track_presence(state, at, row, report.as_of);
-        return vec![Event::InstanceMoved { instance: row.id, from: owner, to: host.clone() }];
+        return [vec![Event::InstanceMoved { instance: row.id, from: owner, to: host.clone() }], changes].concat();
     }
     if context.newly_running {
         return vec![Event::InstanceStray { instance: row.id, host: host.clone(), owner }];
@@ -432,13 +431,15 @@ fn register(state: &mut State, at: LogIndex, host: &HostId, row: &InstanceReport
         details: row.details.clone(),
         tracking: Added(Tracking { definition_outdated: row.omits_definition(), ..Tracking::default() }),
     };
+    state.forgotten.remove(&row.id);
     state.instances.insert(row.id, instance);
     vec![Event::InstanceRegistered { instance: row.id, name: row.name.clone(), host: host.clone() }]
 }
 
-fn update(state: &mut State, row: &InstanceReport, as_of: Option<LogIndex>) {
+fn update(state: &mut State, at: LogIndex, row: &InstanceReport, as_of: Option<LogIndex>) -> Vec<Event> {
     let version = state.version();
-    let Some(instance) = state.instances.get_mut(&row.id) else { return };
+    let events = guest::intent::compare(state, at, row);
+    let Some(instance) = state.instances.get_mut(&row.id) else { return events };
     instance.name.clone_from(&row.name);
     instance.ha_enabled = row.ha_enabled;
     instance.priority = row.priority;
@@ -446,6 +447,7 @@ fn update(state: &mut State, row: &InstanceReport, as_of: Option<LogIndex>) {
     instance.take_definition(row, version);
     instance.state = instance.state_after(row.state, as_of);
     guest::state_copy::drop_unwanted(state, row.id);
+    events
 }
 
 /// Records when its owner last listed an instance as running, or first as migrated. An instance that is still migrating

@@ -37,7 +37,7 @@ impl State {
         Custody {
             mode,
             takes_details: true,
-            guests: listed.iter().map(|id| (*id, ownership(host, boot, self.instance(id)))).collect(),
+            guests: listed.iter().map(|id| (*id, self.ownership(host, boot, *id))).collect(),
             requests: due.into_iter().map(|(row, request)| (row.id, request.token)).collect(),
             definitions_wanted: outdated.map(|row| row.id).collect(),
             unit_restarts,
@@ -51,7 +51,7 @@ impl State {
     pub fn guest_record(&self, name: &HostId, id: InstanceId) -> Option<GuestRecord> {
         let host = self.host(name)?;
         let (boot, row) = (host.agent.as_ref()?.boot, self.instance(&id));
-        let mut ownership = ownership(host, boot, row);
+        let mut ownership = self.ownership(host, boot, id);
         // Older cluster versions do not record where starts were ordered.
         ownership.stale |= !self.guards_guests();
         if let Some(other) = may_run_on(self, id).find(|other| other.id != *name) {
@@ -98,6 +98,23 @@ impl State {
             || recovery::may_have_died(self, id)
     }
 
+    fn ownership(&self, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
+        if let Some(row) = self.instance(&id) {
+            return ownership(host, boot, row);
+        }
+        let Some(forgotten) = self.forgotten.get(&id) else {
+            let location = if is_admitted(host, boot) { Location::Unregistered } else { Location::Undecided };
+            return Ownership { location, ..Ownership::default() };
+        };
+        Ownership {
+            protected: forgotten.was_protected,
+            location: Location::Migrated,
+            stale: true,
+            is_forgotten: Added(true),
+            ..Ownership::default()
+        }
+    }
+
     fn due_requests<'a>(
         &self,
         host: &'a Host,
@@ -121,11 +138,7 @@ pub(super) fn is_admitted(host: &Host, boot: BootId) -> bool {
     host.state == HostState::New || host.admitted_boot() == Some(boot)
 }
 
-fn ownership(host: &Host, boot: BootId, row: Option<&Instance>) -> Ownership {
-    let Some(row) = row else {
-        let location = if is_admitted(host, boot) { Location::Unregistered } else { Location::Undecided };
-        return Ownership { protected: false, location, stale: false };
-    };
+fn ownership(host: &Host, boot: BootId, row: &Instance) -> Ownership {
     let holder = row.assignment().map_or(&row.owner, |order| &order.host);
     let location = if *holder != host.id {
         Location::Elsewhere(holder.clone())
@@ -136,5 +149,13 @@ fn ownership(host: &Host, boot: BootId, row: Option<&Instance>) -> Ownership {
     } else {
         Location::Here
     };
-    Ownership { protected: row.ha_enabled, location, stale: row.owner != host.id || row.tracking.ordered_elsewhere }
+    let may_be_older = !row.is_newest_on(&host.id);
+    Ownership {
+        protected: row.ha_enabled,
+        location,
+        stale: may_be_older || row.tracking.ordered_elsewhere,
+        disks_digest: Added(row.details.as_ref().and_then(|details| *details.disks_digest).filter(|_| may_be_older)),
+        has_newer_state: Added(may_be_older && !row.tracking.state_copies.is_empty()),
+        is_forgotten: Added(false),
+    }
 }

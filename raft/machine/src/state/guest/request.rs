@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{is_in_service, migration};
+use super::{ForgottenGuest, is_in_service, migration};
 use crate::state::apply::Effect;
 use crate::state::{HostState, Instance, State, may_run_on, recovery};
 use crate::{
@@ -178,7 +178,7 @@ pub(super) fn finish(state: &mut State, host: &HostId, result: &RequestResult) -
     (earlier.is_empty() || !action.is_automatic()).then(|| row.event(GuestEvent::Failed(result.failure.clone())))
 }
 
-pub(in crate::state) fn forget(state: &mut State, id: InstanceId) -> Effect {
+pub(in crate::state) fn forget(state: &mut State, at: LogIndex, id: InstanceId) -> Effect {
     let row = unassigned(state, id)?;
     let (name, host) = (&row.name, &row.owner);
     if let Some(runs) = may_run_on(state, id).next() {
@@ -191,6 +191,9 @@ pub(in crate::state) fn forget(state: &mut State, id: InstanceId) -> Effect {
         )));
     }
     let mut events = vec![row.event(GuestEvent::Forgotten(name.clone()))];
+    if state.records_guests() {
+        state.remember_forgotten(ForgottenGuest { id, at, was_protected: row.ha_enabled });
+    }
     let recovery = state.remove_instance(id).and_then(|row| row.recovery);
     events.extend(recovery.and_then(|recovery| recovery::finished(state, recovery.fence)));
     Ok((Reply::Done, events))

@@ -35,7 +35,7 @@ pub struct GuestProblem {
 /// A kind of problem, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
-    /// Two hosts report it as running. At the end of a live migration that lasts until the source's next report.
+    /// Two hosts report it as running, or another guest writes its disk. At the end of a live migration that lasts until the source's next report.
     RunsTwice,
     /// It is protected and should run, and does not.
     Down,
@@ -102,11 +102,12 @@ impl State {
             }
         }
         let mut problems = Vec::new();
+        let mut shared_disks = self.shared_disks();
         let mut verdicts = StorageVerdicts::new();
         for row in self.instances() {
             let hosts = copies.get(&row.id).map_or(&[][..], Vec::as_slice);
             let found = [
-                (ProblemKind::RunsTwice, runs_twice(row, hosts)),
+                (ProblemKind::RunsTwice, runs_twice(row, hosts).or(shared_disks.remove(&row.id))),
                 (
                     ProblemKind::Down,
                     row.ha_enabled

@@ -81,6 +81,7 @@ impl State {
             stores: store_needs(guest, placement, self.host(&guest.owner)),
             dead_clients: self.dead_clients(guest),
             is_cancelled: guest.is_start_cancelled(),
+            conflict: self.disk_conflict(guest),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod crash;
 mod drain;
+mod record;
 mod state_copies;
 mod storage;
 
