@@ -3,7 +3,7 @@
 # libvirt calls it as: NAME PHASE SUBPHASE -, with the guest's definition on standard input.
 #
 # Only 'prepare' may fail: a failure in 'reconnect' would kill a running guest.
-# Nothing may go to standard output, which replaces the definition in 'migrate'.
+# In 'migrate', standard output replaces the definition, so it gets a whole definition or nothing.
 program=/usr/bin/quorumfence
 data_dir=/var/lib/quorumfence-agent
 
@@ -16,6 +16,12 @@ esac
 
 umask 022
 definition=$(cat)
+if [ "$2" = migrate ]; then
+    if stamped=$(printf '%s\n' "$definition" | QUORUMFENCE_HOOK_FILTERS=1 timeout 20 "$program" agent guard hook "$data_dir" migrate 2>/dev/null); then
+        printf '%s' "$stamped"
+    fi
+    exit 0
+fi
 said=$(printf '%s\n' "$definition" | timeout 20 "$program" agent guard hook "$data_dir" "$2" 2>&1)
 status=$?
 [ "$2" = prepare ] && [ "$status" -ne 0 ] || exit 0

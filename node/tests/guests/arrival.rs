@@ -3,7 +3,7 @@
 use crate::crash::{is_restarted, kill};
 use crate::site::{Site, TPM, disk, guest, has, until};
 
-fn migrate(site: &Site, name: &str, from: u8, to: u8, options: &str) {
+pub(crate) fn migrate(site: &Site, name: &str, from: u8, to: u8, options: &str) {
     let uri = site.host(to).libvirt_uri();
     let address = site.host(to).address();
     site.sh(from, &format!("virsh migrate --live --unsafe {options} {name} '{uri}' tcp://{address}"));

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::site::{NAMESPACE, Site, guest, has, until};
+use crate::site::{NAMESPACE, PROGRAM, Site, guest, has, until};
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
@@ -87,5 +87,6 @@ fn a_guest_is_set_stopped_started_exported_and_forgotten_by_name() {
     fails("instance start web", 1, "/dev/absent");
     site.sh(1, "virsh undefine web");
     until(|| site.attempt("instance forget web"), |(code, _)| *code == 0);
+    site.sh(2, &format!("{PROGRAM} agent guard allow web"));
     site.start(2, "web", &exported);
 }

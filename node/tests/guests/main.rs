@@ -7,6 +7,7 @@ mod commands;
 mod crash;
 mod drain;
 mod guard;
+mod leftovers;
 mod lifecycle;
 mod site;
 mod state;

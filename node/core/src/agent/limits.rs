@@ -35,6 +35,9 @@ pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap
         } else if domain.ha_enabled && bytes + size(domain) > DETAILS_BYTES_MAX {
             refuse(domain, format!("the disk paths of its host's guests take more than {DETAILS_BYTES_MAX} bytes"));
         }
+        if bytes + size(domain) > DETAILS_BYTES_MAX {
+            domain.details.exclusive_disks.clear();
+        }
         protected += usize::from(domain.ha_enabled);
         bytes += size(domain);
     }
@@ -59,7 +62,8 @@ fn refuse(domain: &mut Domain, why: String) {
 }
 
 fn size(domain: &Domain) -> usize {
-    let files = domain.details.files.iter().map(|file| file.path.len() + file.mount.len() + ITEM_BYTES);
+    let files = domain.details.files.iter().chain(domain.details.exclusive_disks.iter());
+    let files = files.map(|file| file.path.len() + file.mount.len() + ITEM_BYTES);
     let needs = domain.details.needs.iter().map(|need| need.name.len() + ITEM_BYTES);
     // The debug form holds every text of a disk, and is longer than its encoding.
     let disks = domain.details.network_disks.iter().map(|disk| format!("{disk:?}").len());
@@ -113,7 +117,7 @@ mod tests {
     #[test]
     fn past_the_limit_the_newcomer_alone_is_refused() {
         let mut all = guests(GUESTS_MAX + 1, 1);
-        let known = Ownership { protected: true, location: Location::Here, stale: false };
+        let known = Ownership { protected: true, location: Location::Here, ..Ownership::default() };
         let guests = all[1..].iter().map(|guest| (guest.instance, known.clone())).collect();
         fit(&mut all, &Custody { guests, ..Custody::default() }, &BTreeMap::new());
         let refused = Vec::from_iter(

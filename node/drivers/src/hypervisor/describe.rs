@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::definition::{self, DEFINITION_BYTES_MAX, Error, TAG_NAMESPACE, child, devices, document_of_any_length};
 use super::metadata::{self, Protection};
 use super::mounts::Mount;
-use super::needs::{HostView, Needs};
+use super::needs::{HostView, Needs, exclusive_disks};
 use super::state_files::Place;
 use crate::order::Domain;
 
@@ -43,7 +43,7 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
     if protection != stored.unwrap_or_default() {
         text = metadata::with_element(&text, TAG_NAMESPACE, Some(&protection.element()))?;
     }
-    let digest = Sha256::digest(&text).first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    let digest = fingerprint(&text);
     if text.len() > DEFINITION_BYTES_MAX {
         problems.extend(protection.enabled.then(|| Error::TooLong { bytes: text.len() }.to_string()));
         (protection.enabled, text) = (false, String::new());
@@ -57,11 +57,14 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         refuses_copies: Added(!protection.copies_state),
         problem: one_line(&Vec::from_iter(problems).join("; ")),
         digest,
+        exclusive_disks: Added(exclusive_disks(live.unwrap_or(domain), host)),
         ..GuestDetails::default()
     };
     if protection.enabled {
         let changed = (text != persistent).then(|| document_of_any_length(&text)).transpose()?;
-        let mut needs = Needs::of(changed.as_ref().unwrap_or(&document).root_element(), &guest, host);
+        let recovered = changed.as_ref().unwrap_or(&document).root_element();
+        *details.disks_digest = Some(disks_digest(recovered));
+        let mut needs = Needs::of(recovered, &guest, host);
         live.into_iter().for_each(|live| needs.backing_files(live));
         details.files = Vec::from_iter(needs.files);
         details.needs = Vec::from_iter(needs.resources);
@@ -103,6 +106,16 @@ pub(super) fn has_same_disks(one: &str, other: &str) -> Result<bool, Error> {
     let one = document_of_any_length(one)?;
     let other = document_of_any_length(other)?;
     Ok(sources(one.root_element()) == sources(other.root_element()))
+}
+
+/// Returns a fingerprint of the disks that a definition writes. It is equal on all hosts, and in all releases.
+pub(super) fn disks_digest(domain: Node<'_, '_>) -> u64 {
+    let words = sources(domain).into_iter().flat_map(|(target, source)| [Some(target)].into_iter().chain(source));
+    fingerprint(&Vec::from_iter(words.map(Option::unwrap_or_default)).join("\0"))
+}
+
+fn fingerprint(text: &str) -> u64 {
+    Sha256::digest(text).first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
 fn sources<'a>(domain: Node<'a, '_>) -> BTreeMap<&'a str, [Option<&'a str>; 5]> {

@@ -1,7 +1,7 @@
 //! The start guard: a libvirt hook that refuses to start a protected guest which may run on another host.
 //!
 //! libvirt runs the hook as root, in a process of its own. The hook asks the agent over a socket, and falls back on the table
-//! that the agent keeps on disk. What it has to remember within one boot it keeps as empty files below `/run`.
+//! that the agent keeps on disk. What it has to remember within one boot it keeps as small files below `/run`.
 
 mod hook;
 #[cfg(test)]
@@ -49,7 +49,7 @@ pub struct GuardFiles {
 enum Marker {
     /// An operator allows one start. By name; the others are by UUID.
     Override,
-    /// A migration to this host has begun.
+    /// A migration to this host has begun. The file holds its stamp, if it has one.
     Incoming,
     /// Its QEMU ended here during a migration.
     Migrated,
@@ -137,8 +137,12 @@ impl GuardFiles {
     }
 
     fn mark(&self, marker: Marker, guest: &str) -> io::Result<()> {
+        self.mark_with(marker, guest, "")
+    }
+
+    fn mark_with(&self, marker: Marker, guest: &str, text: &str) -> io::Result<()> {
         fs::create_dir_all(self.runtime())?;
-        File::create(self.marker(marker, guest)).map(drop)
+        fs::write(self.marker(marker, guest), text)
     }
 
     fn unmark(&self, marker: Marker, guest: &str) -> io::Result<()> {

@@ -35,6 +35,7 @@ mod guest_agents;
 mod host;
 mod incoming;
 mod inventory;
+mod leftovers;
 mod memory;
 mod migration;
 mod operations;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{GuestFile, HostDetails, Need, NetworkDisk, Resource, StateKind};
+use quorumfence_machine::{GuestFile, HostDetails, Need, NetworkDisk, Resource, StateKind, Store};
 use roxmltree::Node;
 
 use super::definition::{self, Definition, child, devices};
@@ -62,10 +62,13 @@ pub(super) struct Needs<'a> {
 }
 
 impl<'a> Needs<'a> {
+    fn none(host: &'a HostView) -> Self {
+        Self { host, files: BTreeSet::new(), resources: BTreeSet::new(), network_disks: BTreeSet::new() }
+    }
+
     /// Collects the needs of a definition.
     pub(super) fn of(domain: Node<'_, '_>, guest: &Definition, host: &'a HostView) -> Self {
-        let mut needs =
-            Self { host, files: BTreeSet::new(), resources: BTreeSet::new(), network_disks: BTreeSet::new() };
+        let mut needs = Self::none(host);
         devices(domain).for_each(|device| needs.device(device, guest));
         child(domain, "os").into_iter().for_each(|os| needs.firmware(os, guest));
         needs.cpu(domain);
@@ -196,12 +199,38 @@ pub(super) fn copyable_disks(xml: &str, host: &HostView) -> Result<BTreeMap<Stri
         is_image && child(*disk, "shareable").is_none()
     };
     let entry = |disk: Node<'_, '_>| {
-        let mut needs =
-            Needs { host, files: BTreeSet::new(), resources: BTreeSet::new(), network_disks: BTreeSet::new() };
+        let mut needs = Needs::none(host);
         needs.source(StateKind::Disk, child(disk, "source")?);
         Some((needs.files.pop_first()?.path, child(disk, "target")?.attribute("dev")?.to_string()))
     };
     Ok(devices(document.root_element()).filter(is_copyable).filter_map(entry).collect())
+}
+
+/// Returns the disks that a guest writes and that no other guest may. A network disk has its address as its path.
+pub(super) fn exclusive_disks(domain: Node<'_, '_>, host: &HostView) -> Vec<GuestFile> {
+    let is_exclusive = |disk: &Node<'_, '_>| {
+        let is_disk = disk.has_tag_name("disk") && matches!(disk.attribute("device"), None | Some("disk" | "lun"));
+        is_disk && ["readonly", "shareable", "transient"].iter().all(|mark| child(*disk, mark).is_none())
+    };
+    let sources = devices(domain).filter(is_exclusive).filter_map(|disk| child(disk, "source"));
+    Vec::from_iter(sources.filter_map(|source| exclusive_disk(source, host)).collect::<BTreeSet<_>>())
+}
+
+fn exclusive_disk(source: Node<'_, '_>, host: &HostView) -> Option<GuestFile> {
+    let mut needs = Needs::none(host);
+    needs.source(StateKind::Disk, source);
+    if let Some(file) = needs.files.pop_first() {
+        // A description in place of a path identifies nothing.
+        return file.path.starts_with('/').then_some(file);
+    }
+    let path = match needs.network_disks.pop_first().map(|disk| disk.store) {
+        Some(Store::Ceph(ceph)) => {
+            format!("rbd:{} at {}", source.attribute("name")?, [ceph.monitors.join(","), ceph.config].concat())
+        }
+        Some(server) => format!("{} on the {server}", source.attribute("name").unwrap_or_default()),
+        None => format!("{} in the pool {}", source.attribute("volume")?, needs.resources.pop_first()?.name),
+    };
+    Some(GuestFile { kind: StateKind::Disk, path, mount: String::new(), is_remote: true })
 }
 
 /// Returns the pool and the name of each storage volume in a definition.

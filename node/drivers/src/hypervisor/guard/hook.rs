@@ -11,7 +11,8 @@ use quorumfence_machine::{BootId, GuardTable, InstanceId, Location, Ownership, S
 
 use super::{GuardAnswer, GuardFiles, Marker, REFUSAL};
 use crate::hypervisor::definition;
-use crate::hypervisor::metadata::Protection;
+use crate::hypervisor::describe::disks_digest;
+use crate::hypervisor::metadata::{self, Protection};
 
 /// How long the hook waits for the agent. libvirt holds the domain's lock meanwhile.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -21,6 +22,9 @@ pub const OVERRIDE_LIFE: Duration = Duration::from_secs(600);
 
 /// `prepare` follows `migrate` within one call of libvirt, which may first have to probe QEMU.
 const INCOMING_LIFE: Duration = Duration::from_secs(30);
+
+/// The XML namespace of the stamp `<incoming id='…'/>`.
+const STAMP_NAMESPACE: &str = "https://quorumfence.dev/xmlns/incoming/1";
 
 /// An answer holds a host's name at most.
 const ANSWER_BYTES_MAX: u64 = 4096;
@@ -34,6 +38,9 @@ pub struct Hook<'a> {
     uuid: String,
     name: String,
     tagged: bool,
+    disks_digest: u64,
+    /// The stamp of the last migration that brought this definition to any host.
+    stamp: String,
 }
 
 impl<'a> Hook<'a> {
@@ -42,7 +49,31 @@ impl<'a> Hook<'a> {
         let document = definition::document_of_any_length(xml)?;
         let definition::Definition { instance, name, .. } = definition::read(document.root_element())?;
         let tagged = Protection::read(document.root_element(), &mut BTreeSet::new()).is_some_and(|tag| tag.enabled);
-        Ok(Self { files, boot, instance, uuid: instance.to_string(), name, tagged })
+        let stamp = metadata::element(document.root_element(), STAMP_NAMESPACE).and_then(|stamp| stamp.attribute("id"));
+        let stamp = stamp.unwrap_or_default().into();
+        let disks_digest = disks_digest(document.root_element());
+        Ok(Self { files, boot, instance, uuid: instance.to_string(), name, tagged, disks_digest, stamp })
+    }
+
+    /// Handles the phase `migrate` for a script that hands a changed definition to libvirt, and returns that definition.
+    ///
+    /// libvirt calls no hook when a migration fails after this phase, and `prepare` does not say whether it is for a
+    /// migration. So the incoming definition gets a stamp, which no start by hand has.
+    pub fn stamp_migration(&self, xml: &str) -> io::Result<Option<String>> {
+        let table = self.files.table();
+        if !table.enforced || !self.is_protected(table.ownership(&self.instance, self.boot).as_ref()) {
+            return self.run("migrate").map(|_| None);
+        }
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let stamp = format!("{}.{}", self.boot, now.as_nanos());
+        let stamped = metadata::with_element(xml, STAMP_NAMESPACE, Some(&format!("<incoming id='{stamp}'/>")));
+        let stamped = stamped.map_err(io::Error::other)?;
+        self.files.mark_with(Marker::Incoming, &self.uuid, &stamp)?;
+        Ok(Some(stamped))
+    }
+
+    fn is_protected(&self, known: Option<&Ownership>) -> bool {
+        self.tagged || known.is_some_and(|known| known.protected)
     }
 
     /// Handles a phase, and returns the refusal if there is one. Only `prepare` is ever refused.
@@ -64,12 +95,12 @@ impl<'a> Hook<'a> {
 
     fn prepare(&self, table: &GuardTable) -> io::Result<Option<String>> {
         let stored = table.ownership(&self.instance, self.boot);
-        let is_protected =
-            |known: &Option<Ownership>| self.tagged || known.as_ref().is_some_and(|known| known.protected);
         if self.take_incoming()? {
-            return if is_protected(&stored) { self.set_image_aside().map(|_| None) } else { Ok(None) };
+            return if self.is_protected(stored.as_ref()) { self.set_image_aside().map(|_| None) } else { Ok(None) };
         }
-        let mut ownership = match self.ask_agent() {
+        let answer = self.ask_agent();
+        let has_quorum = matches!(answer, Ok(GuardAnswer::Confirmed(_)));
+        let mut ownership = match answer {
             Ok(GuardAnswer::Ordered { resumes }) => return self.check_image(!resumes),
             Ok(GuardAnswer::Confirmed(ownership)) => Some(ownership),
             Ok(GuardAnswer::NoQuorum) | Err(_) => stored,
@@ -80,12 +111,15 @@ impl<'a> Hook<'a> {
         {
             known.location = Location::Migrated;
         }
-        let is_stale = is_protected(&ownership) && ownership.as_ref().is_some_and(|known| known.stale);
-        let stale_image = self.check_image(is_stale)?;
+        let protected = ownership.as_ref().filter(|known| self.is_protected(Some(known)));
+        let stale_image = self.check_image(protected.is_some_and(|known| known.stale))?;
         let keys = [&self.name, &self.uuid];
         let is_overridden = keys.iter().any(|key| self.marked_within(Marker::Override, key, OVERRIDE_LIFE).is_some());
-        let verdict =
+        let mut verdict =
             if is_overridden { StartVerdict::Allow } else { StartVerdict::of(self.tagged, ownership.as_ref()) };
+        if verdict == StartVerdict::Allow {
+            verdict = protected.and_then(|known| known.outdated(self.disks_digest, has_quorum)).unwrap_or(verdict);
+        }
         if verdict == StartVerdict::Defer {
             self.files.mark(Marker::Deferred, &self.uuid)?;
         }
@@ -97,8 +131,14 @@ impl<'a> Hook<'a> {
     }
 
     fn refusal(&self, verdict: &StartVerdict) -> Option<String> {
+        // The commands are meant to be pasted into a shell.
+        let is_plain = self.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
+        let guest = if is_plain && !self.name.starts_with('-') { &self.name } else { &self.uuid };
         let why = match verdict {
             StartVerdict::Allow => return None,
+            StartVerdict::OldDisks | StartVerdict::OldState | StartVerdict::Forgotten => {
+                return Some(format!("{REFUSAL} {}: {}", self.name, leftover_advice(verdict, guest)));
+            }
             StartVerdict::Elsewhere(host) => format!("it belongs to {host} and may be running there"),
             StartVerdict::Migrated => "it left this host by live migration and may be running elsewhere".into(),
             StartVerdict::Unknown => {
@@ -110,9 +150,6 @@ impl<'a> Hook<'a> {
                     .into()
             }
         };
-        // The command is meant to be pasted into a shell.
-        let is_plain = self.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
-        let guest = if is_plain && !self.name.starts_with('-') { &self.name } else { &self.uuid };
         Some(format!(
             "{REFUSAL} {}: {why}. See 'quorumfence instance show {guest}'. If you are sure that it runs nowhere else, run \
              'quorumfence agent guard allow {guest}' as root on this host and start it again.",
@@ -132,6 +169,11 @@ impl<'a> Hook<'a> {
     /// Returns whether this start is the target of a live migration.
     fn take_incoming(&self) -> io::Result<bool> {
         let Some(began) = self.marked_within(Marker::Incoming, &self.uuid, INCOMING_LIFE) else { return Ok(false) };
+        // A script of release 0.2.0 drops the stamped definition, and then there is no stamp to compare.
+        let stamp = fs::read_to_string(self.files.marker(Marker::Incoming, &self.uuid))?;
+        if !stamp.is_empty() && stamp != self.stamp {
+            return Ok(false);
+        }
         self.files.unmark(Marker::Incoming, &self.uuid)?;
         // An offline migration runs `migrate` too, and then writes the definition in place of starting anything.
         Ok(modified(&self.libvirt_file("etc/libvirt/qemu", "xml"))
@@ -176,6 +218,24 @@ impl<'a> Hook<'a> {
     fn libvirt_file(&self, directory: &str, extension: &str) -> PathBuf {
         self.files.root.join(directory).join(format!("{}.{extension}", self.name))
     }
+}
+
+fn leftover_advice(verdict: &StartVerdict, guest: &str) -> String {
+    if *verdict == StartVerdict::Forgotten {
+        return format!(
+            "it was removed with 'instance forget', and another guest may use its disks by now. To bring it back, run \
+             'quorumfence agent guard allow {guest}' as root on this host and start it again."
+        );
+    }
+    let what = if *verdict == StartVerdict::OldDisks {
+        "its definition on this host names other disks than it last wrote"
+    } else {
+        "its TPM state or UEFI variables on this host may be older than the cluster's copy"
+    };
+    format!(
+        "{what}, and no override lifts that. Use 'quorumfence instance start {guest}', after 'quorumfence instance move \
+         {guest} --to HOST' if it is to run here."
+    )
 }
 
 fn modified(path: &Path) -> Option<SystemTime> {

@@ -25,7 +25,8 @@ impl Host {
 
     fn with(location: Location, protected: bool) -> Self {
         let host = Self::unarmed();
-        let guests = [(GUEST, Ownership { protected, stale: location == elsewhere(), location })].into();
+        let guests =
+            [(GUEST, Ownership { protected, stale: location == elsewhere(), location, ..Ownership::default() })].into();
         host.files
             .store_table(&GuardTable { boot: Some(BOOT), enforced: true, guests, ..GuardTable::default() })
             .unwrap();
@@ -34,10 +35,23 @@ impl Host {
 
     /// Returns the refusal, or "allowed".
     fn hook(&self, phase: &str) -> String {
+        self.hook_with(&self.definition(), phase)
+    }
+
+    fn hook_with(&self, xml: &str, phase: &str) -> String {
+        Hook::new(&self.files, self.boot, xml).unwrap().run(phase).unwrap().unwrap_or("allowed".into())
+    }
+
+    fn definition(&self) -> String {
         let tag = format!("<vm xmlns='{}' enabled='{}'/>", crate::hypervisor::definition::TAG_NAMESPACE, self.tagged);
-        let xml =
-            format!("<domain><name>db</name><uuid>{GUEST}</uuid><memory>1</memory><metadata>{tag}</metadata></domain>");
-        Hook::new(&self.files, self.boot, &xml).unwrap().run(phase).unwrap().unwrap_or("allowed".into())
+        format!("<domain><name>db</name><uuid>{GUEST}</uuid><memory>1</memory><metadata>{tag}</metadata></domain>")
+    }
+
+    /// Changes what the table says about the guest.
+    fn learn(&self, change: impl FnOnce(&mut Ownership)) {
+        let mut table = self.files.table();
+        change(table.guests.get_mut(&GUEST).unwrap());
+        self.files.store_table(&table).unwrap();
     }
 
     #[track_caller]
@@ -130,6 +144,32 @@ fn a_stale_image_is_kept_and_not_even_an_override_resumes_it() {
     let image = owner.write(IMAGE, "memory");
     owner.start("allowed");
     assert!(image.exists());
+}
+
+#[test]
+fn only_the_stamped_definition_passes_for_a_migration() {
+    let host = Host::with(elsewhere(), true);
+    let stamp = |xml: &str| Hook::new(&host.files, BOOT, xml).unwrap().stamp_migration(xml).unwrap().unwrap();
+    let earlier = stamp(&host.definition());
+    let incoming = stamp(&earlier);
+    host.start("belongs to kvm2");
+    assert!(host.hook_with(&earlier, "prepare").contains("belongs to kvm2"));
+    assert_eq!(host.hook_with(&incoming, "prepare"), "allowed");
+    assert!(host.hook_with(&incoming, "prepare").contains("belongs to kvm2"));
+}
+
+#[test]
+fn no_override_starts_a_definition_with_other_disks_and_one_brings_a_forgotten_guest_back() {
+    let host = Host::with(elsewhere(), true);
+    host.learn(|known| *known.disks_digest = Some(7));
+    host.files.allow_once("db").unwrap();
+    host.start("other disks than it last wrote");
+
+    let host = Host::with(Location::Migrated, true);
+    host.learn(|known| *known.is_forgotten = true);
+    host.start("'instance forget'");
+    host.files.allow_once("db").unwrap();
+    host.start("allowed");
 }
 
 #[test]

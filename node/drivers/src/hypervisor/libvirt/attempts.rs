@@ -143,6 +143,9 @@ impl Libvirt {
         if plan.conditions.is_cancelled {
             return Some("an operator has stopped it".into());
         }
+        if plan.conditions.conflict.is_some() {
+            return plan.conditions.conflict.clone();
+        }
         if attempt.refusal.is_some() || attempt.prepared.is_some_and(|at| at.elapsed() < FRESH) {
             return attempt.refusal.clone();
         }

@@ -10,7 +10,7 @@ use virt::storage_pool::StoragePool;
 
 use super::inventory::inactive_definition;
 use super::state::{find, runs};
-use super::{Failure, host, pools};
+use super::{Failure, host, leftovers, pools};
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::needs;
 use crate::order::MigrationPlan;
@@ -46,6 +46,7 @@ pub(super) fn prepare(
             )));
         }
     }
+    leftovers::make_way(connect, &plan.definition, &guard.map(GuardFiles::table).unwrap_or_default())?;
     let Some((guard, old)) = guard.zip(old.filter(|old| *old != plan.definition)) else { return Ok(()) };
     let kept = guard.keep_definition(instance, &old);
     kept.map_err(|error| {

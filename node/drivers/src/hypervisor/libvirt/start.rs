@@ -11,7 +11,7 @@ use virt::sys;
 use super::inventory::inactive_definition;
 use super::session::{Fault, Session};
 use super::state::{ProcessState, find, process_state, runs, state};
-use super::{Failure, host, operations, pools};
+use super::{Failure, host, leftovers, operations, pools};
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::{definition, needs};
@@ -104,7 +104,10 @@ impl Start {
         }
         self.check(session.connect())?;
         self.discover_volumes(session.connect(), &self.definition);
-        let before = match &present {
+        let table = self.files.as_ref().map(GuardFiles::table).unwrap_or_default();
+        leftovers::make_way(session.before_deadline()?, &self.definition, &table)?;
+        // A handle keeps the name that it was made with.
+        let before = match &find(session.connect(), self.instance)? {
             None if !self.plan.persistent && !needs::has_managed_state(&self.definition) => {
                 return Ok(session.before_deadline()?.create_domain_xml(&self.definition, 0).map(drop)?);
             }

@@ -1,7 +1,7 @@
 //! `quorumfence agent guard`: installs and overrides the start guard, and is what its hook script calls.
 
 use std::fs::{self, Permissions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,9 @@ use crate::cli::{Globals, paths};
 
 const QEMU_HOOK: &str = include_str!("../../../../../deploy/libvirt/qemu-hook.sh");
 const DAEMON_HOOK: &str = include_str!("../../../../../deploy/libvirt/daemon-hook.sh");
+
+/// Set by a script that hands this command's output to libvirt. That of release 0.2.0 does not.
+const FILTERS: &str = "QUORUMFENCE_HOOK_FILTERS";
 
 /// libvirt's largest message.
 const INPUT_BYTES_MAX: u64 = 32 << 20;
@@ -119,5 +122,9 @@ fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
         .map_err(|error| failed(&error))?;
     let files = GuardFiles::new(data_dir);
     let hook = Hook::new(&files, boot, &xml).map_err(|error| failed(&error))?;
+    if phase == "migrate" && std::env::var_os(FILTERS).is_some() {
+        let stamped = hook.stamp_migration(&xml).map_err(|error| failed(&error))?;
+        return io::stdout().write_all(stamped.unwrap_or_default().as_bytes()).map_err(|error| failed(&error));
+    }
     hook.run(phase).map_err(|error| failed(&error))?.map_or(Ok(()), |refusal| Err(Failure::new(Exit::Held, refusal)))
 }
