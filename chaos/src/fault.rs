@@ -363,10 +363,12 @@ pub enum GuestStep {
     WriteState,
     /// It gets an external snapshot.
     Snapshot,
+    /// An operator runs `instance move` for a stopped guest.
+    RequestMove,
 }
 
 impl GuestStep {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Save,
         Self::OptIn,
         Self::OptOut,
@@ -380,6 +382,7 @@ impl GuestStep {
         Self::Recover,
         Self::WriteState,
         Self::Snapshot,
+        Self::RequestMove,
     ];
 
     fn word(self) -> &'static str {
@@ -397,6 +400,7 @@ impl GuestStep {
             Self::Recover => "recover",
             Self::WriteState => "write-state",
             Self::Snapshot => "snapshot",
+            Self::RequestMove => "request-move",
         }
     }
 }

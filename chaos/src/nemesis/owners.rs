@@ -28,7 +28,7 @@ impl Nemesis {
         Some((first, None))
     }
 
-    /// A guest changes its disks or its TPM. Then it often moves, crashes or loses its host, before or after the log knows.
+    /// A guest changes its disks or its TPM. Then it moves live or stopped, crashes or loses its host, before or after the log knows.
     pub(super) fn writes(&mut self, now: Millis, sight: &Sight) -> Option<Blowing> {
         let (name, home) = self.rng.pick(&sight.homes)?.clone();
         let other = self.rng.pick(&sight.up)?.clone();
@@ -43,7 +43,22 @@ impl Nemesis {
                 vec![(soon, guest(OperatorAction::Move(other.clone()))), (later, Fault::Host(other, HostBlow::Reboot))]
             }
             3 => vec![(soon, guest(OperatorAction::Move(other)))],
-            _ => Vec::new(),
+            _ => {
+                let moved = later + self.rng.time(Millis::ZERO, Millis(2000));
+                let started = moved + self.rng.time(Millis::ZERO, Millis(10_000));
+                let mut steps = vec![
+                    (soon, guest(OperatorAction::Defined(GuestStep::RequestStop))),
+                    (later, guest(OperatorAction::Defined(GuestStep::RequestMove))),
+                    (started, guest(OperatorAction::Defined(GuestStep::RequestStart))),
+                ];
+                steps.extend(match self.rng.below(4) {
+                    0 => Some((moved, Fault::Host(home, HostBlow::Reboot))),
+                    1 => Some((moved, Fault::Host(other, HostBlow::Reboot))),
+                    2 => Some((moved, guest(OperatorAction::Start(home)))),
+                    _ => None,
+                });
+                steps
+            }
         });
         Some((guest(OperatorAction::Defined(step)), None))
     }

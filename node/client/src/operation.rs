@@ -14,6 +14,7 @@ pub mod host;
 pub mod location;
 pub mod masakari_import;
 pub mod member;
+pub mod migration;
 pub mod read;
 mod request_id;
 pub mod segment;

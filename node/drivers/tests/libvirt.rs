@@ -124,6 +124,8 @@ async fn the_migration_of_a_missing_guest_is_refused_unless_it_had_begun() {
         allow_unsafe: false,
         requested_at: ClusterTime(0),
         target_ready: true,
+        is_offline: quorumfence_machine::Added(false),
+        is_released: quorumfence_machine::Added(false),
     };
     let hypervisor = Libvirt::new("test:///default");
     for (has_begun, outcome) in [(false, Outcome::Refused(Refusal::Hypervisor)), (true, Outcome::Observed(()))] {

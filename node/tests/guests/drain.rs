@@ -12,7 +12,7 @@ fn drain(arguments: &str) -> String {
 }
 
 /// Sets hosts 1 and 2 up for migrations: names, a listener on the rig's bridge and a pool. Host 3 does not listen.
-fn connected(site: Site) -> Site {
+pub(crate) fn connected(site: Site) -> Site {
     let names = site.shared("hosts");
     let lines = (1..=3).map(|host| format!("{} host{host}\n", site.host(host).address()));
     std::fs::write(&names, lines.collect::<String>()).unwrap();

@@ -9,6 +9,7 @@ mod drain;
 mod guard;
 mod leftovers;
 mod lifecycle;
+mod moves;
 mod site;
 mod state;
 mod state_copies;

@@ -266,7 +266,18 @@ impl TryFrom<pb::guest_action::Tag> for TagChange {
 
 impl From<Migration> for pb::Migration {
     fn from(migration: Migration) -> Self {
-        let Migration { to, uri, copy_files, timeout, tls, allow_unsafe, requested_at, target_ready } = migration;
+        let Migration {
+            to,
+            uri,
+            copy_files,
+            timeout,
+            tls,
+            allow_unsafe,
+            requested_at,
+            target_ready,
+            is_offline,
+            is_released,
+        } = migration;
         Self {
             to: to.to_string(),
             uri,
@@ -276,6 +287,8 @@ impl From<Migration> for pb::Migration {
             allow_unsafe,
             requested_at_ms: requested_at.0,
             target_ready,
+            is_offline: *is_offline,
+            is_released: *is_released,
         }
     }
 }
@@ -292,6 +305,8 @@ impl TryFrom<pb::Migration> for Migration {
             allow_unsafe: message.allow_unsafe,
             requested_at: ClusterTime(message.requested_at_ms),
             target_ready: message.target_ready,
+            is_offline: Added(message.is_offline),
+            is_released: Added(message.is_released),
         })
     }
 }

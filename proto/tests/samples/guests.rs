@@ -47,6 +47,8 @@ fn actions() -> [GuestAction; 8] {
             allow_unsafe: false,
             requested_at: ClusterTime(7),
             target_ready: true,
+            is_offline: Added(false),
+            is_released: Added(false),
         })),
     ]
 }

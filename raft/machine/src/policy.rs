@@ -11,6 +11,7 @@ mod fencing;
 pub(crate) mod guard;
 mod lifecycle;
 mod liveness;
+mod offline;
 mod openstack;
 mod placement;
 mod quorum;
@@ -24,13 +25,14 @@ mod view;
 mod what_if;
 
 pub use capacity::{Capacity, LOSSES_MAX, Shortfall, capacity};
-pub use drain::{DrainStep, plan_drain};
+pub use drain::{DrainStep, plan_drain, plan_move};
 pub(crate) use drain::{copied_files, target_obstacle};
 pub use eligibility::{Obstacle, obstacle, pinned, storage_obstacle, store_needs};
 pub(crate) use liveness::silence_min;
 pub use liveness::{
     RECONNECT_TIME, VOTE_REFRESH, changed_votes, failure_timeout, judge, judge_changes, late_after, outage, suspects,
 };
+pub(crate) use offline::{offline_obstacle, offline_target_obstacle};
 pub use quorum::{lost_host_of, successors};
 pub(crate) use recovery::Pool;
 pub use report::{Decision, Reason, Report};

@@ -174,6 +174,7 @@ impl Change {
             Self::InstanceRequest { action: GuestAction::Tag(change), .. } if change.copy_state.is_some() => {
                 Version::RECORDS_GUESTS
             }
+            Self::InstanceRequest { action, .. } if action.is_offline_migration() => Version::RECORDS_GUESTS,
             Self::AgentReport { report, .. } if report.has_storage() => Version::IDENTIFIES_STORAGE,
             Self::SegmentCreate { segment } if !segment.policy.storage_heartbeat.is_unset() => {
                 Version::IDENTIFIES_STORAGE

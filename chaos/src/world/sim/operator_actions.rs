@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use quorumfence_drivers::lab::{GuestMode, Laboratory};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
-    Actor, Change, ControllerId, GuestAction, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, WallMillis,
+    Actor, Change, ControllerId, DrainStep, GuestAction, HostId, InstanceId, LogIndex, Migration, Millis, Notice,
+    NoticeKind, WallMillis, plan_move,
 };
 
 use super::Sim;
@@ -93,6 +94,13 @@ impl Sim {
         self.ids().into_iter().filter_map(applied).max_by_key(|(_, applied)| *applied)
     }
 
+    /// Returns the host to which `instance move` would take a guest.
+    fn planned_target(&self, instance: InstanceId) -> Option<HostId> {
+        let (id, _) = self.newest()?;
+        let step = self.read(id, |state| plan_move(state, state.instance(&instance)?, |_| None).ok())??;
+        if let DrainStep::Move { to, .. } = step { Some(to) } else { None }
+    }
+
     fn take_step(&self, instance: InstanceId, step: GuestStep) {
         let change = match step {
             GuestStep::Save => return self.laboratory().save_instance(instance),
@@ -108,6 +116,10 @@ impl Sim {
             GuestStep::Recover => return self.laboratory().set_guest(instance, GuestMode::Works),
             GuestStep::RequestStart => Change::InstanceRequest { instance, action: GuestAction::Start },
             GuestStep::RequestStop => Change::InstanceRequest { instance, action: GuestAction::Shutdown },
+            GuestStep::RequestMove => {
+                let Some(to) = self.planned_target(instance) else { return };
+                Change::InstanceRequest { instance, action: GuestAction::Migrate(Box::new(Migration::offline(to))) }
+            }
             GuestStep::Forget => Change::InstanceForget { instance },
         };
         self.ask(Actor::Operator(self.operator.name.into()), vec![change]);

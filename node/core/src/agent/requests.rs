@@ -21,7 +21,7 @@ const RETRY_UNANSWERED: Millis = Millis(1000);
 /// Retry delay for a refused automatic start: its storage may not be mounted yet.
 const RETRY_REFUSED: Millis = Millis(30_000);
 
-/// How often an eviction looks whether the start guard has its table.
+/// How often an eviction or a release looks whether the start guard has its table.
 const RETRY_GUARD: Millis = Millis(100);
 
 /// The one outgoing migration, by its request. It yields the pause before its next try, and dropping it aborts it.
@@ -100,7 +100,8 @@ async fn attempt<'a, E: AgentEnvironment>(
     if let Some(delay) = action.crash_delay().filter(|delay| age < *delay) {
         return Some(delay - age);
     }
-    if action == GuestAction::Evict && !is_start_refused(shared, instance) {
+    let is_release = operation == Operation::Release;
+    if (is_release || action == GuestAction::Evict) && !is_start_refused(shared, instance) {
         return Some(RETRY_GUARD);
     }
     if matches!(action, GuestAction::Reset | GuestAction::Evict) && !progress.is_destroyed {
@@ -121,6 +122,9 @@ async fn attempt<'a, E: AgentEnvironment>(
     if action == GuestAction::Evict && monitors::state_copies::is_copied(shared, instance).await == Ok(false) {
         return Some(RETRY_UNANSWERED);
     }
+    if is_release {
+        return release(shared, instance, token).await;
+    }
     let Operation::Migrate(plan) = &operation else {
         return execute(shared, instance, token, operation, DEADLINE, action.is_automatic()).await;
     };
@@ -129,6 +133,22 @@ async fn attempt<'a, E: AgentEnvironment>(
     }
     let deadline = DEADLINE + Duration::from(plan.migration.timeout);
     *outgoing = Some(((instance, token), execute(shared, instance, token, operation, deadline, false).boxed()));
+    None
+}
+
+/// Lets go of a stopped guest that the start guard refuses, once the log has the state that it ended with.
+async fn release<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId, token: Token) -> Option<Millis> {
+    // It must be seen stopped first: only then can its state no longer change.
+    let failure = match shared.hypervisor.operate(instance, Operation::Release, DEADLINE).await {
+        Outcome::Observed(()) => match monitors::state_copies::is_copied(shared, instance).await {
+            Ok(true) => String::new(),
+            Ok(false) => return Some(RETRY_UNANSWERED),
+            Err(why) => why,
+        },
+        Outcome::Refused(refusal) => shared.hypervisor.failure(instance).unwrap_or_else(|| refusal.to_string()),
+        Outcome::Unknown(_) => return Some(RETRY_UNANSWERED),
+    };
+    report(shared, instance, token, failure);
     None
 }
 
@@ -178,6 +198,12 @@ async fn confirmed<E: AgentEnvironment>(
         (GuestAction::Tag(change), _) => Operation::Tag(change.clone()),
         (GuestAction::Shutdown, _) => Operation::Shutdown,
         (GuestAction::Destroy | GuestAction::Evict, _) => Operation::Destroy,
+        (GuestAction::Migrate(_), _) if action.is_offline_migration() && record.is_owner => Operation::Release,
+        // While the log lacks the current definition, the record has none.
+        (GuestAction::Migrate(_), _) if action.is_offline_migration() => Operation::Define {
+            definition: Some(record.definition.clone()).filter(|definition| !definition.is_empty())?,
+            plan: StartPlan::of_offline_migration(&record),
+        },
         (GuestAction::Migrate(migration), _) => {
             let plan = Box::new(MigrationPlan::of(migration, &record));
             if record.is_owner { Operation::Migrate(plan) } else { Operation::PrepareMigration(plan) }

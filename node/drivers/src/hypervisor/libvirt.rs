@@ -314,6 +314,15 @@ impl GuestControl for Libvirt {
                 let files = self.files.clone();
                 Box::new(move |session, instance| incoming::prepare(session.connect(), instance, &plan, files.as_ref()))
             }
+            Operation::Define { definition, plan } => {
+                if let Err(objection) = self.stores.verify(&plan.conditions.stores).await {
+                    self.failure_recorder(instance)(&Failure::Refused(format!("the target {objection}")));
+                    return Outcome::Refused(Refusal::Hypervisor);
+                }
+                let start = self.start_of(instance, definition, plan);
+                Box::new(move |session, _| start.define_only(session))
+            }
+            Operation::Release => Box::new(operations::release),
             Operation::Ping => Box::new(|session, instance| state::find(session.connect(), instance).map(drop)),
             Operation::Shutdown => Box::new(operations::shutdown),
             Operation::Destroy => Box::new(|session, instance| operations::destroy(session, instance).map(drop)),

@@ -187,6 +187,14 @@ impl GuestControl for LaboratoryHypervisor {
                 };
                 world.start_planned(host, domain, &plan, None);
             }
+            Operation::Release if world.can_release(host, instance) => {}
+            Operation::Release => return Outcome::Refused(Refusal::Hypervisor),
+            Operation::Define { definition, plan } => {
+                let domain = domain(instance, &definition);
+                if domain.and_then(|domain| world.define_planned(host, domain, &plan)).is_none() {
+                    return Outcome::Refused(Refusal::Hypervisor);
+                }
+            }
             Operation::Shutdown => world.stop(host, instance),
             Operation::Destroy => world.destroy(host, instance),
             Operation::Tag(change) => world.tag(host, instance, &change),

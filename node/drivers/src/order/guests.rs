@@ -57,6 +57,15 @@ pub enum Operation {
     PrepareMigration(Box<MigrationPlan>),
     /// Live-migrates it away. It is aborted at its own timeout, and when the caller stops waiting.
     Migrate(Box<MigrationPlan>),
+    /// Checks that nothing of it would be left behind here if it moved: no process and no saved image.
+    Release,
+    /// Defines it and restores its state, as a start would.
+    Define {
+        /// Its definition.
+        definition: String,
+        /// How.
+        plan: StartPlan,
+    },
 }
 
 /// A live migration, with what the log says about its guest.
@@ -126,5 +135,13 @@ impl StartPlan {
             resumes: !record.ownership.stale,
             files: checked.map(|details| details.files.clone()).unwrap_or_default(),
         }
+    }
+
+    /// Returns the plan for a stopped guest that moves here. Unlike a recovery it loses nothing.
+    pub fn of_offline_migration(record: &GuestRecord) -> Self {
+        let mut plan = Self { persistent: true, ..Self::of(record) };
+        plan.files = record.details.as_ref().map(|details| details.files.clone()).unwrap_or_default();
+        plan.restores.iter_mut().for_each(|restore| restore.may_fail = false);
+        plan
     }
 }

@@ -93,6 +93,7 @@ fn of_policy(api: &mut Api) {
     api.change(DELETE, "/instances/{instance}", "Forget an instance", instances::forget);
     api.change(POST, "/instances/{instance}/start", "Start an instance", instances::start);
     api.change(POST, "/instances/{instance}/stop", "Stop an instance", instances::stop);
+    api.change(POST, "/instances/{instance}/move", "Move an instance to another host", instances::migrate);
 }
 
 fn of_access(api: &mut Api) {

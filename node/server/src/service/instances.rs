@@ -9,7 +9,7 @@ use quorumfence_drivers::hypervisor::definition;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{
     Change, DrainStep, HostId, Instance, InstanceId, InstanceState, Parking, Presence, Rejected, State, obstacle,
-    pinned, plan_drain,
+    pinned, plan_drain, plan_move,
 };
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
@@ -207,7 +207,7 @@ pub(super) fn targets_of(
     reply
 }
 
-/// Plans the drain of a host, among the targets whose agents are connected to this controller.
+/// Plans the drain of a host or the move of one of its guests, among the targets whose agents are connected to this controller.
 pub async fn drain_plan<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -218,6 +218,8 @@ pub async fn drain_plan<E: Environment>(
     let host: HostId = convert::name(request.host, "host")?;
     let targets = request.targets.into_iter().map(|name| convert::name(name, "targets"));
     let targets = targets.collect::<Result<BTreeSet<HostId>, _>>()?;
+    let only = Some(request.instance).filter(|id| !id.is_empty());
+    let only = only.map(|id| convert::uuid(id, "instance")).transpose()?.map(InstanceId);
     let health_by_host = node.controller.health_by_host();
     let trouble = |id: &HostId| match health_by_host.get(id).filter(|health| health.connected) {
         None => Some("has an agent that is not connected"),
@@ -230,7 +232,14 @@ pub async fn drain_plan<E: Environment>(
         if let Some(unknown) = targets.iter().find(|id| state.host(id).is_none()) {
             return Err(Rejected::UnknownHost(unknown.clone()));
         }
-        let plan = plan_drain(state, &host, excluded)?;
+        let plan = match only {
+            None => plan_drain(state, &host, excluded)?,
+            Some(id) => {
+                let guest = state.instance(&id).filter(|guest| guest.owner == host);
+                let guest = guest.ok_or_else(|| Rejected::Conflict(format!("instance {id} is not on {host}")))?;
+                vec![(guest, plan_move(state, guest, excluded)?)]
+            }
+        };
         match trouble(&host) {
             Some(why) => Err(Rejected::Conflict(format!("{host} {why}; see 'quorumfence host show {host}'"))),
             None => Ok(plan.into_iter().map(|(guest, step)| planned_guest(guest, step)).collect()),

@@ -3,6 +3,7 @@
 mod explain;
 mod export;
 mod forget;
+mod migrate;
 mod request;
 mod set;
 mod show;
@@ -12,6 +13,7 @@ mod stop;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::instance::InstanceView;
 
+pub(super) use self::migrate::LiveArgs;
 use crate::cli::{Globals, ListArgs};
 pub(super) use quorumfence_node_client::operation::guest::Guest;
 
@@ -28,6 +30,8 @@ pub enum Verb {
     Start(start::Args),
     /// Shut a libvirt guest down. It stays down, even if its host dies.
     Stop(stop::Args),
+    /// Move a libvirt guest to another host, live if it runs, with its TPM state and UEFI variables.
+    Move(migrate::Args),
     /// Change the protection of a libvirt guest, in its live and its persistent metadata.
     Set(set::Args),
     /// Print the definition with which a libvirt guest would be recovered, with its passwords.
@@ -44,6 +48,7 @@ impl Verb {
             Self::Show(args) => show::run(args, globals).await,
             Self::Start(args) => start::run(args, globals).await,
             Self::Stop(args) => stop::run(args, globals).await,
+            Self::Move(args) => migrate::run(args, globals).await,
             Self::Set(args) => set::run(args, globals).await,
             Self::Export(args) => export::run(args, globals).await,
             Self::Forget(args) => forget::run(args, globals).await,

@@ -1,14 +1,16 @@
-//! A requested live migration. The target's agent checks that it would overwrite nothing, then the owner's agent
-//! carries it out.
+//! A requested migration.
+//!
+//! Live: the target's agent checks that it would overwrite nothing, then the owner's agent carries it out. Offline: the
+//! owner's agent releases the stopped guest, then the target's agent defines it and restores its state.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterTime, HostId, Millis};
+use crate::{Added, ClusterTime, HostId, Millis};
 
 /// Room for a user, a DNS name and a port.
 const URI_BYTES_MAX: usize = 400;
 
-/// A live migration of one guest.
+/// A migration of one guest.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Migration {
     /// The target.
@@ -27,11 +29,39 @@ pub struct Migration {
     pub requested_at: ClusterTime,
     /// Whether the target has passed its check. The state machine sets it.
     pub target_ready: bool,
+    /// Whether the guest is stopped. It then needs no connection between the hosts.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub is_offline: Added<bool>,
+    /// Whether the owner of a stopped guest refuses to start it, and the log has its last state. The state machine sets
+    /// it.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub is_released: Added<bool>,
 }
 
 impl Migration {
     /// The longest timeout: a day.
     pub const TIMEOUT_MAX: Millis = Millis(86_400_000);
+
+    /// Returns the request to move a stopped guest.
+    pub fn offline(to: HostId) -> Self {
+        Self {
+            to,
+            uri: String::new(),
+            copy_files: Vec::new(),
+            timeout: Self::TIMEOUT_MAX,
+            tls: false,
+            allow_unsafe: false,
+            requested_at: ClusterTime::default(),
+            target_ready: false,
+            is_offline: Added(true),
+            is_released: Added(false),
+        }
+    }
+
+    /// Returns whether the next step is the target's, and not the owner's.
+    pub fn waits_for_target(&self) -> bool {
+        if *self.is_offline { *self.is_released } else { !self.target_ready }
+    }
 
     /// Returns the time until it is aborted.
     pub fn time_left(&self, clock: ClusterTime) -> Millis {

@@ -37,7 +37,7 @@ pub enum GuestAction {
     Destroy,
     /// Change its metadata, live and persistent.
     Tag(TagChange),
-    /// Move it to another host while it runs. Tried once.
+    /// Move it to another host. Tried once.
     Migrate(Box<Migration>),
 }
 
@@ -137,6 +137,11 @@ impl GuestAction {
         if let Self::Migrate(migration) = self { Some(migration) } else { None }
     }
 
+    /// Returns whether it moves a stopped guest.
+    pub fn is_offline_migration(&self) -> bool {
+        self.migration().is_some_and(|migration| *migration.is_offline)
+    }
+
     /// Returns whether the cluster asks for it by itself, and retries it after a failure.
     pub fn is_automatic(&self) -> bool {
         matches!(self, Self::Autostart | Self::Restart)
@@ -171,6 +176,7 @@ impl fmt::Display for GuestAction {
             Self::Evict => f.write_str("stop for a move to another host"),
             Self::Shutdown => f.write_str("shutdown"),
             Self::Destroy => f.write_str("forced stop"),
+            Self::Migrate(migration) if *migration.is_offline => write!(f, "offline migration to {}", migration.to),
             Self::Migrate(migration) => write!(f, "live migration to {}", migration.to),
             Self::Tag(change) => {
                 let switch = |on| if on { "on" } else { "off" };

@@ -1,8 +1,9 @@
-//! Drain planner: where each guest of a host goes by live migration, and which of its files are copied.
+//! Migration planner: where one guest or each guest of a host goes, and which of its files are copied.
 
 use std::cmp::Reverse;
 
 use super::eligibility::{Obstacle, obstacle_with};
+use super::offline::{offline_obstacle, offline_target_obstacle};
 use super::placement::Targets;
 use crate::state::may_run_on;
 use crate::{
@@ -44,18 +45,12 @@ pub fn plan_drain<'a>(
     guests.sort_by_key(|row| (Reverse(row.priority), Reverse(row.memory_mib), &row.name));
     let mut plan = Vec::new();
     for guest in guests {
-        let requested = state.unexpired_migration(guest).filter(|open| open.target_ready).map(|open| &open.to);
-        let other = may_run_on(state, guest.id).map(|host| &host.id).find(|host| *host != name);
-        let has_left = guest.state == InstanceState::Migrated;
-        let step = match (requested.or(other.filter(|_| has_left)), other) {
-            (Some(to), _) => DrainStep::UnderWay(to.clone()),
-            _ if has_left => continue,
-            _ if guest.state != InstanceState::Running => DrainStep::Stays("it is not running"),
-            _ if !guest.ha_enabled => DrainStep::Stays("it is running, and is not protected"),
-            (None, Some(other)) => {
-                DrainStep::Blocked(format!("{other} reports a copy of it; wait until that migration has ended"))
-            }
-            (None, None) => place(state, segment, &mut targets, guest, &excluded).unwrap_or_else(DrainStep::Blocked),
+        let step = match under_way(state, guest) {
+            Some(step) => step,
+            None if guest.state == InstanceState::Migrated => continue,
+            None if guest.state != InstanceState::Running => DrainStep::Stays("it is not running"),
+            None if !guest.ha_enabled => DrainStep::Stays("it is running, and is not protected"),
+            None => place(state, segment, &mut targets, guest, &excluded).unwrap_or_else(DrainStep::Blocked),
         };
         plan.push((guest, step));
     }
@@ -63,6 +58,41 @@ pub fn plan_drain<'a>(
     let why = || DrainStep::Blocked(format!("it is on its way to {name}; wait until it has arrived"));
     plan.extend(starting.chain(arriving(state, name)).map(|row| (row, why())));
     Ok(plan)
+}
+
+/// Plans the move of one guest, live or stopped. `excluded` is as for [`plan_drain`].
+pub fn plan_move(
+    state: &State,
+    guest: &Instance,
+    excluded: impl Fn(&HostId) -> Option<&'static str>,
+) -> Result<DrainStep, Rejected> {
+    if guest.recovery.is_some() {
+        return Ok(DrainStep::Blocked("it is being recovered".into()));
+    }
+    let segment = drainable(state, &guest.owner)?;
+    if let Some(step) = under_way(state, guest) {
+        return Ok(step);
+    }
+    let mut targets = Targets::of(state, segment, |host| host.id != guest.owner && excluded(&host.id).is_none());
+    let step = match guest.state {
+        _ if !guest.ha_enabled => Err("it is not protected; protect it first, or move it with virsh".into()),
+        InstanceState::Running | InstanceState::Stopped => place(state, segment, &mut targets, guest, &excluded),
+        InstanceState::Crashed => Err("it has crashed; start or stop it first".into()),
+        InstanceState::Moving | InstanceState::Migrated => Err("it is between two hosts".into()),
+    };
+    Ok(step.unwrap_or_else(DrainStep::Blocked))
+}
+
+/// Returns the step for a guest whose live migration has begun.
+fn under_way(state: &State, guest: &Instance) -> Option<DrainStep> {
+    let requested = state.unexpired_migration(guest).filter(|open| open.target_ready).map(|open| &open.to);
+    let arrived = other_copy(state, guest).filter(|_| guest.state == InstanceState::Migrated);
+    requested.or(arrived).cloned().map(DrainStep::UnderWay)
+}
+
+/// Returns a host other than its owner that may run a guest.
+fn other_copy<'a>(state: &'a State, guest: &Instance) -> Option<&'a HostId> {
+    may_run_on(state, guest.id).map(|host| &host.id).find(|host| **host != guest.owner)
 }
 
 /// Returns the segment of a host that can be drained.
@@ -92,9 +122,17 @@ fn place(
     guest: &Instance,
     excluded: &impl Fn(&HostId) -> Option<&'static str>,
 ) -> Result<DrainStep, String> {
-    let copy_files = copied_files(state, segment, guest)?;
-    let against =
-        |host: &Host| excluded(&host.id).map(String::from).or_else(|| target_obstacle(state, segment, guest, host));
+    if let Some(other) = other_copy(state, guest) {
+        return Err(format!("{other} reports a copy of it; wait until that migration has ended"));
+    }
+    let is_offline = guest.state == InstanceState::Stopped;
+    let copy_files = if is_offline {
+        offline_obstacle(state, segment, guest).map_or(Ok(Vec::new()), Err)?
+    } else {
+        copied_files(state, segment, guest)?
+    };
+    let obstacle = if is_offline { offline_target_obstacle } else { target_obstacle };
+    let against = |host: &Host| excluded(&host.id).map(String::from).or_else(|| obstacle(state, segment, guest, host));
     let is_eligible = |id: &HostId| state.host(id).is_some_and(|host| against(host).is_none());
     if let Some(Destination::Host { host, .. }) = targets.take_eligible(guest, None, u32::MAX, is_eligible) {
         return Ok(DrainStep::Move { to: host, copy_files });

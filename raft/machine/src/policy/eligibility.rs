@@ -56,9 +56,12 @@ fn needed_copies<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iter
     guest.copied_state(placement).filter(|kind| !may_lose(guest, *kind))
 }
 
+pub(super) const CANNOT_RESTORE: &str =
+    "cannot restore TPM state or UEFI variables, because quorumfence-state.service does not run there";
+
 fn restore_obstacle(guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
-    let why = "cannot restore TPM state or UEFI variables, because quorumfence-state.service does not run there";
-    (!host.restores_state() && needed_copies(guest, placement).next().is_some()).then_some(Obstacle::Unavailable(why))
+    let is_needed = needed_copies(guest, placement).next().is_some();
+    (is_needed && !host.restores_state()).then_some(Obstacle::Unavailable(CANNOT_RESTORE))
 }
 
 /// Returns the stores that a guest needs wherever it starts, each with the identity that it had when the guest last

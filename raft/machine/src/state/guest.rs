@@ -176,7 +176,8 @@ impl Instance {
 
     /// Forgets what only mattered until the guest ran again.
     pub(super) fn runs_again(&mut self) {
-        self.tracking.requests.retain(|request| request.action.power() != Some(true));
+        let requests = &mut self.tracking.requests;
+        requests.retain(|request| request.action.power() != Some(true) && !request.action.is_offline_migration());
         self.tracking.refused_by.clear();
         self.tracking.failure.clear();
         self.tracking.ordered_elsewhere = false;
@@ -243,7 +244,7 @@ pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &
         let owned = state.instance(&result.instance).filter(|row| row.owner == *host);
         let open = owned.and_then(|row| row.tracking.requests.iter().find(|open| open.token == result.token));
         let action = open.map(|open| open.action.clone());
-        events.extend(request::finish(state, host, result));
+        events.extend(request::finish(state, at, host, result));
         events.extend(action.map(|action| crash::answered(state, at, &action, result)).unwrap_or_default());
     }
     events

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::Printed;
 use crate::view::required_field;
 use crate::{Exit, Failure, rpc};
-use quorumfence_machine::{HostId, InstanceId};
+use quorumfence_machine::{HostId, Instance, InstanceId};
 use quorumfence_proto::pb::host_drain_plan_reply::guest::Step;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -67,24 +67,41 @@ impl Row {
     }
 
     pub fn line(&self) -> String {
-        let Self { name, copy_files, .. } = self;
+        self.status.sentence(&self.name, &self.copy_files) + "\n"
+    }
+}
+
+impl Status {
+    /// Says it of the guest with this name.
+    pub fn sentence(&self, name: &str, copy_files: &[String]) -> String {
         let copying =
             if copy_files.is_empty() { String::new() } else { format!(", copying {}", copy_files.join(", ")) };
-        match &self.status {
-            Status::Planned { to } => format!("{name} would move to {to}{copying}\n"),
-            Status::Migrating { to } => format!("{name} is migrating to {to}{copying}\n"),
-            Status::Moved { to } => format!("{name} is running on {to}\n"),
-            Status::Failed { to, reason } => format!("{name} did not move to {to}: {reason}\n"),
-            Status::Blocked { reason } => format!("{name} cannot move: {reason}\n"),
-            Status::Stays { reason } => format!("{name} stays: {reason}\n"),
+        match self {
+            Self::Planned { to } => format!("{name} would move to {to}{copying}"),
+            Self::Migrating { to } => format!("{name} is migrating to {to}{copying}"),
+            Self::Moved { to } => format!("{name} is running on {to}"),
+            Self::Failed { to, reason } => format!("{name} did not move to {to}: {reason}"),
+            Self::Blocked { reason } => format!("{name} cannot move: {reason}"),
+            Self::Stays { reason } => format!("{name} stays: {reason}"),
         }
     }
 }
 
 /// Asks a controller for the plan.
 pub async fn read(client: &mut Client, host: &HostId, targets: &[HostId]) -> Result<Vec<Row>, Failure> {
-    let request =
-        pb::HostDrainPlanRequest { host: host.to_string(), targets: targets.iter().map(ToString::to_string).collect() };
+    ask(client, host, targets, Vec::new()).await
+}
+
+/// Asks a controller for the plan of one guest's move.
+pub async fn read_for(client: &mut Client, guest: &Instance, targets: &[HostId]) -> Result<Row, Failure> {
+    // Controllers of 0.2.0 answer with the plan for all guests of the host.
+    let rows = ask(client, &guest.owner, targets, guest.id.0.into()).await?;
+    required_field(rows.into_iter().find(|row| row.instance == guest.id))
+}
+
+async fn ask(client: &mut Client, host: &HostId, targets: &[HostId], instance: Vec<u8>) -> Result<Vec<Row>, Failure> {
+    let targets = targets.iter().map(ToString::to_string).collect();
+    let request = pb::HostDrainPlanRequest { host: host.to_string(), targets, instance };
     let reply = rpc!(client.read, host_drain_plan, request)?;
     reply.guests.into_iter().map(row).collect()
 }

@@ -30,6 +30,18 @@ pub(super) fn shutdown(session: &Session, instance: InstanceId) -> Result<(), Fa
     Ok(guest.shutdown()?)
 }
 
+/// Refuses to let go of a guest that runs, or whose memory is saved here.
+pub(super) fn release(session: &Session, instance: InstanceId) -> Result<(), Failure> {
+    let guest = defined(session, instance)?;
+    if runs(&guest)? {
+        return Err(Failure::Refused("it is running again; repeat the command to move it live".into()));
+    }
+    if guest.has_managed_save(0)? {
+        return Err(Failure::Refused("it has a saved image, which does not move; start it and move it live".into()));
+    }
+    Ok(())
+}
+
 pub(super) fn tag(session: &Session, instance: InstanceId, change: &TagChange) -> Result<(), Failure> {
     let guest = defined(session, instance)?;
     if let Some(protection) = Protection::changed(&inventory::read(&guest, &HostView::default())?, change) {

@@ -102,20 +102,43 @@ impl Start {
             self.discover_volumes(session.connect(), &own);
             return self.boot(session, guest);
         }
+        self.prepare(session)?;
+        if present.is_none() && !self.plan.persistent && !needs::has_managed_state(&self.definition) {
+            return Ok(session.before_deadline()?.create_domain_xml(&self.definition, 0).map(drop)?);
+        }
+        self.boot(session, &self.define(session, undo)?)
+    }
+
+    /// Does all that a start on a new host does, except to boot the guest.
+    pub(super) fn define_only(&self, session: &Session) -> Result<(), Failure> {
+        if self.runs(session.connect())? {
+            return Err(Failure::Refused("a copy of it is running on the target".into()));
+        }
+        self.prepare(session)?;
+        let mut undo = Undo::Nothing;
+        let defined = self.define(session, &mut undo).and_then(|_| self.restore_state());
+        if defined.is_err() {
+            self.undo(session.connect(), undo)?;
+        }
+        defined
+    }
+
+    fn prepare(&self, session: &Session) -> Result<(), Failure> {
         self.check(session.connect())?;
         self.discover_volumes(session.connect(), &self.definition);
         let table = self.files.as_ref().map(GuardFiles::table).unwrap_or_default();
-        leftovers::make_way(session.before_deadline()?, &self.definition, &table)?;
-        // A handle keeps the name that it was made with.
-        let before = match &find(session.connect(), self.instance)? {
-            None if !self.plan.persistent && !needs::has_managed_state(&self.definition) => {
-                return Ok(session.before_deadline()?.create_domain_xml(&self.definition, 0).map(drop)?);
-            }
+        leftovers::make_way(session.before_deadline()?, &self.definition, &table)
+    }
+
+    /// Makes the cluster's definition this host's, and keeps the one that it replaces.
+    fn define(&self, session: &Session, undo: &mut Undo) -> Result<Guest, Failure> {
+        // A handle keeps the name that it was made with, so one from before `prepare` will not do.
+        let before = match find(session.connect(), self.instance)? {
             None => Undo::Undefine,
             Some(guest) => {
-                let old = inactive_definition(guest)?;
+                let old = inactive_definition(&guest)?;
                 if old == self.definition {
-                    return self.boot(session, guest);
+                    return Ok(guest);
                 }
                 let kept = self.files.iter().try_for_each(|files| files.keep_definition(self.instance, &old));
                 kept.map_err(|error| {
@@ -126,7 +149,7 @@ impl Start {
         };
         let guest = session.before_deadline()?.define_domain_xml(&self.definition)?;
         *undo = before;
-        self.boot(session, &guest)
+        Ok(guest)
     }
 
     fn discover_volumes(&self, connect: &Connect, definition: &str) {

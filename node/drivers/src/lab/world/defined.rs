@@ -107,14 +107,34 @@ impl World {
     pub(in crate::lab) fn start_planned(
         &mut self,
         host: &HostId,
-        mut domain: Domain,
+        domain: Domain,
         plan: &StartPlan,
         token: Option<Token>,
     ) {
+        let Some(domain) = self.define_planned(host, domain, plan) else { return };
+        if domain.details.files.iter().any(|file| file.kind == StateKind::Disk) {
+            self.changed(host, domain.instance, GuestChange::StartedOnLocalDisk);
+        }
+        self.boot_guest(host, domain, token);
+    }
+
+    /// Returns whether a guest is stopped on a host, and has no saved image there.
+    pub(in crate::lab) fn can_release(&self, host: &HostId, instance: InstanceId) -> bool {
+        let machine = self.hosts.get(host).filter(|machine| !machine.running.contains_key(&instance));
+        machine.is_some_and(|machine| !machine.disk.images.contains(&instance))
+    }
+
+    /// Does what comes before a boot. Returns the definition to boot; `None` if the guest runs there or the host is off.
+    pub(in crate::lab) fn define_planned(
+        &mut self,
+        host: &HostId,
+        mut domain: Domain,
+        plan: &StartPlan,
+    ) -> Option<Domain> {
         let instance = domain.instance;
-        let Some(machine) = self.hosts.get_mut(host).filter(|machine| machine.boot.is_some()) else { return };
+        let machine = self.hosts.get_mut(host).filter(|machine| machine.boot.is_some())?;
         if machine.running.contains_key(&instance) || machine.incoming.contains_key(&instance) {
-            return;
+            return None;
         }
         machine.restore_state(&plan.restores);
         let disk = &mut machine.disk;
@@ -130,10 +150,7 @@ impl World {
         if present.is_some_and(|old| old.definition != domain.definition) {
             self.changed(host, instance, GuestChange::Redefined);
         }
-        if domain.details.files.iter().any(|file| file.kind == StateKind::Disk) {
-            self.changed(host, instance, GuestChange::StartedOnLocalDisk);
-        }
-        self.boot_guest(host, domain, token);
+        Some(domain)
     }
 
     fn boot_guest(&mut self, host: &HostId, mut domain: Domain, token: Option<Token>) {

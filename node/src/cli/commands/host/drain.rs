@@ -1,11 +1,12 @@
 //! `quorumfence host drain`
 
-use quorumfence_machine::{HostId, Millis};
+use quorumfence_machine::HostId;
 use quorumfence_node_client::operation::drain::plan::Row;
-use quorumfence_node_client::operation::drain::{self, DEFAULT_URI, Drain, names};
+use quorumfence_node_client::operation::drain::{self, Drain, names};
 use quorumfence_node_client::view::print_step;
-use quorumfence_node_client::{Exit, Failure, duration, output};
+use quorumfence_node_client::{Exit, Failure, output};
 
+use crate::cli::commands::instance::LiveArgs;
 use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `host drain`.
@@ -16,19 +17,8 @@ pub struct Args {
     /// Move guests only to this host; may be repeated.
     #[arg(long, value_name = "HOST")]
     to: Vec<HostId>,
-    /// How the host's libvirt daemon reaches a target's: qemu+ssh, qemu+tls or qemu+tcp, with {host} for the target's
-    /// name.
-    #[arg(long, value_name = "TEMPLATE", default_value = DEFAULT_URI)]
-    uri: String,
-    /// Abort a migration that takes longer; its guest stays where it is.
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::millis)]
-    migration_timeout: Millis,
-    /// Encrypt memory and disks on their way, as 'virsh migrate --tls' does.
-    #[arg(long)]
-    tls: bool,
-    /// Migrate even if libvirt does not recognise the shared storage as coherent, as 'virsh migrate --unsafe' does.
-    #[arg(long = "unsafe")]
-    allow_unsafe: bool,
+    #[command(flatten)]
+    live: LiveArgs,
     /// The reason for the maintenance, recorded in the audit trail.
     #[arg(long, value_name = "TEXT", default_value = "drained", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     reason: String,
@@ -39,8 +29,7 @@ pub struct Args {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
     let mut context = args.change.context(globals, &args.reason)?.identified_by(format!("host drain {host}"));
-    let Args { to, uri, migration_timeout, tls, allow_unsafe, reason, .. } = args;
-    let parameters = Drain { host: host.clone(), to, uri, migration_timeout, tls, allow_unsafe, reason };
+    let parameters = Drain::new(host.clone(), args.to, args.live.into(), args.reason);
     if args.change.is_dry_run() {
         let rows = parameters.plan(&mut context.client).await?;
         let blocked = names(rows.iter().filter(|row| !row.may_stay() && row.target().is_none()));

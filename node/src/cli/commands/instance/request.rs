@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumfence_machine::{GuestAction, Instance, InstanceState, RecoveryStage};
 use quorumfence_node_client::operation::guest::GuestRequest;
-use quorumfence_node_client::operation::read;
+use quorumfence_node_client::operation::{Context, read};
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure};
@@ -19,10 +19,10 @@ const POLL: Duration = Duration::from_millis(100);
 #[derive(Debug, clap::Args)]
 pub(super) struct Request {
     /// The guest's name or UUID.
-    instance: Guest,
+    pub(super) instance: Guest,
     /// Return once the request is committed, before the guest's host has carried it out.
     #[arg(long)]
-    no_wait: bool,
+    pub(super) no_wait: bool,
     /// Wait; this is the default.
     #[arg(long = "wait", overrides_with = "no_wait")]
     _wait: bool,
@@ -34,8 +34,12 @@ pub(super) struct Request {
 }
 
 impl Request {
+    pub(super) fn context(&self, globals: &Globals) -> Result<Context, Failure> {
+        self.change.context(globals, self.reason.as_deref().unwrap_or_default())
+    }
+
     pub(super) async fn send(self, globals: &Globals, action: GuestAction) -> Result<(), Failure> {
-        let mut context = self.change.context(globals, &self.reason.unwrap_or_default())?;
+        let mut context = self.context(globals)?;
         let guest = self.instance.find(&mut context.client).await?;
         let outcome = GuestRequest { guest: &guest, action: action.clone() }.run(&mut context).await?;
         let Some(at) = outcome.log_index().filter(|_| !self.no_wait) else { return outcome.print(globals.output) };

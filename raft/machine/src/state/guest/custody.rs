@@ -68,10 +68,11 @@ impl State {
         }
         let starts = requests.iter().any(|open| open.action.power() == Some(true) || open.action.migration().is_some());
         let current = row.filter(|row| starts && !row.tracking.definition_outdated);
-        // The copies hold a guest's keys, so only a host that is to start it gets them.
+        // The copies hold a guest's keys, so only a host that is to start it or take it over gets them.
         let is_to_start = |row: &&Instance| {
             row.assignment().is_some_and(|order| order.host == *name)
                 || requests.iter().any(|open| open.action.power() == Some(true))
+                || (row.owner != *name && requests.iter().any(|open| open.action.is_offline_migration()))
         };
         let restores = row.filter(is_to_start).map(|row| self.restores(row, name)).unwrap_or_default();
         Some(GuestRecord {
@@ -142,7 +143,8 @@ fn ownership(host: &Host, boot: BootId, row: &Instance) -> Ownership {
     let holder = row.assignment().map_or(&row.owner, |order| &order.host);
     let location = if *holder != host.id {
         Location::Elsewhere(holder.clone())
-    } else if row.recovery.is_some() || row.is_being_evicted() || !is_admitted(host, boot) {
+    } else if row.recovery.is_some() || row.is_being_evicted() || row.is_migrating_offline() || !is_admitted(host, boot)
+    {
         Location::Undecided
     } else if row.state == InstanceState::Migrated {
         Location::Migrated

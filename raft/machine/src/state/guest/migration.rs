@@ -1,20 +1,38 @@
-//! Requests for live migrations: when the log accepts one, and which host it waits for.
+//! Requests for migrations: when the log accepts one, which host it waits for, and how a stopped guest changes hands.
 
-use crate::policy::{copied_files, target_obstacle};
+use crate::policy::{copied_files, offline_obstacle, offline_target_obstacle, target_obstacle};
 use crate::state::instance::Group;
-use crate::state::{Instance, State};
-use crate::{ClusterTime, GuestRequest, HostId, InstanceState, Migration, Millis, Rejected};
+use crate::state::{Host, Instance, State};
+use crate::{
+    Added, ClusterTime, Event, GuestRequest, HostId, InstanceState, LogIndex, Migration, Millis, Rejected, Segment,
+    Token,
+};
 
 impl Instance {
-    /// Returns the live migration that an open request asks for.
+    /// Returns the migration that an open request asks for.
     pub fn migration(&self) -> Option<&Migration> {
         self.tracking.requests.iter().find_map(|request| request.action.migration())
     }
 
+    /// Returns whether it is stopped and on its way to another host. No host may start it meanwhile.
+    pub(crate) fn is_migrating_offline(&self) -> bool {
+        self.migration().is_some_and(|migration| *migration.is_offline)
+    }
+
     /// Returns the host whose agent has to answer a request next.
     pub(crate) fn addressee<'a>(&'a self, request: &'a GuestRequest) -> &'a HostId {
-        let unchecked = request.action.migration().filter(|migration| !migration.target_ready);
-        unchecked.map_or(&self.owner, |migration| &migration.to)
+        let at_target = request.action.migration().filter(|migration| migration.waits_for_target());
+        at_target.map_or(&self.owner, |migration| &migration.to)
+    }
+
+    /// Gives a stopped guest to the host that has just defined it.
+    pub(super) fn hand_over(&mut self, to: HostId, at: LogIndex) -> Event {
+        let moved = Event::InstanceMoved { instance: self.id, from: self.owner.clone(), to: to.clone() };
+        self.set_owner(to, Token(at));
+        // The new owner may have a saved image from an earlier stay, and a list that shows that stay's definition.
+        self.tracking.ordered_elsewhere = true;
+        self.started_at = Some(at);
+        moved
     }
 }
 
@@ -37,16 +55,20 @@ pub(super) fn clock(state: &State) -> ClusterTime {
 /// Checks a requested migration against the state, which may have changed since it was planned. Returns it as it is
 /// stored.
 pub(super) fn accept(state: &State, row: &Instance, asked: &Migration) -> Result<Migration, Rejected> {
-    Migration::check_uri(&asked.uri).map_err(Rejected::Invalid)?;
+    if !*asked.is_offline {
+        Migration::check_uri(&asked.uri).map_err(Rejected::Invalid)?;
+    }
     if asked.timeout == Millis::ZERO || asked.timeout > Migration::TIMEOUT_MAX {
         return Err(Rejected::Invalid("the timeout of a migration is between 1 ms and 24 h".into()));
     }
     let to = &asked.to;
     let target = state.host(to).ok_or_else(|| Rejected::UnknownHost(to.clone()))?;
     let conflict = |why: &str| Rejected::Conflict(format!("{} cannot migrate to {to}: {why}", row.name));
+    let (needed, verb) =
+        if *asked.is_offline { (InstanceState::Stopped, "is stopped") } else { (InstanceState::Running, "runs") };
     let owner = state.host(&row.owner).filter(|owner| owner.up_boot().is_some() && row.recovery.is_none());
-    let Some(owner) = owner.filter(|_| row.ha_enabled && row.state == InstanceState::Running) else {
-        return Err(conflict("only a protected guest that runs on a host that is up can"));
+    let Some(owner) = owner.filter(|_| row.ha_enabled && row.state == needed) else {
+        return Err(conflict(&format!("only a protected guest that {verb} on a host that is up can")));
     };
     let segment = owner.segment().filter(|id| target.segment() == Some(*id) && owner.id != *to);
     let segment = segment.and_then(|id| state.segment(id)).filter(|segment| !segment.platform.is_nova());
@@ -54,11 +76,24 @@ pub(super) fn accept(state: &State, row: &Instance, asked: &Migration) -> Result
     if let Some(open) = state.unexpired_migration(row).filter(|open| open.target_ready) {
         return Err(conflict(&format!("its migration to {} is under way", open.to)));
     }
-    if copied_files(state, segment, row).map_err(|why| conflict(&why))? != asked.copy_files {
-        return Err(conflict("its local files are not those of the plan; repeat the command"));
-    }
-    if let Some(why) = target_obstacle(state, segment, row, target) {
-        return Err(conflict(&format!("{to} {why}")));
-    }
-    Ok(Migration { requested_at: clock(state), target_ready: false, ..asked.clone() })
+    check_files_and_target(state, segment, row, target, asked).map_err(|why| conflict(&why))?;
+    Ok(Migration { requested_at: clock(state), target_ready: false, is_released: Added(false), ..asked.clone() })
+}
+
+fn check_files_and_target(
+    state: &State,
+    segment: &Segment,
+    row: &Instance,
+    target: &Host,
+    asked: &Migration,
+) -> Result<(), String> {
+    let obstacle = if *asked.is_offline {
+        offline_obstacle(state, segment, row).map_or(Ok(()), Err)?;
+        offline_target_obstacle(state, segment, row, target)
+    } else if copied_files(state, segment, row)? == asked.copy_files {
+        target_obstacle(state, segment, row, target)
+    } else {
+        return Err("its local files are not those of the plan; repeat the command".into());
+    };
+    obstacle.map_or(Ok(()), |why| Err(format!("{} {why}", target.id)))
 }

@@ -152,19 +152,29 @@ pub(in crate::state) fn end_cancelled_start(state: &mut State, id: InstanceId) -
     Some(std::iter::once(done).chain(recovery::finished(state, fence)).collect())
 }
 
-/// Closes the request that a result is about. An automatic one that failed stays open, and so does a migration that its
-/// target has agreed to.
-pub(super) fn finish(state: &mut State, host: &HostId, result: &RequestResult) -> Option<Event> {
+/// Closes the request that a result is about. An automatic one that failed stays open, and so does a migration after its
+/// first step.
+pub(super) fn finish(state: &mut State, at: LogIndex, host: &HostId, result: &RequestResult) -> Option<Event> {
     let row = state.instance(&result.instance)?;
     let place =
         row.tracking.requests.iter().position(|open| open.token == result.token && row.addressee(open) == host)?;
     let row = state.instances.get_mut(&result.instance)?;
+    let is_stopped = row.recovery.is_none() && row.state == InstanceState::Stopped;
     if let GuestAction::Migrate(migration) = &mut row.tracking.requests[place].action
-        && !migration.target_ready
         && result.failure.is_empty()
     {
-        migration.target_ready = true;
-        return None;
+        if *migration.is_released {
+            row.drop_power_request();
+            return is_stopped.then(|| row.hand_over(host.clone(), at));
+        }
+        if *migration.is_offline {
+            *migration.is_released = true;
+            return None;
+        }
+        if !migration.target_ready {
+            migration.target_ready = true;
+            return None;
+        }
     }
     let action = row.tracking.requests[place].action.clone();
     if result.failure.is_empty() || !action.is_automatic() {

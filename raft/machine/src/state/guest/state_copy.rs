@@ -33,7 +33,7 @@ impl Instance {
     }
 
     /// Returns whether its owner has the newest state files and the newest definition.
-    pub(super) fn is_newest_on(&self, host: &HostId) -> bool {
+    pub(crate) fn is_newest_on(&self, host: &HostId) -> bool {
         self.owner == *host && !*self.tracking.died_on_arrival
     }
 

@@ -2,6 +2,7 @@
 
 mod crash;
 mod drain;
+mod offline;
 mod record;
 mod state_copies;
 mod storage;

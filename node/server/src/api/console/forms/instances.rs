@@ -2,6 +2,7 @@
 
 use quorumfence_machine::{PRIORITY_MAX, RESTARTS_MAX};
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::migration::DEFAULT_URI;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
 use crate::api::console::not_found;
@@ -33,6 +34,14 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             .says("It is shut down, and stays down until somebody starts it.")
             .fields([Field::new("force", "Destroy it instead of shutting it down", Kind::Checkbox)])
             .dangerous(name),
+        "move" => Form::new(format!("Move {name}"), back, instances::migrate)
+            .says("It moves to another host with its TPM state and UEFI variables, by live migration if it runs.")
+            .fields([
+                Field::new("to", "Target", Kind::Text).help("Leave it empty for the host with the most free memory."),
+                Field::new("uri", "Migration URI", Kind::Text).value(DEFAULT_URI),
+                Field::new("tls", "Encrypt the migration with TLS", Kind::Checkbox),
+                reason(),
+            ]),
         _ => return Err(not_found("action")),
     })
 }

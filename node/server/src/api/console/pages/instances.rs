@@ -130,7 +130,9 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
     } else {
         ActionKind::Form.to("Start", format!("{path}/start"))
     };
-    let mut actions = vec![ActionKind::Form.to("Edit", format!("{path}/edit")), power];
+    let mut actions = vec![ActionKind::Form.to("Edit", format!("{path}/edit"))];
+    actions.extend(row.ha_enabled.then(|| ActionKind::Form.to("Move", format!("{path}/move"))));
+    actions.push(power);
     actions.extend(
         request
             .web

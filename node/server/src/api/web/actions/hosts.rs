@@ -1,7 +1,6 @@
 //! Actions on hosts.
 
-use quorumfence_machine::Millis;
-use quorumfence_node_client::operation::drain::{DEFAULT_URI, Drain};
+use quorumfence_node_client::operation::drain::Drain;
 use quorumfence_node_client::operation::fence::{ConfirmDead, Guard, PowerOn};
 use quorumfence_node_client::operation::host::HostOperation;
 use quorumfence_node_client::operation::{Outcome, enrolment, fence, read};
@@ -12,10 +11,9 @@ use quorumfence_proto::pb::foresee_request::Wish;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
+use super::instances::live_options;
 use super::{OptionalReason, Reason, RequiredReason};
 use crate::api::web::call::{Call, parse};
-
-const MIGRATION_TIMEOUT: Millis = Millis(3_600_000);
 
 /// What is left out stays as it is. A list replaces the host's.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -155,15 +153,9 @@ pub(crate) struct StartDrain {
 }
 
 pub(crate) async fn drain(mut call: Call, given: StartDrain) -> Result<Outcome, Failure> {
-    let parameters = Drain {
-        host: call.path("host")?,
-        to: given.to.iter().map(|name| parse("to", name)).collect::<Result<_, _>>()?,
-        uri: given.uri.unwrap_or_else(|| DEFAULT_URI.into()),
-        migration_timeout: given.migration_timeout_ms.map_or(MIGRATION_TIMEOUT, Millis),
-        tls: given.tls,
-        allow_unsafe: given.allow_unsafe,
-        reason: given.reason.0,
-    };
+    let to = given.to.iter().map(|name| parse("to", name)).collect::<Result<_, _>>()?;
+    let options = live_options(given.uri, given.migration_timeout_ms, given.tls, given.allow_unsafe);
+    let parameters = Drain::new(call.path("host")?, to, options, given.reason.0);
     let steps = parameters.plan(&mut call.client).await?;
     let mut context = call.context(&parameters.reason);
     if context.is_dry_run() {

@@ -1,14 +1,17 @@
 //! Actions on instances. A request is committed, and the guest's agent carries it out afterwards.
 
-use quorumfence_machine::{Added, GuestAction, StateKind, TagChange};
+use quorumfence_machine::{Added, GuestAction, Millis, StateKind, TagChange};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::guest::{Forget, Guest, GuestRequest};
+use quorumfence_node_client::operation::migration::{DEFAULT_URI, LiveOptions, Move};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::{OptionalReason, RequiredReason};
-use crate::api::web::call::{Call, invalid};
+use crate::api::web::call::{Call, invalid, parse};
+
+const MIGRATION_TIMEOUT: Millis = Millis(3_600_000);
 
 /// What is left out stays as it is.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -64,6 +67,44 @@ pub(crate) struct Stop {
 
 pub(crate) async fn stop(call: Call, Stop { force, reason }: Stop) -> Result<Outcome, Failure> {
     request(call, if force { GuestAction::Destroy } else { GuestAction::Shutdown }, &reason).await
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct MoveInstance {
+    /// The target; by default the host with the most free memory that can run the guest.
+    to: Option<String>,
+    /// How the host's libvirt reaches the target's; qemu+ssh://{host}/system by default.
+    uri: Option<String>,
+    /// One hour by default.
+    migration_timeout_ms: Option<u64>,
+    #[serde(default)]
+    tls: bool,
+    /// Migrates although libvirt does not recognise the storage as coherent.
+    #[serde(default)]
+    allow_unsafe: bool,
+    /// For the audit trail.
+    #[serde(default)]
+    reason: String,
+}
+
+pub(crate) async fn migrate(call: Call, given: MoveInstance) -> Result<Outcome, Failure> {
+    let operation = Move {
+        guest: call.path("instance")?,
+        to: given.to.map(|name| parse("to", &name)).transpose()?,
+        options: live_options(given.uri, given.migration_timeout_ms, given.tls, given.allow_unsafe),
+    };
+    Ok(operation.run(&mut call.context(&given.reason)).await?.0)
+}
+
+/// Fills in the defaults of a live migration.
+pub(super) fn live_options(uri: Option<String>, timeout_ms: Option<u64>, tls: bool, allow_unsafe: bool) -> LiveOptions {
+    LiveOptions {
+        uri: uri.unwrap_or_else(|| DEFAULT_URI.into()),
+        timeout: timeout_ms.map_or(MIGRATION_TIMEOUT, Millis),
+        tls,
+        allow_unsafe,
+    }
 }
 
 async fn request(mut call: Call, action: GuestAction, reason: &str) -> Result<Outcome, Failure> {

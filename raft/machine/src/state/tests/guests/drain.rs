@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Rig, boot, first, host, instance, list, request, running, send, site};
 use crate::{
-    Change, ClusterTime, DrainStep, GuestAction, GuestDetails, GuestFile, HostDetails, InstanceState, Migration,
+    Added, Change, ClusterTime, DrainStep, GuestAction, GuestDetails, GuestFile, HostDetails, InstanceState, Migration,
     Millis, Rejected, RequestResult, StateKind, plan_drain,
 };
 
@@ -19,6 +19,8 @@ fn migrate(to: u8, copy_files: &[&str]) -> GuestAction {
         // The state machine must not believe these two.
         requested_at: ClusterTime(u64::MAX),
         target_ready: true,
+        is_offline: Added(false),
+        is_released: Added(false),
     }))
 }
 

@@ -1,0 +1,148 @@
+//! Migration of one guest: its options, its request and the wait for its end. A drain is a series of these.
+
+use std::time::Duration;
+
+use quorumfence_machine::{Added, ClusterTime, GuestAction, HostId, InstanceId, InstanceState, Migration, Millis};
+use tokio::time::{Instant, sleep};
+
+use super::drain::plan::{self, Status};
+use super::guest::{Guest, GuestRequest};
+use super::{Context, Outcome};
+use crate::client::Client;
+use crate::{Exit, Failure};
+
+const POLL: Duration = Duration::from_millis(250);
+
+/// Stands for the target's name in the migration URI.
+const PLACEHOLDER: &str = "{host}";
+
+/// How a source's libvirt daemon reaches a target's, unless the operator says otherwise.
+pub const DEFAULT_URI: &str = "qemu+ssh://{host}/system";
+
+/// Checks a migration URI with `{host}` in it.
+pub fn template(text: &str) -> Result<String, String> {
+    Migration::check_uri(&text.replace(PLACEHOLDER, "host"))?;
+    let names_target = text.rsplit('@').next().is_some_and(|server| server.contains(PLACEHOLDER));
+    if names_target { Ok(text.into()) } else { Err(format!("write {PLACEHOLDER} where the target's name belongs")) }
+}
+
+/// How a running guest is migrated.
+#[derive(Debug, Clone)]
+pub struct LiveOptions {
+    /// A [`template`].
+    pub uri: String,
+    /// The migration is aborted after this time.
+    pub timeout: Millis,
+    /// Encrypts the migration stream.
+    pub tls: bool,
+    /// Migrates although libvirt considers it unsafe.
+    pub allow_unsafe: bool,
+}
+
+impl LiveOptions {
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        if !(Millis(1)..=Migration::TIMEOUT_MAX).contains(&self.timeout) {
+            return Err(Failure::new(Exit::Usage, "give a migration timeout of 1ms to 24h").at("migrationTimeoutMs"));
+        }
+        template(&self.uri).map(drop).map_err(|why| Failure::new(Exit::Usage, why).at("uri"))
+    }
+
+    pub(super) fn migration(&self, to: &HostId, copy_files: &[String]) -> Migration {
+        Migration {
+            to: to.clone(),
+            uri: self.uri.replace(PLACEHOLDER, to.as_str()),
+            copy_files: copy_files.to_vec(),
+            timeout: self.timeout,
+            tls: self.tls,
+            allow_unsafe: self.allow_unsafe,
+            requested_at: ClusterTime::default(),
+            target_ready: false,
+            is_offline: Added(false),
+            is_released: Added(false),
+        }
+    }
+}
+
+/// Moves one guest to another host, live if it runs. The agents do so afterwards.
+#[derive(Debug, Clone)]
+pub struct Move {
+    pub guest: Guest,
+    /// `None` for the host that a drain would choose.
+    pub to: Option<HostId>,
+    pub options: LiveOptions,
+}
+
+impl Move {
+    /// Commits the request. Also returns what to wait for, unless the guest is on its target already.
+    pub async fn run(self, context: &mut Context) -> Result<(Outcome, Option<Requested>), Failure> {
+        self.options.check()?;
+        let guest = self.guest.find(&mut context.client).await?;
+        let name = &guest.name;
+        if self.to.as_ref() == Some(&guest.owner) && guest.recovery.is_none() && guest.migration().is_none() {
+            return Ok((context.done(format!("{name} is on {} already", guest.owner))?, None));
+        }
+        let row = plan::read_for(&mut context.client, &guest, self.to.as_slice()).await?;
+        let Status::Planned { to } = &row.status else {
+            return Err(Failure::new(Exit::Conflict, row.status.sentence(name, &[])));
+        };
+        let migration = if guest.state == InstanceState::Stopped {
+            Migration::offline(to.clone())
+        } else {
+            self.options.migration(to, &row.copy_files)
+        };
+        let requested = Requested {
+            instance: guest.id,
+            from: guest.owner.clone(),
+            to: to.clone(),
+            timeout: self.options.timeout,
+            is_offline: *migration.is_offline,
+        };
+        let action = GuestAction::Migrate(Box::new(migration));
+        Ok((GuestRequest { guest: &guest, action }.run(context).await?, Some(requested)))
+    }
+}
+
+/// A migration whose request is committed.
+#[derive(Debug, Clone)]
+pub struct Requested {
+    pub instance: InstanceId,
+    pub from: HostId,
+    pub to: HostId,
+    pub timeout: Millis,
+    pub is_offline: bool,
+}
+
+impl Requested {
+    /// Waits for its end. The hosts have `--timeout` for their checks, and again to report the guest.
+    pub async fn wait(self, client: &mut Client) -> Result<Status, Failure> {
+        let Self { instance, from, to, timeout, is_offline } = self;
+        let end = Instant::now() + timeout.into();
+        let mut active_at = Instant::now();
+        loop {
+            let guest = Guest::Id(instance).find(client).await?;
+            let is_settled = guest.recovery.is_none() && (is_offline || guest.state == InstanceState::Running);
+            if guest.owner != from && is_settled {
+                return Ok(Status::Moved { to: guest.owner });
+            }
+            if guest.migration().is_none() && guest.state != InstanceState::Migrated {
+                let known = Some(guest.tracking.failure.clone()).filter(|reason| !reason.is_empty());
+                let reason = known.unwrap_or_else(|| {
+                    format!("the request was withdrawn; see 'quorumfence explain instance {instance}'")
+                });
+                return Ok(Status::Failed { to, reason });
+            }
+            if guest.migration().is_some_and(|migration| migration.target_ready) {
+                active_at = Instant::now().min(end);
+            }
+            if active_at.elapsed() >= client.limit() {
+                let late = if guest.migration().is_none_or(Migration::waits_for_target) { &to } else { &from };
+                let message = format!(
+                    "{late} has not reported on the migration of {}, which may still happen; check the agent and libvirt there, and repeat the command",
+                    guest.name
+                );
+                return Err(Failure::new(Exit::TimedOut, message));
+            }
+            sleep(POLL).await;
+        }
+    }
+}
