@@ -45,7 +45,7 @@ pub use facts::AgentFacts;
 pub(crate) use fence::unclear_since;
 pub use fence::{Fence, Permit, Proof, ProofClass, Stage};
 pub use guest::{FORGOTTEN_MAX, ForgottenGuest, GuestProblem, Presence, ProblemKind};
-pub(crate) use guest::{definedness_changes, is_readmitted_in_place};
+pub(crate) use guest::{definedness_changes, is_readmitted_in_place, waits_for_owner};
 pub(crate) use host::admission_waits_for;
 pub use host::{CastVote, Host, HostState, Maintenance};
 use indexed::Indexed;

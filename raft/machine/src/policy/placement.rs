@@ -81,7 +81,8 @@ impl Targets {
         self.hosts.retain(|id, _| !lost.contains(&id));
     }
 
-    /// Places an instance on the host with the most free memory in the method's best pool, or returns why it is parked.
+    /// Places an instance on its own host, or else on the one with the most free memory in the method's best pool. Returns
+    /// why it is parked if there is none.
     ///
     /// `None` means that a target exists and has as many starts in flight as allowed: ask again when one has ended.
     pub(super) fn take(&mut self, instance: &Instance, not: Option<&HostId>, starts_max: u32) -> Option<Destination> {
@@ -125,11 +126,13 @@ impl Targets {
             let reserve = self.reserve.get(id).unwrap_or(&Reserve::No);
             let mut pools = self.method.pools().iter().enumerate();
             let ranked = pools.find_map(|(at, pool)| Some((at, pool.rank(reserve, &instance.owner)?)));
-            // Under every method a host that is back may take its own unplaced instances (rule 41 in
-            // deploy/docs/safety.md).
-            let ranked = ranked.or_else(|| (*id == instance.owner).then_some((usize::MAX, 0)))?;
+            // Under every method a host that is back takes its own unplaced instances (rule 41 in
+            // deploy/docs/safety.md). It has their newest state. Only one that kept crashing there goes elsewhere first.
+            let is_owner = *id == instance.owner;
+            let ranked = ranked.or_else(|| is_owner.then_some((usize::MAX, 0)))?;
+            let is_preferred = is_owner && !instance.is_relocated();
             // A host that flaps is still better than none.
-            Some((self.hosts.get(id)?.is_quarantined, ranked))
+            Some((self.hosts.get(id)?.is_quarantined, !is_preferred, ranked))
         };
         let choices = self.hosts.keys().filter_map(rank).take(2).count();
         if choices == 0 {

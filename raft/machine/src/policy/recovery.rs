@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::eligibility::{mismatch, pinned, storage_mismatch};
 use super::placement::Targets;
 use super::report::{Decision, Reason};
-use crate::state::{awaited_inventories, listed_anywhere, may_run_on, runs_since};
+use crate::state::{awaited_inventories, listed_anywhere, may_run_on, runs_since, waits_for_owner};
 use crate::{
     Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Millis, Move, Parking, Recovery,
     RecoveryMethod, RecoveryStage, Reserve, SegmentId, State, Token, View,
@@ -149,7 +149,8 @@ impl<'a> Inventories<'a> {
     }
 }
 
-/// `None` defers the decision: too many starts are in flight, or the backoff after a refusal lasts.
+/// `None` defers the decision: too many starts are in flight, its own host is about to be admitted, or the backoff after
+/// a refusal lasts.
 fn destination(
     inventories: &Inventories<'_>,
     healthy: impl Fn(&Host) -> bool,
@@ -171,6 +172,9 @@ fn destination(
     let segment = state.segment(segment)?;
     if !segment.evacuation_enabled {
         return Some(Destination::Parked(Parking::EvacuationDisabled));
+    }
+    if waits_for_owner(state, instance, clock) {
+        return None;
     }
     let pauses = clock < recovery.not_before;
     let is_pinned = pinned(instance, &segment.placement).is_some();

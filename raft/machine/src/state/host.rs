@@ -360,7 +360,7 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
             if is_going_off || !fence.quiet(clock, &settings) {
                 reasons.push(Reason::WaitsForPermits);
             }
-            reasons.extend(instances_left(state, host, fence));
+            reasons.extend(instances_left(state, host, fence, clock));
             let awaited = evacuation::awaited(state, &host.id, clock).filter(|reason| !reasons.contains(reason));
             reasons.extend(awaited);
         }
@@ -377,7 +377,7 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
 /// If no host is up there is no other target, so the instances wait for this host (rule 41 in deploy/docs/safety.md).
 ///
 /// The inventory of the fenced boot is void: only that of a later boot can show second copies.
-fn instances_left(state: &State, host: &Host, fence: &Fence) -> Option<Reason> {
+fn instances_left(state: &State, host: &Host, fence: &Fence, clock: ClusterTime) -> Option<Reason> {
     let returned = host.agent.as_ref().filter(|agent| fence.boot != Some(agent.boot));
     let is_copy = |row| guest::is_second_copy(state, row, host) || guest::may_become_second_copy(row, host);
     let is_stray = |id: &&InstanceId| state.instance(id).is_some_and(is_copy);
@@ -390,7 +390,7 @@ fn instances_left(state: &State, host: &Host, fence: &Fence) -> Option<Reason> {
     let owned = state
         .instances_of(&host.id)
         .filter(on_its_way)
-        .filter(|row| !guest::is_adopted(state, row))
+        .filter(|row| !guest::is_adopted(state, row) && !guest::waits_for_owner(state, row, clock))
         .map(|row| row.id)
         .collect();
     let nobody_up = state.hosts.values().all(|other| other.up_boot().is_none());
