@@ -155,6 +155,8 @@ pub enum PolicyDeed {
     LeaveOff,
     /// Sets the grace of a planned stop.
     StopGrace(Millis),
+    /// The segment recovers the guests of a host that was shut down once it reads Off.
+    RecoverAfterShutdown,
     /// Creates a location, whose switch the segment inherits.
     JoinLocation,
     /// Takes the segment out of the location, and deletes that.
@@ -173,6 +175,7 @@ impl PolicyDeed {
             ["segment", "powers-on"] => Some(Self::PowerOn),
             ["segment", "leaves-off"] => Some(Self::LeaveOff),
             ["segment", "stop-grace", time] => duration(time).map(Self::StopGrace),
+            ["segment", "recovers-after-shutdown"] => Some(Self::RecoverAfterShutdown),
             ["location", "join"] => Some(Self::JoinLocation),
             ["location", "leave"] => Some(Self::LeaveLocation),
             ["location", "off"] => Some(Self::LocationOff),
@@ -190,6 +193,7 @@ impl fmt::Display for PolicyDeed {
             Self::PowerOn => f.write_str("segment powers-on"),
             Self::LeaveOff => f.write_str("segment leaves-off"),
             Self::StopGrace(time) => write!(f, "segment stop-grace {}", Time(*time)),
+            Self::RecoverAfterShutdown => f.write_str("segment recovers-after-shutdown"),
             Self::JoinLocation => f.write_str("location join"),
             Self::LeaveLocation => f.write_str("location leave"),
             Self::LocationOff => f.write_str("location off"),

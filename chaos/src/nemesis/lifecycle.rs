@@ -59,7 +59,11 @@ impl Nemesis {
             6 => {
                 (Deed::Policy(PolicyDeed::PowerOn), self.rng.percent(30).then_some(Deed::Policy(PolicyDeed::LeaveOff)))
             }
-            7 => (Deed::Policy(PolicyDeed::StopGrace(self.rng.time(Millis(10_000), Millis(60_000)))), None),
+            7 => {
+                let grace = self.rng.time(Millis(10_000), Millis(60_000));
+                let recovers = (grace > Millis(35_000)).then_some(Deed::Policy(PolicyDeed::RecoverAfterShutdown));
+                (Deed::Policy(PolicyDeed::StopGrace(grace)), recovers)
+            }
             8 => {
                 let steps = [(1, PolicyDeed::LocationOff), (2, PolicyDeed::LocationOn), (3, PolicyDeed::LeaveLocation)];
                 self.pending

@@ -85,6 +85,7 @@ pub(crate) fn segment(segment: &machine::Segment) -> Segment {
         minimum_healthy: Some(segment.minimum_healthy_percent),
         power_on: Some(policy.power_on),
         stop_grace: Some(Time(policy.stop_grace)),
+        recover_after_shutdown: Some(*policy.recover_after_shutdown),
         storage_heartbeat: Some(HeartbeatPlace(policy.storage_heartbeat.0.clone())),
         overcommit: Some(Ratio(segment.placement.overcommit_percent)),
         shared_storage: Some(List(Vec::from_iter(segment.placement.shared_storage.clone()))),

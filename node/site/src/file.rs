@@ -86,6 +86,8 @@ mapping! {
         power_on: bool,
         /// How long a host may take to come back after it announced a stop.
         stop_grace: Time,
+        /// Whether the guests of a host that was shut down are recovered as soon as it reads Off.
+        recover_after_shutdown: bool,
         /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or off.
         storage_heartbeat: HeartbeatPlace,
         /// Guests may be given this multiple of a host's memory.

@@ -76,6 +76,7 @@ fn patch(segment: &Segment) -> SegmentPatch {
         minimum_healthy_percent: segment.minimum_healthy,
         power_on: segment.power_on,
         stop_grace: segment.stop_grace.map(Into::into),
+        recover_after_shutdown: segment.recover_after_shutdown,
         storage_heartbeat: segment.storage_heartbeat.clone().map(|place| place.0),
         platform: segment.instances.map(Into::into),
         ..SegmentPatch::default()

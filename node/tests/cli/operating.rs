@@ -195,6 +195,7 @@ fn segments_are_printed_as_a_table_and_as_a_document() {
       "powerOn": false,
       "stopGraceMs": 900000,
       "storageHeartbeat": "off",
+      "recoverAfterShutdown": false,
       "location": null,
       "inherited": []
     }

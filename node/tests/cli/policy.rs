@@ -36,7 +36,8 @@ fn set_takes_every_value_that_create_takes() {
     let (lab, _) = Lab::with_one_controller();
     change(&lab, "location create dc");
     let values = "--ha off --failure-threshold 5 --check-interval 7s --no-evacuation --minimum-healthy 10 --power-on on \
-                  --stop-grace 1h --location dc --overcommit 1.5 --shared-storage /srv/vm --storage-heartbeat rados:vms";
+                  --stop-grace 1h --location dc --overcommit 1.5 --shared-storage /srv/vm --storage-heartbeat rados:vms \
+                  --recover-after-shutdown on";
     change(&lab, &format!("segment create a {values}"));
     change(&lab, "segment create b --instances nova");
     each_once(&lab, &["segment set b --instances libvirt", &format!("segment set b {values} --yes --reason moved")]);
@@ -45,7 +46,7 @@ fn set_takes_every_value_that_create_takes() {
             "name": name, "failureThreshold": 5, "checkIntervalMs": 7000, "evacuationEnabled": false, "method": "auto",
             "minimumHealthyPercent": 10, "instances": "libvirt", "overcommitPercent": 150, "sharedStorage": ["/srv/vm"],
             "haEnabled": false, "powerOn": true, "stopGraceMs": 3_600_000, "location": "dc", "inherited": [],
-            "storageHeartbeat": "rados:vms",
+            "storageHeartbeat": "rados:vms", "recoverAfterShutdown": true,
         })
     };
     assert_eq!(segments(&lab), json!([expected("a"), expected("b")]));

@@ -129,6 +129,7 @@ impl From<GuestDetails> for pb::GuestDetails {
             refuses_copies: details.refuses_copies.0,
             disks_digest: details.disks_digest.0,
             exclusive_disks: details.exclusive_disks.0.into_iter().map(Into::into).collect(),
+            stall: details.stall.0,
         }
     }
 }
@@ -153,6 +154,7 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
             refuses_copies: Added(message.refuses_copies),
             disks_digest: Added(message.disks_digest),
             exclusive_disks: Added(list(message.exclusive_disks, "exclusive_disks")?),
+            stall: Added(message.stall),
         })
     }
 }

@@ -22,7 +22,9 @@ fn fields(numbers: Vec<i32>, field: &str) -> Result<BTreeSet<PolicyField>, Error
 }
 
 impl From<SegmentPolicy> for pb::SegmentPolicy {
-    fn from(SegmentPolicy { enabled, location, own, power_on, stop_grace, storage_heartbeat }: SegmentPolicy) -> Self {
+    fn from(policy: SegmentPolicy) -> Self {
+        let SegmentPolicy { enabled, location, own, power_on, stop_grace, storage_heartbeat, recover_after_shutdown } =
+            policy;
         Self {
             disabled: !enabled,
             location: location.map(Into::into),
@@ -30,6 +32,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             power_on,
             stop_grace_ms: stop_grace.0,
             storage_heartbeat: storage_heartbeat.into_set().map(Into::into),
+            recover_after_shutdown: *recover_after_shutdown,
         }
     }
 }
@@ -45,6 +48,7 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             power_on: policy.power_on,
             stop_grace: Millis(policy.stop_grace_ms),
             storage_heartbeat: Added(policy.storage_heartbeat.map(Into::into).unwrap_or_default()),
+            recover_after_shutdown: Added(policy.recover_after_shutdown),
         })
     }
 }
@@ -88,6 +92,7 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             power_on: patch.power_on,
             stop_grace_ms: patch.stop_grace.map(|time| time.0),
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
+            recover_after_shutdown: patch.recover_after_shutdown,
             platform: patch.platform.map(|platform| pb::Platform::from(platform).into()),
         }
     }
@@ -108,6 +113,7 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             power_on: patch.power_on,
             stop_grace: patch.stop_grace_ms.map(Millis),
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
+            recover_after_shutdown: patch.recover_after_shutdown,
             platform: patch.platform.map(platform).transpose()?,
         })
     }

@@ -43,6 +43,7 @@ fn segment() -> Segment {
         power_on: true,
         stop_grace: Millis(61_000),
         storage_heartbeat: Default::default(),
+        recover_after_shutdown: Added(false),
     };
     Segment { id: segment_id(), policy: Added(policy), ..Segment::default() }
 }
@@ -69,6 +70,7 @@ pub(super) fn changes() -> Vec<Change> {
         power_on: Some(false),
         stop_grace: Some(Millis(9)),
         storage_heartbeat: None,
+        recover_after_shutdown: None,
         platform: Some(Platform::Libvirt),
     };
     let policies = [

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use quorumfence_machine::{
     Actor, Added, Change, ClusterTime, CopySummary, Event, EventRecord, ForgottenGuest, GuestAction, GuestDetails,
-    GuestEvent, GuestFile, HostDetails, LogIndex, Record, StateCopy, StateData, StateKind, StateUpload, TagChange,
-    WallMillis,
+    GuestEvent, GuestFile, HostDetails, LogIndex, Migration, PolicyChange, Record, Segment, SegmentPatch, StateCopy,
+    StateData, StateKind, StateUpload, TagChange, WallMillis,
 };
 
 use super::{BOOT, INSTANCE, host};
@@ -17,7 +17,17 @@ fn copy(kind: StateKind) -> StateCopy {
 pub(super) fn changes() -> Vec<Change> {
     let upload = StateUpload { boot: BOOT, as_of: LogIndex(4711), copy: copy(StateKind::Tpm) };
     let opt_out = GuestAction::Tag(TagChange { copy_state: Added(Some(false)), ..TagChange::default() });
-    vec![Change::StateCopy { host: host(), upload }, Change::InstanceRequest { instance: INSTANCE, action: opt_out }]
+    let released = GuestAction::Migrate(Box::new(Migration { is_released: Added(true), ..Migration::offline(host()) }));
+    let patch = SegmentPatch { recover_after_shutdown: Some(true), ..SegmentPatch::default() };
+    let mut segment = Segment::default();
+    *segment.policy.recover_after_shutdown = true;
+    vec![
+        Change::StateCopy { host: host(), upload },
+        Change::InstanceRequest { instance: INSTANCE, action: opt_out },
+        Change::InstanceRequest { instance: INSTANCE, action: released },
+        Change::Policy(PolicyChange::Segment { segment: segment.id.clone(), patch }),
+        Change::SegmentCreate { segment },
+    ]
 }
 
 pub(super) fn records(older: &[Record]) -> Vec<Record> {
@@ -30,6 +40,7 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
         copied_state: Added([(StateKind::Tpm, String::new()), (StateKind::Nvram, "why".into())].into()),
         refuses_copies: Added(true),
         disks_digest: Added(Some(7)),
+        stall: Added("why".into()),
         exclusive_disks: Added(vec![GuestFile {
             kind: StateKind::Disk,
             path: "/a".into(),

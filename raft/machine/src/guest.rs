@@ -68,6 +68,9 @@ pub struct GuestDetails {
     /// The disks that it writes and that are not marked shareable. A network disk has its address as its path.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub exclusive_disks: Added<Vec<GuestFile>>,
+    /// Why it has a process and yet does not run, where no restart is known to help; empty if it runs.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub stall: Added<String>,
 }
 
 /// A kind of state that may exist on one host only.

@@ -34,6 +34,9 @@ pub struct SegmentPolicy {
     /// Where its hosts write storage heartbeats.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub storage_heartbeat: Added<HeartbeatSetting>,
+    /// Whether the guests of a host that announced its shutdown are recovered as soon as it reads Off.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub recover_after_shutdown: Added<bool>,
 }
 
 impl Default for SegmentPolicy {
@@ -46,6 +49,7 @@ impl Default for SegmentPolicy {
             power_on: false,
             stop_grace: Millis(900_000),
             storage_heartbeat: Added::default(),
+            recover_after_shutdown: Added(false),
         }
     }
 }
@@ -98,6 +102,9 @@ pub struct SegmentPatch {
     /// Where its hosts write storage heartbeats.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage_heartbeat: Option<HeartbeatSetting>,
+    /// Whether a host that was shut down is treated as dead once it reads Off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recover_after_shutdown: Option<bool>,
 }
 
 /// A change of a segment or a location.
@@ -155,6 +162,9 @@ impl fmt::Display for PolicyEvent {
                 )?;
                 if !policy.storage_heartbeat.is_unset() {
                     write!(f, ", storage heartbeats in {}", *policy.storage_heartbeat)?;
+                }
+                if *policy.recover_after_shutdown {
+                    f.write_str(", recovery after a shutdown on")?;
                 }
                 policy.location.iter().try_for_each(|location| write!(f, ", location {location}"))
             }

@@ -175,6 +175,10 @@ impl Change {
                 Version::RECORDS_GUESTS
             }
             Self::InstanceRequest { action, .. } if action.is_offline_migration() => Version::RECORDS_GUESTS,
+            Self::SegmentCreate { segment } if *segment.policy.recover_after_shutdown => Version::RECORDS_GUESTS,
+            Self::Policy(PolicyChange::Segment { patch, .. }) if patch.recover_after_shutdown.is_some() => {
+                Version::RECORDS_GUESTS
+            }
             Self::AgentReport { report, .. } if report.has_storage() => Version::IDENTIFIES_STORAGE,
             Self::SegmentCreate { segment } if !segment.policy.storage_heartbeat.is_unset() => {
                 Version::IDENTIFIES_STORAGE

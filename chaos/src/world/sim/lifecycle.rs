@@ -218,6 +218,7 @@ pub(super) fn policy_changes(deed: PolicyDeed) -> Vec<Change> {
         PolicyDeed::PowerOn => vec![segment(SegmentPatch { power_on: Some(true), ..same })],
         PolicyDeed::LeaveOff => vec![segment(SegmentPatch { power_on: Some(false), ..same })],
         PolicyDeed::StopGrace(grace) => vec![segment(SegmentPatch { stop_grace: Some(grace), ..same })],
+        PolicyDeed::RecoverAfterShutdown => vec![segment(SegmentPatch { recover_after_shutdown: Some(true), ..same })],
         PolicyDeed::JoinLocation => vec![
             PolicyChange::LocationCreate(LocationPolicy {
                 id: site.clone(),

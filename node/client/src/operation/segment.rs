@@ -42,6 +42,7 @@ fn patched(usual: Segment, given: SegmentPatch) -> Segment {
         power_on: given.power_on.unwrap_or(usual.policy.power_on),
         stop_grace: given.stop_grace.unwrap_or(usual.policy.stop_grace),
         storage_heartbeat: Added(given.storage_heartbeat.unwrap_or_default()),
+        recover_after_shutdown: Added(given.recover_after_shutdown.unwrap_or(*usual.policy.recover_after_shutdown)),
     };
     Segment {
         failure_threshold: given.own.failure_threshold.unwrap_or(usual.failure_threshold),
@@ -188,6 +189,19 @@ async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) ->
     context.done(format!("segment {id} created{in_force}"))
 }
 
+/// Repeating that a setting is off must work at every cluster version, also at one that does not have the setting.
+async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> Result<(), Failure> {
+    if patch.storage_heartbeat.is_none() && patch.recover_after_shutdown.is_none() {
+        return Ok(());
+    }
+    let version = read::cluster(client).await?.version;
+    patch
+        .storage_heartbeat
+        .take_if(|place| *place == HeartbeatSetting::default() && version < Version::IDENTIFIES_STORAGE);
+    patch.recover_after_shutdown.take_if(|is_on| !*is_on && version < Version::RECORDS_GUESTS);
+    Ok(())
+}
+
 async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -> Result<Outcome, Failure> {
     if context.has_committed_all().await? {
         // Any change gets the first answer now. This one would also be harmless if that has just been forgotten.
@@ -195,12 +209,7 @@ async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -
         context.commit_all(vec![Change::SegmentRecovery { segment: id.clone(), method: None, rules: None }]).await?;
         return context.done(format!("segment {id} was changed by the first request with this key"));
     }
-    // Repeating that heartbeats are off must work at every cluster version.
-    if values.policy.storage_heartbeat == Some(HeartbeatSetting::default())
-        && read::cluster(&mut context.client).await?.version < Version::IDENTIFIES_STORAGE
-    {
-        values.policy.storage_heartbeat = None;
-    }
+    drop_newer_defaults(&mut context.client, &mut values.policy).await?;
     // A repeated request is refused as such, whatever has become of the segment since.
     if matches!(context.ids, RequestIds::Once(_)) {
         match &values.clone().changes(&Segment { id: id.clone(), ..Segment::default() })[..] {

@@ -36,6 +36,7 @@ pub struct SegmentView {
     pub power_on: bool,
     pub stop_grace_ms: u64,
     pub storage_heartbeat: String,
+    pub recover_after_shutdown: bool,
     #[schema(value_type = Option<String>)]
     pub location: Option<LocationId>,
     /// The values that come from the location.
@@ -57,6 +58,7 @@ impl From<Segment> for SegmentView {
             power_on: policy.power_on,
             stop_grace_ms: policy.stop_grace.0,
             storage_heartbeat: policy.storage_heartbeat.to_string(),
+            recover_after_shutdown: *policy.recover_after_shutdown,
             location: policy.location,
             name: segment.id,
             failure_threshold: segment.failure_threshold,
@@ -94,6 +96,7 @@ impl Listed for SegmentView {
             dash(Some(segment.shared_storage.join(", ")).filter(|paths| !paths.is_empty()))
         }),
         Column::wide("STORAGE HEARTBEAT", |segment| segment.storage_heartbeat.clone()),
+        Column::wide("RECOVER AFTER SHUTDOWN", |segment| switch(segment.recover_after_shutdown)),
     ];
     const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";
 }

@@ -42,6 +42,7 @@ mod operations;
 mod pools;
 mod secrets;
 mod session;
+mod stalls;
 mod stamp;
 mod start;
 mod state;
@@ -53,6 +54,7 @@ use memory::InventoryCache;
 use pools::PoolLister;
 use secrets::Secrets;
 use session::{Call, ConnectionManager, Session};
+use stalls::StallDetector;
 use stamp::DirectoryTimes;
 use start::Start;
 
@@ -76,6 +78,7 @@ pub struct Libvirt {
     event_state: Arc<EventState>,
     memory: InventoryCache,
     pools: PoolLister,
+    stalls: StallDetector,
     stores: Arc<Stores>,
     /// `None` where libvirt is not this machine's QEMU driver, or no agent owns the connection.
     files: Option<GuardFiles>,
@@ -117,6 +120,7 @@ impl Libvirt {
             slots: Arc::new(Semaphore::new(CALLS_MAX)),
             migrating: Arc::new(Semaphore::new(1)),
             starting: Starts::default(),
+            stalls: StallDetector::new(uri, Arc::clone(&event_state)),
             event_state,
             memory: InventoryCache::default(),
             pools: PoolLister::new(Arc::clone(&storage_link)),
@@ -237,9 +241,11 @@ impl Hypervisor for Libvirt {
                     .iter_mut()
                     .for_each(|domain| domain.details.start_deferred = files.is_deferred(domain.instance));
             }
-            Ok((domains, host.details))
+            let steady = stalls::steady(session.connect(), &domains);
+            Ok((domains, host.details, steady))
         };
-        self.call(Call::Read, deadline, deadline, list).await.map(|(domains, host)| {
+        self.call(Call::Read, deadline, deadline, list).await.map(|(mut domains, mut host, steady)| {
+            self.stalls.mark(&mut domains, &steady, &mut host.monitors.guests);
             let mut seen = lock(&self.seen);
             seen.host = host;
             *seen.host.storage = Some(StorageReport {
@@ -322,6 +328,7 @@ impl GuestControl for Libvirt {
                 let start = self.start_of(instance, definition, plan);
                 Box::new(move |session, _| start.define_only(session))
             }
+            Operation::DestroyIncomplete => Box::new(operations::destroy_incomplete),
             Operation::Release => Box::new(operations::release),
             Operation::Ping => Box::new(|session, instance| state::find(session.connect(), instance).map(drop)),
             Operation::Shutdown => Box::new(operations::shutdown),

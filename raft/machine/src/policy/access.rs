@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use super::quorum::boot_of;
 use crate::{
-    BootId, CastVote, Cluster, ClusterTime, Fence, Hold, Host, ORDER_LIFE, ProofClass, Reason, Stage, State, StopKind,
-    Token, Uncertainty, Verdict,
+    BootId, CastVote, Cluster, ClusterTime, Fence, Hold, Host, ORDER_LIFE, ProofClass, Reason, Stage, State, Token,
+    Uncertainty, Verdict,
 };
 
 /// What an executor may do at a host's fencing devices.
@@ -141,7 +141,7 @@ pub(crate) fn to_host(state: &State, host: &Host, clock: ClusterTime) -> Result<
         return if votes.is_heard() && !is_forced { Err(Reason::Host(Hold::Heard)) } else { Ok(Access::Order) };
     }
     match state.planned_stop(host, clock) {
-        Some(StopKind::Agent) | None if votes.reads_off() => Ok(Access::Read),
+        stop if votes.reads_off() && !state.waits_although_off(host, stop) => Ok(Access::Read),
         Some(_) => Err(Reason::Host(Hold::PlannedStop)),
         None => match votes.objection() {
             None => Ok(Access::Order),

@@ -87,7 +87,7 @@ impl VerdictInput<'_> {
             observed.answered_without_heartbeats(settings).is_some_and(|at| now - at <= threshold.min(ANSWER_FRESH));
         let writes =
             observed.storage.wrote.is_some_and(|at| at - last > settings.suspect_after && now - at <= ANSWER_FRESH);
-        if reads_off && !answers && !writes && !runs_here && stop != Some(StopKind::Host) {
+        if reads_off && !answers && !writes && !runs_here && !state.waits_although_off(host, stop) {
             return Some(Verdict::PoweredOff);
         }
         let first_vote = if state.protects_hosts() {

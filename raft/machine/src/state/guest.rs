@@ -112,7 +112,7 @@ impl AgentReport {
 impl GuestDetails {
     fn has_records(&self) -> bool {
         let has_disks = self.disks_digest.is_some() || !self.exclusive_disks.is_empty();
-        has_disks || !self.copied_state.is_empty() || *self.refuses_copies
+        has_disks || !self.copied_state.is_empty() || *self.refuses_copies || !self.stall.is_empty()
     }
 
     fn strip_records(&mut self) {
@@ -120,6 +120,7 @@ impl GuestDetails {
         *self.refuses_copies = false;
         *self.disks_digest = None;
         self.exclusive_disks.clear();
+        self.stall.clear();
     }
 }
 

@@ -35,6 +35,12 @@ impl State {
         host.announced_stop().filter(|_| clock.since(host.life.announced) < self.stop_grace(host))
     }
 
+    /// Returns whether a host that reads Off is still given the grace of this stop. A reboot can read Off for a moment.
+    pub(crate) fn waits_although_off(&self, host: &Host, stop: Option<StopKind>) -> bool {
+        let recovers = self.segment_of(&host.id).is_some_and(|segment| *segment.policy.recover_after_shutdown);
+        stop == Some(StopKind::Host) && !recovers
+    }
+
     /// Returns how long a host may take to come back after a planned stop or a power-on.
     pub fn stop_grace(&self, host: &Host) -> Millis {
         let segment = host.segment().and_then(|id| self.segment(id));

@@ -108,6 +108,9 @@ fn change_segment(state: &mut State, id: &SegmentId, patch: &SegmentPatch) -> Re
     if let Some(setting) = &patch.storage_heartbeat {
         *segment.policy.storage_heartbeat = setting.clone();
     }
+    if let Some(is_on) = patch.recover_after_shutdown {
+        *segment.policy.recover_after_shutdown = is_on;
+    }
     segment.platform = patch.platform.unwrap_or(segment.platform);
     let segment = inherited(state, segment)?;
     segment::check(&segment)?;

@@ -22,6 +22,10 @@ pub(super) struct ValueArgs {
     /// How long a host may take to come back after it announced a stop or was powered on. Initially 15m.
     #[arg(long, value_name = "TIME", value_parser = duration::millis)]
     stop_grace: Option<Millis>,
+    /// Whether the guests of a host that was shut down are recovered as soon as it reads Off, and not after the grace.
+    /// Initially off.
+    #[arg(long, value_enum, value_name = "SWITCH")]
+    recover_after_shutdown: Option<Switch>,
     /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or off. A silent host
     /// that stops writing them is fenced after 15s, unless you have changed the wait. Initially off.
     #[arg(long, value_name = "PLACE")]
@@ -45,6 +49,7 @@ impl ValueArgs {
             minimum_healthy_percent: self.minimum_healthy,
             power_on: self.power_on.map(Switch::is_on),
             stop_grace: self.stop_grace,
+            recover_after_shutdown: self.recover_after_shutdown.map(Switch::is_on),
             storage_heartbeat: self.storage_heartbeat.clone(),
             platform: self.instances.map(Into::into),
             ..SegmentPatch::default()

@@ -174,7 +174,11 @@ impl State {
     }
 
     fn why_stalled(&self, row: &Instance) -> Option<String> {
-        let (kind, host) = (self.guest_fault(row)?, &row.owner);
+        let host = &row.owner;
+        let Some(kind) = self.guest_fault(row) else {
+            let stall = row.details.as_ref().map(|details| details.stall.as_str()).filter(|why| !why.is_empty())?;
+            return row.recovery.is_none().then(|| format!("is down on {host}: {stall}"));
+        };
         let advice = match kind {
             FaultKind::IoError => "repair its storage, and run 'virsh resume' there",
             _ if row.requested_power().is_some() => "a request about it is pending",

@@ -10,7 +10,7 @@ use crate::api::web::actions::segments::{self, PLATFORMS};
 
 const BACK: &str = "/segments";
 
-fn policy(segment: &Segment) -> [Field; 8] {
+fn policy(segment: &Segment) -> [Field; 9] {
     [
         Field::switch("haEnabled", "High availability", segment.policy.enabled)
             .help("While it is off, no host is fenced."),
@@ -28,6 +28,9 @@ fn policy(segment: &Segment) -> [Field; 8] {
             .value(segment.minimum_healthy_percent)
             .help("In percent of its hosts. Below it, fences wait for a person."),
         Field::switch("powerOn", "Power on after a fence", segment.policy.power_on),
+        Field::switch("recoverAfterShutdown", "Recover after a shutdown", *segment.policy.recover_after_shutdown).help(
+            "The guests of a host that was shut down start elsewhere once it reads Off, and not after the grace.",
+        ),
         Field::new("storageHeartbeat", "Storage heartbeats", Kind::Text)
             .value(&*segment.policy.storage_heartbeat)
             .help(

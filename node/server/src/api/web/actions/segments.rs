@@ -31,6 +31,8 @@ pub(crate) struct SegmentRequest {
     minimum_healthy_percent: Option<u8>,
     power_on: Option<bool>,
     stop_grace_ms: Option<u64>,
+    /// Whether the guests of a host that was shut down are recovered as soon as it reads Off.
+    recover_after_shutdown: Option<bool>,
     /// rados:POOL, rados:USER@POOL, a shared directory, or off.
     storage_heartbeat: Option<String>,
     /// libvirt, nova or nova-shared-disks.
@@ -73,6 +75,7 @@ impl SegmentRequest {
             minimum_healthy_percent: self.minimum_healthy_percent,
             power_on: self.power_on,
             stop_grace: self.stop_grace_ms.map(Millis),
+            recover_after_shutdown: self.recover_after_shutdown,
             storage_heartbeat: self
                 .storage_heartbeat
                 .as_ref()

@@ -1,0 +1,237 @@
+//! Stall detection: finds protected guests whose QEMU does not answer, or has stopped them by itself.
+//!
+//! libvirt lists both kinds as active. Only QEMU's monitor tells more, and a call to a hung one never returns. So the
+//! probes have their own connection and threads, and an inventory reads what they have found.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use quorumfence_machine::{FaultKind, GuestFault, InstanceId, InstanceState};
+use virt::connect::Connect;
+use virt::domain::{DomainPausedReason, DomainState, DomainStateReason};
+use virt::error::ErrorNumber;
+
+use super::events::EventState;
+use super::session::ConnectionManager;
+use super::{lock, state};
+use crate::order::Domain;
+
+/// Time between two probes of a guest.
+const INTERVAL: Duration = Duration::from_secs(15);
+
+/// A QEMU that leaves a probe unanswered for this long hangs. libvirt itself gives up waiting for a guest then.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Most probes at a time, hung ones included. libvirt serves five calls of a connection, and has 20 workers.
+const PROBES_MAX: usize = 4;
+
+/// The probes of one libvirt's guests.
+#[derive(Debug)]
+pub(super) struct StallDetector {
+    link: Arc<ConnectionManager>,
+    /// Wakes the inventory.
+    events: Arc<EventState>,
+    probes: Arc<Mutex<Probes>>,
+}
+
+#[derive(Debug, Default)]
+struct Probes {
+    guests: BTreeMap<InstanceId, Probe>,
+    threads: usize,
+}
+
+#[derive(Debug, Default)]
+struct Probe {
+    /// When the last one began.
+    began: Option<Instant>,
+    is_in_flight: bool,
+    /// When the first of those began that have got no answer.
+    silent_since: Option<Instant>,
+    /// QEMU's run state, if the guest is paused and libvirt does not know why.
+    paused_as: Option<String>,
+}
+
+/// The result of one probe.
+enum Answer {
+    /// QEMU answers, or the guest is busy with something that libvirt knows of.
+    Fine,
+    /// libvirt has given up waiting for an earlier call to QEMU.
+    Blocked,
+    /// The guest is paused in this run state.
+    Paused(String),
+}
+
+impl StallDetector {
+    pub(super) fn new(uri: &str, events: Arc<EventState>) -> Self {
+        Self { link: Arc::new(ConnectionManager::new(uri, Arc::default())), events, probes: Arc::default() }
+    }
+
+    /// Notes the stalls in an inventory, and starts the probes that are due.
+    ///
+    /// `steady` has the guests that libvirt shows as running, with `false`, or as paused for no known reason, with `true`.
+    pub(super) fn mark(
+        &self,
+        domains: &mut [Domain],
+        steady: &BTreeMap<InstanceId, bool>,
+        faults: &mut BTreeMap<InstanceId, GuestFault>,
+    ) {
+        let mut probes = lock(&self.probes);
+        let mut earlier = std::mem::take(&mut probes.guests);
+        for domain in domains.iter_mut().filter(|domain| domain.ha_enabled && domain.state == InstanceState::Running) {
+            let Some(is_paused) = steady.get(&domain.instance) else { continue };
+            let mut probe = earlier.remove(&domain.instance).unwrap_or_default();
+            probe.paused_as.take_if(|_| !is_paused);
+            if *is_paused && probe.paused_as.is_none() && probe.silent_since.is_none() {
+                // It has just been paused, and need not wait for its turn.
+                probe.began.take_if(|began| began.elapsed() > Duration::from_secs(1));
+            }
+            if probe.has_failed() {
+                faults.insert(domain.instance, GuestFault { kind: FaultKind::Hung, since: None });
+            }
+            *domain.details.stall = probe.stall(Instant::now()).unwrap_or_default();
+            probes.guests.insert(domain.instance, probe);
+        }
+        // One thread takes all guests in turn. If a guest holds it up, the next inventory starts another.
+        if probes.threads < PROBES_MAX && probes.guests.values().any(Probe::is_due) {
+            probes.threads += usize::from(self.spawn());
+        }
+    }
+
+    fn spawn(&self) -> bool {
+        let link = Arc::clone(&self.link);
+        let events = Arc::clone(&self.events);
+        let probes = Arc::clone(&self.probes);
+        let started = thread::Builder::new().name("qemu-probe".into()).spawn(move || {
+            while let Some(instance) = take_due(&probes) {
+                let answer = link.read(|connect| ask(connect, instance)).flatten().unwrap_or(Answer::Fine);
+                if lock(&probes).guests.get_mut(&instance).is_some_and(|probe| probe.finish(answer)) {
+                    events.change.notify_one();
+                }
+            }
+        });
+        started.inspect_err(|error| tracing::error!(%error, "cannot start a thread to probe QEMU")).is_ok()
+    }
+}
+
+/// Begins the next probe. Without one, the calling thread is to end.
+fn take_due(probes: &Mutex<Probes>) -> Option<InstanceId> {
+    let mut probes = lock(probes);
+    let Some((instance, probe)) = probes.guests.iter_mut().find(|(_, probe)| probe.is_due()) else {
+        probes.threads -= 1;
+        return None;
+    };
+    probe.begin(Instant::now());
+    Some(*instance)
+}
+
+impl Probe {
+    fn is_due(&self) -> bool {
+        !self.is_in_flight && self.began.is_none_or(|began| began.elapsed() >= INTERVAL)
+    }
+
+    fn begin(&mut self, now: Instant) {
+        self.began = Some(now);
+        self.is_in_flight = true;
+        self.silent_since.get_or_insert(now);
+    }
+
+    /// Returns whether the answer changes what is reported.
+    fn finish(&mut self, answer: Answer) -> bool {
+        let before = self.stall(Instant::now());
+        self.is_in_flight = false;
+        self.silent_since.take_if(|_| !matches!(answer, Answer::Blocked));
+        self.paused_as = if let Answer::Paused(run_state) = answer { Some(run_state) } else { None };
+        before != self.stall(Instant::now())
+    }
+
+    /// Returns whether QEMU cannot go on with the guest, as after a KVM internal error.
+    fn has_failed(&self) -> bool {
+        self.paused_as.as_deref() == Some("internal-error")
+    }
+
+    fn stall(&self, now: Instant) -> Option<String> {
+        if self.silent_since.is_some_and(|since| now - since >= SILENCE_MAX) {
+            return Some("its QEMU does not answer; check its storage, or stop it with --force and start it".into());
+        }
+        let run_state = self.paused_as.as_ref()?;
+        Some(format!(
+            "QEMU has paused it (state '{run_state}'); look at its log in /var/log/libvirt/qemu, then resume it"
+        ))
+    }
+}
+
+/// Returns the guests that [`StallDetector::mark`] looks at. The others are paused on purpose, or by a known fault.
+pub(super) fn steady(connect: &Connect, domains: &[Domain]) -> BTreeMap<InstanceId, bool> {
+    let running = domains.iter().filter(|domain| domain.ha_enabled && domain.state == InstanceState::Running);
+    let read = |instance| Some((instance, is_paused_unexplained(&state::find(connect, instance).ok()??)?));
+    running.filter_map(|domain| read(domain.instance)).collect()
+}
+
+/// `None` if the guest is neither running nor paused for no known reason.
+fn is_paused_unexplained(guest: &virt::domain::Domain) -> Option<bool> {
+    let (state, reason) = guest.state().ok()?;
+    let unexplained = [DomainPausedReason::Unknown, DomainPausedReason::APIError];
+    if unexplained.into_iter().any(|paused| reason == DomainStateReason::Paused(paused.into()).into()) {
+        return Some(true);
+    }
+    (state == DomainState::Running.into()).then_some(false)
+}
+
+/// Blocks for as long as QEMU does.
+fn ask(connect: &Connect, instance: InstanceId) -> Option<Answer> {
+    let guest = state::find(connect, instance).ok()??;
+    // A command of our own marks the domain as tainted in libvirt's log, so a running guest is asked for statistics.
+    let answer = if is_paused_unexplained(&guest)? {
+        guest.qemu_monitor_command(r#"{"execute":"query-status"}"#, 0).map(|reply| run_state(&reply))
+    } else {
+        guest.block_stats("").map(|_| None)
+    };
+    Some(match answer {
+        Ok(Some(run_state)) => Answer::Paused(run_state),
+        Err(error) if error.code() == ErrorNumber::OperationTimeout.into() => Answer::Blocked,
+        Ok(None) | Err(_) => Answer::Fine,
+    })
+}
+
+/// Returns the run state in a reply to `query-status`, unless the guest runs.
+fn run_state(reply: &str) -> Option<String> {
+    let reply: serde_json::Value = serde_json::from_str(reply).ok()?;
+    let status = reply["return"]["status"].as_str().filter(|status| *status != "running")?;
+    Some(crate::hypervisor::describe::one_line(status))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(reply: &str) -> Probe {
+        let mut probe = Probe::default();
+        probe.begin(Instant::now());
+        probe.finish(run_state(reply).map_or(Answer::Fine, Answer::Paused));
+        probe
+    }
+
+    #[test]
+    fn only_an_internal_error_is_a_reason_for_a_restart() {
+        for (status, is_stalled, has_failed) in
+            [("running", false, false), ("paused", true, false), ("internal-error", true, true)]
+        {
+            let probe = after(&format!(r#"{{"return":{{"status":"{status}","running":false}},"id":"libvirt-9"}}"#));
+            assert_eq!((probe.stall(Instant::now()).is_some(), probe.has_failed()), (is_stalled, has_failed));
+        }
+    }
+
+    #[test]
+    fn silence_counts_from_the_first_probe_without_an_answer_until_one_comes() {
+        let mut probe = Probe::default();
+        let first = Instant::now();
+        probe.begin(first);
+        probe.finish(Answer::Blocked);
+        probe.begin(first + INTERVAL);
+        assert_eq!([INTERVAL, SILENCE_MAX].map(|later| probe.stall(first + later).is_some()), [false, true]);
+        probe.finish(Answer::Fine);
+        assert_eq!(probe.stall(first + SILENCE_MAX), None);
+    }
+}
