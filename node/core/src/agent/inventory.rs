@@ -98,7 +98,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     monitors::state_copies::listed(shared, &mut domains).await;
     limits::fit(&mut domains, &shared.guests.custody(), &digests.collect());
     shared.guests.listed(&domains, shared.hypervisor.guard_table().enforced);
-    monitors::guests::listed(shared, &domains);
+    monitors::guests::listed(shared, &mut domains);
     let mut details = host_details(shared, &domains, results);
     monitors::stores::listed(shared, &domains).await;
     let must_report = shared.guests.must_report.swap(false, Ordering::SeqCst);

@@ -148,6 +148,23 @@ pub fn without_passwords(xml: &str) -> Result<String, Error> {
     Ok(shown)
 }
 
+/// Returns the MAC addresses of a guest's network interfaces, in lower case.
+pub fn mac_addresses(xml: &str) -> Result<Vec<String>, Error> {
+    let document = document(xml)?;
+    let interfaces = devices(document.root_element()).filter(|device| device.has_tag_name("interface"));
+    Ok(interfaces
+        .filter_map(|interface| child(interface, "mac")?.attribute("address"))
+        .map(str::to_lowercase)
+        .collect())
+}
+
+/// Returns the target of the channel that leads to a guest's QEMU guest agent.
+pub(super) fn agent_channel<'a, 'input>(domain: Node<'a, 'input>) -> Option<Node<'a, 'input>> {
+    let channels = devices(domain).filter(|device| device.has_tag_name("channel"));
+    let mut targets = channels.filter_map(|channel| child(channel, "target"));
+    targets.find(|target| target.attribute("name") == Some("org.qemu.guest_agent.0"))
+}
+
 /// Returns the first child element of a name.
 pub(super) fn child<'a, 'input>(node: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'input>> {
     node.children().find(|child| child.has_tag_name(name))

@@ -40,6 +40,9 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
     if protection.enabled && text != persistent {
         problems.insert("it runs on other disks than its persistent definition names".into());
     }
+    if protection.enabled && protection.heartbeat && definition::agent_channel(live.unwrap_or(domain)).is_none() {
+        problems.insert("a hang would go unnoticed: its heartbeat needs a channel to the QEMU guest agent".into());
+    }
     if protection != stored.unwrap_or_default() {
         text = metadata::with_element(&text, TAG_NAMESPACE, Some(&protection.element()))?;
     }

@@ -1,5 +1,8 @@
 //! Hang detection for one guest, from checks through its QEMU guest agent.
 
+/// A guest agent that is connected has started, so its silence is not excused for as long as a boot takes.
+const SILENT_WEIGHT: u32 = 10;
+
 /// The result of one check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pulse {
@@ -25,6 +28,8 @@ pub struct GuestWatch {
     activity: Option<u64>,
     /// Consecutive intervals without an answer and without activity.
     quiet: u32,
+    /// Checks without an answer while it is not watched.
+    unwatched: u32,
 }
 
 impl GuestWatch {
@@ -32,13 +37,19 @@ impl GuestWatch {
     pub fn observe(&mut self, pulse: Pulse) {
         *self = match pulse {
             Pulse::Answers => Self { is_watched: true, ..Self::default() },
-            Pulse::Disconnected => Self::default(),
+            Pulse::Disconnected => Self { unwatched: self.unwatched.saturating_add(1), ..Self::default() },
             Pulse::Silent { activity } if self.is_watched => {
                 let quiet = if self.activity == Some(activity) { self.quiet.saturating_add(1) } else { 0 };
-                Self { is_watched: true, activity: Some(activity), quiet }
+                Self { is_watched: true, activity: Some(activity), quiet, unwatched: 0 }
             }
-            Pulse::Silent { .. } | Pulse::Skipped => Self { is_watched: self.is_watched, ..Self::default() },
+            Pulse::Silent { .. } => Self { unwatched: self.unwatched.saturating_add(SILENT_WEIGHT), ..Self::default() },
+            Pulse::Skipped => Self { activity: None, quiet: 0, ..*self },
         };
+    }
+
+    /// Returns whether the guest has given no first answer in more checks than a boot takes. A hang would go unnoticed.
+    pub fn is_unwatched(&self, checks_of_a_boot: u32) -> bool {
+        self.unwatched > checks_of_a_boot
     }
 
     /// Returns whether the guest has been quiet for `threshold` intervals, and for one at least.
@@ -52,7 +63,7 @@ mod tests {
     use super::*;
 
     /// `a` answers, `d` is disconnected, `-` is skipped, and a digit is silence with that activity.
-    fn is_hung(checks: &str) -> bool {
+    fn after(checks: &str) -> GuestWatch {
         let mut watch = GuestWatch::default();
         for check in checks.chars() {
             watch.observe(match check {
@@ -62,7 +73,21 @@ mod tests {
                 digit => Pulse::Silent { activity: digit.into() },
             });
         }
-        watch.is_hung(2)
+        watch
+    }
+
+    fn is_hung(checks: &str) -> bool {
+        after(checks).is_hung(2)
+    }
+
+    #[test]
+    fn a_guest_that_never_answers_is_unwatched_and_sooner_if_its_agent_is_connected() {
+        let boot = "d".repeat(30);
+        for (checks, is_unwatched) in
+            [(&*boot, false), (&format!("{boot}-d"), true), ("1111", true), ("1111a", false), ("a1111", false)]
+        {
+            assert_eq!(after(checks).is_unwatched(30), is_unwatched, "{checks}");
+        }
     }
 
     #[test]

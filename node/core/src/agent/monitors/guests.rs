@@ -6,13 +6,16 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor};
-use quorumfence_machine::{FaultKind, GuestFault, GuestWatch, InstanceId, InstanceState, Outcome, Pulse};
+use quorumfence_machine::{FaultKind, GuestFault, GuestWatch, InstanceId, InstanceState, Millis, Outcome, Pulse};
 use quorumfence_raft::{Clock, Runtime};
 
 use super::{GuestChecks, Shared};
 use crate::environment::AgentEnvironment;
 
 const LIST_DEADLINE: Duration = Duration::from_secs(5);
+
+/// A guest's agent may take this long to start.
+const BOOT_TIME: Millis = Millis(300_000);
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
@@ -23,8 +26,14 @@ pub(super) struct Findings {
     watches: BTreeMap<InstanceId, GuestWatch>,
 }
 
-/// Takes an inventory.
-pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains: &[Domain]) {
+impl GuestChecks {
+    fn is_unwatched(&self, watch: GuestWatch) -> bool {
+        watch.is_unwatched(u32::try_from(BOOT_TIME.0 / self.interval.0.max(1)).unwrap_or(u32::MAX))
+    }
+}
+
+/// Takes an inventory, and adds to it which guests ask for checks and never answer them.
+pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains: &mut [Domain]) {
     let (paused, now, checks) =
         (shared.hypervisor.host_details().monitors.guests, shared.clock.now(), shared.monitors.guests.as_ref());
     let found = &mut shared.findings().guests;
@@ -35,6 +44,9 @@ pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains:
             checks.filter(|checks| runs && (checks.checks_all || (domain.ha_enabled && domain.details.heartbeat)));
         let watch = checks.map(|_| before.watches.get(&id).copied().unwrap_or_default());
         let hangs = checks.zip(watch).is_some_and(|(checks, watch)| watch.is_hung(checks.threshold));
+        if domain.details.heartbeat && checks.zip(watch).is_some_and(|(checks, watch)| checks.is_unwatched(watch)) {
+            domain.details.add_problem("a hang would go unnoticed: its QEMU guest agent does not answer the heartbeat");
+        }
         let kind = if domain.state == InstanceState::Crashed {
             Some(FaultKind::Crashed)
         } else {

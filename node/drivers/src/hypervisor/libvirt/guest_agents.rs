@@ -18,7 +18,7 @@ use virt::domain::{Domain as Guest, DomainState};
 use virt::sys;
 
 use super::{Failure, lock, session, state};
-use crate::hypervisor::definition::{child, devices, document_of_any_length};
+use crate::hypervisor::definition::{agent_channel, child, devices, document_of_any_length};
 use crate::order::GuestProbe;
 
 /// Concurrent checks in each of the two queues. libvirtd has 20 workers.
@@ -29,8 +29,6 @@ const ANSWER_SECONDS: i32 = 5;
 
 /// A check that takes longer says nothing: libvirt or QEMU hangs, perhaps on storage.
 const DEADLINE: Duration = Duration::from_secs(20);
-
-const CHANNEL: &str = "org.qemu.guest_agent.0";
 
 /// The guest agents behind a libvirt connection URI.
 #[derive(Debug)]
@@ -104,9 +102,7 @@ fn check(guest: &Guest) -> Result<Pulse, Failure> {
             .filter(move |device| device.has_tag_name(kind))
             .filter_map(|device| child(device, "target"))
     };
-    if !targets("channel")
-        .any(|port| port.attribute("name") == Some(CHANNEL) && port.attribute("state") == Some("connected"))
-    {
+    if agent_channel(document.root_element()).is_none_or(|port| port.attribute("state") != Some("connected")) {
         return Ok(Pulse::Disconnected);
     }
     if guest.state()?.0 != DomainState::Running.into()
