@@ -58,6 +58,24 @@ fn a_failed_unit_is_restarted_a_few_times_and_a_stopped_one_is_left_alone() {
 
 #[test]
 #[ignore = "needs root, systemd and the packaging tools"]
+fn a_service_that_systemd_restarts_without_end_degrades_its_host() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let mut machine = Machine::boot(&package(built.path()));
+    // It fails too slowly for systemd's limit of five starts in ten seconds.
+    let unit = "[Service]\nType=notify\nRestart=always\nExecStart=/bin/sh -c 'sleep 3; exit 1'";
+    machine.must(&format!("cat >/etc/systemd/system/openstack-nova-compute.service <<'END'\n{unit}\nEND"));
+    machine.must("dpkg --install /quorumfence.deb");
+    machine.enrol_itself("test:///default");
+    machine.must("quorumfence arm --reason tested --despite 'no BMC'");
+    configure(&machine, "agent", "services = ['nova-compute']");
+    machine.must("systemctl start --no-block openstack-nova-compute.service");
+    machine.until_prints("quorumfence event list", "systemd keeps restarting it");
+    machine.until_prints("quorumfence event list", "host1 is degraded");
+    machine.must("! quorumfence status --check");
+}
+
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
 fn kdump_messages_delay_a_power_off_until_they_end() {
     let mut site = Site::armed("test:///default", "");
     configure(&site.controller, "controller", &format!("kdump_listen = '{CONTROLLER}:7410'"));

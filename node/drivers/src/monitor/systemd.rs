@@ -1,7 +1,7 @@
 //! systemd over the system bus. Reading needs no privilege; a restart needs polkit's `manage-units` for that unit.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorumfence_machine::UnitFault;
@@ -9,8 +9,10 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 use zbus::{Connection, Message, OwnedObjectPath, OwnedVariant};
 
+use super::restart_loop::RestartLoop;
 use crate::hypervisor::describe::one_line;
 use crate::order::{UnitControl, UnitStatus};
+use crate::single_flight::lock;
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -24,11 +26,14 @@ type Listed = (String, String, String, String, String, String, OwnedObjectPath, 
 
 /// This host's systemd. It connects with the first call, and again after a failure.
 #[derive(Debug, Default)]
-pub struct Systemd(Mutex<Option<Connection>>);
+pub struct Systemd {
+    bus: Mutex<Option<Connection>>,
+    restarts: std::sync::Mutex<BTreeMap<String, RestartLoop>>,
+}
 
 impl Systemd {
     async fn call<T>(&self, call: impl AsyncFnOnce(Connection) -> zbus::Result<T>) -> Result<T, String> {
-        let mut kept = self.0.lock().await;
+        let mut kept = self.bus.lock().await;
         let answered = timeout(DEADLINE, async {
             let bus = match kept.take() {
                 Some(bus) => bus,
@@ -45,8 +50,15 @@ impl Systemd {
 #[async_trait]
 impl UnitControl for Systemd {
     async fn status(&self, unit: &str) -> Result<UnitStatus, String> {
-        let unit = unit.to_string();
-        self.call(move |bus| status(bus, unit)).await
+        let name = unit.to_string();
+        let (status, restarts) = self.call(move |bus| status(bus, name)).await?;
+        let mut known = lock(&self.restarts);
+        let Some(restarts) = restarts else {
+            known.remove(unit);
+            return Ok(status);
+        };
+        let fault = known.entry(unit.into()).or_default().observe(restarts, Instant::now());
+        Ok(fault.map_or(status, UnitStatus::Failed))
     }
 
     async fn restart(&self, unit: &str) -> Result<(), String> {
@@ -61,19 +73,27 @@ async fn restart(bus: Connection, unit: String) -> zbus::Result<()> {
     bus.call_method(SERVICE, PATH, MANAGER, "StartUnit", &(&unit, "fail")).await.map(drop)
 }
 
-async fn status(bus: Connection, unit: String) -> zbus::Result<UnitStatus> {
+/// Returns a unit's status, and for an active service how often systemd has restarted it.
+async fn status(bus: Connection, unit: String) -> zbus::Result<(UnitStatus, Option<u32>)> {
     let listed: Message = bus.call_method(SERVICE, PATH, MANAGER, "ListUnitsByNames", &(vec![unit],)).await?;
-    let Some((_, _, load, active, _, _, path, ..)) = listed.body().deserialize::<Vec<Listed>>()?.pop() else {
-        return Ok(UnitStatus::Missing);
+    let Some((id, _, load, active, _, _, path, ..)) = listed.body().deserialize::<Vec<Listed>>()?.pop() else {
+        return Ok((UnitStatus::Missing, None));
     };
-    Ok(match (load.as_str(), active.as_str()) {
+    let status = match (load.as_str(), active.as_str()) {
         ("not-found", _) => UnitStatus::Missing,
         ("masked", _) | (_, "inactive") => UnitStatus::Inactive,
         (_, "failed") => {
             failure(&bus.call_method(SERVICE, &path, PROPERTIES, "GetAll", &("",)).await?.body().deserialize()?)
         }
         _ => UnitStatus::Active,
-    })
+    };
+    if status != UnitStatus::Active || !id.ends_with(".service") {
+        return Ok((status, None));
+    }
+    let property = ("org.freedesktop.systemd1.Service", "NRestarts");
+    let restarts: OwnedVariant =
+        bus.call_method(SERVICE, &path, PROPERTIES, "Get", &property).await?.body().deserialize()?;
+    Ok((status, u32::try_from(&restarts).ok()))
 }
 
 /// A service that exits with an error when it is told to stop is `failed` too, but it has left the active state before
