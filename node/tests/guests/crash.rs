@@ -11,7 +11,7 @@ use crate::site::{Site, guest, has, until};
 /// Longer than a hang takes to be found with checks every second: four of them, each of which waits for five seconds.
 const HANG_FOUND: Duration = Duration::from_secs(30);
 
-fn qemu(site: &Site, host: u8, name: &str) -> String {
+pub(crate) fn qemu(site: &Site, host: u8, name: &str) -> String {
     site.sh(host, &format!("cat /run/libvirt/qemu/{name}.pid 2>/dev/null || true"))
 }
 
@@ -29,18 +29,18 @@ pub(crate) fn kill(site: &Site, host: u8) -> impl Fn(&str) {
 }
 
 /// Returns a Linux guest that writes to its disk all the time, and has a guest agent and this further device.
-fn linux(site: &Site, name: &str, number: u8, device: &str) -> String {
+pub(crate) fn linux(site: &Site, name: &str, number: u8, device: &str) -> String {
     let spec = GuestSpec { instance: InstanceId([number; 16]), name: name.into(), priority: 500 };
     site.0.rig().add_log(&spec, 8192).unwrap();
     site.0.rig().guest_definition_with_agent(&spec).unwrap().replace("</devices>", &format!("{device}</devices>"))
 }
 
-fn wait_for_agent(site: &Site, name: &str) {
+pub(crate) fn wait_for_agent(site: &Site, name: &str) {
     until(|| site.sh(1, &format!("virsh domtime {name} || true")), |said| said.starts_with("Time"));
 }
 
 /// Starts a script inside a guest, a second after its guest agent has answered.
-fn inside(site: &Site, name: &str, script: &str) {
+pub(crate) fn inside(site: &Site, name: &str, script: &str) {
     wait_for_agent(site, name);
     let arguments = serde_json::json!({ "path": "/bin/busybox", "arg": ["sh", "-c", format!("sleep 1; {script}")] });
     site.sh(1, &format!(r#"virsh qemu-agent-command {name} '{{"execute":"guest-exec","arguments":{arguments}}}'"#));

@@ -11,6 +11,7 @@ mod leftovers;
 mod lifecycle;
 mod moves;
 mod site;
+mod stalls;
 mod state;
 mod state_copies;
 mod storage;

@@ -27,6 +27,7 @@ impl From<Ownership> for pb::Ownership {
             disks_digest: ownership.disks_digest.0,
             has_newer_state: ownership.has_newer_state.0,
             is_forgotten: ownership.is_forgotten.0,
+            is_abandoned: ownership.is_abandoned.0,
         }
     }
 }
@@ -49,6 +50,7 @@ impl TryFrom<pb::Ownership> for Ownership {
             disks_digest: Added(message.disks_digest),
             has_newer_state: Added(message.has_newer_state),
             is_forgotten: Added(message.is_forgotten),
+            is_abandoned: Added(message.is_abandoned),
         })
     }
 }

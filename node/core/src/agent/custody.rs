@@ -9,10 +9,10 @@ use quorumfence_drivers::order::{Domain, GuestControl, Operation};
 use quorumfence_machine::{Custody, CustodyMode, InstanceId, Location, LogIndex, Outcome};
 use tokio::sync::{Notify, watch};
 
-use super::Shared;
+use super::{Shared, orders};
 use crate::environment::AgentEnvironment;
 
-/// Timeout for changing one guest's autostart.
+/// Timeout for one change of a guest.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The newest custody and the newest inventory, shared by the agent's loops.
@@ -121,12 +121,26 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
                 break;
             }
         }
+        for (instance, _) in custody.guests.iter().filter(|(_, known)| *known.is_abandoned) {
+            end_abandoned(shared, *instance).await;
+        }
         let changed = tokio::select! {
             biased;
             changed = custody_updates.changed() => changed,
             changed = listed.changed() => changed,
         };
         assert!(changed.is_ok(), "the agent holds the senders");
+    }
+}
+
+/// Stops the incomplete copy of a guest whose source has died, once a quorum confirms that.
+async fn end_abandoned<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) {
+    let record = orders::guest_record(shared, instance).await;
+    if record.is_some_and(|record| record.boot == shared.boot && *record.ownership.is_abandoned) {
+        let outcome = shared.hypervisor.operate(instance, Operation::DestroyIncomplete, DEADLINE).await;
+        if outcome != Outcome::Observed(()) {
+            tracing::warn!(host = %shared.host, %instance, ?outcome, "cannot stop the incomplete copy of a guest");
+        }
     }
 }
 

@@ -179,7 +179,8 @@ impl GuestControl for LaboratoryHypervisor {
         };
         let (mut world, host) = (self.laboratory.world(), &self.host);
         match operation {
-            Operation::Ping => {}
+            // Simulated migrations have no post-copy phase.
+            Operation::Ping | Operation::DestroyIncomplete => {}
             Operation::Start { definition, plan } => {
                 let fails = matches!(mode, HypervisorMode::Fails | HypervisorMode::RefusesLate(_));
                 let Some(domain) = domain(instance, &definition).filter(|_| !fails) else {

@@ -47,6 +47,8 @@ pub enum Operation {
     Shutdown,
     /// Stops it at once.
     Destroy,
+    /// Stops it if it is the target of a post-copy migration, which cannot go on without its source.
+    DestroyIncomplete,
     /// Changes its metadata, live and persistent.
     Tag(TagChange),
     /// Notes its autostart in its metadata, and switches the hypervisor's own off.

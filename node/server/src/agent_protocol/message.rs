@@ -181,6 +181,7 @@ mod tests {
                         disks_digest: Added(Some(7)),
                         has_newer_state: Added(true),
                         is_forgotten: Added(true),
+                        is_abandoned: Added(true),
                     },
                 )]
                 .into(),

@@ -65,6 +65,9 @@ pub struct Ownership {
     /// An operator has removed it from the registry.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub is_forgotten: Added<bool>,
+    /// A live migration was bringing it here, and its source is proven dead. Its recovery waits for this copy to end.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub is_abandoned: Added<bool>,
 }
 
 /// Where a guest belongs.

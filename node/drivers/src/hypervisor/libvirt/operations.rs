@@ -6,7 +6,7 @@ use virt::domain::Domain as Guest;
 use virt::sys;
 
 use super::session::Session;
-use super::state::{find, runs};
+use super::state::{find, is_in_post_copy, runs};
 use super::{Failure, inventory};
 use crate::hypervisor::definition::{TAG_KEY, TAG_NAMESPACE};
 use crate::hypervisor::metadata::{AUTOSTART_NAMESPACE, Protection, autostart_note};
@@ -20,6 +20,17 @@ pub(super) fn destroy(session: &Session, instance: InstanceId) -> Result<Instanc
     match running(session.connect(), instance)? {
         Some(_) => Err(destroyed.map_or_else(Failure::Libvirt, |()| Failure::Ambiguous)),
         None => Ok(InstanceState::Stopped),
+    }
+}
+
+/// Stops a guest that runs on memory which is still on another host. libvirt would wait for that host for ever.
+pub(super) fn destroy_incomplete(session: &Session, instance: InstanceId) -> Result<(), Failure> {
+    match running(session.connect(), instance)? {
+        Some(guest) if is_in_post_copy(&guest)? => {
+            tracing::warn!(%instance, "stopping an incomplete copy: the source of its post-copy migration is dead");
+            destroy(session, instance).map(drop)
+        }
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -91,6 +91,16 @@ impl ProcessState {
     }
 }
 
+/// Returns whether a domain is the target of a migration in its post-copy phase. The source is paused then.
+pub(super) fn is_in_post_copy(guest: &Guest) -> Result<bool, Failure> {
+    let reason = guest.state()?.1;
+    let running = [DomainRunningReason::PostCopy, DomainRunningReason::PostCopyFailed];
+    // Before libvirt 8.5 a failure pauses the target too.
+    let failed = DomainStateReason::Paused(DomainPausedReason::PostCopyFailed.into());
+    Ok(reason == failed.into()
+        || running.into_iter().any(|known| reason == DomainStateReason::Running(known.into()).into()))
+}
+
 /// Returns whether a domain was booted or restored on this host, as opposed to migrated here.
 pub(super) fn was_booted(guest: &Guest) -> Result<bool, Failure> {
     let reason = guest.state()?.1;

@@ -56,6 +56,8 @@ impl State {
         ownership.stale |= !self.guards_guests();
         if let Some(other) = may_run_on(self, id).find(|other| other.id != *name) {
             ownership.location = Location::Elsewhere(other.id.clone());
+            // That host may be the source, and alive.
+            *ownership.is_abandoned = false;
         } else if matches!(ownership.location, Location::Here | Location::Migrated) && self.may_be_recovered(id) {
             ownership.location = Location::Undecided;
         }
@@ -152,6 +154,7 @@ fn ownership(host: &Host, boot: BootId, row: &Instance) -> Ownership {
         Location::Here
     };
     let may_be_older = !row.is_newest_on(&host.id);
+    let is_arriving = host.agent.as_ref().is_some_and(|agent| agent.boot == boot && agent.moving.contains(&row.id));
     Ownership {
         protected: row.ha_enabled,
         location,
@@ -159,5 +162,8 @@ fn ownership(host: &Host, boot: BootId, row: &Instance) -> Ownership {
         disks_digest: Added(row.details.as_ref().and_then(|details| *details.disks_digest).filter(|_| may_be_older)),
         has_newer_state: Added(may_be_older && !row.tracking.state_copies.is_empty()),
         is_forgotten: Added(false),
+        is_abandoned: Added(
+            is_arriving && row.owner != host.id && row.recovery.is_some() && row.assignment().is_none(),
+        ),
     }
 }
