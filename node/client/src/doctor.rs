@@ -85,6 +85,8 @@ struct ControllerObservation {
     clock: Clock,
     /// Whether it could read its boot id; release 0.1.0 does not say.
     knows_boot: Option<bool>,
+    /// The protected guest that it runs in.
+    inside_guest: Option<String>,
     /// Whether it can use OpenStack, if a segment needs that.
     cloud: Option<pb::CloudContact>,
     /// How long each other member takes to answer it, or why it does not.

@@ -34,6 +34,7 @@ pub mod members;
 mod mutation;
 mod node;
 pub mod notify_targets;
+mod own_guest;
 pub(crate) mod problems;
 pub(crate) mod read_batcher;
 pub mod renewal;

@@ -121,7 +121,14 @@ fn observation(asked: TimedReply) -> Result<ControllerObservation, Failure> {
             },
         );
     }
-    Ok(ControllerObservation { clock, knows_boot: asked.reply.knows_boot, cloud: asked.reply.cloud, members, hosts })
+    Ok(ControllerObservation {
+        clock,
+        knows_boot: asked.reply.knows_boot,
+        inside_guest: asked.reply.inside_guest,
+        cloud: asked.reply.cloud,
+        members,
+        hosts,
+    })
 }
 
 /// Estimates the offset as NTP does: the controller's processing time is not part of the round trip.

@@ -30,6 +30,7 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
         );
         findings.push(finding.grouped_as("controllers cannot read their boot id", id));
     }
+    findings.extend(cluster.seen().filter_map(|(id, seen)| Some(inside_guest(id, seen.inside_guest.as_ref()?))));
     if cluster.version < Version::PROTECTS_HOSTS {
         findings.push(Finding::warning(
             format!("the cluster version is {}, below {}", cluster.version.0, Version::PROTECTS_HOSTS.0),
@@ -103,6 +104,14 @@ fn number(voters: usize) -> Option<Finding> {
     Some(Finding::warning(what, meaning, advice))
 }
 
+fn inside_guest(controller: ControllerId, guest: &str) -> Finding {
+    Finding::warning(
+        format!("{controller} runs inside the protected guest {guest}"),
+        "A protected guest starts only with a quorum, so after a power cut of the site this controller waits for itself.",
+        format!("Run 'quorumfence instance set {guest} --protection off --autostart on', or move the controller."),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::Severity;
@@ -129,6 +138,12 @@ mod tests {
         });
         let expected = ["controller-2 cannot read the boot id of its machine", "the cluster version is 3, below 4"];
         assert_eq!(found, expected.map(|what| (Severity::Warning, what.into())));
+    }
+
+    #[test]
+    fn a_controller_inside_a_protected_guest_is_named() {
+        let found = found(|cluster| seen_by(cluster, 2).inside_guest = Some("ctl2".into()));
+        assert_eq!(found, [(Severity::Warning, "controller-2 runs inside the protected guest ctl2".into())]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Diagnostics: one controller's local view, which `doctor` compares with those of the others.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -8,7 +9,7 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::contact::Kind;
 use quorumfence_raft::{Clock, Peer};
 
-use super::{Caller, Error, Node, hosts};
+use super::{Caller, Error, Node, hosts, own_guest};
 
 /// A member that does not answer in this time counts as silent.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,12 +30,14 @@ pub async fn collect<E: Environment>(
         raft.voters.into_iter().chain(raft.learners).filter(|peer| peer.id != raft.id).collect();
     others.sort();
     let (members, cloud) = join(join_all(others.iter().map(|peer| contact(node, peer))), cloud(node)).await;
+    let addresses = own_guest::card_addresses(Path::new("/sys/class/net"));
     Ok(pb::ExamineReply {
         controller: raft.id.0,
         received_ms: received.0,
         members,
         cloud,
         knows_boot: Some(node.controller.knows_boot()),
+        inside_guest: node.controller.replica().read(|state| own_guest::find(state, &addresses)),
         hosts: hosts::reports(node),
         answered_ms: node.clock.wall().0,
     })
