@@ -62,7 +62,7 @@ impl Watch {
         if let Some((at, _)) = &self.failed {
             return now - *at >= RETRY;
         }
-        let is_current = stamp.is_some() && self.read == logged.map(|digest| (stamp, digest));
+        let is_current = logged.is_some_and(|digest| self.read == Some((stamp, digest)));
         let is_in_flight = self.sent.is_some_and(|(at, before)| before == logged && now - at < RETRY);
         stamp.is_some() && !is_current && !is_in_flight && self.spent_until - now < SLOW_INTERVAL.times(BURST)
     }
