@@ -32,6 +32,7 @@ fn a_running_guest_moves_live_and_a_stopped_one_with_its_state() {
     site.runs_on("win", &[3]);
     site.run("instance stop win --force");
     site.run("instance move win --to host1");
+    assert_eq!(site.show("win")["state"], "stopped");
     site.run("instance start win");
     has_booted_before(&site, 2);
 }

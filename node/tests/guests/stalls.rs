@@ -54,8 +54,9 @@ fn a_guest_whose_source_dies_in_post_copy_is_recovered_and_the_source_is_admitte
     let site = connected(Site::armed());
     site.start(1, "db", &linux(&site, "db", 1, ""));
     wait_for_agent(&site, "db");
-    let slowly = "--bandwidth 1 --postcopy --postcopy-bandwidth 1 --timeout 1 --timeout-postcopy";
+    let slowly = "--bandwidth 1 --postcopy --postcopy-bandwidth 1";
     site.sh(1, &format!("virsh migrate --live --p2p --unsafe {slowly} db qemu+tcp://host2/system >/dev/null 2>&1 &"));
+    until(|| site.sh(1, "virsh migrate-postcopy db 2>&1 || true"), |said| !said.contains("error"));
     until(|| site.sh(2, "virsh domstate db --reason || true"), |said| said.contains("running (post-copy)"));
     let incomplete = qemu(&site, 2, "db");
     site.kill(1);

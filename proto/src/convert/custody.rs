@@ -142,6 +142,7 @@ impl From<GuestRecord> for pb::GuestRecord {
             conditions: record.conditions.into_set().map(Into::into),
             restores: record.restores.0.into_iter().map(Into::into).collect(),
             died_on_arrival: record.died_on_arrival.0,
+            seen_at: record.seen_at.map(|at| at.0),
         }
     }
 }
@@ -159,6 +160,7 @@ impl TryFrom<pb::GuestRecord> for GuestRecord {
             conditions: Added(optional(message.conditions, "conditions")?.unwrap_or_default()),
             restores: Added(list(message.restores, "restores")?),
             died_on_arrival: Added(message.died_on_arrival),
+            seen_at: Added(message.seen_at.map(LogIndex)),
         })
     }
 }

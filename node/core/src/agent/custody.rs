@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorumfence_drivers::order::{Domain, GuestControl, Operation};
-use quorumfence_machine::{Custody, CustodyMode, InstanceId, Location, LogIndex, Outcome};
+use quorumfence_machine::{Custody, CustodyMode, InstanceId, InstanceState, Location, LogIndex, Outcome};
 use tokio::sync::{Notify, watch};
 
 use super::{Shared, orders};
@@ -32,6 +32,8 @@ pub(crate) struct Guests {
 
 #[derive(Debug, Clone, Copy)]
 struct LocalGuest {
+    state: InstanceState,
+    was_booted: bool,
     tagged: bool,
     autostarts_by_hypervisor: bool,
     autostarts_by_cluster: bool,
@@ -76,6 +78,8 @@ impl Guests {
     /// Records an inventory.
     pub(crate) fn listed(&self, domains: &[Domain], is_guarded: bool) {
         let local = |domain: &Domain| LocalGuest {
+            state: domain.state,
+            was_booted: domain.details.booted,
             tagged: domain.ha_enabled,
             autostarts_by_hypervisor: domain.autostart,
             autostarts_by_cluster: domain.details.autostart && !domain.details.transient,
@@ -98,6 +102,10 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
         if custody.takes_details
             && let Some(table) = shared.hypervisor.guard_table().updated(as_of, shared.boot, &custody, is_defined)
         {
+            shared.hypervisor.store_guard_table(table).await;
+        }
+        let states = local.as_ref().map(|local| local.iter().map(|(id, guest)| (*id, guest.state, guest.was_booted)));
+        if let Some(table) = states.and_then(|states| shared.hypervisor.guard_table().after_inventory(as_of, states)) {
             shared.hypervisor.store_guard_table(table).await;
         }
         for (instance, guest) in local.into_iter().flatten() {

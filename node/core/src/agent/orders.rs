@@ -90,7 +90,12 @@ async fn read_holder<E: AgentEnvironment>(shared: &Shared<E>, instance: Instance
     for peer in connected.into_iter().chain(unconnected) {
         let asked = shared.clock.now();
         match shared.link.holder(peer, instance, HOLDER_DEADLINE).await {
-            answer @ Outcome::Observed(_) => return (asked, answer),
+            Outcome::Observed(mut holding) => {
+                if let Some(record) = holding.guest.as_deref_mut() {
+                    shared.hypervisor.guard_table().complete(instance, record);
+                }
+                return (asked, Outcome::Observed(holding));
+            }
             Outcome::Refused(refusal) => {
                 tracing::warn!(host = %shared.host, controller = %peer, %refusal, "a controller refused to say who holds an instance");
             }

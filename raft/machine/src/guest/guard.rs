@@ -10,8 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, BootId, GuestDetails, GuestRequest, HostId, InstanceId, LogIndex, SegmentStorage, StartConditions,
-    StateDigest, StateFileId, StateRestore, Token,
+    Added, BootId, GuestDetails, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, SegmentStorage,
+    StartConditions, StateDigest, StateFileId, StateRestore, Token,
 };
 
 /// How much an agent may change on its host.
@@ -111,6 +111,9 @@ pub struct GuestRecord {
     /// The asking host owns it, but may have an older definition than the log.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub died_on_arrival: Added<bool>,
+    /// If the asking host is to recover it: the last entry as of which it is known to have been with its owner.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub seen_at: Added<Option<LogIndex>>,
 }
 
 /// What an agent keeps on disk for the start guard.
@@ -124,6 +127,10 @@ pub struct GuardTable {
     pub enforced: bool,
     /// The guests that are defined on the host.
     pub guests: BTreeMap<InstanceId, Ownership>,
+    /// The guests that a live migration had brought here when they last had a process on this host, each with the last
+    /// entry that this host knew then. Their definitions and state files are current even if the log has not heard of it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub arrivals: BTreeMap<InstanceId, LogIndex>,
 }
 
 /// The start guard's decision.
@@ -193,6 +200,45 @@ impl GuardTable {
         Some(if self.boot == Some(boot) { known } else { known.after_reboot() })
     }
 
+    /// Returns the table after an inventory, or `None` if that changes nothing. Each guest comes with its state, and with
+    /// whether it was booted here.
+    pub fn after_inventory(
+        &self,
+        as_of: LogIndex,
+        listed: impl Iterator<Item = (InstanceId, InstanceState, bool)>,
+    ) -> Option<Self> {
+        let mut arrivals = BTreeMap::new();
+        for (id, state, was_booted) in listed {
+            let known = self.arrivals.get(&id).copied();
+            let is_owned = self.guests.get(&id).is_some_and(|guest| guest.location == Location::Here);
+            let arrival = match state {
+                InstanceState::Running if was_booted => None,
+                // The entry may be from an earlier stay, so it advances until the log has followed the guest.
+                InstanceState::Running => known.filter(|_| is_owned).or(Some(as_of)),
+                InstanceState::Moving | InstanceState::Migrated => None,
+                InstanceState::Stopped | InstanceState::Crashed => known,
+            };
+            arrivals.extend(arrival.map(|at| (id, at)));
+        }
+        (self.enforced && arrivals != self.arrivals).then(|| Self { arrivals, ..self.clone() })
+    }
+
+    /// Corrects the log's record of a guest that ran here last, although the log never heard of its arrival. This host's
+    /// definition and state are then newer than the log's.
+    pub fn complete(&self, instance: InstanceId, record: &mut GuestRecord) {
+        let Some(arrived) = self.arrivals.get(&instance) else { return };
+        let ran_here_last = if record.is_owner {
+            *record.died_on_arrival
+        } else {
+            record.ownership.location == Location::Undecided && record.seen_at.is_some_and(|seen| seen <= *arrived)
+        };
+        if ran_here_last {
+            record.is_owner = true;
+            *record.died_on_arrival = false;
+            record.restores.iter_mut().for_each(|restore| restore.only_if_missing = true);
+        }
+    }
+
     /// Returns the table after a controller's message, or `None` if that changes nothing.
     ///
     /// A guest that the message does not mention keeps its entry while `is_defined`: the controller may not have the
@@ -211,7 +257,7 @@ impl GuardTable {
         let kept = self.guests.keys().filter(|id| is_defined(id));
         let kept = kept.filter_map(|id| Some((*id, self.ownership(id, boot)?)));
         let guests = kept.chain(custody.guests.clone()).collect();
-        let next = Self { as_of: self.as_of, boot: Some(boot), enforced, guests };
+        let next = Self { as_of: self.as_of, boot: Some(boot), enforced, guests, arrivals: self.arrivals.clone() };
         (next != *self).then_some(Self { as_of, ..next })
     }
 }

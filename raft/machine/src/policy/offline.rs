@@ -57,7 +57,7 @@ pub(crate) fn offline_target_obstacle(
         .or_else(|| (has_copies && !host.restores_state()).then(|| CANNOT_RESTORE.into()))
 }
 
-/// Agents that do not report their storage would take the request for a live migration.
+/// Agents of 0.2.0, which report neither of these, would take the request for a live migration.
 fn knows_offline_migrations(host: &Host) -> bool {
-    host.storage().is_some()
+    host.storage().is_some() || host.restores_state()
 }

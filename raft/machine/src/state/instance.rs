@@ -159,6 +159,8 @@ impl Instance {
         let is_started_since = self.started_at.zip(as_of).is_some_and(|(started, as_of)| as_of < started);
         match reported {
             InstanceState::Stopped | InstanceState::Crashed | InstanceState::Migrated if is_started_since => self.state,
+            // The host that a stopped guest is moved back to remembers how the guest had left it.
+            InstanceState::Migrated if self.has_moved_offline() => InstanceState::Stopped,
             InstanceState::Stopped | InstanceState::Moving if self.state == InstanceState::Migrated => {
                 InstanceState::Migrated
             }

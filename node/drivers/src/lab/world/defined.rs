@@ -31,6 +31,12 @@ pub(super) struct Disk {
 }
 
 impl Machine {
+    /// Returns whether a live migration has just brought a guest, and the agent has not yet seen that it has arrived.
+    pub(super) fn has_unseen_arrival(&self, instance: InstanceId) -> bool {
+        let has_migrated = self.running.get(&instance).is_some_and(|domain| !domain.details.booted);
+        has_migrated && !self.disk.table.arrivals.contains_key(&instance)
+    }
+
     /// Adds the defined guests that a list lacks.
     pub(super) fn add_stopped(&self, listed: &mut Vec<Domain>) {
         for defined in self.disk.definitions.values() {
@@ -146,6 +152,8 @@ impl World {
             domain.details.transient = false;
             domain.autostart = present.as_ref().is_some_and(|old| old.autostart);
             disk.definitions.insert(instance, domain.clone());
+            // libvirt goes on saying that it has migrated away, until it runs here again.
+            machine.departed.entry(instance).and_modify(|left| left.clone_from(&domain));
         }
         if present.is_some_and(|old| old.definition != domain.definition) {
             self.changed(host, instance, GuestChange::Redefined);

@@ -80,9 +80,17 @@ impl World {
         self.write_state_on(host, instance);
     }
 
+    /// Returns the hosts on which a guest can change. Changes between its arrival and the agent's next inventory are not
+    /// protected (deploy/docs/guest-state.md), so there are none.
+    fn writes_on(&self, instance: InstanceId) -> Vec<HostId> {
+        let mut hosts = self.runs_on(instance);
+        hosts.retain(|host| self.hosts.get(host).is_some_and(|machine| !machine.has_unseen_arrival(instance)));
+        hosts
+    }
+
     /// Lets a guest write to its TPM wherever it runs.
     pub(in crate::lab) fn write_state(&mut self, instance: InstanceId) {
-        self.runs_on(instance).iter().for_each(|host| self.write_state_on(host, instance));
+        self.writes_on(instance).iter().for_each(|host| self.write_state_on(host, instance));
     }
 
     fn write_state_on(&mut self, host: &HostId, instance: InstanceId) {
@@ -97,7 +105,7 @@ impl World {
 
     /// Takes an external snapshot: the guest goes on in a new overlay. libvirt refuses that during a migration.
     pub(in crate::lab) fn snapshot(&mut self, instance: InstanceId) {
-        for host in self.runs_on(instance).iter().filter(|_| self.moves_to(instance).is_none()).collect::<Vec<_>>() {
+        for host in self.writes_on(instance).iter().filter(|_| self.moves_to(instance).is_none()).collect::<Vec<_>>() {
             self.last_version += 1;
             let new = self.last_version;
             self.redefine(host, instance, |definition| {

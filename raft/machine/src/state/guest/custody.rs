@@ -77,7 +77,10 @@ impl State {
                 || (row.owner != *name && requests.iter().any(|open| open.action.is_offline_migration()))
         };
         let restores = row.filter(is_to_start).map(|row| self.restores(row, name)).unwrap_or_default();
+        let recovered_here = row.filter(|row| row.assignment().is_some_and(|order| order.host == *name));
+        let seen_at = recovered_here.and_then(|row| row.seen_as_of.max(row.started_at).max(Some(row.token.0)));
         Some(GuestRecord {
+            seen_at: Added(seen_at),
             boot,
             restores: Added(restores),
             died_on_arrival: row.map(|row| row.tracking.died_on_arrival).unwrap_or_default(),

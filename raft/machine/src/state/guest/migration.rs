@@ -25,6 +25,11 @@ impl Instance {
         at_target.map_or(&self.owner, |migration| &migration.to)
     }
 
+    /// Returns whether it is as [`Self::hand_over`] has left it.
+    pub(in crate::state) fn has_moved_offline(&self) -> bool {
+        self.state == InstanceState::Stopped && self.tracking.ordered_elsewhere && self.started_at == Some(self.token.0)
+    }
+
     /// Gives a stopped guest to the host that has just defined it.
     pub(super) fn hand_over(&mut self, to: HostId, at: LogIndex) -> Event {
         let moved = Event::InstanceMoved { instance: self.id, from: self.owner.clone(), to: to.clone() };

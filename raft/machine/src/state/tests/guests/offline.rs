@@ -5,7 +5,8 @@ use super::*;
 use crate::{Added, DrainStep, Migration, StorageReport, plan_move};
 
 fn report(number: u8, guests: &[u8], state: InstanceState, results: Vec<RequestResult>) -> AgentReport {
-    let mut report = list(number, guests, state, &with_tpm(""));
+    let details = if guests == [1] { with_tpm("") } else { GuestDetails::default() };
+    let mut report = list(number, guests, state, &details);
     let storage = Added(Some(StorageReport::default()));
     *report.details =
         Some(Arc::new(HostDetails { results, storage, restores_state: Added(true), ..HostDetails::default() }));
@@ -59,6 +60,10 @@ fn a_stopped_guest_is_released_and_then_defined_and_nobody_may_start_it_in_betwe
     send(&mut rig, 2, defined);
     assert_eq!([location(&rig, 1), location(&rig, 2)], [Location::Elsewhere(host(2)), Location::Here]);
     assert_eq!((first(&rig).state, first(&rig).migration()), (InstanceState::Stopped, None));
+
+    // Host 2 may remember that the guest once left it by live migration.
+    send(&mut rig, 2, report(2, &[1], InstanceState::Migrated, Vec::new()));
+    assert_eq!((first(&rig).state, location(&rig, 2)), (InstanceState::Stopped, Location::Here));
 }
 
 #[test]
