@@ -44,6 +44,8 @@ pub struct FenceFirst {
     died: BTreeMap<InstanceId, (HostId, bool)>,
     /// The host that the log gives each instance to.
     homes: BTreeMap<InstanceId, Home>,
+    /// The host to which an operator last asked to move each stopped instance.
+    offline_targets: BTreeMap<InstanceId, HostId>,
     /// The start orders whose end the log does not know.
     open: BTreeMap<InstanceId, OpenOrder>,
     plans: BTreeMap<(InstanceId, Token), Target>,
@@ -197,6 +199,10 @@ impl FenceFirst {
                 return Err(format!("{instance} is taken for stopped at {}, and runs on {host}", entry.index));
             }
             self.homes.get_mut(instance).into_iter().for_each(|home| home.is_dead |= home.host == *host);
+        } else if let Event::InstanceChanged { instance, what: GuestEvent::Requested(action), .. } = event {
+            if let Some(migration) = action.migration().filter(|migration| *migration.is_offline) {
+                self.offline_targets.insert(*instance, migration.to.clone());
+            }
         } else if let Event::InstanceRegistered { instance, host, .. } = event {
             self.give(entry, *instance, host);
         } else if let Event::InstanceMoved { instance, to, .. } = event {
@@ -225,6 +231,11 @@ impl FenceFirst {
     /// Check 4. Who lives runs it, so it has come there since; with a proven death it may have died at any time, and that it
     /// ended elsewhere since is nothing that anybody must know.
     fn moved(&mut self, entry: &Entry<'_>, instance: InstanceId, to: &HostId) -> Result<(), String> {
+        // A stopped instance goes where an operator has sent it, without having run there.
+        if self.offline_targets.remove(&instance).as_ref() == Some(to) && !self.runs.contains_key(&instance) {
+            self.give(entry, instance, to);
+            return Ok(());
+        }
         let has_been = self.been.get(&instance).is_some_and(|hosts| hosts.contains(to));
         let died_since = self.ever.get(&instance).and_then(|hosts| hosts.get(to)).is_some_and(|proven| *proven);
         let may_have_died = died_since && !self.runs.contains_key(&instance);

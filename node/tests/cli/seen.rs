@@ -22,7 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 24] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 25] = [
     (
         "site schema",
         "it is for an editor to read",
@@ -37,6 +37,12 @@ const ELSEWHERE: [(&str, &str, &str, &str); 24] = [
         LIBVIRT,
         "guests/drain",
         "a_guest_on_shared_storage_moves_there_and_back_with_its_tpm_and_uefi_variables",
+    ),
+    (
+        "agent state-service",
+        NO_END,
+        "package/state_copies",
+        "a_guest_reads_its_uefi_variable_and_its_tpm_on_another_host",
     ),
     ("instance move", LIBVIRT, "guests/moves", "a_running_guest_moves_live_and_a_stopped_one_with_its_state"),
     ("host fence", POWER, "cli/powering", "a_working_host_is_fenced_only_by_force_while_armed"),

@@ -1,3 +1,5 @@
+use quorumfence_machine::{GuestAction, Migration};
+
 use super::*;
 use crate::invariants::sample::{
     Scenario, admitted, assert_holds, assert_violation, booted, decided, fenced, host, instance, new_boot, off_proof,
@@ -172,6 +174,17 @@ fn what_ended_on_a_host_before_it_was_proven_dead_may_be_given_to_it_once_it_is_
     assert_holds::<FenceFirst>(&plan(proven.clone()));
     assert_violation::<FenceFirst>(&plan(proven.started(1, "a", None)), "its home a was not proven dead since #13");
     assert_violation::<FenceFirst>(&plan(there), "its home a was not proven dead since #13");
+}
+
+#[test]
+fn only_a_stopped_instance_goes_where_it_has_not_been_and_only_as_requested() {
+    let action = GuestAction::Migrate(Box::new(Migration::offline(host("b"))));
+    let asked = Event::InstanceChanged { instance: instance(1), host: host("a"), what: GuestEvent::Requested(action) };
+    let moved = |to: &str| vec![Event::InstanceMoved { instance: instance(1), from: host("a"), to: host(to) }];
+    let running = before().entry(3, vec![asked]);
+    assert_holds::<FenceFirst>(&running.clone().ended(1, "a").entry(4, moved("b")));
+    assert_violation::<FenceFirst>(&running.clone().ended(1, "a").entry(4, moved("c")), "has not been there");
+    assert_violation::<FenceFirst>(&running.entry(4, moved("b")), "has not been there");
 }
 
 #[test]
