@@ -121,6 +121,11 @@ impl Cluster {
         self.testbed.controllers().log(id)
     }
 
+    /// Returns the process id of a controller that runs.
+    pub fn process(&self, id: ControllerId) -> Option<u32> {
+        self.testbed.controllers().get(id).map(Daemon::id)
+    }
+
     /// Returns all controllers.
     pub fn controllers(&self) -> Vec<ControllerId> {
         (1..=bootstrap::CONTROLLERS).map(ControllerId).collect()
