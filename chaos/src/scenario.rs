@@ -332,7 +332,7 @@ mod tests {
         let (rules, promises) = shown(page).unwrap();
         assert_eq!((rules, promises), ([12, 38].into(), ["S2".to_string(), "L1".into()].into()));
         assert!(shown("Promises: L3").is_ok());
-        for wrong in ["", "Rules: 52", "Rules: twelve", "Promises: S0"] {
+        for wrong in ["", "Rules: 54", "Rules: twelve", "Promises: S0"] {
             assert!(shown(wrong).is_err(), "{wrong}");
         }
     }

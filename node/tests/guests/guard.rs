@@ -17,9 +17,9 @@ fn an_old_definition_and_its_saved_image_are_kept_and_do_not_start() {
 
     // It returns to the host that has its stale image, and boots.
     site.run(&format!("host maintenance on host{} --reason test", 5 - second));
-    site.host(second).power_off().unwrap();
-    site.boot(second);
+    site.kill(second);
     site.runs_on("web", &[1]);
+    site.boot(second);
     has(&site.sh(1, "virsh domstate web --reason"), "booted");
     has(&site.sh(1, "ls /var/lib/libvirt/qemu/save"), "web.stale-");
     site.wait_for_admission(second);

@@ -181,7 +181,7 @@ fn only_a_stopped_instance_goes_where_it_has_not_been_and_only_as_requested() {
     let action = GuestAction::Migrate(Box::new(Migration::offline(host("b"))));
     let asked = Event::InstanceChanged { instance: instance(1), host: host("a"), what: GuestEvent::Requested(action) };
     let moved = |to: &str| vec![Event::InstanceMoved { instance: instance(1), from: host("a"), to: host(to) }];
-    let running = before().entry(3, vec![asked]);
+    let running = before().started(1, "a", None).entry(3, vec![asked]);
     assert_holds::<FenceFirst>(&running.clone().ended(1, "a").entry(4, moved("b")));
     assert_violation::<FenceFirst>(&running.clone().ended(1, "a").entry(4, moved("c")), "has not been there");
     assert_violation::<FenceFirst>(&running.entry(4, moved("b")), "has not been there");
