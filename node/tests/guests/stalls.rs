@@ -44,7 +44,7 @@ fn a_heartbeat_without_a_channel_or_without_a_first_answer_is_shown_as_not_watch
     inside(&site, "frozen", "killall -STOP qemu-ga");
     until(|| site.sh(1, "timeout 10 virsh domtime frozen 2>&1 || true"), |said| !said.starts_with("Time"));
     site.configure_agent(1, "instance_check_interval = 10");
-    let said = || site.attempt("doctor").1.split_whitespace().collect::<Vec<_>>().join(" ");
+    let said = || site.attempt("doctor -o wide").1.split_whitespace().collect::<Vec<_>>().join(" ");
     until_within(DETECTED, said, |said| said.contains("its QEMU guest agent does not answer the heartbeat"));
 }
 
