@@ -42,6 +42,7 @@ fn a_heartbeat_without_a_channel_or_without_a_first_answer_is_shown_as_not_watch
     site.start(1, "frozen", &linux(&site, "frozen", 1, ""));
     site.run("instance set frozen --heartbeat on");
     inside(&site, "frozen", "killall -STOP qemu-ga");
+    // This call stays in libvirt after `virsh` has ended, and every check waits behind it.
     until(|| site.sh(1, "timeout 10 virsh domtime frozen 2>&1 || true"), |said| !said.starts_with("Time"));
     site.configure_agent(1, "instance_check_interval = 10");
     let said = || site.attempt("doctor -o wide").1.split_whitespace().collect::<Vec<_>>().join(" ");

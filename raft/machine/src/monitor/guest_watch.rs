@@ -1,7 +1,7 @@
 //! Hang detection for one guest, from checks through its QEMU guest agent.
 
 /// A guest agent that is connected has started, so its silence is not excused for as long as a boot takes.
-const SILENT_WEIGHT: u32 = 10;
+const SILENCES_MAX: u32 = 2;
 
 /// The result of one check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +30,8 @@ pub struct GuestWatch {
     quiet: u32,
     /// Checks without an answer while it is not watched.
     unwatched: u32,
+    /// How many of the last ones found its guest agent connected.
+    silences: u32,
 }
 
 impl GuestWatch {
@@ -40,16 +42,20 @@ impl GuestWatch {
             Pulse::Disconnected => Self { unwatched: self.unwatched.saturating_add(1), ..Self::default() },
             Pulse::Silent { activity } if self.is_watched => {
                 let quiet = if self.activity == Some(activity) { self.quiet.saturating_add(1) } else { 0 };
-                Self { is_watched: true, activity: Some(activity), quiet, unwatched: 0 }
+                Self { is_watched: true, activity: Some(activity), quiet, unwatched: 0, silences: 0 }
             }
-            Pulse::Silent { .. } => Self { unwatched: self.unwatched.saturating_add(SILENT_WEIGHT), ..Self::default() },
+            Pulse::Silent { .. } => Self {
+                unwatched: self.unwatched.saturating_add(1),
+                silences: self.silences.saturating_add(1),
+                ..Self::default()
+            },
             Pulse::Skipped => Self { activity: None, quiet: 0, ..*self },
         };
     }
 
     /// Returns whether the guest has given no first answer in more checks than a boot takes. A hang would go unnoticed.
     pub fn is_unwatched(&self, checks_of_a_boot: u32) -> bool {
-        self.unwatched > checks_of_a_boot
+        self.unwatched > checks_of_a_boot || self.silences >= SILENCES_MAX
     }
 
     /// Returns whether the guest has been quiet for `threshold` intervals, and for one at least.
@@ -83,9 +89,14 @@ mod tests {
     #[test]
     fn a_guest_that_never_answers_is_unwatched_and_sooner_if_its_agent_is_connected() {
         let boot = "d".repeat(30);
-        for (checks, is_unwatched) in
-            [(&*boot, false), (&format!("{boot}-d"), true), ("1111", true), ("1111a", false), ("a1111", false)]
-        {
+        for (checks, is_unwatched) in [
+            (&*boot, false),
+            (&format!("{boot}-d"), true),
+            ("d1", false),
+            ("1-1", true),
+            ("1111a", false),
+            ("a1111", false),
+        ] {
             assert_eq!(after(checks).is_unwatched(30), is_unwatched, "{checks}");
         }
     }

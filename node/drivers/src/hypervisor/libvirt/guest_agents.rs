@@ -28,7 +28,10 @@ const CHECKS_MAX: usize = 4;
 const ANSWER_SECONDS: i32 = 5;
 
 /// A check that takes longer says nothing: libvirt or QEMU hangs, perhaps on storage.
-const DEADLINE: Duration = Duration::from_secs(20);
+///
+/// Another program's call to a frozen guest agent can block for ever. libvirt then fails ours after 30 s, and that is
+/// silence too.
+const DEADLINE: Duration = Duration::from_secs(40);
 
 /// The guest agents behind a libvirt connection URI.
 #[derive(Debug)]
@@ -60,7 +63,7 @@ impl GuestProbe for GuestAgents {
         let turn = Arc::clone(lock(&self.checks).turns.entry(instance).or_insert_with(|| Arc::new(Semaphore::new(1))));
         let Ok(Ok(turn)) = timeout(DEADLINE, turn.acquire_owned()).await else { return Pulse::Skipped };
         let slots = Arc::clone(&self.slots[usize::from(lock(&self.checks).silent.contains(&instance))]);
-        let Ok(Ok(slot)) = timeout(DEADLINE * 3, slots.acquire_owned()).await else { return Pulse::Skipped };
+        let Ok(Ok(slot)) = timeout(DEADLINE * 2, slots.acquire_owned()).await else { return Pulse::Skipped };
         let (uri, checks, (sender, receiver)) = (self.uri.clone(), Arc::clone(&self.checks), oneshot::channel());
         let started = thread::Builder::new().name("guest-check".into()).spawn(move || {
             let pulse = check_pooled(&uri, &checks, instance).unwrap_or_else(|error| {
