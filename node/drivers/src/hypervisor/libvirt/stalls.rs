@@ -79,6 +79,7 @@ impl StallDetector {
     ) {
         let mut probes = lock(&self.probes);
         let mut earlier = std::mem::take(&mut probes.guests);
+        let is_exhausted = are_all_threads_stuck(&earlier, Instant::now());
         for domain in domains.iter_mut().filter(|domain| domain.ha_enabled && domain.state == InstanceState::Running) {
             let Some(is_paused) = steady.get(&domain.instance) else { continue };
             let mut probe = earlier.remove(&domain.instance).unwrap_or_default();
@@ -91,6 +92,10 @@ impl StallDetector {
                 faults.insert(domain.instance, GuestFault { kind: FaultKind::Hung, since: None });
             }
             *domain.details.stall = probe.stall(Instant::now()).unwrap_or_default();
+            if is_exhausted && domain.details.stall.is_empty() {
+                let problem = format!("its QEMU is not checked while {PROBES_MAX} others on its host do not answer");
+                domain.details.add_problem(&problem);
+            }
             probes.guests.insert(domain.instance, probe);
         }
         // One thread takes all guests in turn. If a guest holds it up, the next inventory starts another.
@@ -113,6 +118,11 @@ impl StallDetector {
         });
         started.inspect_err(|error| tracing::error!(%error, "cannot start a thread to probe QEMU")).is_ok()
     }
+}
+
+/// Returns whether hung QEMUs hold every thread, so that no other guest is probed.
+fn are_all_threads_stuck(probes: &BTreeMap<InstanceId, Probe>, now: Instant) -> bool {
+    probes.values().filter(|probe| probe.is_in_flight && probe.is_silent(now)).count() >= PROBES_MAX
 }
 
 /// Begins the next probe. Without one, the calling thread is to end.
@@ -151,8 +161,12 @@ impl Probe {
         self.paused_as.as_deref() == Some("internal-error")
     }
 
+    fn is_silent(&self, now: Instant) -> bool {
+        self.silent_since.is_some_and(|since| now - since >= SILENCE_MAX)
+    }
+
     fn stall(&self, now: Instant) -> Option<String> {
-        if self.silent_since.is_some_and(|since| now - since >= SILENCE_MAX) {
+        if self.is_silent(now) {
             return Some("its QEMU does not answer; check its storage, or stop it with --force and start it".into());
         }
         let run_state = self.paused_as.as_ref()?;
@@ -221,6 +235,18 @@ mod tests {
             let probe = after(&format!(r#"{{"return":{{"status":"{status}","running":false}},"id":"libvirt-9"}}"#));
             assert_eq!((probe.stall(Instant::now()).is_some(), probe.has_failed()), (is_stalled, has_failed));
         }
+    }
+
+    #[test]
+    fn no_further_guest_is_probed_once_hung_qemus_hold_every_thread() {
+        let began = Instant::now();
+        let mut probes = BTreeMap::new();
+        for number in 1..=PROBES_MAX {
+            assert!(!are_all_threads_stuck(&probes, began + SILENCE_MAX));
+            let instance = format!("{number:08}-0000-4000-8000-000000000000").parse().unwrap();
+            probes.entry(instance).or_insert_with(Probe::default).begin(began);
+        }
+        assert_eq!([INTERVAL, SILENCE_MAX].map(|later| are_all_threads_stuck(&probes, began + later)), [false, true]);
     }
 
     #[test]
