@@ -161,6 +161,9 @@ impl Instance {
             InstanceState::Stopped | InstanceState::Crashed | InstanceState::Migrated if is_started_since => self.state,
             // The host that a stopped guest is moved back to remembers how the guest had left it.
             InstanceState::Migrated if self.has_moved_offline() => InstanceState::Stopped,
+            InstanceState::Crashed if self.has_moved_offline() && self.requested_power() != Some(true) => {
+                InstanceState::Stopped
+            }
             InstanceState::Stopped | InstanceState::Moving if self.state == InstanceState::Migrated => {
                 InstanceState::Migrated
             }
@@ -170,6 +173,12 @@ impl Instance {
             | InstanceState::Moving
             | InstanceState::Migrated => reported.of_owner(),
         }
+    }
+
+    /// Returns whether its owner's last inventory was taken during its start, which libvirt shows like a migration.
+    /// That inventory may have reached the log after the result of the start.
+    fn was_listed_while_starting(&self, owner: &AgentFacts) -> bool {
+        Some(self.token.0) <= owner.as_of && owner.as_of < self.started_at
     }
 
     /// Returns whether its owner listed it as running in an inventory that postdates an entry.
@@ -252,7 +261,8 @@ pub(super) fn inventory(
         // A guest that was starting or migrating may have failed there, and may run on another host.
         let ran = before.zip(state.instance(&row.id)).is_some_and(|(facts, known)| {
             let has_arrived = !facts.moving.contains(&row.id) || known.started_at > Some(facts.list_at);
-            known.state == InstanceState::Running && has_arrived
+            let was_starting = state.records_guests() && known.was_listed_while_starting(facts);
+            known.state == InstanceState::Running && (has_arrived || was_starting)
         });
         let ran = ran || monitor::crashed_in_unreported_run(state, &row.id, report, before);
         events.extend(apply_row(state, at, host, report, row, RowContext { may_own, newly_running, ran }));

@@ -61,9 +61,17 @@ fn a_stopped_guest_is_released_and_then_defined_and_nobody_may_start_it_in_betwe
     assert_eq!([location(&rig, 1), location(&rig, 2)], [Location::Elsewhere(host(2)), Location::Here]);
     assert_eq!((first(&rig).state, first(&rig).migration()), (InstanceState::Stopped, None));
 
-    // Host 2 may remember that the guest once left it by live migration.
+    // Host 2 may remember that the guest once left it by live migration, or crashed there.
     send(&mut rig, 2, report(2, &[1], InstanceState::Migrated, Vec::new()));
     assert_eq!((first(&rig).state, location(&rig, 2)), (InstanceState::Stopped, Location::Here));
+    assert!(!differs(&rig.state, &host(2), &report(2, &[1], InstanceState::Crashed, Vec::new())));
+
+    // A start that fails now is news.
+    rig.ok(request(GuestAction::Start));
+    let token = first(&rig).tracking.requests[0].token;
+    let failed = vec![RequestResult { instance: instance(1), token, failure: "no disk".into() }];
+    send(&mut rig, 2, report(2, &[1], InstanceState::Crashed, failed));
+    assert_eq!(first(&rig).state, InstanceState::Crashed);
 }
 
 #[test]
