@@ -48,7 +48,7 @@ lane_filter() {
         tests_of node::readme every_command_of_the_readme
         ;;
     web)
-        tests_of node::web browser::an_operator browser::the_demos console::a_follower dashboard:: notify::a_failure \
+        tests_of node::web browser::an_operator browser::the_demos console::a_follower console::a_stopped_guest dashboard:: notify::a_failure \
             rest::a_follower rest::schemathesis
         ;;
     hosts)

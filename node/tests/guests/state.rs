@@ -21,7 +21,7 @@ fn a_guest_with_local_state_waits_for_its_host_and_keeps_all_of_it_through_a_ref
     let lists = "virsh snapshot-list vault --name; virsh checkpoint-list vault --name";
     let state = || site.sh(1, &format!("cat /etc/libvirt/qemu/vault.xml; {lists}; {READ_MARK}"));
     let before = state();
-    site.says("doctor", &format!("vault stays on host1: not on shared storage: disk {image}\n"));
+    site.doctor_says(&format!("vault stays on host1: not on shared storage: disk {image}. "));
 
     site.kill(1);
     site.says("status", "vault is down: it is parked");

@@ -215,3 +215,25 @@ fn outlets_are_put_into_one_level_and_vouched_for_in_the_console_and_over_rest()
     assert_eq!(listed(), "1.1 vouched 1.2 vouched");
     assert!(site.must("event list").contains("vouches: traced both"));
 }
+
+#[test]
+#[ignore = "needs ipmi_sim"]
+fn a_stopped_guest_is_moved_over_rest_and_in_the_console() {
+    let site = Site::armed(1);
+    let listed = site.lab.eventually(&words("instance list"), |ran| ran.out.contains("host2"));
+    let id = site.lab.items(&words("instance list"))[0]["id"].as_str().expect(&listed.out).to_string();
+    site.must(&format!("instance stop {id} --force"));
+    let arrives_on = |host: &str| site.lab.eventually(&words("instance list"), |ran| ran.out.contains(host));
+
+    let api = site.api(1, "operator");
+    let path = format!("/instances/{id}/move");
+    assert_eq!(api.send("POST", &path, &[], r#"{"to": "host1", "live": true}"#).status, 400);
+    let moved = api.send("POST", &path, &[], r#"{"to": "host1"}"#);
+    assert_eq!(moved.status, 200, "{moved:?}");
+    arrives_on("host1");
+
+    let session = Http::log_in(&site.link(1), None);
+    let moved = Form::open(&session, &path).send(&session, &[("to", "host3")]);
+    assert_eq!(moved.status, 303, "{moved:?}");
+    arrives_on("host3");
+}

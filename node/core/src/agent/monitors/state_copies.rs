@@ -121,7 +121,8 @@ pub(in crate::agent) async fn listed<E: AgentEnvironment>(shared: &Shared<E>, do
             };
             details.copied_state.insert(kind, failure.cloned().unwrap_or_default());
             if is_slowed {
-                let (state, seconds) = (kind.noun(), SLOW_INTERVAL.0 / 1000);
+                let state = kind.noun();
+                let seconds = SLOW_INTERVAL.0 / 1000;
                 details.add_problem(&format!(
                     "it rewrites its {state} without pause, so a copy is taken every {seconds} s"
                 ));
@@ -254,7 +255,8 @@ mod tests {
         let mut logged = None;
         let mut times = Vec::new();
         for second in 1..=seconds {
-            let (now, stamp) = (Millis(1000).times(second.into()), Some(second.into()));
+            let now = Millis(1000).times(second.into());
+            let stamp = Some(second.into());
             watch.update_pace(now);
             if watch.is_due(stamp, logged, now) {
                 watch.note_reading(stamp, [second; 32], now);
