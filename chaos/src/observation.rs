@@ -88,6 +88,8 @@ pub enum Seen {
     Answered { call: u64, answer: Answer },
     /// The nemesis did something, in the words of the script.
     Fault { what: String },
+    /// A host loses its power with a guest that was started there by hand, and that the log still has as stopped.
+    RunNotReported { instance: InstanceId },
     /// Every fault is healed; liveness counts from here.
     Healed,
     /// The run ends.
@@ -243,6 +245,7 @@ impl fmt::Display for Seen {
             Self::Answered { call, answer: Answer::Refused(why) } => write!(f, "call {call}: refused, {why}"),
             Self::Answered { call, answer: Answer::Unknown(why) } => write!(f, "call {call}: unknown, {why}"),
             Self::Fault { what } => write!(f, "fault: {what}"),
+            Self::RunNotReported { instance } => write!(f, "the log never hears that {instance} was started"),
             Self::Healed => f.write_str("everything is healed"),
             Self::Closed => f.write_str("the run ends"),
             Self::Convicted { promise, why } => write!(f, "{promise} is broken: {why}"),

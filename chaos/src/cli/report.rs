@@ -71,6 +71,7 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::Corrupted { .. }
         | Seen::Changed { .. }
         | Seen::Shown { .. }
+        | Seen::RunNotReported { .. }
         | Seen::Host { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }

@@ -122,7 +122,8 @@ impl Fleet {
         } else if let HostEvent::FenceWithdrawn { .. } = what {
             (host.standing, host.order, host.reads_off) = (Standing::Lost, None, false);
         } else if let HostEvent::FenceCancelled { .. } = what {
-            host.is_cancelled = host.standing != Standing::Fenced;
+            // For a host that is up it ends a drill, and holds no later fence back.
+            host.is_cancelled = !matches!(host.standing, Standing::Fenced | Standing::Up);
             host.order = None;
         } else if *what == HostEvent::OrderLapsed {
             host.order = None;

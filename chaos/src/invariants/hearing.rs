@@ -123,6 +123,7 @@ impl Hearing {
             | Seen::Shown { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
+            | Seen::RunNotReported { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }

@@ -128,6 +128,7 @@ impl Reach {
             | Seen::Shown { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
+            | Seen::RunNotReported { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }

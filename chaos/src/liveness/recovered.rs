@@ -71,6 +71,8 @@ struct Instance {
     opted_out: bool,
     /// An operator asked to stop it, or to leave it down by switching evacuation off, and it has not started since.
     stopped_by_request: bool,
+    /// Other hands or a request had stopped it before its last start.
+    was_stopped_on_purpose: bool,
     /// It crashed, the log has said that no restart follows, and it has not started since.
     is_left_down: bool,
     /// It was left down before its last start. The log may not have heard of that start, and then says nothing of the next crash.
@@ -118,6 +120,7 @@ impl Promise for Recovered {
             (row.has_run, row.has_failed) = (true, false);
             row.runs_on.insert(host.clone());
             row.was_left_down = row.is_left_down;
+            row.was_stopped_on_purpose = row.ended_by_hand || row.stopped_by_request;
             (row.ended_by_hand, row.stopped_by_request, row.is_left_down) = (false, false, false);
         } else if let Seen::Ended { instance, host } = &observation.seen {
             let row = self.instances.entry(*instance).or_default();
@@ -131,6 +134,10 @@ impl Promise for Recovered {
             // It crashed where other hands had put it, before the log knew.
             row.lost_on_its_way |= *change == GuestChange::Crashed && row.holder.as_ref() != Some(host);
             row.opted_out = (row.opted_out && *change != GuestChange::OptedIn) || *change == GuestChange::OptedOut;
+        } else if let Seen::RunNotReported { instance } = &observation.seen {
+            let row = self.instances.entry(*instance).or_default();
+            // Only its owner's start made it one that is to run, and nothing is left that knows of that start.
+            row.stopped_by_request |= row.was_stopped_on_purpose;
         } else if let Seen::Fault { what } = &observation.seen {
             if let Ok(Fault::Instance(name, operator_action)) = what.parse()
                 && let Some(id) = self.names.get(&name)

@@ -112,6 +112,7 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::Corrupted { .. }
             | Seen::Changed { .. }
             | Seen::Shown { .. }
+            | Seen::RunNotReported { .. }
             | Seen::Host { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }

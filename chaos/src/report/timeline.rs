@@ -276,6 +276,7 @@ impl Desk {
             | Seen::Answered { .. }
             | Seen::Closed
             | Seen::Shown { .. }
+            | Seen::RunNotReported { .. }
             | Seen::Convicted { .. } => {}
         }
     }

@@ -64,6 +64,7 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             | Seen::Corrupted { .. }
             | Seen::Changed { .. }
             | Seen::Shown { .. }
+            | Seen::RunNotReported { .. }
             | Seen::Host { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }

@@ -53,6 +53,7 @@ fn rank(seen: &Seen) -> u8 {
         | Seen::Corrupted { .. }
         | Seen::Changed { .. }
         | Seen::Shown { .. }
+        | Seen::RunNotReported { .. }
         | Seen::Host { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }

@@ -1,10 +1,13 @@
 //! The recorder: writes down what the simulation's hardware, controllers and clients do, in order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorumfence_drivers::lab::{self, FactKind, GuestChange, Laboratory, Versions};
-use quorumfence_machine::{ClusterTime, ControllerId, InstanceId, InvariantViolation, LogIndex, State, StateKind};
+use quorumfence_machine::{
+    ClusterTime, ControllerId, HostId, InstanceId, InstanceState, InvariantViolation, LogIndex, Millis, State,
+    StateKind,
+};
 use quorumfence_proto::pb;
 use quorumfence_raft::{AppliedEntry, ApplyObserver};
 
@@ -38,6 +41,10 @@ struct Inner {
     clock: (LogIndex, ClusterTime),
     /// The versions that the log has of each guest, as of that entry.
     versions: BTreeMap<InstanceId, Versions>,
+    /// The guests that the log has as stopped, as of that entry.
+    stopped: BTreeSet<InstanceId>,
+    /// Those of them that have been started, each with its host.
+    unreported: BTreeMap<InstanceId, HostId>,
     journal: Journal,
     durable_stores: DurableStores,
 }
@@ -55,6 +62,7 @@ impl Record {
         inner.facts += facts.len();
         for fact in facts {
             let seen = told(fact.what);
+            inner.follow_unreported_runs(fact.at, &seen);
             inner.take(Observation { at: fact.at, seen });
         }
         inner.take(Observation { at: now, seen });
@@ -94,6 +102,16 @@ impl Record {
                 let change = GuestChange::Recorded(versions);
                 self.see(Seen::Changed { instance: guest.id, host: guest.owner.clone(), change });
             }
+        }
+    }
+
+    /// Notes which guests the log has as stopped, the first time that an entry is applied.
+    fn read_stopped(&self, at: LogIndex, state: &State) {
+        let inner = &mut *self.lock();
+        if at > inner.clock.0 {
+            let stopped = state.instances().filter(|guest| guest.state == InstanceState::Stopped);
+            inner.stopped = stopped.map(|guest| guest.id).collect();
+            inner.unreported.retain(|id, _| inner.stopped.contains(id));
         }
     }
 
@@ -147,6 +165,19 @@ impl Record {
 }
 
 impl Inner {
+    fn follow_unreported_runs(&mut self, at: Millis, seen: &Seen) {
+        if let Seen::Started { instance, host, token: None } = seen
+            && self.stopped.contains(instance)
+        {
+            self.unreported.insert(*instance, host.clone());
+        } else if let Seen::PowerOff { host, .. } = seen {
+            let lost: Vec<_> = self.unreported.extract_if(.., |_, runs_on| runs_on == host).collect();
+            for (instance, _) in lost {
+                self.take(Observation { at, seen: Seen::RunNotReported { instance } });
+            }
+        }
+    }
+
     fn take(&mut self, observation: Observation) {
         if self.broken.is_none() {
             self.broken = self.checker.see(&observation);
@@ -185,6 +216,7 @@ impl ApplyObserver for Clerk {
         }
         self.record.accept(self.controller, *at, &state.check());
         self.record.read_versions(*at, state);
+        self.record.read_stopped(*at, state);
         self.record.read_clock(*at, state.cluster().map(|cluster| cluster.clock).unwrap_or_default());
         self.record.see(Seen::Applied {
             controller: self.controller,
