@@ -18,7 +18,8 @@ pub use self::state_copy::{
     CopySummary, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateDigest, StateFileId, StateRestore, StateUpload,
 };
 use crate::{
-    Added, ClusterTime, HostId, InstanceId, MonitorReport, NetworkDisk, StorageReport, StoreIdentities, Token,
+    Added, ClusterTime, HostId, InstanceId, MonitorReport, NetworkDisk, ServerList, StorageReport, StoreIdentities,
+    Token,
 };
 
 /// The highest recovery priority.
@@ -154,6 +155,9 @@ pub struct HostDetails {
     /// Whether it can put state copies in place.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub restores_state: Added<bool>,
+    /// On a compute host of Nova, in place of the report's instances. The controller fills it in.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub servers: Added<Option<ServerList>>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.

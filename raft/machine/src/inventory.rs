@@ -48,6 +48,7 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
         || state.refreshes_inventory(id, report)
         || (may_own && some_are_missing(state, id, &running, report))
         || state.advances_claim(id, report)
+        || state.answers_for_target(id, report)
         || (may_own && !definedness_changes(state, id, report).is_empty())
         || (may_own && answers_a_request(state, id, report))
 }

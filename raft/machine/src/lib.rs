@@ -58,4 +58,5 @@ pub use self::openstack::evacuation::*;
 pub use self::openstack::notification::*;
 pub use self::openstack::restart::*;
 pub use self::openstack::rules::*;
+pub use self::openstack::servers::*;
 pub use self::openstack::service::*;

@@ -4,4 +4,5 @@ pub(crate) mod evacuation;
 pub(crate) mod notification;
 pub(crate) mod restart;
 pub(crate) mod rules;
+pub(crate) mod servers;
 pub(crate) mod service;

@@ -54,7 +54,7 @@ pub(crate) use recovery::{awaited_inventories, listed_anywhere, may_run_on, runs
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
 use table::Table;
 
-pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route};
+pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
 use crate::{
     Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState,
@@ -215,7 +215,8 @@ impl State {
                 *last = started.max(*last);
             }
         }
-        for (host, since) in recovery::inventories_to_request(self).chain(recovery::stale_inventories(self)) {
+        let owed = recovery::inventories_to_request(self).chain(recovery::stale_inventories(self));
+        for (host, since) in owed.chain(self.targets_to_list()) {
             let last = hosts.entry(host.clone()).or_insert(since);
             *last = since.max(*last);
         }

@@ -29,6 +29,7 @@
 //! | 5 | storage: identities and checks of stores, I/O errors, a segment's heartbeats; a start can be cancelled |
 //! | 5 | a guest is restarted also if no report of its run reached the log |
 //! | 5 | guests: copies of TPM state and UEFI variables, their disks, forgotten UUIDs, moves of stopped guests |
+//! | 5 | Nova: agents list servers; the start guard; retries after a target failed; restarts after a reset; servers that are down |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
 
 use std::fmt;
@@ -37,8 +38,9 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep, Joiner, Label,
-    MonitorEvent, Move, Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, Uncertainty, Verdict, Vote,
+    Change, Destination, Device, Driver, Ending, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep, Joiner,
+    Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, Stay, Uncertainty,
+    Verdict, Vote,
 };
 
 /// A cluster version.
@@ -84,6 +86,8 @@ impl Version {
     pub const TAKES_UNREPORTED_RUNS: Self = Self(5);
     /// From this one on the log has guests' state copies and disks, and remembers forgotten guests.
     pub const RECORDS_GUESTS: Self = Self(5);
+    /// From this one on the log has the servers that agents list on Nova's hosts, and those that are down.
+    pub const FOLLOWS_SERVERS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -123,6 +127,11 @@ impl Event {
         }
         if let Self::InstanceChanged { what: GuestEvent::ProtectionLost, .. } = self {
             return version >= Version::RECORDS_GUESTS;
+        }
+        if let Self::InstanceChanged { what: GuestEvent::EvacuationFailed(_), .. }
+        | Self::InstanceStays { why: Stay::FailedTooOften, .. } = self
+        {
+            return version >= Version::FOLLOWS_SERVERS;
         }
         let is_new = matches!(
             self,
@@ -169,6 +178,8 @@ impl Change {
             {
                 Version::CONFIRMS_LEVELS
             }
+            Self::EvacuationResult { outcome: Outcome::Observed(Ending::Stranded(_)), .. } => Version::FOLLOWS_SERVERS,
+            Self::AgentReport { report, .. } if report.servers().is_some() => Version::FOLLOWS_SERVERS,
             Self::StateCopy { .. } => Version::RECORDS_GUESTS,
             Self::AgentReport { report, .. } if report.has_guest_records() => Version::RECORDS_GUESTS,
             Self::InstanceRequest { action: GuestAction::Tag(change), .. } if change.copy_state.is_some() => {

@@ -17,7 +17,7 @@ use crate::{
 /// How much an agent may change on its host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CustodyMode {
-    /// Nothing: the cluster was never armed, the host was never admitted, or its guests belong to Nova.
+    /// Nothing: the cluster was never armed, or the host was never admitted.
     #[default]
     Observe,
     /// It switches off the autostart of protected guests. The cluster version is too old for the start guard.
@@ -68,6 +68,10 @@ pub struct Ownership {
     /// A live migration was bringing it here, and its source is proven dead. Its recovery waits for this copy to end.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub is_abandoned: Added<bool>,
+    /// It is a server of Nova. Its location is `Unregistered` where it may start, `Migrated` after an evacuation from
+    /// this host, and `Elsewhere` once Nova has confirmed that.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub belongs_to_nova: Added<bool>,
 }
 
 /// Where a guest belongs.
@@ -181,6 +185,11 @@ impl Ownership {
             return Some(StartVerdict::OldDisks);
         }
         (*self.has_newer_state && has_quorum).then_some(StartVerdict::OldState)
+    }
+
+    /// Returns whether it is a server that may not start on this host without the word of the cluster and of Nova.
+    pub fn is_server_in_doubt(&self) -> bool {
+        *self.belongs_to_nova && self.location != Location::Unregistered
     }
 
     /// Returns what still holds in another boot of the host.

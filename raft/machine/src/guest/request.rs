@@ -98,6 +98,8 @@ pub enum GuestEvent {
     ProvenStopped,
     /// Its definition no longer protects it, and nobody asked the cluster for that.
     ProtectionLost,
+    /// Nova's evacuation to this host did not end, for this reason.
+    EvacuationFailed(String),
 }
 
 impl GuestAction {
@@ -207,6 +209,7 @@ impl fmt::Display for GuestEvent {
             Self::KeepsCrashing(restarts) => write!(f, "it failed again after {restarts} restart(s), and is parked"),
             Self::Fault(kind) => write!(f, "it {kind}"),
             Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
+            Self::EvacuationFailed(why) => write!(f, "its evacuation to this host failed: {why}"),
             Self::ProtectionLost => {
                 f.write_str("it is no longer protected, because its definition was changed on its host")
             }

@@ -113,6 +113,21 @@ pub enum Ending {
     HostIsUp,
     /// The instance was deleted.
     Deleted,
+    /// Nova began it on a known host, where it failed or which died. The guest may run there.
+    Stranded(Box<TargetAttempt>),
+}
+
+/// An evacuation that its target has begun.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TargetAttempt {
+    /// Nova's number of it.
+    pub migration: u64,
+    /// The target.
+    pub target: HostId,
+    /// Whether the target has given it up. Otherwise it may yet start the guest, for as long as it lives.
+    pub has_failed: bool,
+    /// Nova's message about the failure, on one line; empty if there is none.
+    pub fault: String,
 }
 
 /// Why an instance stays where it is.
@@ -158,6 +173,8 @@ pub enum Stay {
     NoReservedHost,
     /// Its opt-in depends on image or aggregate tags that cannot be read; tried again.
     TagsUnread,
+    /// Too many targets failed to start it.
+    FailedTooOften,
 }
 
 impl Stay {
@@ -176,7 +193,8 @@ impl Stay {
             | Self::Broken
             | Self::Paused
             | Self::Resized
-            | Self::Shelved => false,
+            | Self::Shelved
+            | Self::FailedTooOften => false,
             Self::NoHost
             | Self::Failed
             | Self::Refused(_)
@@ -194,7 +212,8 @@ impl fmt::Display for Stay {
             Self::LocalDisk => f.pad("a disk of it is on the dead host, so moving it would lose that data"),
             Self::State => f.pad("it was neither active nor stopped, so Nova cannot move it"),
             Self::Deleted => f.pad("it was deleted"),
-            Self::HostIsBack => f.pad("the host came back before it was moved; start it there if it is off"),
+            Self::HostIsBack => f.pad("the host came back before it was moved; start it there if it stays off"),
+            Self::FailedTooOften => f.pad("its evacuation failed again and again; mend the cause, then evacuate it"),
             Self::NoHost => f.pad("Nova finds no host for it; it is tried again"),
             Self::Failed => f.pad("no host that Nova chose took it; it is tried again"),
             Self::Refused(Refusal::PermitEnded) => {

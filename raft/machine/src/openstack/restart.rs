@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterTime, InstanceId, LogIndex, Millis, WallMillis};
+use crate::{Added, ClusterTime, InstanceId, LogIndex, Millis, WallMillis};
 
 /// The progress of an instance's restart.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -26,6 +26,9 @@ pub struct Restart {
     pub not_before: ClusterTime,
     /// When Nova was asked to reboot it, by the leader's wall clock. Distinguishes a new crash from a duplicate report.
     pub rebooted: Option<WallMillis>,
+    /// It went down with its host, which is back. The rules of evacuation protect it, and not those of restarts.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub after_host_failure: Added<bool>,
 }
 
 /// What Nova is asked for. Each is one call, so no leader's death leaves an instance stopped half-way.

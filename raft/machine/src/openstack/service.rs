@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, HostId, LogIndex, Millis, Outcome};
+use crate::{Added, ClusterTime, HostId, HostServers, LogIndex, Millis, Outcome};
 
 /// Whether a host takes instances, and the pending update of its compute service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -25,6 +25,9 @@ pub struct Availability {
     /// Whether it was fenced and is not back in service.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub downtime: Added<Downtime>,
+    /// What its failures have left to watch.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub servers: Added<HostServers>,
 }
 
 /// How far a Nova host is from its fence to its return to service.
@@ -45,6 +48,7 @@ impl Hash for Availability {
         if *self != Self::default() {
             (&self.reserve, self.is_stopped, self.returns, &self.errand, self.quiet_from, self.caller, &self.downtime)
                 .hash(state);
+            self.servers.hash(state);
         }
     }
 }

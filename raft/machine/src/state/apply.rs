@@ -207,7 +207,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::EvacuationResult { token, instance, intent, outcome, is_settled } => {
             let result =
                 evacuation::CallResult { instance: *instance, intent: *intent, outcome, is_settled: *is_settled };
-            evacuation::result(state, *token, result)
+            evacuation::result(state, at, *token, result)
         }
     }
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::enrolment::{Login, change_login, enrol, restart_on_levels};
 pub(super) use self::group::Group;
 use super::apply::Effect;
-use super::openstack::{evacuation, service};
+use super::openstack::{evacuation, servers, service};
 use super::{
     AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, guest, instance, lifecycle, monitor,
     recovery,
@@ -238,6 +238,10 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     events.extend(instance::inventory(state, at, name, report, before.as_ref()));
     events.extend(monitor::reported(state, at, name, report, before.as_ref()));
     events.extend(guest::storage::events(state, name, before.as_ref()));
+    if report.servers().is_some() {
+        events.extend(servers::reported(state, name, before.as_ref()));
+        events.extend(evacuation::retry_stranded(state));
+    }
     if before.is_some_and(|before| before.boot == report.boot && !before.is_current()) {
         events.extend(instance::settle(state, at, name));
     }
@@ -328,6 +332,7 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     let mut events = vec![Event::HostAdmitted { host: name.clone(), boot }];
     events.extend(service::admitted(state, at, name));
     events.extend(evacuation::close(state, name, Stay::HostIsBack));
+    servers::admitted(state, name);
     events.extend(instance::settle(state, at, name));
     if has_booted {
         events.extend(guest::admitted(state, at, name, is_unfenced));

@@ -3,4 +3,5 @@
 pub(super) mod evacuation;
 pub(super) mod notification;
 pub(super) mod restart;
+pub(super) mod servers;
 pub(super) mod service;

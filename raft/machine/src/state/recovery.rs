@@ -26,6 +26,7 @@ pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, token: Token)
     evacuation::open(state, host, token);
     guest::owner_died(state, host);
     let mut events = death::end_with(state, at, host);
+    events.extend(evacuation::retry_stranded(state));
     let touched: Vec<InstanceId> = state
         .instances
         .values()

@@ -29,6 +29,7 @@ mod restart;
 mod returned;
 pub(crate) mod rig;
 mod segment;
+mod servers;
 mod service;
 mod settings;
 mod settled;

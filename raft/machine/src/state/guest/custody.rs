@@ -15,10 +15,17 @@ impl State {
     pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
         let Some(host) = self.host(name) else { return Custody::default() };
         let unit_restarts = monitor::ordered_restarts(self, host);
-        if self.platform(name).is_nova() {
-            return Custody { takes_details: self.guards_guests(), unit_restarts, ..Custody::default() };
-        }
         let is_managed = host.state != HostState::New && self.cluster().is_some_and(Cluster::was_armed);
+        if self.platform(name).is_nova() {
+            let mut custody = Custody { takes_details: self.guards_guests(), unit_restarts, ..Custody::default() };
+            if is_managed && self.follows_servers() {
+                // nova-compute undefines the evacuated servers before it takes the orders that start them.
+                let servers = listed.iter().chain(self.departed(host));
+                custody.guests = servers.map(|id| (*id, self.server_ownership(host, boot, *id))).collect();
+                custody.mode = CustodyMode::Guard;
+            }
+            return custody;
+        }
         let mode = match (is_managed, self.guards_guests()) {
             (false, _) => CustodyMode::Observe,
             (true, false) => CustodyMode::AutostartOff,
@@ -105,6 +112,9 @@ impl State {
     }
 
     fn ownership(&self, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
+        if self.follows_servers() && self.platform(&host.id).is_nova() {
+            return self.server_ownership(host, boot, id);
+        }
         if let Some(row) = self.instance(&id) {
             return ownership(host, boot, row);
         }
@@ -165,6 +175,7 @@ fn ownership(host: &Host, boot: BootId, row: &Instance) -> Ownership {
         disks_digest: Added(row.details.as_ref().and_then(|details| *details.disks_digest).filter(|_| may_be_older)),
         has_newer_state: Added(may_be_older && !row.tracking.state_copies.is_empty()),
         is_forgotten: Added(false),
+        belongs_to_nova: Added(false),
         is_abandoned: Added(
             is_arriving && row.owner != host.id && row.recovery.is_some() && row.assignment().is_none(),
         ),

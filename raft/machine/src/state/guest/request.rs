@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{ForgottenGuest, is_in_service, migration};
 use crate::state::apply::Effect;
+use crate::state::openstack::servers;
 use crate::state::{HostState, Instance, State, may_run_on, recovery};
 use crate::{
     Crashes, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, PRIORITY_MAX,
@@ -189,6 +190,9 @@ pub(super) fn finish(state: &mut State, at: LogIndex, host: &HostId, result: &Re
 }
 
 pub(in crate::state) fn forget(state: &mut State, at: LogIndex, id: InstanceId) -> Effect {
+    if let Some(event) = servers::dismiss(state, id) {
+        return Ok((Reply::Done, vec![event]));
+    }
     let row = unassigned(state, id)?;
     let (name, host) = (&row.name, &row.owner);
     if let Some(runs) = may_run_on(state, id).next() {

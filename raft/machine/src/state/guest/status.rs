@@ -101,7 +101,7 @@ impl State {
                 copies.entry(*id).or_default().push(&host.id);
             }
         }
-        let mut problems = Vec::new();
+        let mut problems = self.server_problems();
         let mut shared_disks = self.shared_disks();
         let mut verdicts = StorageVerdicts::new();
         for row in self.instances() {

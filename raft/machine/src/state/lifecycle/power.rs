@@ -187,6 +187,7 @@ pub(crate) fn is_due_on(state: &State, host: &Host, clock: ClusterTime) -> bool 
         && !vote::is_back(state, &host.id)
         && recovery::totals(state, fence).is_some()
         && evacuation::awaited(state, &host.id, clock).is_none()
+        && !(state.follows_servers() && evacuation::is_retried(state, &host.id))
 }
 
 pub(super) fn request_on(

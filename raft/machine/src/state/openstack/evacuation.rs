@@ -7,19 +7,22 @@
 //!
 //! Nova carries out every call, and two concurrent ones for one instance both fail. So a call needs an intent, an
 //! instance has one intent at a time, and the next waits until no earlier call can arrive (promise S9). An instance
-//! that may already run on another host is left to an operator.
+//! that may already run on another host waits until that is ruled out, or for an operator.
 
+mod down;
+mod evacuee;
 mod force_down;
 mod life;
 mod route;
 mod schedule;
+mod stranded;
 mod tags;
 
 use std::collections::BTreeMap;
-use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::evacuee::{EvacuationStage, Evacuee};
 pub use self::force_down::ForceDownIntent;
 pub(in crate::state) use self::life::check_life;
 use self::route::Candidates;
@@ -27,9 +30,12 @@ pub use self::route::Route;
 pub(in crate::state) use self::route::{ENABLE_FAILURES_MAX, replace};
 use self::schedule::next;
 pub(crate) use self::schedule::work;
+pub use self::stranded::TargetFailures;
+pub(in crate::state) use self::stranded::retry_stranded;
 pub(in crate::state) use self::tags::tags_read;
+use super::servers;
 use crate::state::apply::Effect;
-use crate::state::{Host, HostState, Settings, State, recovery, vote};
+use crate::state::{Host, HostState, State, recovery, vote};
 use crate::{
     ClusterTime, Ending, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, NovaState, Outcome, Platform,
     Reason, RecoveryMethod, Rejected, Reply, Stay, Token,
@@ -44,9 +50,6 @@ pub(in crate::state) const LATE_CALL: Millis = Millis(300_000);
 /// A load balancer may duplicate a call, as nginx does when its first upstream disconnects. This long after the answer
 /// the duplicate has been carried out or dropped.
 const DUPLICATE_CALL: Millis = Millis(60_000);
-
-/// An evacuation that takes longer is stuck and not counted as in flight: eight of them would block all others.
-const SLOW_AFTER: Millis = Millis(120_000);
 
 /// The evacuation of one fenced host whose instances are Nova's. It is there until the host is admitted again.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -69,118 +72,6 @@ pub struct Evacuation {
     pub teller: ForceDownIntent,
     /// What is to be moved, or stays.
     pub evacuees: BTreeMap<InstanceId, Evacuee>,
-}
-
-/// One instance of a fenced host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Evacuee {
-    /// Nova's record of it before the evacuation.
-    pub instance: NovaInstance,
-    /// How far it is.
-    pub stage: EvacuationStage,
-    /// Failed evacuations.
-    pub failures: u32,
-    /// The next intent waits for this.
-    pub not_before: ClusterTime,
-    /// A permitted call may still reach Nova until then.
-    pub quiet_from: ClusterTime,
-    /// The last reason for staying that was recorded as an event, so that repeated failures are recorded once.
-    pub told: Option<Stay>,
-    /// Its current target, and the targets that failed.
-    #[serde(default)]
-    pub route: Route,
-    /// Whether its tags were read after the plan, and ask to move it.
-    #[serde(default)]
-    pub is_wanted: bool,
-}
-
-/// `is_wanted` is hashed only when set, so that older releases compute the same digest.
-impl Hash for Evacuee {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        let Self { instance, stage, failures, not_before, quiet_from, told, route, is_wanted } = self;
-        (instance, stage, failures, not_before, quiet_from, told, route).hash(state);
-        if *is_wanted {
-            is_wanted.hash(state);
-        }
-    }
-}
-
-/// How far an instance's evacuation is.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum EvacuationStage {
-    /// It waits for its first attempt, or for a retry.
-    Waiting,
-    /// This intent is committed, and its outcome is not.
-    Begun(LogIndex),
-    /// It stays where it is.
-    Stays(Stay),
-    /// It is on this host.
-    Evacuated(HostId),
-}
-
-impl Evacuee {
-    /// Returns what would become of an instance if its host were fenced now, in a segment whose instances are of that
-    /// platform.
-    pub fn of(instance: &NovaInstance, platform: Platform) -> Self {
-        let is_lost = instance.has_local_disk && platform != Platform::NovaSharedDisks;
-        let stage = match instance.state {
-            NovaState::Other => EvacuationStage::Stays(Stay::State),
-            NovaState::Moving => EvacuationStage::Stays(Stay::Unclear),
-            NovaState::OptedOut => EvacuationStage::Stays(Stay::OptedOut),
-            NovaState::NotOptedIn => EvacuationStage::Stays(Stay::NotOptedIn),
-            NovaState::Broken => EvacuationStage::Stays(Stay::Broken),
-            NovaState::Paused => EvacuationStage::Stays(Stay::Paused),
-            NovaState::Resized => EvacuationStage::Stays(Stay::Resized),
-            NovaState::Shelved => EvacuationStage::Stays(Stay::Shelved),
-            NovaState::Running | NovaState::Stopped if is_lost => EvacuationStage::Stays(Stay::LocalDisk),
-            NovaState::Running | NovaState::Stopped => EvacuationStage::Waiting,
-        };
-        let (not_before, quiet_from) = (ClusterTime::default(), ClusterTime::default());
-        let told = match stage {
-            EvacuationStage::Stays(why) => Some(why),
-            EvacuationStage::Waiting | EvacuationStage::Begun(_) | EvacuationStage::Evacuated(_) => None,
-        };
-        let (instance, route) = (instance.clone(), Route::default());
-        Self { instance, stage, failures: 0, not_before, quiet_from, told, route, is_wanted: false }
-    }
-
-    /// Returns the intent whose outcome is not known.
-    pub fn intent(&self) -> Option<LogIndex> {
-        match self.stage {
-            EvacuationStage::Begun(intent) => Some(intent),
-            EvacuationStage::Waiting | EvacuationStage::Stays(_) | EvacuationStage::Evacuated(_) => None,
-        }
-    }
-
-    /// Returns why it stays, while it does.
-    pub fn stays(&self) -> Option<Stay> {
-        match self.stage {
-            EvacuationStage::Stays(why) => Some(why),
-            EvacuationStage::Waiting | EvacuationStage::Begun(_) | EvacuationStage::Evacuated(_) => None,
-        }
-    }
-
-    /// Returns whether its evacuation has begun and is overdue.
-    fn hangs(&self, clock: ClusterTime) -> bool {
-        self.intent().is_some() && clock.after(LATE_CALL) >= self.quiet_from.after(SLOW_AFTER)
-    }
-
-    /// Returns whether Nova may be asked to move it.
-    fn is_due(&self) -> bool {
-        self.stage == EvacuationStage::Waiting || self.stays().is_some_and(Stay::may_change)
-    }
-
-    /// Records a failed attempt. The instance is parked if it needs an operator, finds no host or failed too often;
-    /// retries are slow from then on. Returns whether to emit an event.
-    fn failed(&mut self, why: Stay, settings: &Settings, clock: ClusterTime) -> bool {
-        self.failures += 1;
-        let may_pass = matches!(why, Stay::Failed | Stay::Refused(_) | Stay::NoAnswer | Stay::TagsUnread);
-        let is_parked = !may_pass || self.failures >= settings.max_restart_attempts;
-        let pause = if is_parked { settings.human_retry_pause } else { settings.retry_pause };
-        self.not_before = clock.after(doubled(pause, self.failures - 1));
-        self.stage = if is_parked { EvacuationStage::Stays(why) } else { EvacuationStage::Waiting };
-        is_parked && self.told.replace(why) != Some(why)
-    }
 }
 
 impl Evacuation {
@@ -239,9 +130,9 @@ fn forget(state: &mut State, host: &HostId) {
     }
 }
 
-/// Ends the evacuation of a host that is admitted again, or leaves its segment. What was not moved is for people to
-/// start.
+/// Ends the evacuation of a host that is admitted again, or leaves its segment.
 pub(in crate::state) fn close(state: &mut State, host: &HostId, why: Stay) -> Vec<Event> {
+    down::closed(state, host);
     let mut events = Vec::new();
     for row in state.evacuations.values().filter(|row| row.host == *host) {
         if row.planned_at.is_none() && row.failures > 0 {
@@ -261,6 +152,12 @@ fn stays(row: &Evacuation, evacuee: &Evacuee, why: Stay) -> Event {
 /// Returns whether something is still to be done for a host's instances.
 pub(in crate::state) fn is_under_way(state: &State, host: &HostId) -> bool {
     state.evacuations.values().any(|row| row.host == *host && is_moving(state, row))
+}
+
+/// Returns whether Nova may be asked again to move an instance of a host, which must stay off until then.
+pub(in crate::state) fn is_retried(state: &State, host: &HostId) -> bool {
+    let open = state.evacuations.values().filter(|row| row.host == *host && may_begin(state, row));
+    open.flat_map(|row| row.evacuees.values()).any(|evacuee| evacuee.is_due() || evacuee.target_failures.open.is_some())
 }
 
 /// Returns how many instances of a fence stay, once none is moving. Those that did not opt in are not counted.
@@ -326,6 +223,7 @@ pub(in crate::state) fn plan(
             let instances = u32::try_from(row.evacuees.len()).unwrap_or(u32::MAX);
             let mut events = vec![Event::EvacuationPlanned { host: row.host.clone(), token, instances }];
             events.extend(row.evacuees.values().filter_map(|evacuee| Some(stays(row, evacuee, evacuee.stays()?))));
+            down::planned(state, token);
             events.extend(recovery::finished(state, token));
             return Ok((Reply::Done, events));
         }
@@ -370,7 +268,9 @@ pub(in crate::state) fn intend(
     evacuee.quiet_from = clock.after(life).after(LATE_CALL);
     // A retry emits no event.
     let is_first = evacuee.not_before == ClusterTime::default();
-    let begun = Event::EvacuationBegun { instance: id, host: row.host.clone(), token };
+    let host = row.host.clone();
+    servers::departs(state, &host, id);
+    let begun = Event::EvacuationBegun { instance: id, host, token };
     Ok((Reply::Permit(at), is_first.then_some(begun).into_iter().collect()))
 }
 
@@ -382,7 +282,17 @@ pub(in crate::state) struct CallResult<'a> {
     pub(in crate::state) is_settled: bool,
 }
 
-pub(in crate::state) fn result(state: &mut State, token: Token, told: CallResult<'_>) -> Effect {
+pub(in crate::state) fn result(state: &mut State, at: LogIndex, token: Token, told: CallResult<'_>) -> Effect {
+    let CallResult { instance, outcome, .. } = told;
+    let (reply, mut events) = record_result(state, token, told)?;
+    if let Outcome::Observed(Ending::Stranded(attempt)) = outcome {
+        events = stranded::open(state, at, token, instance, attempt);
+    }
+    down::result(state, token, instance);
+    Ok((reply, events))
+}
+
+fn record_result(state: &mut State, token: Token, told: CallResult<'_>) -> Effect {
     let CallResult { instance: id, intent, outcome, is_settled } = told;
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
     let settings = state.settings();
@@ -429,7 +339,7 @@ pub(in crate::state) fn result(state: &mut State, token: Token, told: CallResult
             Stay::Failed
         }
         Outcome::Observed(Ending::NeverBegan) => Stay::NoAnswer,
-        Outcome::Observed(Ending::Unclear) => Stay::Unclear,
+        Outcome::Observed(Ending::Unclear | Ending::Stranded(_)) => Stay::Unclear,
         Outcome::Observed(Ending::HostIsUp) => Stay::HostSpeaks,
         Outcome::Refused(refusal) => Stay::Refused(*refusal),
     };

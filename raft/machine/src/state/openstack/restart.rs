@@ -10,12 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::evacuation::{self, LATE_CALL};
-use super::notification;
+use super::{notification, servers};
 use crate::state::apply::Effect;
 use crate::state::{Host, Notification, State};
 use crate::{
-    ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Reason, Rejected, Remedy,
-    Reply, Restart, RestartEnding, RestartStep, RestartWork, Rules, WallMillis, Work,
+    Added, ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Reason, Rejected,
+    Remedy, Reply, Restart, RestartEnding, RestartStep, RestartWork, Rules, WallMillis, Work,
 };
 
 /// The `event` and `vir_domain_event` with which masakari-monitors report a crash. They also report every shutdown.
@@ -53,21 +53,24 @@ pub(in crate::state) fn crashed(notice: &Notice) -> Option<InstanceId> {
     detail("instance_uuid").filter(|_| is_crash)?.parse().ok()
 }
 
-/// Returns the restart that a report asks for, if the host's segment restarts instances.
+/// Returns the restart that a report asks for, if the host's segment restarts instances or it went down with its host.
 pub(in crate::state) fn begin(state: &State, at: LogIndex, clock: ClusterTime, notice: &Notice) -> Option<Restart> {
     let rules = &state.segment_of(&notice.host)?.rules;
-    let instance = rules.restart_instances.then(|| crashed(notice))??;
+    let instance = crashed(notice)?;
+    let after_host_failure = servers::waits_for_restart(state, &notice.host, instance);
+    (rules.restart_instances || after_host_failure).then_some(())?;
     let before = restarts_before(state, instance, clock);
     let back_off = before.checked_sub(1).map_or(Millis::ZERO, |more| BACK_OFF.times(1 << more.min(DOUBLINGS_MAX)));
     Some(Restart {
         instance,
-        moves: before == rules.max_restart_attempts,
+        moves: before == rules.max_restart_attempts && !after_host_failure,
         remedy: Remedy::Reboot,
         mark: None,
         last_step: at,
         calls: 0,
         not_before: clock.after(back_off),
         rebooted: None,
+        after_host_failure: Added(after_host_failure),
     })
 }
 
@@ -118,28 +121,38 @@ fn open(state: &State) -> impl Iterator<Item = (&Notification, &Restart)> {
 impl State {
     /// Returns whether instances on a host may be restarted at this moment.
     pub fn restarts_on(&self, host: &HostId) -> bool {
-        rules_in_force(self, host).is_some() && self.host(host).is_some_and(Host::is_available)
+        self.may_restart(host, false)
+    }
+
+    /// Returns whether a restart may call Nova at this moment.
+    pub fn may_restart(&self, host: &HostId, after_host_failure: bool) -> bool {
+        rules_in_force(self, host, after_host_failure).is_some() && self.host(host).is_some_and(Host::is_available)
     }
 }
 
 /// Returns the restart rules of a host, unless restarts are held back. A lost host may return, so its restarts wait.
-fn rules_in_force<'a>(state: &'a State, name: &HostId) -> Option<&'a Rules> {
+fn rules_in_force<'a>(state: &'a State, name: &HostId, after_host_failure: bool) -> Option<&'a Rules> {
     let (host, segment) = (state.host(name)?, state.segment_of(name)?);
     let is_on = state.cluster()?.armed
         && segment.policy.enabled
         && segment.evacuation_enabled
-        && segment.rules.restart_instances;
+        && (segment.rules.restart_instances || after_host_failure);
     (is_on && host.maintenance.is_none() && host.fence().is_none()).then_some(&segment.rules)
 }
 
 /// Returns what ends a restart whatever Nova says.
 pub(in crate::state) fn finding(state: &State, row: &Notification, clock: ClusterTime) -> Option<Finding> {
-    let ending = match rules_in_force(state, &row.notice.host) {
+    let restart = row.restart.as_ref()?;
+    let is_unneeded = *restart.after_host_failure
+        && restart.rebooted.is_none()
+        && !servers::waits_for_restart(state, &row.notice.host, restart.instance);
+    let ending = match rules_in_force(state, &row.notice.host, *restart.after_host_failure) {
         None if state.host(&row.notice.host).and_then(Host::fence).is_some() => RestartEnding::HostFailed,
         None => RestartEnding::Held,
+        Some(_) if is_unneeded => RestartEnding::LeftAlone,
         Some(_) => (clock.since(row.clock) >= LIFE_MAX).then_some(RestartEnding::Expired)?,
     };
-    Some(ended(row.restart.as_ref()?, ending))
+    Some(ended(restart, ending))
 }
 
 /// Whatever keeps an instance from being moved, it has been restarted.
@@ -164,7 +177,8 @@ pub(in crate::state) fn step(
         RestartStep::Mark(mark) => restart.mark = Some(mark.clone()),
         RestartStep::Intent(life) => {
             evacuation::check_life(state, *life)?;
-            if restart.mark.is_none() || !state.restarts_on(&row.notice.host) || finding(state, row, clock).is_some() {
+            let is_allowed = state.may_restart(&row.notice.host, *restart.after_host_failure);
+            if restart.mark.is_none() || !is_allowed || finding(state, row, clock).is_some() {
                 return Err(Rejected::Conflict(format!("{} is not to be restarted now", restart.instance)));
             }
             if clock < restart.not_before {
@@ -209,8 +223,12 @@ pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
     let in_turn = first.filter(move |(row, _)| {
         *hosts.entry(&row.notice.host).and_modify(|count| *count += 1).or_insert(1) <= ON_ONE_HOST_MAX
     });
-    let work = in_turn.filter(|(row, _)| state.restarts_on(&row.notice.host)).filter_map(|(row, restart)| {
-        let (host, rules) = (row.notice.host.clone(), state.segment_of(&row.notice.host)?.rules.clone());
+    let allowed = in_turn.filter(|(row, restart)| state.may_restart(&row.notice.host, *restart.after_host_failure));
+    let work = allowed.filter_map(|(row, restart)| {
+        let host = row.notice.host.clone();
+        let mut rules = state.segment_of(&host)?.rules.clone();
+        // The survey of its host has read its tags.
+        rules.process_all_instances |= *restart.after_host_failure;
         Some(Work::Restart(RestartWork {
             notification: row.at,
             host,

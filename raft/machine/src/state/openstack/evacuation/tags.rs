@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use super::{EvacuationStage, Evacuee, and_finished, may_begin};
+use super::{EvacuationStage, Evacuee, and_finished, down, may_begin};
 use crate::state::apply::Effect;
 use crate::{
     ClusterTime, Event, InstanceId, NovaInstance, Outcome, Platform, Rejected, Reply, State, Stay, TagsWork, Token,
@@ -66,5 +66,6 @@ pub(in crate::state) fn tags_read(
     };
     let emits_event = evacuee.failed(why, &settings, clock);
     let stays = Event::InstanceStays { instance: id, host: row.host.clone(), token, why };
+    down::result(state, token, id);
     Ok((Reply::Done, if emits_event { and_finished(state, token, stays) } else { Vec::new() }))
 }

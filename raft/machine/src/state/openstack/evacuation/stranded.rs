@@ -1,0 +1,112 @@
+//! Evacuations that failed on their target, or whose target died.
+//!
+//! Nova reports a failure also for a guest that has booted there. So the evacuation is tried again only once the target
+//! is proven dead, or has given it up and lists no process of the server.
+
+use serde::{Deserialize, Serialize};
+
+use super::{EvacuationStage, Evacuee, and_finished};
+use crate::state::openstack::servers;
+use crate::state::{HostState, State, vote};
+use crate::{AgentReport, Event, GuestEvent, HostId, InstanceId, LogIndex, Stay, TargetAttempt, Token};
+
+/// A server is left to an operator after this many failures on targets. With the backoff they take about 15 minutes.
+const FAILURES_MAX: u32 = 5;
+
+/// The evacuations of one server that failed on a target.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TargetFailures {
+    /// How many there were.
+    pub count: u32,
+    /// The last one with the entry that recorded it, while the guest may run there.
+    pub open: Option<(LogIndex, TargetAttempt)>,
+}
+
+impl State {
+    /// Returns whether a host is proven dead, and is not known to have booted since.
+    pub fn is_proven_dead(&self, name: &HostId) -> bool {
+        let Some(host) = self.host(name) else { return false };
+        matches!(host.state, HostState::Fenced { .. })
+            && self.fenced_but_alive(host).is_none()
+            && !vote::is_back(self, name)
+    }
+
+    fn stranded(&self) -> impl Iterator<Item = (Token, &Evacuee, &(LogIndex, TargetAttempt))> {
+        let evacuees = self.evacuations().flat_map(|row| row.evacuees.values().map(|evacuee| (row.fence, evacuee)));
+        evacuees.filter_map(|(token, evacuee)| Some((token, evacuee, evacuee.target_failures.open.as_ref()?)))
+    }
+
+    /// Returns the targets that owe an inventory, each with the entry that it must cover.
+    pub(in crate::state) fn targets_to_list(&self) -> impl Iterator<Item = (&HostId, LogIndex)> {
+        self.stranded().filter_map(|(_, _, (at, attempt))| {
+            let agent = self.host(&attempt.target)?.agent.as_ref()?;
+            (attempt.has_failed && agent.as_of < Some(*at)).then_some((&attempt.target, *at))
+        })
+    }
+
+    /// Returns whether a report is such an inventory.
+    pub(crate) fn answers_for_target(&self, host: &HostId, report: &AgentReport) -> bool {
+        self.targets_to_list().any(|(target, since)| target == host && report.as_of >= Some(since))
+    }
+}
+
+/// Records the failure of a server that has just been parked, and returns all events of that result.
+pub(super) fn open(
+    state: &mut State,
+    at: LogIndex,
+    token: Token,
+    id: InstanceId,
+    attempt: &TargetAttempt,
+) -> Vec<Event> {
+    let Some(row) = state.evacuations.get_mut(&token) else { return Vec::new() };
+    let Some(evacuee) = row.evacuees.get_mut(&id) else { return Vec::new() };
+    evacuee.target_failures.count += 1;
+    evacuee.target_failures.open = Some((at, attempt.clone()));
+    let source = row.host.clone();
+    if let Some(server) = state.hosts.get_mut(&source).and_then(|host| host.service.servers.down.get_mut(&id)) {
+        server.fault.clone_from(&attempt.fault);
+    }
+    let why = match (attempt.has_failed, attempt.fault.as_str()) {
+        (false, _) => "the host died",
+        (true, "") => "Nova gives no reason",
+        (true, fault) => fault,
+    };
+    let what = GuestEvent::EvacuationFailed(why.into());
+    let mut events = vec![Event::InstanceChanged { instance: id, host: attempt.target.clone(), what }];
+    events.extend(retry_stranded(state));
+    if state.evacuee(&token, &id).is_some_and(|evacuee| evacuee.target_failures.open.is_some()) {
+        events.extend(and_finished(
+            state,
+            token,
+            Event::InstanceStays { instance: id, host: source, token, why: Stay::Unclear },
+        ));
+    }
+    events
+}
+
+/// Schedules another evacuation of each server that is now known not to run on its last target.
+pub(in crate::state) fn retry_stranded(state: &mut State) -> Vec<Event> {
+    let cleared = state.stranded().filter(|(_, evacuee, (at, attempt))| {
+        let is_absent = || servers::is_shown_absent(state, &attempt.target, evacuee.instance.id, *at);
+        state.is_proven_dead(&attempt.target) || (attempt.has_failed && is_absent())
+    });
+    let cleared: Vec<_> = cleared.map(|(token, evacuee, _)| (token, evacuee.instance.id)).collect();
+    cleared.into_iter().filter_map(|(token, id)| retry(state, token, id)).collect()
+}
+
+fn retry(state: &mut State, token: Token, id: InstanceId) -> Option<Event> {
+    let clock = state.clock();
+    let row = state.evacuations.get_mut(&token)?;
+    let evacuee = row.evacuees.get_mut(&id)?;
+    let (_, attempt) = evacuee.target_failures.open.take()?;
+    evacuee.instance.last_migration = evacuee.instance.last_migration.max(attempt.migration);
+    evacuee.instance.harmless_to = evacuee.instance.last_migration;
+    if !attempt.has_failed {
+        // The server is not at fault, so there is nothing to wait out.
+        evacuee.not_before = clock;
+    }
+    let why = if evacuee.target_failures.count < FAILURES_MAX { Stay::Failed } else { Stay::FailedTooOften };
+    evacuee.stage = EvacuationStage::Stays(why);
+    evacuee.told = Some(why);
+    Some(Event::InstanceStays { instance: id, host: row.host.clone(), token, why })
+}

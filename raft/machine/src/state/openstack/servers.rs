@@ -1,0 +1,198 @@
+//! Nova's servers as agents see them: which may start on a host that has failed, which run twice, and which are down.
+//!
+//! An order for a dead host waits on Nova's message bus, and `nova-compute` carries it out when it is back. So a server
+//! that was evacuated starts on its old host only on Nova's word, until that queue is known to be empty.
+
+mod status;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use crate::state::{AgentFacts, Host, HostState, State, monitor, vote};
+use crate::{
+    Added, AgentReport, BootId, Event, Failure, FaultKind, GuestEvent, HostId, InstanceId, Location, LogIndex, Millis,
+    Ownership, ServerList, Stay, Version,
+};
+
+/// A `nova-compute` that takes orders has carried out those of its queue within this time.
+const QUEUE_TIME: Millis = Millis(300_000);
+
+impl AgentReport {
+    /// Returns the servers of a compute host.
+    pub fn servers(&self) -> Option<&ServerList> {
+        self.details.as_ref()?.servers.as_ref()
+    }
+}
+
+impl AgentFacts {
+    pub(in crate::state) fn servers(&self) -> Option<&ServerList> {
+        self.details.as_ref()?.servers.as_ref()
+    }
+}
+
+impl State {
+    /// Returns whether the cluster version in force has what agents see of Nova's servers.
+    pub fn follows_servers(&self) -> bool {
+        self.version() >= Version::FOLLOWS_SERVERS
+    }
+
+    /// Returns a compute host's report with a list of servers in place of its instances, whose definitions are Nova's.
+    pub fn with_server_list<'a>(&self, host: &HostId, report: &'a AgentReport) -> Cow<'a, AgentReport> {
+        let is_wanted = self.follows_servers() && self.platform(host).is_nova();
+        let Some(details) = report.details.as_ref().filter(|_| is_wanted) else { return Cow::Borrowed(report) };
+        let mut details = Arc::clone(details);
+        *Arc::make_mut(&mut details).servers = Some(ServerList::of(&report.instances));
+        Cow::Owned(AgentReport { instances: Vec::new(), details: Added(Some(details)), ..report.clone() })
+    }
+
+    /// Returns the servers of a host whose last report is from a boot that is not known to be lost.
+    fn live_servers<'a>(&self, host: &'a Host) -> Option<&'a ServerList> {
+        let agent = host.agent.as_ref()?;
+        let is_over = match host.state {
+            HostState::Fenced { .. } => {
+                agent.earlier.contains(&agent.boot) || self.is_fenced_boot(&host.id, agent.boot)
+            }
+            HostState::New | HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } => {
+                self.is_lost_in(host, agent.boot)
+            }
+        };
+        agent.servers().filter(|_| !is_over)
+    }
+
+    /// Returns the living hosts whose agents list a server as running.
+    pub(in crate::state) fn hosts_running(&self, server: InstanceId) -> impl Iterator<Item = &HostId> {
+        let runs = move |host: &&Host| self.live_servers(host).is_some_and(|listed| listed.running.contains(&server));
+        self.hosts().filter(runs).map(|host| &host.id)
+    }
+
+    /// Returns whether another living host lists a server as running.
+    pub fn runs_server_elsewhere(&self, host: &HostId, server: InstanceId) -> bool {
+        self.hosts_running(server).any(|other| other != host)
+    }
+
+    /// Returns the servers whose old orders may still wait in a host's queue.
+    pub(in crate::state) fn departed<'a>(&self, host: &'a Host) -> impl Iterator<Item = &'a InstanceId> + use<'a> {
+        let is_open = !self.is_queue_empty(host);
+        host.service.servers.departed.iter().filter(move |_| is_open)
+    }
+
+    fn is_queue_empty(&self, host: &Host) -> bool {
+        host.service.servers.serves_since.is_some_and(|since| self.clock().since(since) >= QUEUE_TIME)
+    }
+
+    /// Returns whether a server may start in a boot of a compute host, as far as the log can say.
+    pub(in crate::state) fn server_ownership(&self, host: &Host, boot: BootId, server: InstanceId) -> Ownership {
+        let is_admitted = host.state == HostState::New || host.admitted_boot() == Some(boot);
+        // No evacuation begins once the log has a later boot than the one that died.
+        let is_back = || host.agent.as_ref().is_some_and(|agent| agent.boot == boot) && vote::is_back(self, &host.id);
+        let location = if host.service.servers.departed.contains(&server) && !self.is_queue_empty(host) {
+            Location::Migrated
+        } else if is_admitted || is_back() {
+            Location::Unregistered
+        } else {
+            Location::Undecided
+        };
+        Ownership { protected: true, location, belongs_to_nova: Added(true), ..Ownership::default() }
+    }
+
+    /// Returns whether a call to evacuate a server from a host may be under way, whatever Nova shows at this moment.
+    pub fn may_be_evacuating(&self, host: &HostId, server: InstanceId) -> bool {
+        let mut evacuees =
+            self.evacuations().filter(|row| row.host == *host).filter_map(|row| row.evacuees.get(&server));
+        evacuees.any(|evacuee| evacuee.intent().is_some() || self.clock() < evacuee.quiet_from)
+    }
+}
+
+/// Notes that Nova is about to be asked to move a server away from a host.
+pub(super) fn departs(state: &mut State, name: &HostId, server: InstanceId) {
+    if !state.follows_servers() {
+        return;
+    }
+    forget_empty_queue(state, name);
+    if let Some(host) = state.hosts.get_mut(name) {
+        host.service.servers.departed.insert(server);
+        host.service.servers.serves_since = None;
+    }
+}
+
+fn forget_empty_queue(state: &mut State, name: &HostId) {
+    if state.host(name).is_some_and(|host| state.is_queue_empty(host))
+        && let Some(host) = state.hosts.get_mut(name)
+    {
+        host.service.servers.departed.clear();
+        host.service.servers.serves_since = None;
+    }
+}
+
+/// Takes the list of servers that a host has just reported.
+pub(in crate::state) fn reported(state: &mut State, name: &HostId, before: Option<&AgentFacts>) -> Vec<Event> {
+    let Some(host) = state.host(name) else { return Vec::new() };
+    let Some(listed) = state.live_servers(host).cloned() else { return Vec::new() };
+    let is_same_boot = before.map(|facts| facts.boot) == host.agent.as_ref().map(|facts| facts.boot);
+    let ran = before.and_then(AgentFacts::servers).map(|earlier| earlier.running.clone()).unwrap_or_default();
+
+    let gone = state.departed(host).filter(|server| is_same_boot && ran.contains(server) && !listed.has(server));
+    let stopped_copies =
+        gone.filter(|server| state.runs_server_elsewhere(name, **server)).map(|server| Event::InstanceChanged {
+            instance: *server,
+            host: name.clone(),
+            what: GuestEvent::CopyStopped { was_only: false },
+        });
+    let events = stopped_copies.collect();
+
+    // Only nova-compute starts servers, and it takes its orders in turn. A second copy shows nothing.
+    let is_watched = !host.service.servers.departed.is_empty() && host.up_boot().is_some();
+    let serves = is_watched && listed.running.iter().any(|server| !state.runs_server_elsewhere(name, *server));
+    let clock = state.clock();
+    if serves && let Some(host) = state.hosts.get_mut(name) {
+        host.service.servers.serves_since.get_or_insert(clock);
+    }
+    if !is_same_boot && let Some(host) = state.hosts.get_mut(name) {
+        host.service.servers.ran_before.extend(ran);
+    }
+    forget_empty_queue(state, name);
+    take_off_down_lists(state, |server| listed.running.contains(server));
+    events
+}
+
+/// Removes servers from every host's list of those that are down.
+pub(super) fn take_off_down_lists(state: &mut State, is_meant: impl Fn(&InstanceId) -> bool) {
+    let concerned = state.hosts().filter(|host| host.service.servers.down.keys().any(&is_meant));
+    for name in concerned.map(|host| host.id.clone()).collect::<Vec<_>>() {
+        if let Some(host) = state.hosts.get_mut(&name) {
+            host.service.servers.down.retain(|server, _| !is_meant(server));
+        }
+    }
+}
+
+/// Has Nova restart the servers that went down with a host and are still there, now that it is admitted.
+pub(in crate::state) fn admitted(state: &mut State, name: &HostId) {
+    let Some(host) = state.hosts.get_mut(name) else { return };
+    host.service.servers.ran_before.clear();
+    let waiting = host.service.servers.down.iter().filter(|(_, server)| server.why == Some(Stay::HostIsBack));
+    for server in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
+        monitor::queue(state, name, Failure::Guest(server, FaultKind::Crashed));
+    }
+}
+
+/// Returns whether a server is to be restarted on a host because it went down with it.
+pub(super) fn waits_for_restart(state: &State, name: &HostId, server: InstanceId) -> bool {
+    let down = state.host(name).and_then(|host| host.service.servers.down.get(&server));
+    down.is_some_and(|down| down.why == Some(Stay::HostIsBack))
+}
+
+/// Stops showing a server as down; `None` if it is not shown so.
+pub(in crate::state) fn dismiss(state: &mut State, server: InstanceId) -> Option<Event> {
+    let (host, down) = state.hosts().find_map(|host| Some((host, host.service.servers.down.get(&server)?)))?;
+    let what = GuestEvent::Forgotten(down.name.escape_debug().to_string());
+    let event = Event::InstanceChanged { instance: server, host: host.id.clone(), what };
+    take_off_down_lists(state, |id| *id == server);
+    Some(event)
+}
+
+/// Returns whether a host's inventory, taken after an entry, shows that a server has no process there.
+pub(super) fn is_shown_absent(state: &State, name: &HostId, server: InstanceId, since: LogIndex) -> bool {
+    let Some(host) = state.host(name) else { return false };
+    let is_recent = host.agent.as_ref().is_some_and(|agent| agent.as_of >= Some(since));
+    is_recent && state.live_servers(host).is_some_and(|listed| !listed.has(&server))
+}

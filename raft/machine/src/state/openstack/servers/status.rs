@@ -1,0 +1,52 @@
+//! Nova's servers that need attention (L4): those that run twice, and those that are down.
+
+use std::collections::BTreeMap;
+
+use crate::state::{EvacuationStage, GuestProblem, Host, ProblemKind, State};
+use crate::{DownServer, HostId, InstanceId, Stay};
+
+impl State {
+    /// Returns the problems of Nova's servers, in no order.
+    pub(in crate::state) fn server_problems(&self) -> Vec<GuestProblem> {
+        let mut problems = self.servers_running_twice();
+        for host in self.hosts() {
+            problems.extend(host.service.servers.down.iter().map(|(id, server)| GuestProblem {
+                instance: *id,
+                // A tenant chose it, and it goes to terminals.
+                name: server.name.escape_debug().to_string(),
+                kind: ProblemKind::Down,
+                text: self.why_server_is_down(host, *id, server),
+            }));
+        }
+        problems
+    }
+
+    fn servers_running_twice(&self) -> Vec<GuestProblem> {
+        let mut copies: BTreeMap<InstanceId, Vec<&HostId>> = BTreeMap::new();
+        for host in self.hosts() {
+            for server in self.live_servers(host).into_iter().flat_map(|listed| &listed.running) {
+                copies.entry(*server).or_default().push(&host.id);
+            }
+        }
+        let twice = copies.into_iter().filter(|(_, hosts)| hosts.len() > 1).map(|(id, hosts)| {
+            let hosts = Vec::from_iter(hosts.into_iter().map(HostId::as_str)).join(" and ");
+            let text = format!("is running on {hosts}; 'openstack server show {id}' says where it belongs");
+            GuestProblem { instance: id, name: id.to_string(), kind: ProblemKind::RunsTwice, text }
+        });
+        twice.collect()
+    }
+
+    fn why_server_is_down(&self, host: &Host, id: InstanceId, server: &DownServer) -> String {
+        let evacuee = self.evacuations().filter(|row| row.host == host.id).find_map(|row| row.evacuees.get(&id));
+        let why = match (evacuee.map(|evacuee| &evacuee.stage), server.why) {
+            (Some(EvacuationStage::Waiting), _) => "it waits for its evacuation".into(),
+            (Some(EvacuationStage::Begun(_)), _) => "Nova is evacuating it".into(),
+            (Some(EvacuationStage::Evacuated(to)), _) => format!("it was evacuated to {to} as a stopped server"),
+            (Some(EvacuationStage::Stays(why)), _) => why.to_string(),
+            (None, Some(Stay::HostIsBack) | None) => "it has not been started since".into(),
+            (None, Some(why)) => why.to_string(),
+        };
+        let fault = if server.fault.is_empty() { String::new() } else { format!(" (Nova: {})", server.fault) };
+        format!("is down since {} failed: {why}{fault}", host.id)
+    }
+}
