@@ -27,6 +27,7 @@ mod recovery;
 mod reply;
 mod restart;
 mod segment;
+mod servers;
 mod service;
 mod settings;
 mod state_copy;

@@ -17,6 +17,7 @@ mod masakari;
 mod records;
 mod rejections;
 mod restarts;
+mod servers;
 mod services;
 mod state_copies;
 mod stores;

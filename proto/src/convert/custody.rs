@@ -28,6 +28,7 @@ impl From<Ownership> for pb::Ownership {
             has_newer_state: ownership.has_newer_state.0,
             is_forgotten: ownership.is_forgotten.0,
             is_abandoned: ownership.is_abandoned.0,
+            belongs_to_nova: ownership.belongs_to_nova.0,
         }
     }
 }
@@ -51,6 +52,7 @@ impl TryFrom<pb::Ownership> for Ownership {
             has_newer_state: Added(message.has_newer_state),
             is_forgotten: Added(message.is_forgotten),
             is_abandoned: Added(message.is_abandoned),
+            belongs_to_nova: Added(message.belongs_to_nova),
         })
     }
 }

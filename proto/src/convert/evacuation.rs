@@ -1,8 +1,8 @@
 //! Conversions of Nova evacuations and their results.
 
 use quorumfence_machine::{
-    ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, ForceDownIntent, InstanceId, LogIndex, NovaInstance,
-    Outcome, Route, Stay, Token,
+    Added, ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, ForceDownIntent, InstanceId, LogIndex,
+    NovaInstance, Outcome, Route, Stay, Token,
 };
 
 use super::outcome::outcome;
@@ -76,6 +76,7 @@ impl From<Ending> for pb::Ending {
             Ending::Deleted => Kind::Deleted(pb::Unit {}),
             Ending::Unclear => Kind::Unclear(pb::Unit {}),
             Ending::HostIsUp => Kind::HostIsUp(pb::Unit {}),
+            Ending::Stranded(attempt) => Kind::Stranded((*attempt).into()),
         };
         Self { kind: Some(kind) }
     }
@@ -93,6 +94,7 @@ impl TryFrom<pb::Ending> for Ending {
             Kind::Deleted(pb::Unit {}) => Self::Deleted,
             Kind::Unclear(pb::Unit {}) => Self::Unclear,
             Kind::HostIsUp(pb::Unit {}) => Self::HostIsUp,
+            Kind::Stranded(attempt) => Self::Stranded(Box::new(required(Some(attempt), "stranded")?)),
         })
     }
 }
@@ -121,6 +123,7 @@ impl From<Stay> for pb::Stay {
             Stay::Shelved => Kind::Shelved(pb::Unit {}),
             Stay::NoReservedHost => Kind::NoReservedHost(pb::Unit {}),
             Stay::TagsUnread => Kind::TagsUnread(pb::Unit {}),
+            Stay::FailedTooOften => Kind::FailedTooOften(pb::Unit {}),
         };
         Self { kind: Some(kind) }
     }
@@ -151,6 +154,7 @@ impl TryFrom<pb::Stay> for Stay {
             Kind::Shelved(pb::Unit {}) => Self::Shelved,
             Kind::NoReservedHost(pb::Unit {}) => Self::NoReservedHost,
             Kind::TagsUnread(pb::Unit {}) => Self::TagsUnread,
+            Kind::FailedTooOften(pb::Unit {}) => Self::FailedTooOften,
         })
     }
 }
@@ -205,7 +209,8 @@ impl TryFrom<pb::Evacuation> for Evacuation {
 
 impl From<Evacuee> for pb::Evacuee {
     fn from(row: Evacuee) -> Self {
-        let Evacuee { instance, stage, failures, not_before, quiet_from, told, route, is_wanted } = row;
+        let Evacuee { instance, stage, failures, not_before, quiet_from, told, route, is_wanted, target_failures } =
+            row;
         Self {
             instance: Some(instance.into()),
             stage: Some(stage.into()),
@@ -216,6 +221,7 @@ impl From<Evacuee> for pb::Evacuee {
             to: route.to.map(Into::into),
             tried: route.tried.into_iter().map(|way| way.map_or_else(String::new, Into::into)).collect(),
             is_wanted,
+            target_failures: target_failures.into_set().map(Into::into),
         }
     }
 }
@@ -223,8 +229,18 @@ impl From<Evacuee> for pb::Evacuee {
 impl TryFrom<pb::Evacuee> for Evacuee {
     type Error = Error;
     fn try_from(message: pb::Evacuee) -> Result<Self, Error> {
-        let pb::Evacuee { instance, stage, failures, not_before_ms, quiet_from_ms, told, to, tried, is_wanted } =
-            message;
+        let pb::Evacuee {
+            instance,
+            stage,
+            failures,
+            not_before_ms,
+            quiet_from_ms,
+            told,
+            to,
+            tried,
+            is_wanted,
+            target_failures,
+        } = message;
         let way = |host: String| (!host.is_empty()).then(|| name(host, "tried")).transpose();
         let tried = sorted(tried, "tried")?.into_iter().map(way).collect::<Result<_, _>>()?;
         Ok(Self {
@@ -236,6 +252,7 @@ impl TryFrom<pb::Evacuee> for Evacuee {
             told: optional(told, "told")?,
             route: Route { to: to.map(|host| name(host, "to")).transpose()?, tried },
             is_wanted,
+            target_failures: Added(optional(target_failures, "target_failures")?.unwrap_or_default()),
         })
     }
 }

@@ -200,6 +200,7 @@ impl From<HostDetails> for pb::HostDetails {
             storage: details.storage.0.map(Into::into),
             bmc_address: details.bmc_address.map(|address| address.to_string()),
             restores_state: details.restores_state.0,
+            servers: details.servers.0.map(Into::into),
         }
     }
 }
@@ -217,6 +218,7 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             // It is a hint, and no reason to refuse a report.
             bmc_address: Added(message.bmc_address.and_then(|address| address.parse().ok())),
             restores_state: Added(message.restores_state),
+            servers: Added(optional(message.servers, "servers")?),
         })
     }
 }
@@ -422,6 +424,7 @@ impl From<GuestEvent> for pb::GuestEvent {
             GuestEvent::Fault(kind) => Kind::Fault(pb::FaultKind::from(kind).into()),
             GuestEvent::ProvenStopped => Kind::ProvenStopped(pb::Unit {}),
             GuestEvent::ProtectionLost => Kind::ProtectionLost(pb::Unit {}),
+            GuestEvent::EvacuationFailed(why) => Kind::EvacuationFailed(why),
             GuestEvent::Forgotten(name) => Kind::Forgotten(name),
             GuestEvent::CopyStopped { was_only } => Kind::CopyStopped(was_only),
             GuestEvent::StateLeftBehind(kinds) => Kind::StateLeftBehind(kinds.into()),
@@ -442,6 +445,7 @@ impl TryFrom<pb::GuestEvent> for GuestEvent {
             Kind::Fault(kind) => Self::Fault(number::<pb::FaultKind, _>(kind, "fault")?),
             Kind::ProvenStopped(pb::Unit {}) => Self::ProvenStopped,
             Kind::ProtectionLost(pb::Unit {}) => Self::ProtectionLost,
+            Kind::EvacuationFailed(why) => Self::EvacuationFailed(why),
             Kind::Forgotten(name) => Self::Forgotten(name),
             Kind::CopyStopped(was_only) => Self::CopyStopped { was_only },
             Kind::StateLeftBehind(kinds) => Self::StateLeftBehind(required(Some(kinds), "state_left_behind")?),

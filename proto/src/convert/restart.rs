@@ -1,6 +1,6 @@
 //! Conversions of restarts of crashed instances.
 
-use quorumfence_machine::{ClusterTime, InstanceId, LogIndex, Millis, Restart, RestartStep, WallMillis};
+use quorumfence_machine::{Added, ClusterTime, InstanceId, LogIndex, Millis, Restart, RestartStep, WallMillis};
 
 use super::{Error, missing, number, plain_enum, uuid};
 use crate::pb;
@@ -26,7 +26,8 @@ plain_enum!(RestartEnding {
 
 impl From<Restart> for pb::Restart {
     fn from(restart: Restart) -> Self {
-        let Restart { instance, moves, remedy, mark, last_step, calls, not_before, rebooted } = restart;
+        let Restart { instance, moves, remedy, mark, last_step, calls, not_before, rebooted, after_host_failure } =
+            restart;
         Self {
             instance: instance.0.into(),
             moves,
@@ -36,6 +37,7 @@ impl From<Restart> for pb::Restart {
             calls,
             not_before_ms: not_before.0,
             rebooted_ms: rebooted.map(|wall| wall.0),
+            after_host_failure: after_host_failure.0,
         }
     }
 }
@@ -43,7 +45,17 @@ impl From<Restart> for pb::Restart {
 impl TryFrom<pb::Restart> for Restart {
     type Error = Error;
     fn try_from(message: pb::Restart) -> Result<Self, Error> {
-        let pb::Restart { instance, moves, remedy, mark, last_step, calls, not_before_ms, rebooted_ms } = message;
+        let pb::Restart {
+            instance,
+            moves,
+            remedy,
+            mark,
+            last_step,
+            calls,
+            not_before_ms,
+            rebooted_ms,
+            after_host_failure,
+        } = message;
         Ok(Self {
             instance: InstanceId(uuid(instance, "instance")?),
             moves,
@@ -53,6 +65,7 @@ impl TryFrom<pb::Restart> for Restart {
             calls,
             not_before: ClusterTime(not_before_ms),
             rebooted: rebooted_ms.map(WallMillis),
+            after_host_failure: Added(after_host_failure),
         })
     }
 }

@@ -19,7 +19,7 @@ outcome!(ServiceState, ServiceOutcome, service_outcome, |seen| pb::ServiceState:
 
 impl From<Availability> for pb::Availability {
     fn from(service: Availability) -> Self {
-        let Availability { reserve, is_stopped, returns, errand, quiet_from, caller, downtime } = service;
+        let Availability { reserve, is_stopped, returns, errand, quiet_from, caller, downtime, servers } = service;
         Self {
             reserve: Some(reserve.into()),
             is_stopped,
@@ -28,6 +28,7 @@ impl From<Availability> for pb::Availability {
             quiet_from_ms: quiet_from.0,
             caller: caller.map(|intent| intent.0),
             downtime: downtime.into_set().map(|downtime| pb::Downtime::from(downtime).into()),
+            servers: servers.into_set().map(Into::into),
         }
     }
 }
@@ -35,7 +36,8 @@ impl From<Availability> for pb::Availability {
 impl TryFrom<pb::Availability> for Availability {
     type Error = Error;
     fn try_from(message: pb::Availability) -> Result<Self, Error> {
-        let pb::Availability { reserve, is_stopped, returns, errand, quiet_from_ms, caller, downtime } = message;
+        let pb::Availability { reserve, is_stopped, returns, errand, quiet_from_ms, caller, downtime, servers } =
+            message;
         Ok(Self {
             reserve: required(reserve, "reserve")?,
             is_stopped,
@@ -43,6 +45,7 @@ impl TryFrom<pb::Availability> for Availability {
             errand: optional(errand, "errand")?,
             quiet_from: ClusterTime(quiet_from_ms),
             caller: caller.map(LogIndex),
+            servers: Added(optional(servers, "servers")?.unwrap_or_default()),
             downtime: Added(
                 downtime
                     .map(|downtime| number::<pb::Downtime, _>(downtime, "downtime"))

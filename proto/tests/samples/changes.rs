@@ -129,6 +129,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::stores::changes());
     changes.extend(super::wiring::changes());
     changes.extend(super::state_copies::changes());
+    changes.extend(super::servers::changes());
     named(changes, change_name)
 }
 

@@ -60,6 +60,8 @@ fn endings() -> [Ending; 7] {
             Ending::Deleted => 4,
             Ending::Unclear => 5,
             Ending::HostIsUp => 6,
+            // Among the samples of servers.
+            Ending::Stranded(_) => 7,
         };
         assert_eq!(place, at);
     }
@@ -102,6 +104,8 @@ pub(crate) fn stays() -> [Stay; 13] {
             Stay::NotOptedIn | Stay::Broken | Stay::Paused | Stay::Resized | Stay::Shelved | Stay::NoReservedHost => 13,
             // Among the samples of tags.
             Stay::TagsUnread => 14,
+            // Among the samples of servers.
+            Stay::FailedTooOften => 15,
         };
         assert_eq!(place, at);
     }
@@ -159,6 +163,7 @@ pub(super) fn records() -> Vec<Record> {
         told: (instance.state == NovaState::Running).then_some(Stay::NoHost),
         route: Route::default(),
         is_wanted: false,
+        target_failures: Default::default(),
     };
     let asked = Evacuation {
         fence: TOKEN,

@@ -103,6 +103,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::stores::records(&records));
     records.extend(super::wiring::records(&records));
     records.extend(super::state_copies::records(&records));
+    records.extend(super::servers::records(&records));
     named(records, record_name)
 }
 

@@ -53,6 +53,7 @@ pub(super) fn records(plain: &Notification) -> [Record; 2] {
         calls: 2,
         not_before: ClusterTime(97_000),
         rebooted: Some(wall),
+        after_host_failure: Default::default(),
     };
     let first = Restart { moves: false, remedy: Remedy::Reboot, mark: None, rebooted: None, ..last };
     let finding = Finding::Instance { instance: INSTANCE, ending: RestartEnding::Moved };

@@ -82,6 +82,7 @@ pub(super) fn records(plain: &Host) -> Vec<Record> {
         quiet_from: ClusterTime(98_000),
         caller: Some(LogIndex(4742)),
         downtime: Default::default(),
+        servers: Default::default(),
     };
     let route = Route { to: Some(other_host()), tried: [None, Some(host())].into() };
     let evacuation = Evacuation {

@@ -1,0 +1,96 @@
+//! Conversions of what the log knows of Nova's servers.
+
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{
+    ClusterTime, DownServer, HostServers, InstanceId, LogIndex, ServerList, TargetAttempt, TargetFailures,
+};
+
+use super::guest::ids;
+use super::{Error, list, name, optional, sorted, uuid};
+use crate::pb;
+
+fn bytes_of(servers: BTreeSet<InstanceId>) -> Vec<Vec<u8>> {
+    servers.into_iter().map(|id| id.0.into()).collect()
+}
+
+impl From<ServerList> for pb::ServerList {
+    fn from(listed: ServerList) -> Self {
+        Self { running: bytes_of(listed.running), moving: bytes_of(listed.moving) }
+    }
+}
+
+impl TryFrom<pb::ServerList> for ServerList {
+    type Error = Error;
+    fn try_from(message: pb::ServerList) -> Result<Self, Error> {
+        Ok(Self { running: ids(message.running, "running")?, moving: ids(message.moving, "moving")? })
+    }
+}
+
+impl From<(InstanceId, DownServer)> for pb::host_servers::Down {
+    fn from((instance, DownServer { name, why, fault }): (InstanceId, DownServer)) -> Self {
+        Self { instance: instance.0.into(), name, why: why.map(Into::into), fault }
+    }
+}
+
+impl TryFrom<pb::host_servers::Down> for (InstanceId, DownServer) {
+    type Error = Error;
+    fn try_from(message: pb::host_servers::Down) -> Result<Self, Error> {
+        let pb::host_servers::Down { instance, name, why, fault } = message;
+        Ok((InstanceId(uuid(instance, "instance")?), DownServer { name, why: optional(why, "why")?, fault }))
+    }
+}
+
+impl From<HostServers> for pb::HostServers {
+    fn from(servers: HostServers) -> Self {
+        Self {
+            departed: bytes_of(servers.departed),
+            serves_since_ms: servers.serves_since.map(|since| since.0),
+            ran_before: bytes_of(servers.ran_before),
+            down: servers.down.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::HostServers> for HostServers {
+    type Error = Error;
+    fn try_from(message: pb::HostServers) -> Result<Self, Error> {
+        let down: Vec<(InstanceId, DownServer)> = list(message.down, "down")?;
+        sorted(down.iter().map(|(id, _)| *id).collect(), "down")?;
+        Ok(Self {
+            departed: ids(message.departed, "departed")?,
+            serves_since: message.serves_since_ms.map(ClusterTime),
+            ran_before: ids(message.ran_before, "ran_before")?,
+            down: down.into_iter().collect(),
+        })
+    }
+}
+
+impl From<TargetAttempt> for pb::TargetAttempt {
+    fn from(TargetAttempt { migration, target, has_failed, fault }: TargetAttempt) -> Self {
+        Self { migration, target: target.into(), has_failed, fault }
+    }
+}
+
+impl TryFrom<pb::TargetAttempt> for TargetAttempt {
+    type Error = Error;
+    fn try_from(message: pb::TargetAttempt) -> Result<Self, Error> {
+        let pb::TargetAttempt { migration, target, has_failed, fault } = message;
+        Ok(Self { migration, target: name(target, "target")?, has_failed, fault })
+    }
+}
+
+impl From<TargetFailures> for pb::TargetFailures {
+    fn from(TargetFailures { count, open }: TargetFailures) -> Self {
+        let opened_at = open.as_ref().map_or(0, |(at, _)| at.0);
+        Self { count, open: open.map(|(_, attempt)| attempt.into()), opened_at }
+    }
+}
+
+impl TryFrom<pb::TargetFailures> for TargetFailures {
+    type Error = Error;
+    fn try_from(message: pb::TargetFailures) -> Result<Self, Error> {
+        let open: Option<TargetAttempt> = optional(message.open, "open")?;
+        Ok(Self { count: message.count, open: open.map(|attempt| (LogIndex(message.opened_at), attempt)) })
+    }
+}
