@@ -12,7 +12,8 @@ use quorumfence_machine::{
 };
 
 pub use self::evacuator::{
-    CallOutcome, ComputeServices, Condition, Consent, Disks, EvacuationStatus, Evacuator, Restarter, SendDeadline,
+    CallOutcome, ComputeServices, Condition, Consent, Disks, EvacuationStatus, Evacuator, Locator, Restarter,
+    SendDeadline, Whereabouts,
 };
 pub use self::guests::{GuestControl, MigrationPlan, Operation, StartPlan};
 pub use self::monitors::{

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorumfence_drivers::lab::{Fact, FactKind, Laboratory};
-use quorumfence_drivers::order::{Disks, Domain, EvacuationStatus};
+use quorumfence_drivers::order::{Disks, Domain, EvacuationStatus, Whereabouts};
 use quorumfence_machine::{
     DesiredService, Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome, Refusal, Rules,
     ServiceState, ServiceWork, SurveyWork,
@@ -278,6 +278,16 @@ impl Nova {
             Some((_, Migration { status: Status::Broken, .. })) => EvacuationStatus::Ended(Ending::Unclear),
             Some((number, Migration { status: Status::Failed, .. })) => EvacuationStatus::Ended(Ending::Failed(number)),
             Some((number, _)) => EvacuationStatus::Ended(Ending::NoHost(number)),
+        })
+    }
+
+    pub(super) fn locate(&self, instance: InstanceId, host: &HostId) -> Outcome<Whereabouts> {
+        let database = self.database();
+        let is_settled = !database.is_moving(instance) && !database.is_broken(instance);
+        Outcome::Observed(match database.servers.get(&instance).filter(|_| is_settled) {
+            Some(server) if server.host == *host => Whereabouts::Here,
+            Some(server) => Whereabouts::Elsewhere(server.host.clone()),
+            None => Whereabouts::Unsettled,
         })
     }
 

@@ -7,8 +7,10 @@ pub mod catalog;
 pub mod clouds;
 pub mod credential;
 mod departures;
+mod dependencies;
 mod details;
 pub mod diagnostics;
+mod locate;
 pub mod masakari;
 mod messages;
 pub mod names;
@@ -36,7 +38,7 @@ use self::messages::{
     ComputeHost, Evacuate, EvacuateWithDisk, MarkDown, Migration, Migrations, OnSharedStorage, OneServer, Page, Server,
     Servers, Services, Target, TokenInfo,
 };
-use self::reading::{instance, judge, lacked_a_host, plain, state, state_of_broken};
+use self::reading::{instance, judge, lacked_a_host, never_left, plain, state, state_of_broken};
 pub use self::session::Source;
 use self::session::{Error, Session};
 use crate::order::{CallOutcome, EvacuationStatus, Evacuator, SendDeadline};
@@ -250,6 +252,10 @@ impl Nova {
         self.list::<Migrations>(&format!("/os-migrations?migration_type=evacuation&source_compute={host}")).await
     }
 
+    async fn migrations_of(&self, server: &str) -> Result<Vec<Migration>, Error> {
+        self.list::<Migrations>(&format!("/os-migrations?instance_uuid={server}")).await
+    }
+
     /// Returns the servers that a live migration was bringing to a host.
     async fn arriving(&self, host: &str) -> Result<Vec<Server>, Error> {
         let running = format!("/os-migrations?migration_type=live-migration&status=running&host={host}");
@@ -267,19 +273,24 @@ impl Nova {
         Ok(arriving)
     }
 
-    /// Returns an instance's state, using its migration history if it is in ERROR.
+    /// Returns an instance's state, using its migration history if it is in ERROR or was about to be migrated.
     async fn with_migration_history(
         &self,
         instance: NovaInstance,
         server: &Server,
         rules: &Rules,
     ) -> Result<NovaInstance, Error> {
+        if server.task_state.as_deref() == Some("migrating") && never_left(&self.migrations_of(&server.id).await?) {
+            let idle = Server { task_state: None, ..server.clone() };
+            let Some(idle) = self::instance(&idle, rules, None, std::iter::empty()) else { return Ok(instance) };
+            return Ok(NovaInstance { state: idle.state, restore: idle.restore, ..instance });
+        }
         // A server on a host whose name is not a valid host id is never moved.
         let host = server.host.as_ref().and_then(|host| host.to_ascii_lowercase().parse::<HostId>().ok());
         let Some(host) = host.filter(|_| state(server) == NovaState::Broken) else {
             return Ok(instance);
         };
-        let migrations = self.list::<Migrations>(&format!("/os-migrations?instance_uuid={}", server.id)).await?;
+        let migrations = self.migrations_of(&server.id).await?;
         let state = state_of_broken(server, &host, &migrations, rules);
         let restores = rules.restore_states && state == NovaState::Running && !lacked_a_host(&host, &migrations);
         let restore = restores.then(|| if server.ran() { Restore::Error } else { Restore::ErrorStopped });

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Ending, EvacuateWork, HostId, NovaInstance, Outcome, Refusal, RestartEnding, RestartWork, Rules, ServiceState,
-    ServiceWork, SurveyWork, TagsWork, Token,
+    Ending, EvacuateWork, HostId, InstanceId, NovaInstance, Outcome, Refusal, RestartEnding, RestartWork, Rules,
+    ServiceState, ServiceWork, SurveyWork, TagsWork, TargetAttempt, Token,
 };
 
 /// A cloud that moves its instances away from a fenced host itself, as OpenStack Nova does.
@@ -75,6 +75,31 @@ pub trait Consent: Send + Sync + 'static {
     ) -> impl Future<Output = Outcome<bool>> + Send;
 }
 
+/// Says whether the cloud wants an instance on a host.
+pub trait Locator: Send + Sync + 'static {
+    /// Reads where an instance belongs, seen from one host. Changes nothing, and MUST return within the deadline.
+    ///
+    /// It MUST NOT answer [`Whereabouts::Elsewhere`] if the guest that ran on this host when it was called may be the
+    /// cloud's own: that guest is then stopped.
+    fn locate(
+        &self,
+        instance: InstanceId,
+        host: &HostId,
+        deadline: Duration,
+    ) -> impl Future<Output = Outcome<Whereabouts>> + Send;
+}
+
+/// Where the cloud has an instance, seen from one host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Whereabouts {
+    /// On this host, or on its way there.
+    Here,
+    /// On this other host.
+    Elsewhere(HostId),
+    /// It is deleted or on no host, it is being evacuated, or a move has failed midway.
+    Unsettled,
+}
+
 /// Controls which live hosts the cloud schedules instances on.
 pub trait ComputeServices: Send + Sync + 'static {
     /// Brings a compute service to its desired state, and returns the result. Idempotent.
@@ -125,6 +150,8 @@ pub enum EvacuationStatus {
     Untouched(Disks),
     /// It is being moved.
     Moving,
+    /// It is being moved, and this target has taken the order.
+    Arriving(TargetAttempt),
     /// Its evacuation ended.
     Ended(Ending),
 }

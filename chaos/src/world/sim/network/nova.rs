@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_drivers::order::{
-    CallOutcome, ComputeServices, Condition, Consent, EvacuationStatus, Evacuator, Restarter, SendDeadline,
+    CallOutcome, ComputeServices, Condition, Consent, EvacuationStatus, Evacuator, Locator, Restarter, SendDeadline,
+    Whereabouts,
 };
 use quorumfence_machine::{
-    ControllerId, Doubt, EvacuateWork, HostId, NovaInstance, Outcome, RestartWork, Rules, ServiceState, ServiceWork,
-    SurveyWork, TagsWork,
+    ControllerId, Doubt, EvacuateWork, HostId, InstanceId, NovaInstance, Outcome, RestartWork, Rules, ServiceState,
+    ServiceWork, SurveyWork, TagsWork,
 };
 
 use super::super::nova::Nova;
@@ -131,6 +132,13 @@ impl Consent for SimNova {
     async fn takes_part(&self, work: &TagsWork, rules: &Rules, deadline: Duration) -> Outcome<bool> {
         let (instance, rules) = (work.instance, rules.clone());
         self.ask("tags", deadline, move |nova| nova.takes_part(instance, &rules)).await
+    }
+}
+
+impl Locator for SimNova {
+    async fn locate(&self, instance: InstanceId, host: &HostId, deadline: Duration) -> Outcome<Whereabouts> {
+        let host = host.clone();
+        self.ask("locate", deadline, move |nova| nova.locate(instance, &host)).await
     }
 }
 

@@ -1,8 +1,10 @@
-//! Creates a Keystone application credential that is restricted to the Nova paths that controllers call.
+//! Creates a Keystone application credential that is restricted to the paths that controllers call.
 
+use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
 use super::Nova;
+use super::dependencies::CINDER_TYPES;
 use super::session::Error;
 use crate::secret::Secret;
 
@@ -10,7 +12,7 @@ use crate::secret::Secret;
 pub use self::CredentialError as NotMade;
 
 /// Every request that a controller sends to Nova, relative to its catalog URL. `*` matches one path segment.
-const RULES: [(&str, &str); 12] = [
+const RULES: [(&str, &str); 14] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
@@ -23,6 +25,8 @@ const RULES: [(&str, &str); 12] = [
     ("GET", "/os-aggregates"),
     ("POST", "/os-aggregates/*/action"),
     ("GET", "/images/*"),
+    ("GET", "/os-volumes/*"),
+    ("GET", "/os-networks/*"),
 ];
 
 /// Only this role may list and evacuate the servers of all projects.
@@ -87,12 +91,18 @@ impl Nova {
         let root = self.session.path_of_nova().await?;
         let rule =
             |(method, path): (&'static str, &str)| Rule { service: "compute", method, path: format!("{root}{path}") };
+        let mut access_rules = Vec::from(RULES.map(rule));
+        if let Some(cinder) = self.endpoint_among(&CINDER_TYPES).await.and_then(|url| url.parse::<Uri>().ok()) {
+            // Cinder looks for a rule under the type that its own configuration names.
+            let path = format!("{}/volumes/detail", cinder.path().trim_end_matches('/'));
+            access_rules.extend(CINDER_TYPES.map(|service| Rule { service, method: "GET", path: path.clone() }));
+        }
         let wanted = CredentialRequest {
             application_credential: Description {
                 name,
                 description: "Quorumfence controllers: recovery from dead hosts",
                 roles: [Role { name: ROLE }],
-                access_rules: RULES.map(rule).into(),
+                access_rules,
             },
         };
         let CredentialResponse { application_credential: made } = self.session.make_credential(&wanted).await?;

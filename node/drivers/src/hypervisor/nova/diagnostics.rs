@@ -8,7 +8,8 @@ use quorumfence_machine::{InstanceId, NovaInstance, Rules};
 use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
-use super::messages::{Evacuate, Groups, MarkDown, Migrations, OneServer, Server, Servers, Services, Target};
+use super::dependencies::UnusualVolumes;
+use super::messages::{Evacuate, Groups, Image, MarkDown, Migrations, OneServer, Server, Servers, Services, Target};
 use super::service::AddHost;
 use super::session::Error;
 use super::{Nova, User, instance, tags};
@@ -17,14 +18,18 @@ use crate::order::SendDeadline;
 #[doc(hidden)]
 pub use self::{AccessCheck as Trial, Diagnostics as Examination, LookupError as NotTold};
 
-/// The id of no service or server. Nova authorizes a request before it looks the resource up.
-const NIL_UUID: &str = "00000000-0000-0000-0000-000000000000";
+/// The id of no service, server or volume, and the name of no host.
+pub(super) const NIL_UUID: &str = "00000000-0000-0000-0000-000000000000";
 
 /// A list of a large cloud takes seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a server with an emulated TPM stays.
 pub const TPM_STAYS: &str = "Nova evacuates no server with a vTPM";
+
+/// Why a server with an encrypted volume is not counted as moving.
+pub const ENCRYPTED_STAYS: &str =
+    "it has an encrypted volume, and ends in ERROR unless Barbican gives its key to this login, which was not tested";
 
 /// What a server loses whose owner gave up its disks.
 pub const DISKS_GIVEN_UP: &str = "a disk that its new host does not reach is recreated and its data is lost, by metadata quorumfence:local-disk=rebuild or the segment's rebuild_local_disks";
@@ -38,8 +43,10 @@ pub struct Diagnostics {
     pub access_checks: Vec<AccessCheck>,
     /// The hosts with a compute service, as far as Nova lists them.
     pub hosts: Vec<ComputeHost>,
-    /// The servers whose flavor gives them an emulated TPM: Nova refuses to evacuate them. An image can ask for one too, unseen here.
+    /// The servers whose flavor or image gives them an emulated TPM: Nova refuses to evacuate them.
     pub with_tpm: BTreeSet<InstanceId>,
+    /// The servers that have an encrypted volume.
+    pub encrypted: BTreeSet<InstanceId>,
     /// The servers whose owners gave up the disks on their hosts.
     pub giving_up_disks: BTreeSet<InstanceId>,
 }
@@ -49,10 +56,26 @@ pub struct Diagnostics {
 pub struct AccessCheck {
     /// The request.
     pub what: &'static str,
-    /// Why it would fail; `None` if it would succeed.
+    /// Why it would fail; `None` if it would succeed, or was not tested.
     pub why_not: Option<String>,
+    /// Why it could not be tested; `None` if it was.
+    pub untested: Option<String>,
     /// The segment rule that makes it necessary; `None` if every recovery needs it.
     pub only_for: Option<&'static str>,
+}
+
+impl AccessCheck {
+    pub(super) fn passed(what: &'static str) -> Self {
+        Self { what, why_not: None, untested: None, only_for: None }
+    }
+
+    pub(super) fn failed(what: &'static str, why: String) -> Self {
+        Self { why_not: Some(why), ..Self::passed(what) }
+    }
+
+    pub(super) fn untested(what: &'static str, why: String) -> Self {
+        Self { untested: Some(why), ..Self::passed(what) }
+    }
 }
 
 /// A host with a compute service.
@@ -76,7 +99,7 @@ impl Found {
         self.0.host.as_deref()
     }
 
-    /// Returns whether it is one of [`Diagnostics::with_tpm`].
+    /// Returns whether its flavor gives it an emulated TPM.
     pub fn has_tpm(&self) -> bool {
         self.0.has_tpm()
     }
@@ -150,7 +173,7 @@ impl Nova {
         })
     }
 
-    /// Tries every request that a recovery makes. Mutating ones name a service and a server that do not exist.
+    /// Tries every request that a recovery makes. Mutating ones name a service or a host that does not exist.
     pub async fn examine(&self, rules: &Rules) -> Diagnostics {
         let mut access_checks = Vec::new();
         let login = self.session.own();
@@ -172,8 +195,10 @@ impl Nova {
             async { groups.await.map(drop).or_else(|error| if error.is_server_error() { Ok(()) } else { Err(error) }) };
         run_check(&mut access_checks, "list server groups", groups).await;
         run_check(&mut access_checks, "take a compute service for down", self.check_force_down()).await;
-        run_check(&mut access_checks, "evacuate a server", self.check_evacuate()).await;
+        self.check_evacuate(&mut access_checks, &servers).await;
+        access_checks.extend(self.check_dependencies(TIMEOUT).await);
         access_checks.extend(self.optional_checks().await);
+        let (with_tpm, encrypted) = self.unmovable(&mut access_checks, &servers).await;
 
         // If they cannot be read, the servers are shown as staying.
         drop(timeout(TIMEOUT + self.session.meter.slack(), self.read_root_disks(&mut servers)).await);
@@ -185,7 +210,7 @@ impl Nova {
                 why_not = why_not.or(self.read_inherited_tags(of_host, rules).await);
             }
             let (what, only_for) = ("read the tags of images and aggregates", Some("ask_images_and_aggregates"));
-            access_checks.push(AccessCheck { what, why_not, only_for });
+            access_checks.push(AccessCheck { why_not, only_for, ..AccessCheck::passed(what) });
         }
         let mut on: BTreeMap<String, Vec<NovaInstance>> = BTreeMap::new();
         for server in &servers {
@@ -201,13 +226,33 @@ impl Nova {
             is_enabled: service.status == "enabled",
             name: service.host,
         });
-        // An id that is no UUID is in no list of instances either.
-        let those = |is: &dyn Fn(&Server) -> bool| {
-            servers.iter().filter(|server| is(server)).filter_map(|server| server.id.parse().ok()).collect()
+        let giving_up_disks = ids_of(&servers, |server| tags::gives_up_disks(server, rules.rebuild_local_disks));
+        Diagnostics { user: Some(user), access_checks, hosts: hosts.collect(), with_tpm, encrypted, giving_up_disks }
+    }
+
+    /// Returns the servers with an emulated TPM, and those with an encrypted volume. A recovery does not make these
+    /// requests, so one that fails only leaves something untested.
+    async fn unmovable(
+        &self,
+        access_checks: &mut Vec<AccessCheck>,
+        servers: &[Server],
+    ) -> (BTreeSet<InstanceId>, BTreeSet<InstanceId>) {
+        let mut reads = Vec::new();
+        let images = run_check(&mut reads, "find images that ask for a vTPM", self.images_with_tpm(servers)).await;
+        let volumes = if servers.iter().all(|server| server.volumes.is_empty()) {
+            Some(UnusualVolumes::default())
+        } else {
+            run_check(&mut reads, "find encrypted volumes", self.unusual_volumes()).await
         };
-        let (with_tpm, giving_up_disks) =
-            (those(&Server::has_tpm), those(&|server| tags::gives_up_disks(server, rules.rebuild_local_disks)));
-        Diagnostics { user: Some(user), access_checks, hosts: hosts.collect(), with_tpm, giving_up_disks }
+        access_checks
+            .extend(reads.into_iter().filter_map(|read| Some(AccessCheck::untested(read.what, read.why_not?))));
+        let images = images.unwrap_or_default();
+        let volumes = volumes.unwrap_or_default();
+        let with_tpm = ids_of(servers, |server| {
+            let by_image = matches!(&server.image, Image::Some { id } if images.contains(id));
+            server.has_tpm() || by_image || server.has_volume_of(&volumes.with_tpm)
+        });
+        (with_tpm, ids_of(servers, |server| server.has_volume_of(&volumes.encrypted)))
     }
 
     /// Tries the requests that only some segment rules need.
@@ -240,10 +285,32 @@ impl Nova {
         ignore_not_found(self.session.change((&Method::PUT, &path), None, &mark, &SendDeadline::new(|| true)).await)
     }
 
-    async fn check_evacuate(&self) -> Result<(), Error> {
-        let (path, order) = (format!("/servers/{NIL_UUID}/action"), Evacuate { evacuate: Target { host: None } });
-        ignore_not_found(self.session.change((&Method::POST, &path), None, &order, &SendDeadline::new(|| true)).await)
+    /// Nova looks the server up, then applies its policy, and then refuses a target that does not exist. So this takes a
+    /// real server, and changes nothing.
+    async fn check_evacuate(&self, access_checks: &mut Vec<AccessCheck>, servers: &[Server]) {
+        const WHAT: &str = "evacuate a server";
+        let server = servers.iter().find(|server| server.host.is_some());
+        let path = format!("/servers/{}/action", server.map_or(NIL_UUID, |server| &server.id));
+        let order = Evacuate { evacuate: Target { host: Some(NIL_UUID.into()) } };
+        let was_authorized = async {
+            match self.session.change((&Method::POST, &path), None, &order, &SendDeadline::from(true)).await {
+                Err(Error::Status { why, .. }) if why.name == "itemNotFound" => {
+                    Ok(server.is_some() && why.message.contains(NIL_UUID))
+                }
+                answer => answer.map(|()| true),
+            }
+        };
+        if run_check(access_checks, WHAT, was_authorized).await == Some(false) {
+            access_checks.pop();
+            let why = "Nova applies its policy only to a server that exists, and none was found";
+            access_checks.push(AccessCheck::untested(WHAT, why.into()));
+        }
     }
+}
+
+/// An id that is no UUID is in no list of instances either.
+fn ids_of(servers: &[Server], is_meant: impl Fn(&Server) -> bool) -> BTreeSet<InstanceId> {
+    servers.iter().filter(|server| is_meant(server)).filter_map(|server| server.id.parse().ok()).collect()
 }
 
 /// Treats "not found" as success.
@@ -266,6 +333,6 @@ async fn run_check<T>(
         Ok(Err(error)) => (None, Some(error.with_causes())),
         Err(_) => (None, Some(format!("no answer within {} s", TIMEOUT.as_secs()))),
     };
-    access_checks.push(AccessCheck { what, why_not, only_for: None });
+    access_checks.push(AccessCheck { why_not, ..AccessCheck::passed(what) });
     answer
 }

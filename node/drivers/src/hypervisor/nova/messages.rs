@@ -119,6 +119,18 @@ pub(super) struct TokenInfo {
     #[serde(default)]
     pub(super) roles: Vec<NamedOnly>,
     pub(super) expires_at: Option<String>,
+    pub(super) application_credential: Option<CredentialInfo>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct CredentialInfo {
+    /// Absent where the credential may call everything.
+    pub(super) access_rules: Option<Vec<AccessRule>>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct AccessRule {
+    pub(super) path: String,
 }
 
 /// A user, with its domain, or a role.
@@ -260,7 +272,7 @@ pub(super) struct Server {
     #[serde(rename = "OS-EXT-SRV-ATTR:root_device_name")]
     pub(super) root_device: Option<String>,
     #[serde(default, rename = "os-extended-volumes:volumes_attached")]
-    pub(super) volumes: Vec<IgnoredAny>,
+    pub(super) volumes: Vec<AttachedVolume>,
     /// Only where a single server is read, from microversion 2.71 on.
     pub(super) server_groups: Option<Vec<String>>,
     /// Whether it names an image although its root disk is a volume, if that was read.
@@ -275,6 +287,12 @@ pub(super) struct Server {
     /// Whether those tags would decide but could not be read.
     #[serde(skip)]
     pub(super) tags_unread: bool,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(super) struct AttachedVolume {
+    #[serde(default)]
+    pub(super) id: String,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -381,7 +399,7 @@ pub(super) struct Aggregate {
     pub(super) name: String,
     pub(super) hosts: Vec<String>,
     #[serde(default)]
-    pub(super) metadata: Evacuable,
+    pub(super) metadata: ImageProperties,
 }
 
 impl Aggregate {
@@ -398,13 +416,14 @@ pub(super) struct OneImage {
 #[derive(Deserialize)]
 pub(super) struct Tagged {
     #[serde(default)]
-    pub(super) metadata: Evacuable,
+    pub(super) metadata: ImageProperties,
 }
 
-/// The only key that is read. An image's other properties need not be strings.
+/// The keys that are read of an image, or of an aggregate. An image's other properties need not be strings.
 #[derive(Default, Deserialize)]
-pub(super) struct Evacuable {
+pub(super) struct ImageProperties {
     pub(super) evacuable: Option<String>,
+    pub(super) hw_tpm_version: Option<IgnoredAny>,
 }
 
 #[derive(Serialize)]

@@ -1,9 +1,14 @@
 //! Classification of Nova's server and migration states. Pure functions.
 
-use quorumfence_machine::{Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Restore, Rules};
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{
+    Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Restore, Rules, TargetAttempt,
+};
 
 use super::messages::{Fault, Image, Migration, Server};
 use super::tags;
+use crate::hypervisor::describe::one_line;
 use crate::order::{Disks, EvacuationStatus};
 
 /// How Nova explains an evacuation that it stopped before it touched anything: there is no room, or a member of the same group.
@@ -84,12 +89,28 @@ pub(super) fn lacked_a_host(host: &HostId, migrations: &[Migration]) -> bool {
     last.is_some_and(|row| row.kind == "evacuation" && row.status == "error" && row.leaves(host))
 }
 
+/// Returns whether the last migration is a live one for which no target was chosen, so that the guest is nowhere else.
+pub(super) fn never_left(migrations: &[Migration]) -> bool {
+    let last = migrations.iter().max_by_key(|row| row.id);
+    last.is_some_and(|row| row.kind == "live-migration" && row.status == "accepted" && row.dest_compute.is_none())
+}
+
 impl Migration {
+    /// `None` if it has no target, or one whose name is not a valid host id.
+    fn attempt(&self, fault: Option<&Fault>) -> Option<TargetAttempt> {
+        Some(TargetAttempt {
+            migration: self.id,
+            target: self.dest_compute.as_deref()?.to_ascii_lowercase().parse().ok()?,
+            has_failed: self.status == "failed",
+            fault: fault.map(|fault| one_line(&fault.message)).unwrap_or_default(),
+        })
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         ["done", "completed", "error", "failed"].contains(&self.status.as_str())
     }
 
-    fn leaves(&self, host: &HostId) -> bool {
+    pub(super) fn leaves(&self, host: &HostId) -> bool {
         self.source_compute.as_deref().is_some_and(|source| source.eq_ignore_ascii_case(host.as_str()))
     }
 }
@@ -100,8 +121,8 @@ impl Server {
         self.task_state.as_deref().is_some_and(|task| task == "migrating" || task.starts_with("resize_"))
     }
 
-    /// Returns whether an evacuation still works on it, on whatever host.
-    fn is_being_rebuilt(&self) -> bool {
+    /// Returns whether a rebuild or an evacuation was ordered and has not ended, on whatever host.
+    pub(super) fn is_being_rebuilt(&self) -> bool {
         self.task_state.as_deref().is_some_and(|task| task.starts_with("rebuild"))
     }
 
@@ -113,6 +134,10 @@ impl Server {
 
     pub(super) fn has_tpm(&self) -> bool {
         self.flavor.extra_specs.contains_key("hw:tpm_version")
+    }
+
+    pub(super) fn has_volume_of(&self, volumes: &BTreeSet<String>) -> bool {
+        self.volumes.iter().any(|volume| volumes.contains(&volume.id))
     }
 
     pub(super) fn is_broken(&self) -> bool {
@@ -133,17 +158,40 @@ impl Server {
 /// Returns whether the guest of a broken server may run where an evacuation failed: Nova says `failed` also when it has booted there.
 /// Up to `harmless_to` it is known that none did.
 fn may_run_elsewhere(server: &Server, host: &HostId, harmless_to: u64, migrations: &[Migration]) -> bool {
+    !doubtful_failures(server, host, harmless_to, migrations).is_empty()
+}
+
+/// Returns the failed evacuations that may have started the guest of a broken server.
+fn doubtful_failures<'a>(
+    server: &Server,
+    host: &HostId,
+    harmless_to: u64,
+    migrations: &'a [Migration],
+) -> Vec<&'a Migration> {
     let from_here = migrations.iter().filter(|migration| migration.id > harmless_to && migration.leaves(host));
     let mut from_here: Vec<&Migration> = from_here.collect();
     from_here.sort_by_key(|migration| std::cmp::Reverse(migration.id));
     // What was moved away was on this host again later.
     let since = from_here.iter().take_while(|migration| !["done", "completed"].contains(&migration.status.as_str()));
-    let failed: Vec<u64> = since.filter(|row| row.status == "failed").map(|row| row.id).collect();
+    let failed: Vec<&Migration> = since.filter(|row| row.status == "failed").copied().collect();
     let is_early = |fault: &Fault| EARLY_FAULTS.iter().any(|words| fault.message.contains(words));
     let has_stopped_early = server.fault.as_ref().is_some_and(is_early);
     let last = from_here.first().map(|migration| migration.id);
-    let is_harmless = failed.is_empty() || (has_stopped_early && failed.len() == 1 && failed.first().copied() == last);
-    server.is_broken() && !is_harmless
+    let is_harmless = has_stopped_early && matches!(failed[..], [only] if Some(only.id) == last);
+    if server.is_broken() && !is_harmless { failed } else { Vec::new() }
+}
+
+/// Returns the status of an evacuation that has not ended, if there is one.
+fn under_way(later: &[&Migration]) -> Option<EvacuationStatus> {
+    let open: Vec<&Migration> = later.iter().filter(|migration| !migration.has_ended()).copied().collect();
+    match open[..] {
+        [] => None,
+        // Before that the order is on the message bus, where it outlives its target.
+        [only] if only.status == "pre-migrating" => {
+            Some(only.attempt(None).map_or(EvacuationStatus::Moving, EvacuationStatus::Arriving))
+        }
+        _ => Some(EvacuationStatus::Moving),
+    }
 }
 
 /// Returns the evacuations that are of this fence.
@@ -157,8 +205,8 @@ fn later<'a>(work: &EvacuateWork, migrations: &'a [Migration]) -> Vec<&'a Migrat
 /// (`finish_evacuation`). Not so `completed`, which a source that starts again also writes over what never ended.
 pub(super) fn plain(work: &EvacuateWork, migrations: &[Migration]) -> Option<EvacuationStatus> {
     let later = later(work, migrations);
-    if later.iter().any(|migration| !migration.has_ended()) {
-        return Some(EvacuationStatus::Moving);
+    if let Some(status) = under_way(&later) {
+        return Some(status);
     }
     let [only] = later.as_slice() else { return None };
     let to = only.dest_compute.as_deref().filter(|_| only.status == "done")?.to_ascii_lowercase().parse().ok()?;
@@ -168,8 +216,8 @@ pub(super) fn plain(work: &EvacuateWork, migrations: &[Migration]) -> Option<Eva
 /// Returns what became of an instance since its host was fenced.
 pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migration]) -> EvacuationStatus {
     let later = later(work, migrations);
-    if later.iter().any(|migration| !migration.has_ended()) {
-        return EvacuationStatus::Moving;
+    if let Some(status) = under_way(&later) {
+        return status;
     }
     let is_elsewhere = |host: &&str| !host.eq_ignore_ascii_case(work.host.as_str());
     if let Some(host) = server.host.as_deref().filter(is_elsewhere) {
@@ -180,12 +228,20 @@ pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migratio
         // Where Nova's name of a host is longer than ours can be, only a person can say which one it is.
         return EvacuationStatus::Ended(host.to_ascii_lowercase().parse().map_or(Ending::Unclear, Ending::On));
     }
-    // It notes that an evacuation failed before it says whether the guest may run there.
-    if server.is_being_rebuilt() {
+    // It notes that an evacuation failed before it says whether the guest may run there. Without an evacuation, the
+    // task is one that a dead host was to carry out.
+    if server.is_being_rebuilt() && !later.is_empty() {
         return EvacuationStatus::Moving;
     }
-    if may_run_elsewhere(server, &work.host, work.harmless_to, migrations) {
-        return EvacuationStatus::Ended(Ending::Unclear);
+    match doubtful_failures(server, &work.host, work.harmless_to, migrations)[..] {
+        [] => {}
+        [only] => {
+            let attempt = only.attempt(server.fault.as_ref());
+            return EvacuationStatus::Ended(
+                attempt.map_or(Ending::Unclear, |attempt| Ending::Stranded(attempt.into())),
+            );
+        }
+        _ => return EvacuationStatus::Ended(Ending::Unclear),
     }
     let ended = |status: &str| later.iter().any(|migration| migration.status == status);
     match later.iter().map(|migration| migration.id).max() {

@@ -146,6 +146,7 @@ mod tests {
             calls: 0,
             not_before: ClusterTime(0),
             rebooted: None,
+            after_host_failure: Default::default(),
         };
         let (host, crashed) = ("here".parse().unwrap(), parse_time("2026-12-24T01:38:50").unwrap());
         let work = RestartWork { notification: LogIndex(1), host, crashed, restart, rules: Rules::default() };

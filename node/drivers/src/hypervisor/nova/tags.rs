@@ -6,13 +6,14 @@ use std::time::Duration;
 use quorumfence_machine::{Doubt, NovaState, Outcome, Rules, TagsWork};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::messages::{Aggregate, Aggregates, Evacuable, Image, OneImage, OneServer, Server};
+use super::messages::{Aggregate, Aggregates, Image, ImageProperties, OneImage, OneServer, Server};
 use super::session::Error;
 use super::{Nova, to_outcome};
 use crate::order::Consent;
 
-/// The last microversion that proxies Glance's images. A server shows only the properties that Nova understands.
-const WITH_IMAGES: &str = "compute 2.35";
+/// The last microversion that proxies Glance, Cinder and Neutron. A server shows only the properties of its image that
+/// Nova understands.
+pub(super) const WITH_PROXIES: &str = "compute 2.35";
 
 /// Time for the list of aggregates, and for all images of one host together; the rest of a survey needs its own.
 const AGGREGATES_TIMEOUT: Duration = Duration::from_secs(10);
@@ -101,10 +102,10 @@ impl Nova {
     }
 
     /// A deleted image has no tags.
-    pub(super) async fn image(&self, id: &str) -> Result<Evacuable, Error> {
-        match self.session.get_in(Some(WITH_IMAGES), &format!("/images/{id}")).await {
+    pub(super) async fn image(&self, id: &str) -> Result<ImageProperties, Error> {
+        match self.session.get_in(Some(WITH_PROXIES), &format!("/images/{id}")).await {
             Ok(OneImage { image }) => Ok(image.metadata),
-            Err(error) if error.is_not_found() => Ok(Evacuable::default()),
+            Err(error) if error.is_not_found() => Ok(ImageProperties::default()),
             Err(error) => Err(error),
         }
     }
@@ -189,7 +190,7 @@ fn direct_decision(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> Option
         .or_else(|| read(("the flavor's extra spec", extra_specs), "evacuable", parse_opt_in))
 }
 
-fn evacuable(place: &str, tags: &Evacuable) -> Option<Decided<Option<NovaState>>> {
+fn evacuable(place: &str, tags: &ImageProperties) -> Option<Decided<Option<NovaState>>> {
     read((place, &[("evacuable".into(), tags.evacuable.clone()?)].into()), "evacuable", parse_opt_in)
 }
 

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{ClusterTime, LogIndex, Token};
+use quorumfence_machine::{ClusterTime, LogIndex, TargetAttempt, Token};
 
 use super::messages::{Fault, Flavor, Image};
 use super::*;
@@ -83,8 +83,8 @@ fn what_became_of_an_evacuation_is_told_by_its_migrations_and_where_the_server_i
     );
     assert_eq!(
         seen(&server("cmp-1", "active", Some("rebuilding")), &[]),
-        EvacuationStatus::Moving,
-        "somebody has just begun"
+        EvacuationStatus::Untouched(Disks::Kept),
+        "its owner's rebuild was sent to the dead host"
     );
     for under_way in ["accepted", "pre-migrating", "done", "of a later release"] {
         assert_eq!(seen(&here, &[migration(8, under_way)]), EvacuationStatus::Moving, "{under_way}");
@@ -113,6 +113,31 @@ fn a_guest_that_may_have_started_before_its_evacuation_failed_is_not_moved_again
     );
     let was_back = [migration(5, "failed"), migration(6, "completed"), migration(8, "error")];
     assert_eq!(seen(&was_back), EvacuationStatus::Ended(Ending::NoHost(8)), "it was moved away and back since");
+}
+
+#[test]
+fn an_evacuation_that_reached_its_target_names_that_host() {
+    let to = |id, status| Migration { dest_compute: Some("Cmp-2".into()), ..migration(id, status) };
+    let broken = Server { fault: Some(Fault { message: "Unauthorized\n".into() }), ..server("cmp-1", "error", None) };
+    let begun = TargetAttempt { migration: 8, target: host("cmp-2"), has_failed: false, fault: String::new() };
+    let failed = TargetAttempt { has_failed: true, fault: "Unauthorized".into(), ..begun.clone() };
+    assert_eq!(plain(&work(), &[to(8, "accepted")]), Some(EvacuationStatus::Moving));
+    assert_eq!(plain(&work(), &[to(8, "pre-migrating")]), Some(EvacuationStatus::Arriving(begun)));
+    assert_eq!(judge(&work(), &broken, &[to(8, "failed")]), EvacuationStatus::Ended(Ending::Stranded(failed.into())));
+    assert_eq!(judge(&work(), &broken, &[to(8, "failed"), to(9, "failed")]), EvacuationStatus::Ended(Ending::Unclear));
+
+    let again = EvacuateWork { last_migration: 8, harmless_to: 8, ..work() };
+    let left_rebuilding = server("cmp-1", "active", Some("rebuild_spawning"));
+    assert_eq!(judge(&again, &left_rebuilding, &[to(8, "pre-migrating")]), EvacuationStatus::Untouched(Disks::Kept));
+    assert_eq!(judge(&again, &broken, &[to(8, "failed")]), EvacuationStatus::Untouched(Disks::Kept));
+}
+
+#[test]
+fn only_a_live_migration_without_a_target_has_left_the_guest_where_it_was() {
+    let live = |id, status| Migration { kind: "live-migration".into(), ..migration(id, status) };
+    assert!(never_left(&[live(1, "completed"), live(2, "accepted")]));
+    assert!(!never_left(&[live(1, "accepted"), live(2, "running")]));
+    assert!(!never_left(&[Migration { dest_compute: Some("cmp-2".into()), ..live(1, "accepted") }]));
 }
 
 #[test]

@@ -1,0 +1,157 @@
+//! The services on which an evacuation depends besides Nova: whether they accept the token, and what keeps a server
+//! from moving that only they know.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hyper::Method;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use tokio::time::timeout;
+
+use super::diagnostics::{AccessCheck, NIL_UUID};
+use super::messages::{Image, ImageProperties, Server};
+use super::session::Error;
+use super::tags::WITH_PROXIES;
+use super::{Nova, PAGE, PAGES_MAX};
+
+/// The types under which catalogs list Cinder.
+pub(super) const CINDER_TYPES: [&str; 2] = ["block-storage", "volumev3"];
+
+/// A service to which Nova passes the token on.
+struct Dependency {
+    what: &'static str,
+    name: &'static str,
+    types: &'static [&'static str],
+    /// The resource of Nova's that only asks this service.
+    proxy: &'static str,
+    needed_by: &'static str,
+}
+
+const DEPENDENCIES: [Dependency; 2] = [
+    Dependency {
+        what: "have Nova use its token at Cinder",
+        name: "Cinder",
+        types: &CINDER_TYPES,
+        proxy: "/os-volumes",
+        needed_by: "a server with a volume",
+    },
+    Dependency {
+        what: "have Nova use its token at Neutron",
+        name: "Neutron",
+        types: &["network"],
+        proxy: "/os-networks",
+        needed_by: "a server",
+    },
+];
+
+#[derive(Deserialize)]
+struct Volumes {
+    volumes: Vec<Volume>,
+}
+
+#[derive(Deserialize)]
+struct Volume {
+    id: String,
+    #[serde(default)]
+    encrypted: bool,
+    #[serde(default)]
+    volume_image_metadata: ImageProperties,
+}
+
+/// Volumes that keep their servers from moving, by id.
+#[derive(Debug, Default)]
+pub(super) struct UnusualVolumes {
+    pub(super) encrypted: BTreeSet<String>,
+    /// Made from an image that asks for an emulated TPM.
+    pub(super) with_tpm: BTreeSet<String>,
+}
+
+impl Nova {
+    /// Tests that the services behind Nova accept a token with access rules. They refuse it if their `service_type` is
+    /// not in the catalog, or if Nova sends no token of its own along. Other logins have nothing to test.
+    pub async fn check_dependencies(&self, deadline: Duration) -> Vec<AccessCheck> {
+        let Ok(Ok(token)) = timeout(deadline, self.session.own()).await else { return Vec::new() };
+        let Some(rules) = token.application_credential.and_then(|credential| credential.access_rules) else {
+            return Vec::new();
+        };
+        let mut checks = Vec::new();
+        for dependency in &DEPENDENCIES {
+            if self.endpoint_among(dependency.types).await.is_none() {
+                continue;
+            }
+            let path = format!("{}/*", dependency.proxy);
+            checks.push(if rules.iter().any(|rule| rule.path.ends_with(&path)) {
+                self.check_dependency(dependency, deadline).await
+            } else {
+                let why = format!(
+                    "the credential has no access rule for {path}; create a new one with 'quorumfence openstack \
+                     bootstrap-credential'"
+                );
+                AccessCheck::untested(dependency.what, why)
+            });
+        }
+        checks
+    }
+
+    async fn check_dependency(&self, dependency: &Dependency, deadline: Duration) -> AccessCheck {
+        let Dependency { what, name, proxy, needed_by, .. } = *dependency;
+        let path = format!("{proxy}/{NIL_UUID}");
+        match timeout(deadline, self.session.get_in::<IgnoredAny>(Some(WITH_PROXIES), &path)).await {
+            Ok(Ok(_)) => AccessCheck::passed(what),
+            Ok(Err(error)) if error.is_not_found() => AccessCheck::passed(what),
+            Ok(Err(error)) if error.is_server_error() || error.is_unauthorized() => {
+                let why = format!(
+                    "{name} is down or refuses this credential, so {needed_by} would end in ERROR; its \
+                     [keystone_authtoken] needs a service_type that the catalog has, and Nova needs a [service_user] \
+                     ({})",
+                    error.with_causes().split_whitespace().collect::<Vec<_>>().join(" ")
+                );
+                AccessCheck::failed(what, why)
+            }
+            Ok(Err(error)) => AccessCheck::untested(what, error.with_causes()),
+            Err(_) => AccessCheck::untested(what, format!("no answer within {} s", deadline.as_secs())),
+        }
+    }
+
+    /// Returns the URL of the first of these services that the catalog has.
+    pub(super) async fn endpoint_among(&self, types: &[&'static str]) -> Option<String> {
+        for kind in types {
+            if let Ok(url) = self.session.endpoint_of(kind).await {
+                return Some(url.trim_end_matches('/').into());
+            }
+        }
+        None
+    }
+
+    /// Lists the volumes of all projects.
+    pub(super) async fn unusual_volumes(&self) -> Result<UnusualVolumes, Error> {
+        let cinder = self.endpoint_among(&CINDER_TYPES).await.ok_or(Error::NoService(CINDER_TYPES[0]))?;
+        let mut found = UnusualVolumes::default();
+        let mut marker = String::new();
+        for _ in 0..PAGES_MAX {
+            let url = format!("{cinder}/volumes/detail?all_tenants=1&limit={PAGE}{marker}");
+            let Volumes { volumes } = self.session.call(Method::GET, &url, None).await?;
+            let Some(last) = volumes.last() else { return Ok(found) };
+            marker = format!("&marker={}", last.id);
+            for volume in volumes {
+                found.with_tpm.extend(volume.volume_image_metadata.hw_tpm_version.map(|_| volume.id.clone()));
+                found.encrypted.extend(volume.encrypted.then_some(volume.id));
+            }
+        }
+        Err(Error::Endless)
+    }
+
+    /// Returns the images of these servers that ask for an emulated TPM.
+    pub(super) async fn images_with_tpm(&self, servers: &[Server]) -> Result<BTreeSet<String>, Error> {
+        let mut has_tpm = BTreeMap::new();
+        for server in servers {
+            if let Image::Some { id } = &server.image
+                && !has_tpm.contains_key(id)
+            {
+                has_tpm.insert(id.clone(), self.image(id).await?.hw_tpm_version.is_some());
+            }
+        }
+        Ok(has_tpm.into_iter().filter_map(|(id, has_tpm)| has_tpm.then_some(id)).collect())
+    }
+}
