@@ -25,11 +25,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use quorumfence_drivers::order::GuestControl;
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, ControllerId, Doubt, HostId, Input, InstanceId, InstanceState, LogIndex, Millis,
-    Outcome, Output, Ownership, Refusal, Refused, RequestResult, StopKind, SystemUuid, Token,
+    AgentReport, Answer, BootId, ControllerId, Doubt, HostId, Input, InstanceId, InstanceState, Location, LogIndex,
+    Millis, Outcome, Output, Ownership, Refusal, Refused, RequestResult, StopKind, SystemUuid, Token,
 };
 use quorumfence_raft::{Clock, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
@@ -215,6 +216,22 @@ impl<E: AgentEnvironment> Agent<E> {
     pub async fn ownership(&self, instance: InstanceId) -> Option<Ownership> {
         let record = orders::guest_record(&self.shared, instance).await?;
         Some(if record.boot == self.shared.boot { record.ownership } else { record.ownership.after_reboot() })
+    }
+
+    /// Returns whether the start guard's table has a guest as a server of Nova that may have been evacuated.
+    pub fn is_server_in_doubt(&self, instance: InstanceId) -> bool {
+        orders::is_server_in_doubt(&self.shared, instance)
+    }
+
+    /// Like [`Self::ownership`], but asks until a quorum has decided. The caller MUST set a deadline.
+    pub async fn decided_ownership(&self, instance: InstanceId) -> Ownership {
+        const PAUSE: Duration = Duration::from_millis(250);
+        loop {
+            match self.ownership(instance).await.filter(|known| known.location != Location::Undecided) {
+                Some(decided) => return decided,
+                None => E::Runtime::sleep(PAUSE).await,
+            }
+        }
     }
 
     /// Watches the log entry that the issuer of this agent's certificate must have applied.

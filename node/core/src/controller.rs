@@ -23,6 +23,7 @@ mod local_state;
 mod phases;
 mod probes;
 mod segment_storage;
+mod servers;
 mod state_copies;
 mod timeline;
 
@@ -227,12 +228,16 @@ impl<E: Environment> Controller<E> {
     pub async fn holding(&self, instance: InstanceId, asker: Option<HostId>) -> Result<Holding, ReadError> {
         // Boxed, because the compiler cannot show for a concrete runtime that its timeout is Send in a trait's method.
         self.shared.replica.linearizable().boxed().await?;
-        Ok(self.shared.replica.read(|state| {
+        let mut holding = self.shared.replica.read(|state| {
             let holder = state.holder(&instance);
             let holder = holder.map(|(host, token, boot)| Holder { host: host.clone(), token, boot });
-            let guest = asker.and_then(|host| state.guest_record(&host, instance));
+            let guest = asker.as_ref().and_then(|host| state.guest_record(host, instance));
             Holding { holder, strays: state.strays(&instance), guest: Added(guest.map(Box::new)) }
-        }))
+        });
+        if let Some((host, record)) = asker.zip(holding.guest.as_deref_mut()) {
+            servers::confirm(&self.shared, &host, instance, &mut record.ownership).boxed().await;
+        }
+        Ok(holding)
     }
 
     /// Returns why the leader holds back; empty while this controller does not lead.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorumfence_drivers::order::{
-    ComputeServices, Consent, Evacuator, FenceDevice, GuestControl, Hypervisor, Restarter,
+    ComputeServices, Consent, Evacuator, FenceDevice, GuestControl, Hypervisor, Locator, Restarter,
 };
 use quorumfence_drivers::secret::NONCE_BYTES;
 use quorumfence_machine::{Device, Holding, HostId, InstanceId, Outcome, RequestId};
@@ -25,7 +25,7 @@ pub trait Environment: quorumfence_raft::Environment {
     /// Ping and health probes.
     type Probes: Probes;
     /// Moves instances that belong to a cloud.
-    type Evacuator: Evacuator + Consent + ComputeServices + Restarter;
+    type Evacuator: Evacuator + Consent + ComputeServices + Restarter + Locator;
 
     /// Returns 64 random bits. Not for secrets.
     fn random() -> u64;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorumfence_drivers::order::{Domain, GuestControl, Operation};
-use quorumfence_machine::{Custody, CustodyMode, InstanceId, InstanceState, Location, LogIndex, Outcome};
+use quorumfence_machine::{Custody, CustodyMode, InstanceId, InstanceState, Location, LogIndex, Outcome, Ownership};
 use tokio::sync::{Notify, watch};
 
 use super::{Shared, orders};
@@ -108,7 +108,10 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
         if let Some(table) = states.and_then(|states| shared.hypervisor.guard_table().after_inventory(as_of, states)) {
             shared.hypervisor.store_guard_table(table).await;
         }
-        for (instance, guest) in local.into_iter().flatten() {
+        for (&instance, &guest) in local.iter().flatten() {
+            if guest.state == InstanceState::Running && custody.guests.get(&instance).is_some_and(is_evacuated) {
+                stop_second_copy(shared, instance).await;
+            }
             let Some(operation) = autostart_change(&custody, instance, guest) else { continue };
             let outcome = shared.hypervisor.operate(instance, operation.clone(), DEADLINE).await;
             if outcome == Outcome::Observed(()) {
@@ -141,6 +144,20 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
     }
 }
 
+fn is_evacuated(known: &Ownership) -> bool {
+    *known.belongs_to_nova && known.location == Location::Migrated
+}
+
+/// Stops a server that was evacuated and runs here again, if Nova has it on another host. The start guard prevents such
+/// a copy, but libvirt in a container has no hook.
+async fn stop_second_copy<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) {
+    let record = orders::guest_record(shared, instance).await.filter(|record| record.boot == shared.boot);
+    if let Some(Location::Elsewhere(owner)) = record.map(|record| record.ownership.location) {
+        let outcome = shared.hypervisor.operate(instance, Operation::Destroy, DEADLINE).await;
+        tracing::warn!(host = %shared.host, %instance, %owner, ?outcome, "stopping the second copy of an evacuated server");
+    }
+}
+
 /// Stops the incomplete copy of a guest whose source has died, once a quorum confirms that.
 async fn end_abandoned<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) {
     let record = orders::guest_record(shared, instance).await;
@@ -152,7 +169,7 @@ async fn end_abandoned<E: AgentEnvironment>(shared: &Shared<E>, instance: Instan
     }
 }
 
-/// Returns whether a custody is worth a new report. That of a Nova host or of an older cluster version is not, and the
+/// Returns whether a custody is worth a new report. That of an older cluster version is not, and the
 /// next inventory applies it.
 fn has_work(custody: &Custody) -> bool {
     custody.mode == CustodyMode::Guard || !custody.guests.is_empty() || !custody.requests.is_empty()
@@ -160,7 +177,7 @@ fn has_work(custody: &Custody) -> bool {
 
 fn autostart_change(custody: &Custody, instance: InstanceId, guest: LocalGuest) -> Option<Operation> {
     let ownership = custody.guests.get(&instance);
-    if custody.mode == CustodyMode::Observe {
+    if custody.mode == CustodyMode::Observe || ownership.is_some_and(|known| *known.belongs_to_nova) {
         None
     } else if guest.tagged || ownership.is_some_and(|known| known.protected) {
         guest.autostarts_by_hypervisor.then_some(Operation::TakeAutostart)

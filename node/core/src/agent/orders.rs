@@ -20,6 +20,9 @@ const CONCURRENCY_MAX: usize = 16;
 /// Timeout for a linearizable read through one controller.
 const HOLDER_DEADLINE: Duration = Duration::from_millis(2000);
 
+/// The same where the controller may have to ask Nova too.
+const SERVER_DEADLINE: Duration = Duration::from_secs(9);
+
 /// Timeout for one start or stop.
 const EXECUTE_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -87,9 +90,10 @@ async fn read_holder<E: AgentEnvironment>(shared: &Shared<E>, instance: Instance
     let acknowledged =
         |peer: &Peer| shared.outbound().get(&peer.id).is_some_and(|handle| handle.acknowledged.is_some());
     let (connected, unconnected): (Vec<&Peer>, Vec<&Peer>) = known.peers.iter().partition(|peer| acknowledged(peer));
+    let deadline = if is_server_in_doubt(shared, instance) { SERVER_DEADLINE } else { HOLDER_DEADLINE };
     for peer in connected.into_iter().chain(unconnected) {
         let asked = shared.clock.now();
-        match shared.link.holder(peer, instance, HOLDER_DEADLINE).await {
+        match shared.link.holder(peer, instance, deadline).await {
             Outcome::Observed(mut holding) => {
                 if let Some(record) = holding.guest.as_deref_mut() {
                     shared.hypervisor.guard_table().complete(instance, record);
@@ -103,6 +107,10 @@ async fn read_holder<E: AgentEnvironment>(shared: &Shared<E>, instance: Instance
         }
     }
     (shared.clock.now(), Outcome::Unknown(Doubt::Unreachable))
+}
+
+pub(super) fn is_server_in_doubt<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> bool {
+    shared.hypervisor.guard_table().ownership(&instance, shared.boot).is_some_and(|known| known.is_server_in_doubt())
 }
 
 /// Reads through a quorum what the log says about a guest.

@@ -2,6 +2,7 @@
 //!
 //! The heartbeat path is short on purpose: brief reads of replicated and local state, no log entry, no task.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -244,7 +245,9 @@ impl<E: Environment> AgentSession<E> {
         (self.listed, self.custody_at) = (report.instances.iter().map(|row| row.id).collect(), None);
         let (has_changed, machine, listed) = self.shared.replica.read(|state| {
             let known = state.host(&self.host).and_then(|host| host.agent.as_ref()).and_then(|facts| facts.system_uuid);
-
+            if let Cow::Owned(reduced) = state.with_server_list(&self.host, &report) {
+                report = Arc::new(reduced);
+            }
             share_definitions(state, &mut report);
             let listed = inventory::listed_in(state, &self.host, report.boot);
             (inventory::differs(state, &self.host, &report), known, listed)

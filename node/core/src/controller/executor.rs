@@ -23,6 +23,7 @@ use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{Millis, Work, WorkId};
 
 pub(crate) use self::assignment::{ExecutorRole, assigned_attempts, leader_work};
+pub(crate) use self::cloud::Cloud;
 
 /// Concurrent tasks. The settings limit fences and starts; this limits stops after a large storm.
 const TASKS_MAX: usize = 1024;

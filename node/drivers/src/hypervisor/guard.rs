@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use quorumfence_machine::{GuardTable, InstanceId, Ownership};
 use serde::{Deserialize, Serialize};
 
-pub use self::hook::{ANSWER_TIMEOUT, Hook, OVERRIDE_LIFE};
+pub use self::hook::{ANSWER_TIMEOUT, Hook, OVERRIDE_LIFE, SERVER_ANSWER_TIMEOUT};
 use super::state_files::StateClient;
 
 /// What every refusal of the hook begins with.

@@ -182,6 +182,7 @@ mod tests {
                         has_newer_state: Added(true),
                         is_forgotten: Added(true),
                         is_abandoned: Added(true),
+                        belongs_to_nova: Added(true),
                     },
                 )]
                 .into(),

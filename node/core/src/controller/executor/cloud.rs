@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use quorumfence_drivers::order::{
-    CallOutcome, ComputeServices, Condition, Consent, EvacuationStatus, Evacuator, Restarter, SendDeadline,
+    CallOutcome, ComputeServices, Condition, Consent, EvacuationStatus, Evacuator, Locator, Restarter, SendDeadline,
+    Whereabouts,
 };
 use quorumfence_machine::{
-    DesiredService, Ending, EvacuateWork, Host, HostId, NovaInstance, Outcome, RestartWork, Rules, ServiceState,
-    ServiceWork, SurveyWork, TagsWork,
+    DesiredService, Ending, EvacuateWork, Host, HostId, InstanceId, NovaInstance, Outcome, RestartWork, Rules,
+    ServiceState, ServiceWork, SurveyWork, TagsWork,
 };
 
 use crate::controller::Shared;
@@ -26,16 +27,19 @@ const POLL_DEADLINE: Duration = Duration::from_secs(10);
 /// Timeout for fetching Nova's fault message, which delays the result.
 const FAULT_DEADLINE: Duration = Duration::from_secs(2);
 
-pub(super) struct Cloud<'a, E: Environment> {
+/// Timeout for asking where a server is. libvirt waits for the answer, and holds the domain's lock meanwhile.
+const LOCATE_DEADLINE: Duration = Duration::from_secs(8);
+
+pub(crate) struct Cloud<'a, E: Environment> {
     shared: &'a Shared<E>,
     nova: &'a E::Evacuator,
 }
 
 impl<'a, E: Environment> Cloud<'a, E> {
     /// Returns the cloud of a host; `None` if this controller has none configured.
-    pub(super) fn of(shared: &'a Shared<E>, host: &HostId) -> Option<Self> {
+    pub(crate) fn of(shared: &'a Shared<E>, host: &HostId) -> Option<Self> {
         if shared.nova.is_none() {
-            tracing::error!(%host, "cannot recover this Nova host's instances: this leader's configuration has no [openstack] section");
+            tracing::error!(%host, "cannot look after this Nova host's instances: this controller's configuration has no [openstack] section");
         }
         Some(Self { shared, nova: shared.nova.as_deref()? })
     }
@@ -68,12 +72,29 @@ impl<'a, E: Environment> Cloud<'a, E> {
 
     pub(super) async fn poll(&self, work: &EvacuateWork) -> Outcome<EvacuationStatus> {
         let mut seen = self.nova.poll(&self.evacuation(work), self.poll_deadline()).await;
-        if let Outcome::Observed(EvacuationStatus::Ended(Ending::On(target))) = &mut seen {
-            let is_it = |host: &&Host| host.compute_name().eq_ignore_ascii_case(target.as_str());
-            let known = self.shared.replica.read(|state| state.hosts().find(is_it).map(|host| host.id.clone()));
-            known.into_iter().for_each(|host| *target = host);
+        match &mut seen {
+            Outcome::Observed(EvacuationStatus::Ended(Ending::On(target))) => self.rename(target),
+            Outcome::Observed(EvacuationStatus::Ended(Ending::Stranded(attempt))) => self.rename(&mut attempt.target),
+            Outcome::Observed(EvacuationStatus::Arriving(attempt)) => self.rename(&mut attempt.target),
+            Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => {}
         }
         seen
+    }
+
+    pub(crate) async fn locate(&self, instance: InstanceId, host: &HostId) -> Outcome<Whereabouts> {
+        let mut seen = self.nova.locate(instance, &self.name(host), LOCATE_DEADLINE).await;
+        if let Outcome::Observed(Whereabouts::Elsewhere(other)) = &mut seen {
+            self.rename(other);
+        }
+        seen
+    }
+
+    /// Turns the name of a compute service into that of its host, if the cluster knows the host.
+    fn rename(&self, service: &mut HostId) {
+        let is_it = |host: &&Host| host.compute_name().eq_ignore_ascii_case(service.as_str());
+        if let Some(host) = self.shared.replica.read(|state| state.hosts().find(is_it).map(|host| host.id.clone())) {
+            *service = host;
+        }
     }
 
     pub(super) async fn evacuate(

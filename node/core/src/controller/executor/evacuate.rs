@@ -161,7 +161,10 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
         (None, None) => return E::Runtime::sleep(REFUSED_PAUSE).await,
     };
     let Some(outcome) = outcome else { return };
-    if let (Some(nova), Outcome::Observed(Ending::NoHost(_) | Ending::Failed(_) | Ending::Unclear)) = (nova, &outcome)
+    if let (
+        Some(nova),
+        Outcome::Observed(Ending::NoHost(_) | Ending::Failed(_) | Ending::Unclear | Ending::Stranded(_)),
+    ) = (nova, &outcome)
         && let Outcome::Observed(Some(fault)) = nova.fault(&work).await
     {
         tracing::warn!(host = %work.host, %instance, %token, ?fault, "an evacuation failed; see Nova's last fault");
@@ -239,7 +242,9 @@ async fn call<E: Environment>(
                 return CallOutcome::Refused(Refusal::PermitEnded);
             }
             Outcome::Observed(EvacuationStatus::Untouched(disks @ (Disks::Kept | Disks::GivenUp))) => break disks,
-            Outcome::Observed(EvacuationStatus::Moving | EvacuationStatus::Ended(_)) => return CallOutcome::Taken,
+            Outcome::Observed(
+                EvacuationStatus::Moving | EvacuationStatus::Arriving(_) | EvacuationStatus::Ended(_),
+            ) => return CallOutcome::Taken,
             Outcome::Refused(refusal) if shared.clock.now() >= intent.until => return CallOutcome::Refused(refusal),
             Outcome::Unknown(_) if shared.clock.now() >= intent.until => return CallOutcome::NotSent,
             Outcome::Refused(_) | Outcome::Unknown(_) => E::Runtime::sleep(POLL_INTERVAL).await,
@@ -277,26 +282,46 @@ async fn follow<E: Environment>(
             Some(nova) => nova.poll(work).await,
             None => Outcome::Refused(Refusal::Unsupported),
         };
-        let pause = match seen {
-            Outcome::Observed(EvacuationStatus::Ended(Ending::Failed(_) | Ending::Unclear))
+        let pause = match for_log(shared, seen) {
+            Outcome::Observed(EvacuationStatus::Arriving(attempt))
+                if shared.replica.read(|state| state.is_proven_dead(&attempt.target)) =>
+            {
+                return Some(Ending::Stranded(attempt.into()));
+            }
+            Outcome::Observed(EvacuationStatus::Ended(Ending::Failed(_) | Ending::Unclear | Ending::Stranded(_)))
                 if now < failed_at.get_or_insert(now).after(FAILED_FOR) =>
             {
                 POLL_INTERVAL
             }
             Outcome::Observed(EvacuationStatus::Ended(ending)) => return Some(ending),
             Outcome::Observed(EvacuationStatus::Untouched(_)) if now >= quiet_from => return Some(Ending::NeverBegan),
-            Outcome::Observed(EvacuationStatus::Moving) if now >= quiet_from.after(STUCK_AFTER) => {
+            Outcome::Observed(EvacuationStatus::Moving | EvacuationStatus::Arriving(_))
+                if now >= quiet_from.after(STUCK_AFTER) =>
+            {
                 return Some(Ending::Unclear);
             }
             Outcome::Refused(_) | Outcome::Unknown(_) if now >= quiet_from.after(LOST_AFTER) => {
                 return Some(Ending::Unclear);
             }
-            Outcome::Observed(EvacuationStatus::Untouched(_) | EvacuationStatus::Moving) | Outcome::Unknown(_) => {
-                POLL_INTERVAL
-            }
+            Outcome::Observed(
+                EvacuationStatus::Untouched(_) | EvacuationStatus::Moving | EvacuationStatus::Arriving(_),
+            )
+            | Outcome::Unknown(_) => POLL_INTERVAL,
             Outcome::Refused(_) => REFUSED_PAUSE,
         };
         E::Runtime::sleep(pause).await;
+    }
+}
+
+/// Leaves the target out of a status while the cluster version cannot store it.
+fn for_log<E: Environment>(shared: &Shared<E>, seen: Outcome<EvacuationStatus>) -> Outcome<EvacuationStatus> {
+    match seen {
+        _ if shared.replica.version() >= Version::FOLLOWS_SERVERS => seen,
+        Outcome::Observed(EvacuationStatus::Arriving(_)) => Outcome::Observed(EvacuationStatus::Moving),
+        Outcome::Observed(EvacuationStatus::Ended(Ending::Stranded(_))) => {
+            Outcome::Observed(EvacuationStatus::Ended(Ending::Unclear))
+        }
+        Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => seen,
     }
 }
 

@@ -41,8 +41,9 @@ async fn call<E: Environment>(shared: &Shared<E>, nova: &Cloud<'_, E>, work: &Re
     let of_life = |life| change(work, work.restart.last_step, RestartStep::Intent(life));
     let Some(intent) = request_intent(shared, &work.host, of_life).await else { return };
     let (in_time, replica, host) = (intent.send_deadline(shared), shared.replica.clone(), work.host.clone());
+    let after_host_failure = *work.restart.after_host_failure;
     let send_deadline = SendDeadline::new(move || {
-        in_time.lasts() && is_fresh.lasts() && replica.read(|state| state.restarts_on(&host))
+        in_time.lasts() && is_fresh.lasts() && replica.read(|state| state.may_restart(&host, after_host_failure))
     });
     let called = nova.remedy(work, &send_deadline, intent.deadline.into()).await;
     let (instance, remedy) = (work.restart.instance, work.restart.remedy);

@@ -17,6 +17,9 @@ use crate::hypervisor::metadata::{self, Protection};
 /// How long the hook waits for the agent. libvirt holds the domain's lock meanwhile.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The same for a server of Nova that may have been evacuated, about which a controller asks Nova.
+pub const SERVER_ANSWER_TIMEOUT: Duration = Duration::from_secs(11);
+
 /// An override that was not used in this time lapses.
 pub const OVERRIDE_LIFE: Duration = Duration::from_secs(600);
 
@@ -98,7 +101,8 @@ impl<'a> Hook<'a> {
         if self.take_incoming()? {
             return if self.is_protected(stored.as_ref()) { self.set_image_aside().map(|_| None) } else { Ok(None) };
         }
-        let answer = self.ask_agent();
+        let is_in_doubt = stored.as_ref().is_some_and(Ownership::is_server_in_doubt);
+        let answer = self.ask_agent(if is_in_doubt { SERVER_ANSWER_TIMEOUT } else { ANSWER_TIMEOUT });
         let has_quorum = matches!(answer, Ok(GuardAnswer::Confirmed(_)));
         let mut ownership = match answer {
             Ok(GuardAnswer::Ordered { resumes }) => return self.check_image(!resumes),
@@ -123,7 +127,11 @@ impl<'a> Hook<'a> {
         if verdict == StartVerdict::Defer {
             self.files.mark(Marker::Deferred, &self.uuid)?;
         }
-        let refusal = self.refusal(&verdict).or(stale_image);
+        let refusal = if protected.is_some_and(|known| *known.belongs_to_nova) {
+            self.server_refusal(&verdict)
+        } else {
+            self.refusal(&verdict).or(stale_image)
+        };
         if refusal.is_none() {
             keys.iter().try_for_each(|key| self.files.unmark(Marker::Override, key))?;
         }
@@ -157,9 +165,32 @@ impl<'a> Hook<'a> {
         ))
     }
 
-    fn ask_agent(&self) -> io::Result<GuardAnswer> {
+    /// Nova shows the text to the server's administrators, as the fault of the action.
+    fn server_refusal(&self, verdict: &StartVerdict) -> Option<String> {
+        let why = match verdict {
+            StartVerdict::Allow => return None,
+            StartVerdict::Elsewhere(host) => format!("it was evacuated from this host, and Nova has it on {host}"),
+            StartVerdict::Migrated => {
+                "it was evacuated from this host, and Nova has not confirmed that it is back".into()
+            }
+            StartVerdict::Defer
+            | StartVerdict::Unknown
+            | StartVerdict::Forgotten
+            | StartVerdict::OldDisks
+            | StartVerdict::OldState => {
+                "this host has rebooted, and the cluster has not said whether it was evacuated".into()
+            }
+        };
+        Some(format!(
+            "{REFUSAL} server {uuid}: {why}. If you are sure that it runs nowhere else, run 'quorumfence agent guard \
+             allow {uuid}' as root on this host and start it again.",
+            uuid = self.uuid
+        ))
+    }
+
+    fn ask_agent(&self, limit: Duration) -> io::Result<GuardAnswer> {
         let mut agent = self.files.with_socket(|path| UnixStream::connect(path))?;
-        agent.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+        agent.set_read_timeout(Some(limit))?;
         agent.write_all(&self.instance.0)?;
         let mut answer = Vec::new();
         agent.take(ANSWER_BYTES_MAX).read_to_end(&mut answer)?;

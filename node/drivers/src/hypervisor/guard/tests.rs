@@ -179,3 +179,16 @@ fn a_damaged_table_refuses_tagged_guests_only() {
     host.start("cannot be asked");
     Host { tagged: false, ..host }.start("allowed");
 }
+
+#[test]
+fn without_its_agent_a_compute_host_starts_only_the_servers_of_this_boot_that_were_not_evacuated() {
+    let mut host = Host { tagged: false, ..Host::with(Location::Unregistered, true) };
+    host.learn(|known| *known.belongs_to_nova = true);
+    host.start("allowed");
+    host.boot = BootId([3; 16]);
+    host.start("the cluster has not said whether it was evacuated");
+    host.learn(|known| known.location = Location::Migrated);
+    host.start("Nova has not confirmed that it is back");
+    host.hook("migrate");
+    host.start("allowed");
+}

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use quorumfence_drivers::hypervisor::guard::{ANSWER_TIMEOUT, GuardAnswer, GuardFiles};
+use quorumfence_drivers::hypervisor::guard::{GuardAnswer, GuardFiles, SERVER_ANSWER_TIMEOUT};
 use quorumfence_drivers::hypervisor::libvirt::Starts;
 use quorumfence_machine::InstanceId;
 use quorumfence_node_core::agent::Agent;
@@ -19,6 +19,9 @@ const QUESTIONS_MAX: usize = 32;
 
 /// Time for a quorum to answer. Every start on the host waits this long while there is none.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time for a quorum to hear of this boot, and for Nova to say where a server is that may have been evacuated.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause after a failure, such as a lack of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -35,7 +38,7 @@ pub(crate) fn listen(files: &GuardFiles) -> io::Result<UnixListener> {
 pub(crate) async fn serve(listener: UnixListener, agent: Agent<Production>, starts: Starts) {
     let accepted = stream::poll_fn(|cx| listener.poll_accept(cx).map(Some));
     let each = accepted.for_each_concurrent(QUESTIONS_MAX, |accepted| async {
-        let answered = async { timeout(ANSWER_TIMEOUT, answer(accepted?.0, &agent, &starts)).await? };
+        let answered = async { timeout(SERVER_ANSWER_TIMEOUT, answer(accepted?.0, &agent, &starts)).await? };
         if let Err(error) = answered.await {
             tracing::warn!(%error, "the start guard got no answer, and decides by its table");
             sleep(PAUSE).await;
@@ -50,7 +53,11 @@ async fn answer(mut hook: UnixStream, agent: &Agent<Production>, starts: &Starts
     let answer = match starts.resumes(instance) {
         Some(resumes) => GuardAnswer::Ordered { resumes },
         None => {
-            let confirmed = timeout(QUORUM_TIMEOUT, agent.ownership(instance)).await.ok().flatten();
+            let confirmed = if agent.is_server_in_doubt(instance) {
+                timeout(SERVER_TIMEOUT, agent.decided_ownership(instance)).await.ok()
+            } else {
+                timeout(QUORUM_TIMEOUT, agent.ownership(instance)).await.ok().flatten()
+            };
             confirmed.map_or(GuardAnswer::NoQuorum, GuardAnswer::Confirmed)
         }
     };
