@@ -5,6 +5,7 @@ use quorumfence_machine::{ControllerId, Host};
 use quorumfence_proto::pb::CloudContact;
 
 use super::{Check, ClusterView, Finding};
+use crate::view::problem::named;
 
 /// Returns `None` for a cluster without hosts in a Nova segment.
 pub(super) fn check(cluster: &ClusterView) -> Option<Check> {
@@ -26,6 +27,7 @@ pub(super) fn check(cluster: &ClusterView) -> Option<Check> {
     let unmatched: Vec<Finding> = hosts.iter().filter_map(|host| unmatched(host, &services)).collect();
     let seen = format!("{} of {} hosts have a compute service", hosts.len() - unmatched.len(), hosts.len());
     findings.extend(unmatched);
+    findings.extend(without_guard(&hosts));
     Some(Check { name: "openstack", seen, findings })
 }
 
@@ -51,7 +53,28 @@ fn of_controller(id: ControllerId, contact: &CloudContact) -> Vec<Finding> {
             "Remove 'verify: false' from its clouds.yaml, and set cacert to the CA file or the server's own certificate.",
         )
     });
-    access.into_iter().chain(unverified).collect()
+    let untested = contact.untested.as_ref().map(|why| {
+        Finding::warning(
+            format!("{id} could not test that Cinder and Neutron accept its credential: {why}"),
+            "If they refuse it, evacuated servers end in ERROR.",
+            advice,
+        )
+    });
+    access.into_iter().chain(unverified).chain(untested).collect()
+}
+
+/// Names the hosts whose only barrier against a second copy is the agent.
+fn without_guard(hosts: &[&Host]) -> Option<Finding> {
+    let lacks_it =
+        |host: &&&Host| host.agent.iter().flat_map(|agent| agent.details.iter()).any(|details| details.guard_missing);
+    let names: Vec<String> = hosts.iter().filter(lacks_it).map(|host| host.id.to_string()).collect();
+    (!names.is_empty()).then(|| {
+        Finding::warning(
+            format!("libvirt has not loaded the start guard on {}", named(&names)),
+            "An old order can start an evacuated server there a second time. The agent stops that copy, after it has run for a moment.",
+            "Unless libvirt runs in a container, run 'quorumfence agent guard install' there, and then 'systemctl reload libvirtd'.",
+        )
+    })
 }
 
 fn unmatched(host: &Host, services: &[&str]) -> Option<Finding> {

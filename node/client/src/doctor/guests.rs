@@ -152,7 +152,21 @@ fn lacks_only_a_copy(cluster: &ClusterView, problem: &GuestProblem) -> bool {
 
 fn problem(cluster: &ClusterView, problem: &GuestProblem, protected: &[&Instance]) -> Finding {
     let what = format!("{} {}", problem.name, problem.text);
+    let is_novas = cluster.instances.iter().all(|row| row.id != problem.instance);
     match problem.kind {
+        ProblemKind::RunsTwice if is_novas => Finding::stop(
+            what,
+            "Two copies that write to one disk corrupt it. If a live migration has just ended, look again.",
+            "Stop the one that Nova does not know of with 'virsh destroy', then check the file systems.",
+        ),
+        ProblemKind::Down if is_novas => Finding::warning(
+            what,
+            "It is protected, and ran when its host failed.",
+            format!(
+                "'openstack server event list {0}' says more. To leave it down, run 'quorumfence instance forget {0}'.",
+                problem.instance
+            ),
+        ),
         ProblemKind::RunsTwice if protected.iter().all(|row| row.id != problem.instance) => Finding::warning(
             what,
             "It is not protected, so the cluster leaves both alone. Two copies that write to one disk corrupt it.",

@@ -2,10 +2,10 @@
 
 use std::str::FromStr;
 
-use super::{Context, Outcome};
+use super::{Context, Outcome, read};
 use crate::client::{Client, from_proto};
 use crate::{Exit, Failure, rpc};
-use quorumfence_machine::{Change, GuestAction, Instance, InstanceId};
+use quorumfence_machine::{Change, GuestAction, GuestProblem, Instance, InstanceId, ProblemKind};
 use quorumfence_proto::pb;
 
 /// A guest's name is part of a file's name.
@@ -69,12 +69,18 @@ impl GuestRequest<'_> {
     }
 }
 
-/// Deletes the cluster's record of a guest.
+/// Deletes the cluster's record of a guest, or dismisses a server of Nova that is down.
 #[derive(Debug, Clone)]
 pub struct Forget(pub Guest);
 
 impl Forget {
     pub async fn run(self, context: &mut Context) -> Result<Outcome, Failure> {
+        if let Some(server) = self.down_server(&mut context.client).await? {
+            context
+                .confirm(&server.name, "It is no longer shown as down, and is not restarted when its host is back.")?;
+            context.commit(Change::InstanceForget { instance: server.instance }).await?;
+            return context.done(format!("{} is dismissed; nothing was changed in Nova", server.name));
+        }
         let instance = self.0.id(&mut context.client).await?;
         let change = Change::InstanceForget { instance };
         let name = match self.0.find(&mut context.client).await {
@@ -86,5 +92,26 @@ impl Forget {
         context.confirm(&name, &consequences)?;
         context.commit(change).await?;
         context.done(format!("{name} is forgotten; nothing was changed on any host"))
+    }
+
+    /// Returns the server that is meant, unless the registry has such a guest.
+    async fn down_server(&self, client: &mut Client) -> Result<Option<GuestProblem>, Failure> {
+        if !self.0.row(client, false).await.is_err_and(|failure| failure.exit == Exit::NotFound) {
+            return Ok(None);
+        }
+        let problems = read::status(client, false).await?.guest_problems.into_iter().map(from_proto);
+        let mut found = problems.collect::<Result<Vec<GuestProblem>, _>>()?;
+        found.retain(|problem| {
+            problem.kind == ProblemKind::Down
+                && match &self.0 {
+                    Guest::Id(id) => problem.instance == *id,
+                    Guest::Name(name) => problem.name == *name,
+                }
+        });
+        if found.len() > 1 {
+            let ids = Vec::from_iter(found.iter().map(|problem| problem.instance.to_string())).join(", ");
+            return Err(Failure::new(Exit::Usage, format!("several servers have that name; name one of {ids}")));
+        }
+        Ok(found.pop())
     }
 }

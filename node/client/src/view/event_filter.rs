@@ -195,7 +195,8 @@ pub fn status_of(event: &Event) -> EventStatus {
                 GuestEvent::Fault(_)
                 | GuestEvent::CopyStopped { .. }
                 | GuestEvent::StateLeftBehind(_)
-                | GuestEvent::ProtectionLost,
+                | GuestEvent::ProtectionLost
+                | GuestEvent::EvacuationFailed(_),
             ..
         }
         | Event::HostChanged {

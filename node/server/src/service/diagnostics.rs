@@ -58,7 +58,16 @@ async fn cloud<E: Environment>(node: &Node<E>) -> Option<pb::CloudContact> {
         return Some(pb::CloudContact { failure, ..pb::CloudContact::default() });
     };
     let mut contact = pb::CloudContact { unverified: nova.is_unverified(), ..pb::CloudContact::default() };
-    match nova.compute_services(CLOUD_TIMEOUT).await {
+    let dependencies = tokio::time::timeout(CLOUD_TIMEOUT, nova.check_dependencies(CLOUD_TIMEOUT));
+    let (services, dependencies) = join(nova.compute_services(CLOUD_TIMEOUT), dependencies).await;
+    match dependencies {
+        Ok(checks) => {
+            contact.failure = checks.iter().find_map(|check| check.why_not.clone());
+            contact.untested = checks.into_iter().find_map(|check| check.untested);
+        }
+        Err(_) => contact.untested = services.as_ref().map(|_| "no answer came within a few seconds".into()),
+    }
+    match services {
         Some(Ok(services)) => (contact.answered, contact.compute_services) = (true, services),
         Some(Err(why)) => contact.failure = Some(why),
         None => {}

@@ -36,7 +36,7 @@ pub enum Verb {
     Set(set::Args),
     /// Print the definition with which a libvirt guest would be recovered, with its passwords.
     Export(export::Args),
-    /// Remove a libvirt guest from the cluster's registry, once no host has it.
+    /// Remove a libvirt guest from the cluster's registry, once no host has it, or dismiss a Nova server that is down.
     Forget(forget::Args),
 }
 

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use quorumfence_drivers::hypervisor::nova::diagnostics::{AccessCheck, ComputeHost, Diagnostics, TPM_STAYS};
+use quorumfence_drivers::hypervisor::nova::diagnostics::{
+    AccessCheck, ComputeHost, Diagnostics, ENCRYPTED_STAYS, TPM_STAYS,
+};
 use quorumfence_machine::{Evacuee, HostId, InstanceId, NovaInstance, Platform, Rules};
 use quorumfence_node_client::operation::segment::RulesPatch;
 use quorumfence_node_client::output::progress::waiting;
@@ -44,8 +46,10 @@ struct Diagnosis {
 #[serde(rename_all = "camelCase")]
 struct ApiCheck {
     question: &'static str,
-    /// Null if it is permitted.
+    /// Null if it is permitted, or was not tested.
     why_not: Option<String>,
+    /// Why it was not tested; null if it was.
+    untested: Option<String>,
     /// The segment rule that needs the call; null if every recovery does.
     only_for: Option<&'static str>,
 }
@@ -99,7 +103,12 @@ pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
 
 impl Diagnosis {
     fn of(found: Diagnostics, platform: Platform) -> Self {
-        let question = |AccessCheck { what, why_not, only_for }| ApiCheck { question: what, why_not, only_for };
+        let question = |AccessCheck { what, why_not, untested, only_for }| ApiCheck {
+            question: what,
+            why_not,
+            untested,
+            only_for,
+        };
         Self {
             hosts: found.hosts.iter().map(|host| HostRow::of(host, platform, &found)).collect(),
             is_admin: found.user.as_ref().is_some_and(|user| user.is_admin),
@@ -114,8 +123,8 @@ impl Diagnosis {
         let refused = needed.filter(|question| question.why_not.is_some()).count();
         if refused > 0 {
             return Some(format!(
-                "the servers of a dead host would not be recovered: {refused} of the required calls failed; \
-                 'quorumfence openstack bootstrap-credential --clouds FILE --cloud NAME --out FILE' creates a login \
+                "the servers of a dead host would not be recovered: {refused} of the required calls failed; if the login is the cause, \
+                 'quorumfence openstack bootstrap-credential --clouds FILE --cloud NAME --out FILE' creates one \
                  that may make them"
             ));
         }
@@ -132,7 +141,7 @@ impl Diagnosis {
         };
         let row = |question: &ApiCheck| {
             let answer = match (&question.why_not, question.only_for) {
-                (None, _) => "ok".into(),
+                (None, _) => question.untested.as_ref().map_or("ok".into(), |why| format!("not tested: {why}")),
                 (Some(why), None) => why.clone(),
                 (Some(why), Some(rule)) => format!("no segment can have the rule {rule}: {why}"),
             };
@@ -194,6 +203,7 @@ impl HostRow {
     fn of(host: &ComputeHost, platform: Platform, found: &Diagnostics) -> Self {
         let outcome = |instance: &NovaInstance| {
             let refused = found.with_tpm.contains(&instance.id).then(|| TPM_STAYS.into());
+            let refused = refused.or_else(|| found.encrypted.contains(&instance.id).then(|| ENCRYPTED_STAYS.into()));
             let why = Evacuee::would_stay(instance, platform).map(|why| why.to_string()).or(refused)?;
             Some(UnmovedServer { server: instance.id, name: instance.name.clone(), why })
         };
@@ -244,10 +254,12 @@ mod tests {
             access_checks: vec![AccessCheck {
                 what: "evacuate a server",
                 why_not: why_not.map(Into::into),
+                untested: None,
                 only_for: None,
             }],
             hosts: vec![ComputeHost { name: "Cmp-1".into(), is_enabled: true, instances }],
             with_tpm: [InstanceId([4; 16])].into(),
+            encrypted: [].into(),
             giving_up_disks: [1, 3].map(|number| InstanceId([number; 16])).into(),
         }
     }
@@ -285,6 +297,18 @@ mod tests {
         let diagnosis = Diagnosis::of(found, Platform::Nova);
         assert_eq!(diagnosis.refusal(), None);
         assert!(diagnosis.text(Format::Table).contains("  no segment can have the rule restart_instances: 403\n"));
+    }
+
+    #[test]
+    fn what_was_not_tested_is_not_called_ok() {
+        let mut found = found(true, None);
+        found.access_checks[0].untested = Some("there is no server".into());
+        found.encrypted.insert(InstanceId([1; 16]));
+        let diagnosis = Diagnosis::of(found, Platform::Nova);
+        assert_eq!(diagnosis.hosts[0].moves, 0);
+        let text = diagnosis.text(Format::Table);
+        assert!(text.contains("evacuate a server     not tested: there is no server\n"), "{text}");
+        assert!(text.contains("vm1    Cmp-1  it has an encrypted volume"), "{text}");
     }
 
     #[test]

@@ -126,12 +126,10 @@ fn attention(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Note> {
     }
     let urgent = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
     for guest in urgent.clone().take(SHOWN) {
-        notes.push(
-            Tone::Bad
-                .cell(format!("{} {}", guest.name, guest.text))
-                .to(format!("/instances/{}", guest.instance))
-                .advise(""),
-        );
+        let cell = Tone::Bad.cell(format!("{} {}", guest.name, guest.text));
+        // Nova's servers have no page.
+        let has_page = snapshot.state.instance(&guest.instance).is_some();
+        notes.push(if has_page { cell.to(format!("/instances/{}", guest.instance)) } else { cell }.advise(""));
     }
     if let more @ 1.. = urgent.count().saturating_sub(SHOWN) {
         notes.push(
