@@ -11,6 +11,9 @@ use crate::observation::{Cause, Observation, Seen};
 /// Entries without events in the last [`QUIET`] of a run: one of a new leader, and one of a late word.
 const SILENT_MAX: usize = 1;
 
+/// An agent reports a start within this time: that the guest runs, and then what it has written at its boot.
+const START_REPORTED: Millis = Millis(3000);
+
 /// Judges L3: in the last [`QUIET`] of a run no order is sent, nothing starts, no BMC acts and no event is committed.
 ///
 /// A few entries without events (a new leader's, a change of nothing) are silent; what is proposed again and again is not. A
@@ -23,6 +26,8 @@ pub struct Quiet {
     healed: Option<Millis>,
     /// The last noise, and when it was.
     noise: Option<(Millis, String)>,
+    /// When a guest last started.
+    started: Option<Millis>,
     /// The last entries without events.
     silent: Vec<(Millis, LogIndex)>,
     judged: u64,
@@ -42,8 +47,11 @@ impl Promise for Quiet {
         if is_noise && !excused {
             self.noise = Some((observation.at, observation.seen.to_string()));
         }
+        if matches!(observation.seen, Seen::Started { .. }) {
+            self.started = Some(observation.at);
+        }
         if let Some(entry) = self.committed.entry(observation) {
-            if entry.events.is_empty() {
+            if entry.events.is_empty() && self.started.is_none_or(|started| entry.at > started + START_REPORTED) {
                 self.silent.retain(|(at, _)| *at + QUIET > entry.at);
                 self.silent.push((entry.at, entry.index));
             }

@@ -110,18 +110,7 @@ impl Promise for Recovered {
                 }
             }
         } else if let Seen::Started { instance, host, token } = &observation.seen {
-            let row = self.instances.entry(*instance).or_default();
-            let is_by_hand = token.is_none() && row.has_run && row.holder.as_ref() != Some(host);
-            let comes_from_where_it_was_known = row.left.as_ref().is_some_and(|left| row.said_on.contains(left));
-            let is_asked_for = self.moves.remove(instance).as_ref() == Some(host);
-            let is_known = is_asked_for && comes_from_where_it_was_known && !self.quarantined.contains_key(host);
-            row.moved_to = (is_by_hand && !is_known).then(|| host.clone());
-            row.lost_on_its_way = false;
-            (row.has_run, row.has_failed) = (true, false);
-            row.runs_on.insert(host.clone());
-            row.was_left_down = row.is_left_down;
-            row.was_stopped_on_purpose = row.ended_by_hand || row.stopped_by_request;
-            (row.ended_by_hand, row.stopped_by_request, row.is_left_down) = (false, false, false);
+            self.started(*instance, host, token.is_some());
         } else if let Seen::Ended { instance, host } = &observation.seen {
             let row = self.instances.entry(*instance).or_default();
             row.runs_on.remove(host);
@@ -173,6 +162,21 @@ impl Promise for Recovered {
 }
 
 impl Recovered {
+    fn started(&mut self, instance: InstanceId, host: &HostId, is_ordered: bool) {
+        let row = self.instances.entry(instance).or_default();
+        let is_by_hand = !is_ordered && row.has_run && row.holder.as_ref() != Some(host);
+        let comes_from_where_it_was_known = row.left.as_ref().is_some_and(|left| row.said_on.contains(left));
+        let is_asked_for = self.moves.remove(&instance).as_ref() == Some(host);
+        let is_known = is_asked_for && comes_from_where_it_was_known && !self.quarantined.contains_key(host);
+        row.moved_to = (is_by_hand && !is_known).then(|| host.clone());
+        row.lost_on_its_way = false;
+        (row.has_run, row.has_failed) = (true, false);
+        row.runs_on.insert(host.clone());
+        row.was_left_down = row.is_left_down;
+        row.was_stopped_on_purpose = row.ended_by_hand || row.stopped_by_request;
+        (row.ended_by_hand, row.stopped_by_request, row.is_left_down) = (false, false, false);
+    }
+
     fn act_as_operator(&mut self, id: InstanceId, at: Millis, operator_action: OperatorAction) {
         match operator_action {
             OperatorAction::End | OperatorAction::Defined(GuestStep::Save) => drop(self.ends.insert(id, at)),

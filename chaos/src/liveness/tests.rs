@@ -253,6 +253,15 @@ fn what_is_proposed_again_and_again_is_not_quiet() {
 }
 
 #[test]
+fn the_reports_of_a_late_start_are_no_repetition() {
+    let started = before().at(20_000).seen(Seen::Healed).at(49_500).started(1, "b", None);
+    let reported = started.at(50_500).entry(20, Vec::new()).at(51_500).entry(21, Vec::new());
+    assert_holds::<Quiet>(&reported.clone().at(60_000).seen(Seen::Closed));
+    let again = reported.at(53_000).entry(22, Vec::new()).at(57_000).entry(23, Vec::new());
+    assert_violation::<Quiet>(&again.at(60_000).seen(Seen::Closed), "committed to the end: #22, #23");
+}
+
+#[test]
 fn a_fence_that_waits_for_a_person_may_try_again() {
     let why = Outcome::Observed(());
     let failed = Event::FenceAttemptFailed { host: host("a"), token: token(10), level: 0, why };

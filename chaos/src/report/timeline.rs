@@ -233,7 +233,6 @@ impl Desk {
             }
             Seen::Ended { instance, host } => self.instances.entry(*instance).or_default().end(at, host.as_str()),
             Seen::TakenDown { host } | Seen::Host { host, .. } => self.mark_host(host, mark(Kind::Other), None),
-
             Seen::Changed { instance, .. }
             | Seen::Corrupted { instance, .. }
             | Seen::RemedyTaken { instance, .. }
@@ -249,9 +248,7 @@ impl Desk {
                     events.iter().for_each(|event| self.tell(at, line, event));
                 }
             }
-            Seen::Installed { controller, .. } => {
-                self.controllers.entry(*controller).or_default().marks.push(mark(Kind::Other));
-            }
+            Seen::Installed { controller, .. } => self.mark_controller(*controller, mark(Kind::Other)),
             Seen::Stopped { controller, why } => {
                 let track = self.controllers.entry(*controller).or_default();
                 track.end(at, "");
@@ -281,8 +278,12 @@ impl Desk {
         }
     }
 
-    fn mark_off(&mut self, controller: ControllerId, host: &HostId, mark: Mark) {
+    fn mark_controller(&mut self, controller: ControllerId, mark: Mark) {
         self.controllers.entry(controller).or_default().marks.push(mark);
+    }
+
+    fn mark_off(&mut self, controller: ControllerId, host: &HostId, mark: Mark) {
+        self.mark_controller(controller, mark);
         self.bmcs.entry(host.clone()).or_default();
     }
 
