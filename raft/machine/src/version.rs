@@ -29,7 +29,7 @@
 //! | 5 | storage: identities and checks of stores, I/O errors, a segment's heartbeats; a start can be cancelled |
 //! | 5 | a guest is restarted also if no report of its run reached the log |
 //! | 5 | guests: copies of TPM state and UEFI variables, their disks, forgotten UUIDs, moves of stopped guests |
-//! | 5 | Nova: agents list servers; the start guard; retries after a target failed; restarts after a reset; servers that are down |
+//! | 5 | Nova: agents list servers; the start guard; retries after a target failed; restarts after a reset; servers that are down; drains |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
 
 use std::fmt;
@@ -39,8 +39,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Change, Destination, Device, Driver, Ending, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep, Joiner,
-    Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, Stay, Uncertainty,
-    Verdict, Vote,
+    Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, ServiceStep, Stay,
+    Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -128,7 +128,7 @@ impl Event {
         if let Self::InstanceChanged { what: GuestEvent::ProtectionLost, .. } = self {
             return version >= Version::RECORDS_GUESTS;
         }
-        if let Self::InstanceChanged { what: GuestEvent::EvacuationFailed(_), .. }
+        if let Self::InstanceChanged { what: GuestEvent::EvacuationFailed(_) | GuestEvent::MigrationAsked, .. }
         | Self::InstanceStays { why: Stay::FailedTooOften, .. } = self
         {
             return version >= Version::FOLLOWS_SERVERS;
@@ -179,6 +179,7 @@ impl Change {
                 Version::CONFIRMS_LEVELS
             }
             Self::EvacuationResult { outcome: Outcome::Observed(Ending::Stranded(_)), .. } => Version::FOLLOWS_SERVERS,
+            Self::HostService { step: ServiceStep::Migrate(_) | ServiceStep::Drained, .. } => Version::FOLLOWS_SERVERS,
             Self::AgentReport { report, .. } if report.servers().is_some() => Version::FOLLOWS_SERVERS,
             Self::StateCopy { .. } => Version::RECORDS_GUESTS,
             Self::AgentReport { report, .. } if report.has_guest_records() => Version::RECORDS_GUESTS,

@@ -45,6 +45,8 @@ pub struct Custody {
     pub storage: Option<Arc<SegmentStorage>>,
     /// The state files to copy when they change, each with the digest of the cluster's copy.
     pub watched_state: BTreeMap<StateFileId, Option<StateDigest>>,
+    /// The servers of dead compute hosts whose RBD locks this host is to remove.
+    pub stale_locks: BTreeSet<InstanceId>,
 }
 
 /// Where a guest belongs, seen from one host.

@@ -100,6 +100,8 @@ pub enum GuestEvent {
     ProtectionLost,
     /// Nova's evacuation to this host did not end, for this reason.
     EvacuationFailed(String),
+    /// Nova is asked to live-migrate it away from this host.
+    MigrationAsked,
 }
 
 impl GuestAction {
@@ -209,6 +211,7 @@ impl fmt::Display for GuestEvent {
             Self::KeepsCrashing(restarts) => write!(f, "it failed again after {restarts} restart(s), and is parked"),
             Self::Fault(kind) => write!(f, "it {kind}"),
             Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
+            Self::MigrationAsked => f.write_str("Nova is asked to live-migrate it away"),
             Self::EvacuationFailed(why) => write!(f, "its evacuation to this host failed: {why}"),
             Self::ProtectionLost => {
                 f.write_str("it is no longer protected, because its definition was changed on its host")

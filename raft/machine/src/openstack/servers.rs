@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterTime, InstanceId, InstanceReport, InstanceState, Stay};
+use crate::{ClusterTime, InstanceId, InstanceReport, InstanceState, NetworkDisk, RestartEnding, Stay, Store};
 
 /// The servers that have a process on a compute host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -13,9 +13,20 @@ pub struct ServerList {
     pub running: BTreeSet<InstanceId>,
     /// Those that are starting, or that a live migration brings or takes away.
     pub moving: BTreeSet<InstanceId>,
+    /// The RBD images that they write, sorted by pool.
+    pub pools: Vec<PoolImages>,
 }
 
-/// What a compute host's failures have left to watch.
+/// The images of one Ceph pool that the servers of a host write.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PoolImages {
+    /// The pool.
+    pub store: Store,
+    /// The name of each image, with its server.
+    pub images: BTreeSet<(InstanceId, String)>,
+}
+
+/// What a compute host's failures and drains have left to watch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HostServers {
     /// The servers that Nova was asked to evacuate from it. Their old orders may wait in its queue on Nova's message bus.
@@ -24,26 +35,64 @@ pub struct HostServers {
     pub serves_since: Option<ClusterTime>,
     /// The servers that ran when a boot ended, until the host is admitted.
     pub ran_before: BTreeSet<InstanceId>,
-    /// The protected servers that ran when it failed, and have not run since.
+    /// The protected servers that ran when it failed or whose restart was given up, and that have not run since.
     pub down: BTreeMap<InstanceId, DownServer>,
+    /// A drain has put it into maintenance, so its compute service is disabled until that ends.
+    pub is_drained: bool,
 }
 
-/// A server that went down with its host.
+/// A server that went down with its host, or crashed there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DownServer {
-    /// Its name, as its owner wrote it.
+    /// Its name, as its owner wrote it; empty after a crash.
     pub name: String,
     /// Why it had not moved when the host was admitted again.
     pub why: Option<Stay>,
     /// Nova's message about its last evacuation that failed on a target; empty if there is none.
     pub fault: String,
+    /// Why its last restart was given up.
+    pub restart: Option<RestartEnding>,
+}
+
+impl DownServer {
+    /// Returns its name for a terminal, or its id if the name is not known.
+    pub fn printable_name(&self, id: InstanceId) -> String {
+        if self.name.is_empty() { id.to_string() } else { self.name.escape_debug().to_string() }
+    }
 }
 
 impl ServerList {
     /// Reduces an agent's inventory to the servers that have a process.
     pub fn of(rows: &[InstanceReport]) -> Self {
         let in_state = |state| rows.iter().filter(|row| row.state == state).map(|row| row.id).collect();
-        Self { running: in_state(InstanceState::Running), moving: in_state(InstanceState::Moving) }
+        let mut listed = Self {
+            running: in_state(InstanceState::Running),
+            moving: in_state(InstanceState::Moving),
+            pools: Vec::new(),
+        };
+        let mut pools: BTreeMap<&Store, BTreeSet<(InstanceId, String)>> = BTreeMap::new();
+        for row in rows.iter().filter(|row| listed.has(&row.id)) {
+            let disks = row.details.iter().flat_map(|details| details.network_disks.iter());
+            for disk in disks.filter(|disk| disk.is_written && matches!(disk.store, Store::Ceph(_))) {
+                pools.entry(&disk.store).or_default().insert((row.id, disk.image.clone()));
+            }
+        }
+        listed.pools = pools.into_iter().map(|(store, images)| PoolImages { store: store.clone(), images }).collect();
+        listed
+    }
+
+    /// Returns the RBD images that a server writes.
+    pub fn disks_of(&self, server: InstanceId) -> Vec<NetworkDisk> {
+        let mut disks = Vec::new();
+        for PoolImages { store, images } in &self.pools {
+            let own = images.iter().filter(|(id, _)| *id == server);
+            disks.extend(own.map(|(_, image)| NetworkDisk {
+                store: store.clone(),
+                image: image.clone(),
+                is_written: true,
+            }));
+        }
+        disks
     }
 
     /// Returns whether a server has a process.

@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, HostId, HostServers, LogIndex, Millis, Outcome};
+use crate::{Added, ClusterTime, HostId, HostServers, InstanceId, LogIndex, Millis, Outcome};
 
 /// Whether a host takes instances, and the pending update of its compute service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -93,6 +93,10 @@ pub enum ServiceStep {
     Intent { errand: LogIndex, life: Millis },
     /// The result of an intent.
     Result { intent: LogIndex, outcome: Outcome<ServiceState> },
+    /// A person who drains it has Nova live-migrate this server away. It is committed before the call.
+    Migrate(InstanceId),
+    /// A drain has put it into maintenance.
+    Drained,
 }
 
 /// The desired state of a compute service.
@@ -106,6 +110,8 @@ pub enum DesiredService {
     Reserved,
     /// Disabled, as its process has stopped.
     Stopped,
+    /// Disabled, as its host is drained and in maintenance.
+    Drained,
 }
 
 /// The state of a compute service after an update.

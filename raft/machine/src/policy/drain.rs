@@ -101,9 +101,8 @@ fn drainable<'a>(state: &'a State, name: &HostId) -> Result<&'a Segment, Rejecte
     let why = match host.segment().and_then(|id| state.segment(id)) {
         None => format!("{name} is in no segment, so its guests have no targets; enrol it first"),
         Some(segment) if segment.platform.is_nova() => format!(
-            "Nova places the instances of {name}. Run 'openstack compute service set --disable {name} nova-compute', then \
-             'openstack server migrate --live-migration --wait SERVER' for each of 'openstack server list --all-projects \
-             --host {name}', then 'quorumfence host maintenance on {name} --reason drained'"
+            "a drain through Nova needs cluster version 5; run 'quorumfence cluster upgrade', or 'openstack server migrate \
+             --live-migration --wait SERVER' for each of 'openstack server list --all-projects --host {name}'"
         ),
         Some(_) if !state.guards_guests() => {
             "a drain needs cluster version 4; see 'quorumfence cluster upgrade'".into()

@@ -156,7 +156,12 @@ pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, re
     if reason.is_none() {
         certificates::check_heard(state, name)?;
     }
-    let returns = if reason.is_none() { service::repaired(state, at, name) } else { None };
+    let returns = if reason.is_none() {
+        servers::drain::set_drained(state, at, name, false);
+        service::repaired(state, at, name)
+    } else {
+        None
+    };
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     if let (Some(_), None, HostState::Fencing { token }) = (reason, &host.maintenance, host.state)
         && !pauses_fences

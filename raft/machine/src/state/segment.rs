@@ -305,6 +305,7 @@ pub(super) fn release(state: &mut State, at: LogIndex, name: &HostId) -> Effect 
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     (host.enrolment, host.label, host.life.power) = (None, Label::default(), None);
     let mut events = vec![Event::HostReleased { host: name.clone() }];
+    host.service.servers.is_drained = false;
     let ended = host.maintenance.take_if(|_| may_end_maintenance);
     events.extend(ended.map(|_| Event::MaintenanceEnded { host: name.clone() }));
     events.extend(reserve::released(state, at, name));

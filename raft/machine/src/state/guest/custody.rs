@@ -1,6 +1,7 @@
 //! Views of the state for one host's agent: which guests it may start, and which requests are due.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use super::{crash, is_in_service, migration};
 use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery};
@@ -10,8 +11,8 @@ use crate::{
 };
 
 impl State {
-    /// Returns what a controller sends to an agent that lists these guests. It looks at no other host, and
-    /// so leaves out the [storage of the segment](Self::segment_storage).
+    /// Returns what a controller sends to an agent that lists these guests. It looks at other hosts only
+    /// during an evacuation, and so leaves out the [storage of the segment](Self::segment_storage).
     pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
         let Some(host) = self.host(name) else { return Custody::default() };
         let unit_restarts = monitor::ordered_restarts(self, host);
@@ -22,6 +23,7 @@ impl State {
                 // nova-compute undefines the evacuated servers before it takes the orders that start them.
                 let servers = listed.iter().chain(self.departed(host));
                 custody.guests = servers.map(|id| (*id, self.server_ownership(host, boot, *id))).collect();
+                custody.stale_locks = self.stale_locks_for(host);
                 custody.mode = CustodyMode::Guard;
             }
             return custody;
@@ -50,6 +52,7 @@ impl State {
             unit_restarts,
             storage: None,
             watched_state: self.watched_state(host, boot),
+            stale_locks: BTreeSet::new(),
         }
     }
 
@@ -86,6 +89,10 @@ impl State {
         let restores = row.filter(is_to_start).map(|row| self.restores(row, name)).unwrap_or_default();
         let recovered_here = row.filter(|row| row.assignment().is_some_and(|order| order.host == *name));
         let seen_at = recovered_here.and_then(|row| row.seen_as_of.max(row.started_at).max(Some(row.token.0)));
+        let (details, conditions) = match row {
+            Some(row) => (row.details.0.clone(), self.identifies_storage().then(|| self.start_conditions(row))),
+            None => self.stale_locks_of(id).unzip(),
+        };
         Some(GuestRecord {
             seen_at: Added(seen_at),
             boot,
@@ -93,11 +100,9 @@ impl State {
             died_on_arrival: row.map(|row| row.tracking.died_on_arrival).unwrap_or_default(),
             ownership,
             is_owner: row.is_some_and(|row| row.owner == *name),
-            details: row.and_then(|row| row.details.0.clone()),
+            details,
             requests,
-            conditions: Added(
-                row.filter(|_| self.identifies_storage()).map(|row| self.start_conditions(row)).unwrap_or_default(),
-            ),
+            conditions: Added(conditions.unwrap_or_default()),
             definition: current.map(|row| row.definition.to_string()).unwrap_or_default(),
         })
     }

@@ -91,7 +91,14 @@ impl State {
             return BTreeSet::new();
         };
         // The fence is not the owner's if a target died while it started the guest.
-        let former_hosts = [&guest.owner, &fence.host].into_iter().filter_map(|id| self.host(id));
+        self.dead_addresses([&guest.owner, &fence.host].into_iter().filter_map(|id| self.host(id)))
+    }
+
+    /// Returns the addresses by which Ceph knows these hosts, as far as no host that may live has them.
+    pub(in crate::state) fn dead_addresses<'a>(
+        &self,
+        former_hosts: impl Iterator<Item = &'a Host>,
+    ) -> BTreeSet<String> {
         let mut addresses: BTreeSet<String> = former_hosts.flat_map(Host::ceph_addresses).cloned().collect();
         // That leaves out a former host that has booted again, and an address that hosts share behind a NAT.
         let may_live = self

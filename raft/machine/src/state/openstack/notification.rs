@@ -189,7 +189,11 @@ pub(in crate::state) fn close(state: &mut State, id: LogIndex, wall: WallMillis,
     let fence = state.fence_behind(state.notifications.get(&id)?).map(|fence| fence.token);
     let row = state.notifications.get_mut(&id)?;
     row.settled = Some(Settled { finding, fence, wall });
-    Some(Event::NotificationSettled { host: row.notice.host.clone(), notification: id, finding })
+    let host = row.notice.host.clone();
+    if let Finding::Instance { instance, ending } = finding {
+        super::servers::restart_ended(state, &host, instance, ending);
+    }
+    Some(Event::NotificationSettled { host, notification: id, finding })
 }
 
 fn forget_oldest(state: &mut State, clock: ClusterTime) {

@@ -3,6 +3,8 @@
 //! An order for a dead host waits on Nova's message bus, and `nova-compute` carries it out when it is back. So a server
 //! that was evacuated starts on its old host only on Nova's word, until that queue is known to be empty.
 
+pub(in crate::state) mod drain;
+mod locks;
 mod status;
 
 use std::borrow::Cow;
@@ -11,7 +13,7 @@ use std::sync::Arc;
 use crate::state::{AgentFacts, Host, HostState, State, monitor, vote};
 use crate::{
     Added, AgentReport, BootId, Event, Failure, FaultKind, GuestEvent, HostId, InstanceId, Location, LogIndex, Millis,
-    Ownership, ServerList, Stay, Version,
+    Ownership, RestartEnding, ServerList, Stay, Version,
 };
 
 /// A `nova-compute` that takes orders has carried out those of its queue within this time.
@@ -60,7 +62,7 @@ impl State {
     }
 
     /// Returns the living hosts whose agents list a server as running.
-    pub(in crate::state) fn hosts_running(&self, server: InstanceId) -> impl Iterator<Item = &HostId> {
+    pub fn hosts_running(&self, server: InstanceId) -> impl Iterator<Item = &HostId> {
         let runs = move |host: &&Host| self.live_servers(host).is_some_and(|listed| listed.running.contains(&server));
         self.hosts().filter(runs).map(|host| &host.id)
     }
@@ -181,10 +183,24 @@ pub(super) fn waits_for_restart(state: &State, name: &HostId, server: InstanceId
     down.is_some_and(|down| down.why == Some(Stay::HostIsBack))
 }
 
+/// Lists a server as down if its restart has ended without it running.
+pub(super) fn restart_ended(state: &mut State, name: &HostId, server: InstanceId, ending: RestartEnding) {
+    use RestartEnding::{Expired, Failed, KeepsCrashing, Refused};
+    // Only an agent's list shows that it runs again.
+    let is_watched = state.host(name).and_then(|host| host.agent.as_ref()?.servers()).is_some();
+    if is_watched
+        && [Failed, Refused, KeepsCrashing, Expired].contains(&ending)
+        && !state.runs_server_elsewhere(name, server)
+        && let Some(host) = state.hosts.get_mut(name)
+    {
+        host.service.servers.down.entry(server).or_default().restart = Some(ending);
+    }
+}
+
 /// Stops showing a server as down; `None` if it is not shown so.
 pub(in crate::state) fn dismiss(state: &mut State, server: InstanceId) -> Option<Event> {
     let (host, down) = state.hosts().find_map(|host| Some((host, host.service.servers.down.get(&server)?)))?;
-    let what = GuestEvent::Forgotten(down.name.escape_debug().to_string());
+    let what = GuestEvent::Forgotten(down.printable_name(server));
     let event = Event::InstanceChanged { instance: server, host: host.id.clone(), what };
     take_off_down_lists(state, |id| *id == server);
     Some(event)

@@ -8,6 +8,7 @@
 //! update, which therefore waits until none can arrive. Nothing here forces a host down or delays a fence.
 
 use super::evacuation::{self, LATE_CALL};
+use super::servers::drain;
 use crate::state::apply::Effect;
 use crate::state::{Host, State, reserve};
 use crate::{
@@ -52,6 +53,8 @@ pub(in crate::state) fn step(state: &mut State, at: LogIndex, name: &HostId, ste
         ServiceStep::Reserve => reserve::set(state, at, name, Reserve::Reserved),
         ServiceStep::Unreserve => reserve::set(state, at, name, Reserve::No),
         ServiceStep::Replace => Ok((Reply::Done, evacuation::replace(state, at, name))),
+        ServiceStep::Migrate(server) => drain::migrate(state, name, *server),
+        ServiceStep::Drained => drain::drained(state, at, name),
         ServiceStep::Intent { errand, life } => intend(state, at, name, *errand, *life),
         ServiceStep::Result { intent, outcome } => result(state, name, *intent, outcome),
     }
@@ -240,12 +243,15 @@ pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
 
 fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
     let service = &host.service;
-    let errand = service.errand.as_ref().filter(|_| host.is_available())?;
+    // Maintenance holds every other update back.
+    let is_disabled_for_work = service.servers.is_drained && !service.returns && host.up_boot().is_some();
+    let errand = service.errand.as_ref().filter(|_| host.is_available() || is_disabled_for_work)?;
     if service.returns && host.life.quarantined_until.is_some() && *service.downtime != Downtime::Repaired {
         return None;
     }
     let rules = &state.segment_of(&host.id).filter(|segment| segment.platform.is_nova())?.rules;
     let duty = match &service.reserve {
+        _ if service.servers.is_drained => DesiredService::Drained,
         _ if service.is_stopped || host.life.monitors.disabled => DesiredService::Stopped,
         Reserve::No => DesiredService::Works,
         Reserve::Reserved => DesiredService::Reserved,

@@ -2,6 +2,7 @@
 
 use super::evacuation::cloud;
 use super::rig::{Rig, boot, host, instance};
+use super::servers::{lists, problems};
 use super::service::{NOTHING, messages, rule};
 use crate::{
     Change, ClusterTime, FaultKind, Finding, GuestFault, HostDetails, HostStep, LogIndex, Millis, Notice, NoticeKind,
@@ -242,4 +243,18 @@ fn a_crash_that_both_the_agent_and_a_monitor_report_causes_one_restart() {
         }
         assert_eq!((work(&rig).len(), rig.state.notifications().count()), (1, 1));
     }
+}
+
+#[test]
+fn a_server_whose_restart_fails_is_down_until_it_runs() {
+    let mut rig = restarting(3);
+    lists(&mut rig, 1, 1, &[]);
+    marked(&mut rig);
+    call(&mut rig);
+    assert!(problems(&rig).is_empty());
+    take(&mut rig, RestartStep::End(RestartEnding::Failed));
+    assert_eq!(problems(&rig), [format!("{} is down on host1: it {}", instance(1), RestartEnding::Failed)]);
+    lists(&mut rig, 1, 1, &[1]);
+    lists(&mut rig, 1, 1, &[]);
+    assert!(problems(&rig).is_empty(), "its owner has stopped it");
 }

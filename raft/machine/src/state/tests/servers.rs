@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use super::evacuation::{asked, cloud, intend, planned, running};
 use super::rig::{Rig, boot, host, instance};
-use super::service::messages;
+use super::service::{errand, messages, step, update};
 use crate::inventory::differs;
 use crate::state::lifecycle::power::is_due_on;
 use crate::{
-    Change, ClusterTime, Ending, HostStep, Location, LogIndex, NovaInstance, NovaState, Outcome, Platform,
-    PolicyChange, SegmentPatch, Stay, TargetAttempt, Token, Verdict, Work,
+    Added, CephPool, Change, ClusterTime, DesiredService, Ending, GuestDetails, HostDetails, HostStep, Location,
+    LogIndex, NetworkDisk, NovaInstance, NovaState, Outcome, Platform, PolicyChange, Rejected, SegmentPatch,
+    ServiceState, ServiceStep, Stay, StorageReport, Store, StoreReading, TargetAttempt, Token, Verdict, Work,
 };
 
 /// Has a host list these servers as running, if that is news, and returns the events.
-fn lists(rig: &mut Rig, number: u8, boot_number: u8, servers: &[u8]) -> Vec<String> {
+pub(super) fn lists(rig: &mut Rig, number: u8, boot_number: u8, servers: &[u8]) -> Vec<String> {
     let mut report = Rig::list(boot_number, servers);
     *report.details = Some(Arc::default());
     report.as_of = Some(LogIndex(rig.index));
@@ -49,7 +50,7 @@ fn admit_host_1(rig: &mut Rig) {
     rig.ok(Change::HostAdmit { host: host(1), boot: boot(11) });
 }
 
-fn problems(rig: &Rig) -> Vec<String> {
+pub(super) fn problems(rig: &Rig) -> Vec<String> {
     rig.state.guest_problems().into_iter().map(|problem| format!("{} {}", problem.name, problem.text)).collect()
 }
 
@@ -166,4 +167,63 @@ fn a_host_is_not_powered_on_while_an_evacuation_from_it_is_to_be_tried_again() {
     assert!(!is_due(&rig));
     evacuate(&mut rig, token, Ending::On(host(2)));
     assert!(is_due(&rig));
+}
+
+/// Has a host list these servers, each with an image in one pool. Ceph knows host N as 192.0.2.N.
+fn lists_on_ceph(rig: &mut Rig, number: u8, boot_number: u8, servers: &[u8]) {
+    let store = Store::Ceph(CephPool { pool: "vms".into(), ..CephPool::default() });
+    let mut report = Rig::list(boot_number, servers);
+    for (row, server) in report.instances.iter_mut().zip(servers) {
+        let disk = NetworkDisk { store: store.clone(), image: format!("disk{server}"), is_written: true };
+        *row.details = Some(Arc::new(GuestDetails { network_disks: Added(vec![disk]), ..GuestDetails::default() }));
+    }
+    let reading = StoreReading { client_address: format!("192.0.2.{number}"), ..StoreReading::identified("a".into()) };
+    let storage = StorageReport { stores: [(store, reading)].into(), ..StorageReport::default() };
+    *report.details = Some(Arc::new(HostDetails { storage: Added(Some(storage)), ..HostDetails::default() }));
+    report.as_of = Some(LogIndex(rig.index));
+    let report = rig.state.with_server_list(&host(number), &report).into_owned();
+    rig.ok(Change::AgentReport { host: host(number), report });
+}
+
+#[test]
+fn living_hosts_share_the_locks_of_a_dead_one_from_its_proof_until_it_is_back() {
+    let shares = |rig: &Rig| {
+        [2, 3].map(|number| Vec::from_iter(rig.state.custody(&host(number), boot(number), &[]).stale_locks))
+    };
+    let record = |rig: &Rig| rig.state.guest_record(&host(2), instance(1)).unwrap();
+    let with_servers = || {
+        let mut rig = site();
+        lists_on_ceph(&mut rig, 1, 1, &[1, 2]);
+        rig
+    };
+    let mut unproven = with_servers();
+    unproven.decide(1);
+    assert!(shares(&unproven).concat().is_empty() && record(&unproven).conditions.dead_clients.is_empty());
+
+    let mut rig = with_servers();
+    rig.fence(1);
+    assert_eq!(shares(&rig), [[instance(1)], [instance(2)]]);
+    assert_eq!(record(&rig).conditions.dead_clients, ["192.0.2.1".into()].into());
+    assert_eq!(record(&rig).details.as_ref().unwrap().network_disks[0].image, "disk1");
+
+    lists_on_ceph(&mut rig, 1, 11, &[1]);
+    assert!(shares(&rig).concat().is_empty() && record(&rig).conditions.dead_clients.is_empty());
+}
+
+#[test]
+fn a_drained_host_is_disabled_in_nova_for_as_long_as_its_maintenance_lasts() {
+    let mut rig = site();
+    let asked = messages(&mut rig, step(1, ServiceStep::Migrate(instance(1))));
+    assert!(asked[0].ends_with("on host1: Nova is asked to live-migrate it away"), "{asked:?}");
+    assert!(matches!(rig.refused(step(1, ServiceStep::Drained)), Rejected::Conflict(_)), "it is in no maintenance");
+
+    let duty = |rig: &Rig| errand(rig, 1).map(|work| work.duty);
+    rig.ok(Change::HostMaintenance { host: host(1), reason: Some("drained".into()) });
+    assert_eq!(duty(&rig), None);
+    rig.ok(step(1, ServiceStep::Drained));
+    assert_eq!(duty(&rig), Some(DesiredService::Drained));
+    update(&mut rig, 1, Outcome::Observed(ServiceState::Disabled));
+    assert_eq!(duty(&rig), None);
+    rig.ok(Change::HostMaintenance { host: host(1), reason: None });
+    assert_eq!(duty(&rig), Some(DesiredService::Works));
 }

@@ -9,16 +9,29 @@ impl State {
     /// Returns the problems of Nova's servers, in no order.
     pub(in crate::state) fn server_problems(&self) -> Vec<GuestProblem> {
         let mut problems = self.servers_running_twice();
-        for host in self.hosts() {
-            problems.extend(host.service.servers.down.iter().map(|(id, server)| GuestProblem {
-                instance: *id,
-                // A tenant chose it, and it goes to terminals.
-                name: server.name.escape_debug().to_string(),
-                kind: ProblemKind::Down,
-                text: self.why_server_is_down(host, *id, server),
-            }));
-        }
+        problems.extend(self.down_servers().map(|(host, id, server)| GuestProblem {
+            instance: id,
+            name: server.printable_name(id),
+            kind: ProblemKind::Down,
+            text: self.why_server_is_down(host, id, server),
+        }));
         problems
+    }
+
+    /// Returns the protected servers that should run and do not, each with the host on which it went down.
+    pub fn down_servers(&self) -> impl Iterator<Item = (&Host, InstanceId, &DownServer)> {
+        let all = self.hosts().flat_map(|host| host.service.servers.down.iter().map(move |(id, row)| (host, *id, row)));
+        all.filter(|(_, id, server)| server.restart.is_none() || self.hosts_running(*id).next().is_none())
+    }
+
+    /// Returns whether a server that is down is neither being evacuated nor next in turn for that.
+    pub fn is_server_parked(&self, host: &Host, id: InstanceId) -> bool {
+        !matches!(self.stage_of(host, id), Some(EvacuationStage::Waiting | EvacuationStage::Begun(_)))
+    }
+
+    fn stage_of(&self, host: &Host, id: InstanceId) -> Option<&EvacuationStage> {
+        let evacuee = self.evacuations().filter(|row| row.host == host.id).find_map(|row| row.evacuees.get(&id));
+        evacuee.map(|evacuee| &evacuee.stage)
     }
 
     fn servers_running_twice(&self) -> Vec<GuestProblem> {
@@ -36,9 +49,12 @@ impl State {
         twice.collect()
     }
 
-    fn why_server_is_down(&self, host: &Host, id: InstanceId, server: &DownServer) -> String {
-        let evacuee = self.evacuations().filter(|row| row.host == host.id).find_map(|row| row.evacuees.get(&id));
-        let why = match (evacuee.map(|evacuee| &evacuee.stage), server.why) {
+    /// Returns the rest of a sentence that begins with the name of a server that is down.
+    pub fn why_server_is_down(&self, host: &Host, id: InstanceId, server: &DownServer) -> String {
+        if let Some(ending) = server.restart {
+            return format!("is down on {}: it {ending}", host.id);
+        }
+        let why = match (self.stage_of(host, id), server.why) {
             (Some(EvacuationStage::Waiting), _) => "it waits for its evacuation".into(),
             (Some(EvacuationStage::Begun(_)), _) => "Nova is evacuating it".into(),
             (Some(EvacuationStage::Evacuated(to)), _) => format!("it was evacuated to {to} as a stopped server"),
