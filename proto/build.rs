@@ -5,8 +5,9 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "fencing/v1/store.proto",
+    "fencing/v1/server.proto",
     "fencing/v1/monitor.proto",
     "fencing/v1/types.proto",
     "fencing/v1/state_copy.proto",

@@ -3,41 +3,66 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    ClusterTime, DownServer, HostServers, InstanceId, LogIndex, ServerList, TargetAttempt, TargetFailures,
+    ClusterTime, DownServer, HostServers, InstanceId, LogIndex, PoolImages, ServerList, TargetAttempt, TargetFailures,
 };
 
 use super::guest::ids;
-use super::{Error, list, name, optional, sorted, uuid};
+use super::{Error, list, name, number, optional, required, sorted, uuid};
 use crate::pb;
 
-fn bytes_of(servers: BTreeSet<InstanceId>) -> Vec<Vec<u8>> {
+pub(super) fn bytes_of(servers: BTreeSet<InstanceId>) -> Vec<Vec<u8>> {
     servers.into_iter().map(|id| id.0.into()).collect()
 }
 
 impl From<ServerList> for pb::ServerList {
     fn from(listed: ServerList) -> Self {
-        Self { running: bytes_of(listed.running), moving: bytes_of(listed.moving) }
+        let ServerList { running, moving, pools } = listed;
+        Self {
+            running: bytes_of(running),
+            moving: bytes_of(moving),
+            pools: pools.into_iter().map(Into::into).collect(),
+        }
     }
 }
 
 impl TryFrom<pb::ServerList> for ServerList {
     type Error = Error;
     fn try_from(message: pb::ServerList) -> Result<Self, Error> {
-        Ok(Self { running: ids(message.running, "running")?, moving: ids(message.moving, "moving")? })
+        let pb::ServerList { running, moving, pools } = message;
+        Ok(Self { running: ids(running, "running")?, moving: ids(moving, "moving")?, pools: list(pools, "pools")? })
+    }
+}
+
+impl From<PoolImages> for pb::server_list::Pool {
+    fn from(PoolImages { store, images }: PoolImages) -> Self {
+        let image =
+            |(instance, name): (InstanceId, String)| pb::server_list::Image { instance: instance.0.into(), name };
+        Self { store: Some(store.into()), images: images.into_iter().map(image).collect() }
+    }
+}
+
+impl TryFrom<pb::server_list::Pool> for PoolImages {
+    type Error = Error;
+    fn try_from(message: pb::server_list::Pool) -> Result<Self, Error> {
+        let image = |image: pb::server_list::Image| Ok((InstanceId(uuid(image.instance, "instance")?), image.name));
+        let images = message.images.into_iter().map(image).collect::<Result<Vec<_>, Error>>()?;
+        Ok(Self { store: required(message.store, "store")?, images: sorted(images, "images")?.into_iter().collect() })
     }
 }
 
 impl From<(InstanceId, DownServer)> for pb::host_servers::Down {
-    fn from((instance, DownServer { name, why, fault }): (InstanceId, DownServer)) -> Self {
-        Self { instance: instance.0.into(), name, why: why.map(Into::into), fault }
+    fn from((instance, DownServer { name, why, fault, restart }): (InstanceId, DownServer)) -> Self {
+        let restart = restart.map(|ending| pb::RestartEnding::from(ending).into());
+        Self { instance: instance.0.into(), name, why: why.map(Into::into), fault, restart }
     }
 }
 
 impl TryFrom<pb::host_servers::Down> for (InstanceId, DownServer) {
     type Error = Error;
     fn try_from(message: pb::host_servers::Down) -> Result<Self, Error> {
-        let pb::host_servers::Down { instance, name, why, fault } = message;
-        Ok((InstanceId(uuid(instance, "instance")?), DownServer { name, why: optional(why, "why")?, fault }))
+        let pb::host_servers::Down { instance, name, why, fault, restart } = message;
+        let restart = restart.map(|ending| number::<pb::RestartEnding, _>(ending, "restart")).transpose()?;
+        Ok((InstanceId(uuid(instance, "instance")?), DownServer { name, why: optional(why, "why")?, fault, restart }))
     }
 }
 
@@ -48,6 +73,7 @@ impl From<HostServers> for pb::HostServers {
             serves_since_ms: servers.serves_since.map(|since| since.0),
             ran_before: bytes_of(servers.ran_before),
             down: servers.down.into_iter().map(Into::into).collect(),
+            is_drained: servers.is_drained,
         }
     }
 }
@@ -62,6 +88,7 @@ impl TryFrom<pb::HostServers> for HostServers {
             serves_since: message.serves_since_ms.map(ClusterTime),
             ran_before: ids(message.ran_before, "ran_before")?,
             down: down.into_iter().collect(),
+            is_drained: message.is_drained,
         })
     }
 }

@@ -1,12 +1,12 @@
 //! Conversions of the state of hosts' Nova compute services.
 
 use quorumfence_machine::{
-    Added, Availability, ClusterTime, Errand, LogIndex, Millis, Outcome, Reserve, ServiceChange, ServiceState,
-    ServiceStep,
+    Added, Availability, ClusterTime, Errand, InstanceId, LogIndex, Millis, Outcome, Reserve, ServiceChange,
+    ServiceState, ServiceStep,
 };
 
 use super::outcome::outcome;
-use super::{Error, missing, name, number, optional, plain_enum, required};
+use super::{Error, missing, name, number, optional, plain_enum, required, uuid};
 use crate::pb;
 use crate::pb::service_step::{Ended, Intent};
 
@@ -114,6 +114,8 @@ impl From<ServiceStep> for pb::ServiceStep {
             ServiceStep::Reserve => Kind::Reserve(pb::Unit {}),
             ServiceStep::Unreserve => Kind::Unreserve(pb::Unit {}),
             ServiceStep::Replace => Kind::Replace(pb::Unit {}),
+            ServiceStep::Migrate(server) => Kind::Migrate(server.0.into()),
+            ServiceStep::Drained => Kind::Drained(pb::Unit {}),
             ServiceStep::Intent { errand, life } => Kind::Intent(Intent { errand: errand.0, life_ms: life.0 }),
             ServiceStep::Result { intent, outcome } => {
                 Kind::Result(Ended { intent: intent.0, outcome: Some(outcome.into()) })
@@ -131,6 +133,8 @@ impl TryFrom<pb::ServiceStep> for ServiceStep {
             Kind::Reserve(pb::Unit {}) => Self::Reserve,
             Kind::Unreserve(pb::Unit {}) => Self::Unreserve,
             Kind::Replace(pb::Unit {}) => Self::Replace,
+            Kind::Migrate(server) => Self::Migrate(InstanceId(uuid(server, "migrate")?)),
+            Kind::Drained(pb::Unit {}) => Self::Drained,
             Kind::Intent(Intent { errand, life_ms }) => {
                 Self::Intent { errand: LogIndex(errand), life: Millis(life_ms) }
             }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Added, Change, ClusterTime, DownServer, Ending, Event, EventRecord, GuestEvent, HostDetails, HostServers, LogIndex,
-    Outcome, Record, ServerList, Stay, TargetAttempt, TargetFailures,
+    Added, CephPool, Change, ClusterTime, DownServer, Ending, Event, EventRecord, GuestEvent, HostDetails, HostServers,
+    LogIndex, Outcome, PoolImages, Record, RestartEnding, ServerList, ServiceStep, Stay, Store, TargetAttempt,
+    TargetFailures,
 };
 
 use super::{INSTANCE, TOKEN, host};
@@ -15,32 +16,50 @@ fn attempt() -> TargetAttempt {
 
 pub(super) fn changes() -> Vec<Change> {
     let outcome = Outcome::Observed(Ending::Stranded(Box::new(attempt())));
-    vec![Change::EvacuationResult {
-        token: TOKEN,
-        instance: INSTANCE,
-        intent: LogIndex(4711),
-        outcome,
-        is_settled: true,
-    }]
+    vec![
+        Change::EvacuationResult {
+            token: TOKEN,
+            instance: INSTANCE,
+            intent: LogIndex(4711),
+            outcome,
+            is_settled: true,
+        },
+        Change::HostService { host: host(), step: ServiceStep::Migrate(INSTANCE) },
+        Change::HostService { host: host(), step: ServiceStep::Drained },
+    ]
 }
 
 /// Returns the first older record of each kind that has room for something new, with that added.
 pub(super) fn records(older: &[Record]) -> Vec<Record> {
-    let kinds: [fn(Record) -> Option<Record>; 4] = [with_servers, with_target_failures, with_restart, with_event];
+    let kinds: [fn(Record) -> Option<Record>; 5] = [
+        with_servers,
+        with_target_failures,
+        with_restart,
+        |record| with_event(record, GuestEvent::EvacuationFailed("Unauthorized".into())),
+        |record| with_event(record, GuestEvent::MigrationAsked),
+    ];
     kinds.map(|extend| older.iter().cloned().find_map(extend).expect("there is such a record")).into()
 }
 
 fn with_servers(record: Record) -> Option<Record> {
     let Record::Host(mut row) = record else { return None };
-    let listed = ServerList { running: [INSTANCE].into(), moving: [INSTANCE].into() };
+    let store = Store::Ceph(CephPool { pool: "vms".into(), ..CephPool::default() });
+    let pools = vec![PoolImages { store, images: [(INSTANCE, "db_disk".into())].into() }];
+    let listed = ServerList { running: [INSTANCE].into(), moving: [INSTANCE].into(), pools };
     *row.agent.as_mut()?.details =
         Some(Arc::new(HostDetails { servers: Added(Some(listed)), ..HostDetails::default() }));
-    let down = DownServer { name: "db".into(), why: Some(Stay::FailedTooOften), fault: "Unauthorized".into() };
+    let down = DownServer {
+        name: "db".into(),
+        why: Some(Stay::FailedTooOften),
+        fault: "Unauthorized".into(),
+        restart: Some(RestartEnding::KeepsCrashing),
+    };
     *row.service.servers = HostServers {
         departed: [INSTANCE].into(),
         serves_since: Some(ClusterTime(90_000)),
         ran_before: [INSTANCE].into(),
         down: [(INSTANCE, down)].into(),
+        is_drained: true,
     };
     Some(Record::Host(row))
 }
@@ -58,8 +77,7 @@ fn with_restart(record: Record) -> Option<Record> {
     Some(Record::Notification(row))
 }
 
-fn with_event(record: Record) -> Option<Record> {
+fn with_event(record: Record, what: GuestEvent) -> Option<Record> {
     let Record::Event(row) = record else { return None };
-    let what = GuestEvent::EvacuationFailed("Unauthorized".into());
     Some(Record::Event(EventRecord { event: Event::InstanceChanged { instance: INSTANCE, host: host(), what }, ..row }))
 }

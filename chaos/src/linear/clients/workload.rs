@@ -136,6 +136,7 @@ impl Board {
             (56..62, Some(host)) => {
                 let effect = format!("host {host} in maintenance: {}", self.reason(call));
                 let ask = pb::HostMaintenanceRequest {
+                    is_drained: false,
                     mutation: Some(mutation(self.reason(call))),
                     host: host.clone(),
                     start: true,
@@ -145,6 +146,7 @@ impl Board {
             (62..68, Some(host)) => {
                 let effect = format!("host {host} out of maintenance");
                 let ask = pb::HostMaintenanceRequest {
+                    is_drained: false,
                     mutation: Some(mutation(self.reason(call))),
                     host: host.clone(),
                     start: false,
