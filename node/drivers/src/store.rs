@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
-use quorumfence_machine::{HeartbeatStore, HostId, Store, StoreNeed, StoreReading, StoreStatus};
+use quorumfence_machine::{HeartbeatStore, HostId, NetworkDisk, Store, StoreNeed, StoreReading, StoreStatus};
 
 use self::ceph::{Connection, Keys, PoolCheck, RadosHeartbeats};
 use crate::monitor::heartbeat_files::HeartbeatFiles;
@@ -62,26 +62,10 @@ impl Stores {
         Ok(try_join_all(checks).await?.into_iter().flatten().collect())
     }
 
-    /// Verifies the stores of a guest, and then removes dead hosts' locks from its RBD images. A lock that stays only
-    /// delays the guest's first write, so that is no error.
+    /// Verifies the stores of a guest, and then removes dead hosts' locks from its RBD images.
     pub(crate) async fn prepare(&self, plan: &StartPlan) -> Result<(), String> {
         let connections = self.verify(&plan.conditions.stores).await?;
-        let dead = &plan.conditions.dead_clients;
-        let unlock = async {
-            for (store, mut connection) in connections {
-                for disk in plan.network_disks.iter().filter(|disk| disk.store == *store && disk.is_written) {
-                    match connection.unlock(&disk.image, dead).await {
-                        Ok(locks) => tracing::info!(%store, image = disk.image, locks, "removed a dead host's locks"),
-                        Err(why) => {
-                            tracing::warn!(%store, image = disk.image, why, "cannot remove a dead host's locks")
-                        }
-                    }
-                }
-            }
-        };
-        if !dead.is_empty() && tokio::time::timeout(UNLOCK_TIMEOUT, unlock).await.is_err() {
-            tracing::warn!("Ceph did not remove a dead host's locks in time; the guest starts anyway");
-        }
+        unlock(connections, &plan.network_disks, &plan.conditions.dead_clients).await;
         Ok(())
     }
 
@@ -119,6 +103,19 @@ impl StorageAccess for Stores {
         }
     }
 
+    async fn remove_locks(&self, disks: &[NetworkDisk], dead_clients: &BTreeSet<String>) {
+        let stores = BTreeSet::from_iter(disks.iter().map(|disk| disk.store.clone()));
+        let needs = Vec::from_iter(stores.into_iter().map(|store| StoreNeed {
+            store,
+            identity: String::new(),
+            is_written: true,
+        }));
+        match self.verify(&needs).await {
+            Ok(connections) => unlock(connections, disks, dead_clients).await,
+            Err(why) => tracing::warn!("cannot remove a dead host's locks, because this host {why}"),
+        }
+    }
+
     fn retain(&self, stores: &BTreeSet<Store>) {
         lock(&self.pools).retain(|store, _| stores.contains(store));
     }
@@ -131,6 +128,23 @@ impl StorageAccess for Stores {
             }
             HeartbeatStore::Unusable(why) => Err(why),
         }
+    }
+}
+
+/// A lock that stays only delays the guest's first write, so that is no error.
+async fn unlock(connections: Vec<(&Store, Connection)>, disks: &[NetworkDisk], dead: &BTreeSet<String>) {
+    let each = async {
+        for (store, mut connection) in connections {
+            for disk in disks.iter().filter(|disk| disk.store == *store && disk.is_written) {
+                match connection.unlock(&disk.image, dead).await {
+                    Ok(locks) => tracing::info!(%store, image = disk.image, locks, "removed a dead host's locks"),
+                    Err(why) => tracing::warn!(%store, image = disk.image, why, "cannot remove a dead host's locks"),
+                }
+            }
+        }
+    };
+    if !dead.is_empty() && tokio::time::timeout(UNLOCK_TIMEOUT, each).await.is_err() {
+        tracing::warn!("Ceph did not remove a dead host's locks in time; the guest starts anyway");
     }
 }
 

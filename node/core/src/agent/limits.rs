@@ -37,6 +37,8 @@ pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap
         }
         if bytes + size(domain) > DETAILS_BYTES_MAX {
             domain.details.exclusive_disks.clear();
+            // Those of a server of Nova. A protected guest that is this large was refused above.
+            domain.details.network_disks.clear();
         }
         protected += usize::from(domain.ha_enabled);
         bytes += size(domain);

@@ -3,6 +3,7 @@
 //! They only report. Every restart comes back from the log, as a request or in the custody.
 
 pub(super) mod guests;
+mod locks;
 mod services;
 pub(super) mod state_copies;
 pub(super) mod storage;
@@ -78,6 +79,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     loops.extend(shared.monitors.state.iter().map(|reader| state_copies::run(&shared, &**reader).boxed()));
     if let Some(access) = &shared.monitors.storage {
         loops.push(stores::run(&shared, &**access).boxed());
+        loops.push(locks::run(&shared, &**access).boxed());
         loops.push(storage::follow_segment(&shared, &**access).boxed());
         loops.extend(directories.iter().map(|directory| storage::watch_link(&shared, &**directory).boxed()));
     }

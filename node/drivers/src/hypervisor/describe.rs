@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use quorumfence_machine::{Added, GuestDetails, GuestFile, InstanceState, StateKind};
+use quorumfence_machine::{Added, GuestDetails, GuestFile, InstanceState, StateKind, Store};
 use roxmltree::Node;
 use sha2::{Digest, Sha256};
 
@@ -16,6 +16,9 @@ use super::mounts::Mount;
 use super::needs::{HostView, Needs, exclusive_disks};
 use super::state_files::Place;
 use crate::order::Domain;
+
+/// What the XML namespace of Nova's metadata begins with, in every version.
+const NOVA_NAMESPACES: &str = "http://openstack.org/xmlns/libvirt/nova/";
 
 /// Longest text about one guest that enters the log. A longer one ends with a mark that says so.
 const MESSAGE_CHARACTERS_MAX: usize = 1000;
@@ -75,6 +78,9 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         if protection.copies_state {
             *details.copied_state = copied_state(&Place::all(domain, &guest), &details.files, host);
         }
+    } else if let Some(live) = live.filter(|live| is_novas(*live)) {
+        let disks = Needs::of(live, &guest, host).network_disks.into_iter();
+        *details.network_disks = disks.filter(|disk| matches!(disk.store, Store::Ceph(_))).collect();
     }
     Ok(Domain {
         instance: guest.instance,
@@ -87,6 +93,12 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         autostart: false,
         details,
     })
+}
+
+/// Returns whether Nova has written a definition. The locks on such a guest's RBD images are removed if its host dies.
+fn is_novas(domain: Node<'_, '_>) -> bool {
+    let mut elements = child(domain, "metadata").into_iter().flat_map(|metadata| metadata.children());
+    elements.any(|node| node.tag_name().namespace().is_some_and(|name| name.starts_with(NOVA_NAMESPACES)))
 }
 
 /// Returns the kinds of state that can be copied. What is on a cluster file system may be seen by other hosts, where a

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorumfence_machine::{
-    HeartbeatStore, HostId, InstanceId, Pulse, Stamp, StateCopy, StateFileId, Store, StoreReading, UnitFault,
+    HeartbeatStore, HostId, InstanceId, NetworkDisk, Pulse, Stamp, StateCopy, StateFileId, Store, StoreReading,
+    UnitFault,
 };
 
 /// Checks guests through their guest agents.
@@ -77,6 +78,10 @@ pub trait StorageAccess: Debug + Send + Sync {
     /// Checks one store, and changes nothing in it. MUST return in bounded time, and a store that hangs MUST NOT delay
     /// the others.
     async fn check(&self, store: &Store) -> StoreReading;
+
+    /// Removes the locks that the clients at these addresses hold on RBD images. The clients MUST be proven dead. MUST
+    /// return in bounded time.
+    async fn remove_locks(&self, disks: &[NetworkDisk], dead_clients: &BTreeSet<String>);
 
     /// Closes what is kept open for any other stores than these.
     fn retain(&self, stores: &BTreeSet<Store>);

@@ -148,3 +148,16 @@ fn a_shareable_disk_has_no_lock() {
     assert_eq!(disk_lock(&protected(&disk("/a"))), Some("QEMU image lock"));
     assert_eq!(disk_lock(&protected(&disk("/a").replace("<target", "<shareable/><target"))), None);
 }
+
+#[test]
+fn the_rbd_images_of_a_running_server_of_nova_are_listed_without_a_tag() {
+    let disk = "<devices><disk><source protocol='rbd' name='vms/db'/><target dev='vda'/></disk></devices>";
+    let nova = "<metadata><n:instance xmlns:n='http://openstack.org/xmlns/libvirt/nova/1.1'/></metadata>";
+    let images = |definition: &str, is_running: bool| {
+        let details = describe(definition, is_running.then_some(definition), &host()).unwrap().details;
+        Vec::from_iter(details.network_disks.iter().map(|disk| disk.image.clone()))
+    };
+    let server = xml(None, &format!("{nova}{disk}"));
+    assert_eq!(images(&server, true), ["db"]);
+    assert!(images(&server, false).is_empty() && images(&xml(None, disk), true).is_empty());
+}
