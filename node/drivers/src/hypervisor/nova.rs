@@ -10,10 +10,14 @@ mod departures;
 mod dependencies;
 mod details;
 pub mod diagnostics;
+pub mod drain;
+pub mod inventory;
 mod locate;
 pub mod masakari;
 mod messages;
 pub mod names;
+pub mod obstacles;
+mod pages;
 mod reading;
 mod restart;
 mod restore;
@@ -35,9 +39,10 @@ use tokio::time::timeout;
 use self::departures::EvacuationLists;
 use self::details::RootDisks;
 use self::messages::{
-    ComputeHost, Evacuate, EvacuateWithDisk, MarkDown, Migration, Migrations, OnSharedStorage, OneServer, Page, Server,
+    ComputeHost, Evacuate, EvacuateWithDisk, MarkDown, Migration, Migrations, OnSharedStorage, OneServer, Server,
     Servers, Services, Target, TokenInfo,
 };
+use self::pages::{PAGE, PAGES_MAX};
 use self::reading::{instance, judge, lacked_a_host, never_left, plain, state, state_of_broken};
 pub use self::session::Source;
 use self::session::{Error, Session};
@@ -46,14 +51,8 @@ use crate::order::{CallOutcome, EvacuationStatus, Evacuator, SendDeadline};
 #[doc(hidden)]
 pub use self::diagnostics as examination;
 
-/// Requested page size. Nova may be configured with a lower limit.
-const PAGE: usize = 1000;
-
 /// Prefix of the `disabled_reason` that we set on a service.
 const REASON_PREFIX: &str = "quorumfence: ";
-
-/// Most pages of one list, in case pagination loops.
-const PAGES_MAX: usize = 100;
 
 /// One cloud's Nova.
 pub struct Nova {
@@ -156,6 +155,13 @@ impl Nova {
     /// Returns a driver that reloads the cloud's configuration at each login. The first order logs in.
     pub fn new(source: Source) -> Self {
         Self { session: Session::new(source), departures: EvacuationLists::default(), root_disks: RootDisks::default() }
+    }
+
+    /// Returns the same driver for periodic readings, which carry a user agent of their own.
+    #[must_use]
+    pub fn for_background(mut self) -> Self {
+        self.session.is_background = true;
+        self
     }
 
     /// Returns statistics of the requests to Nova and Keystone.
@@ -286,8 +292,7 @@ impl Nova {
             return Ok(NovaInstance { state: idle.state, restore: idle.restore, ..instance });
         }
         // A server on a host whose name is not a valid host id is never moved.
-        let host = server.host.as_ref().and_then(|host| host.to_ascii_lowercase().parse::<HostId>().ok());
-        let Some(host) = host.filter(|_| state(server) == NovaState::Broken) else {
+        let Some(host) = server.host_id().filter(|_| state(server) == NovaState::Broken) else {
             return Ok(instance);
         };
         let migrations = self.migrations_of(&server.id).await?;
@@ -308,20 +313,6 @@ impl Nova {
             Some(_) => Err(Error::NoSuchHost(found.len() + 1)),
             None => Err(Error::NoSuchHost(0)),
         }
-    }
-
-    async fn list<T: Page>(&self, path: &str) -> Result<Vec<T::Row>, Error> {
-        let mut rows: Vec<T::Row> = Vec::new();
-        for _ in 0..PAGES_MAX {
-            let marker = rows.last().map_or_else(String::new, |last| format!("&marker={}", T::marker(last)));
-            let page = self.session.get::<T>(&format!("{path}&limit={PAGE}{marker}")).await?;
-            let is_last = !page.has_next();
-            rows.extend(page.rows());
-            if is_last {
-                return Ok(rows);
-            }
-        }
-        Err(Error::Endless)
     }
 
     async fn try_poll(&self, work: &EvacuateWork) -> Result<EvacuationStatus, Error> {

@@ -12,12 +12,13 @@ use crate::secret::Secret;
 pub use self::CredentialError as NotMade;
 
 /// Every request that a controller sends to Nova, relative to its catalog URL. `*` matches one path segment.
-const RULES: [(&str, &str); 14] = [
+const RULES: [(&str, &str); 15] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
     ("GET", "/servers/*"),
     ("GET", "/servers/*/os-instance-actions"),
+    ("GET", "/servers/*/os-instance-actions/*"),
     ("GET", "/servers/*/os-volume_attachments"),
     ("POST", "/servers/*/action"),
     ("GET", "/os-migrations"),
@@ -94,7 +95,7 @@ impl Nova {
         let mut access_rules = Vec::from(RULES.map(rule));
         if let Some(cinder) = self.endpoint_among(&CINDER_TYPES).await.and_then(|url| url.parse::<Uri>().ok()) {
             // Cinder looks for a rule under the type that its own configuration names.
-            let path = format!("{}/volumes/detail", cinder.path().trim_end_matches('/'));
+            let path = format!("{}/volumes/*", cinder.path().trim_end_matches('/'));
             access_rules.extend(CINDER_TYPES.map(|service| Rule { service, method: "GET", path: path.clone() }));
         }
         let wanted = CredentialRequest {

@@ -1,19 +1,13 @@
-//! The services on which an evacuation depends besides Nova: whether they accept the token, and what keeps a server
-//! from moving that only they know.
+//! Tests whether the services on which an evacuation depends besides Nova accept the token.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyper::Method;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
+use super::Nova;
 use super::diagnostics::{AccessCheck, NIL_UUID};
-use super::messages::{Image, ImageProperties, Server};
-use super::session::Error;
 use super::tags::WITH_PROXIES;
-use super::{Nova, PAGE, PAGES_MAX};
 
 /// The types under which catalogs list Cinder.
 pub(super) const CINDER_TYPES: [&str; 2] = ["block-storage", "volumev3"];
@@ -44,28 +38,6 @@ const DEPENDENCIES: [Dependency; 2] = [
         needed_by: "a server",
     },
 ];
-
-#[derive(Deserialize)]
-struct Volumes {
-    volumes: Vec<Volume>,
-}
-
-#[derive(Deserialize)]
-struct Volume {
-    id: String,
-    #[serde(default)]
-    encrypted: bool,
-    #[serde(default)]
-    volume_image_metadata: ImageProperties,
-}
-
-/// Volumes that keep their servers from moving, by id.
-#[derive(Debug, Default)]
-pub(super) struct UnusualVolumes {
-    pub(super) encrypted: BTreeSet<String>,
-    /// Made from an image that asks for an emulated TPM.
-    pub(super) with_tpm: BTreeSet<String>,
-}
 
 impl Nova {
     /// Tests that the services behind Nova accept a token with access rules. They refuse it if their `service_type` is
@@ -122,36 +94,5 @@ impl Nova {
             }
         }
         None
-    }
-
-    /// Lists the volumes of all projects.
-    pub(super) async fn unusual_volumes(&self) -> Result<UnusualVolumes, Error> {
-        let cinder = self.endpoint_among(&CINDER_TYPES).await.ok_or(Error::NoService(CINDER_TYPES[0]))?;
-        let mut found = UnusualVolumes::default();
-        let mut marker = String::new();
-        for _ in 0..PAGES_MAX {
-            let url = format!("{cinder}/volumes/detail?all_tenants=1&limit={PAGE}{marker}");
-            let Volumes { volumes } = self.session.call(Method::GET, &url, None).await?;
-            let Some(last) = volumes.last() else { return Ok(found) };
-            marker = format!("&marker={}", last.id);
-            for volume in volumes {
-                found.with_tpm.extend(volume.volume_image_metadata.hw_tpm_version.map(|_| volume.id.clone()));
-                found.encrypted.extend(volume.encrypted.then_some(volume.id));
-            }
-        }
-        Err(Error::Endless)
-    }
-
-    /// Returns the images of these servers that ask for an emulated TPM.
-    pub(super) async fn images_with_tpm(&self, servers: &[Server]) -> Result<BTreeSet<String>, Error> {
-        let mut has_tpm = BTreeMap::new();
-        for server in servers {
-            if let Image::Some { id } = &server.image
-                && !has_tpm.contains_key(id)
-            {
-                has_tpm.insert(id.clone(), self.image(id).await?.hw_tpm_version.is_some());
-            }
-        }
-        Ok(has_tpm.into_iter().filter_map(|(id, has_tpm)| has_tpm.then_some(id)).collect())
     }
 }

@@ -8,8 +8,8 @@ use quorumfence_machine::{InstanceId, NovaInstance, Rules};
 use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
-use super::dependencies::UnusualVolumes;
-use super::messages::{Evacuate, Groups, Image, MarkDown, Migrations, OneServer, Server, Servers, Services, Target};
+use super::messages::{Evacuate, Groups, MarkDown, Migrations, OneServer, Server, Servers, Services, Target};
+use super::obstacles::{Obstacle, Obstacles};
 use super::service::AddHost;
 use super::session::Error;
 use super::{Nova, User, instance, tags};
@@ -126,6 +126,13 @@ pub struct Explanation {
 #[error(transparent)]
 pub struct LookupError(#[from] Error);
 
+impl LookupError {
+    /// Returns the message with all its causes.
+    pub fn with_causes(&self) -> String {
+        self.0.with_causes()
+    }
+}
+
 impl Nova {
     /// Lists the hosts of all compute services, as Nova writes them; `None` if it does not answer in time.
     pub async fn compute_services(&self, deadline: Duration) -> Option<Result<Vec<String>, String>> {
@@ -152,6 +159,15 @@ impl Nova {
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Returns why the evacuation of a server would fail, as far as its image and its volumes can be read.
+    pub async fn obstacle(&self, Found(server): &Found) -> Option<Obstacle> {
+        let (mut obstacles, alone) = (Obstacles::default(), std::slice::from_ref(server));
+        if let Err(error) = obstacles.read_images(self, alone).await.and(obstacles.read_volumes(self, alone).await) {
+            tracing::warn!(why = error.with_causes(), "cannot tell whether it has a vTPM or an encrypted volume");
+        }
+        obstacles.of(server)
     }
 
     /// Returns what a survey under these rules would say of a server.
@@ -237,22 +253,15 @@ impl Nova {
         access_checks: &mut Vec<AccessCheck>,
         servers: &[Server],
     ) -> (BTreeSet<InstanceId>, BTreeSet<InstanceId>) {
-        let mut reads = Vec::new();
-        let images = run_check(&mut reads, "find images that ask for a vTPM", self.images_with_tpm(servers)).await;
-        let volumes = if servers.iter().all(|server| server.volumes.is_empty()) {
-            Some(UnusualVolumes::default())
-        } else {
-            run_check(&mut reads, "find encrypted volumes", self.unusual_volumes()).await
-        };
+        let (mut reads, mut obstacles) = (Vec::new(), Obstacles::default());
+        run_check(&mut reads, "find images that ask for a vTPM", obstacles.read_images(self, servers)).await;
+        if servers.iter().any(|server| !server.volumes.is_empty()) {
+            run_check(&mut reads, "find encrypted volumes", obstacles.list_volumes(self)).await;
+        }
         access_checks
             .extend(reads.into_iter().filter_map(|read| Some(AccessCheck::untested(read.what, read.why_not?))));
-        let images = images.unwrap_or_default();
-        let volumes = volumes.unwrap_or_default();
-        let with_tpm = ids_of(servers, |server| {
-            let by_image = matches!(&server.image, Image::Some { id } if images.contains(id));
-            server.has_tpm() || by_image || server.has_volume_of(&volumes.with_tpm)
-        });
-        (with_tpm, ids_of(servers, |server| server.has_volume_of(&volumes.encrypted)))
+        let with = |obstacle| ids_of(servers, |server| obstacles.of(server) == Some(obstacle));
+        (with(Obstacle::Tpm), with(Obstacle::Encryption))
     }
 
     /// Tries the requests that only some segment rules need.

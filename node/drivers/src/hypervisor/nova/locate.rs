@@ -39,8 +39,7 @@ fn whereabouts(host: &HostId, server: &Server, migrations: &[Migration]) -> Wher
         // The guest may have arrived before the move failed.
         Some("error" | "failed") => Whereabouts::Unsettled,
         Some("done" | "completed" | "confirmed" | "reverted" | "cancelled") | None => {
-            let other = server.host.as_ref().and_then(|name| name.to_ascii_lowercase().parse().ok());
-            other.map_or(Whereabouts::Unsettled, Whereabouts::Elsewhere)
+            server.host_id().map_or(Whereabouts::Unsettled, Whereabouts::Elsewhere)
         }
         Some(_) => Whereabouts::Here,
     }

@@ -306,6 +306,9 @@ pub(super) struct Flavor {
     /// Its second disk, in GB. It is made on the host, also for a server that boots from a volume.
     #[serde(default)]
     pub(super) ephemeral: u64,
+    /// Its memory, in MiB.
+    #[serde(default)]
+    pub(super) ram: u64,
     #[serde(default)]
     pub(super) extra_specs: BTreeMap<String, String>,
 }

@@ -1,7 +1,5 @@
 //! Classification of Nova's server and migration states. Pure functions.
 
-use std::collections::BTreeSet;
-
 use quorumfence_machine::{
     Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Restore, Rules, TargetAttempt,
 };
@@ -116,6 +114,11 @@ impl Migration {
 }
 
 impl Server {
+    /// Returns its host in lower case; `None` if it has none, or one whose name is not a valid host id.
+    pub(super) fn host_id(&self) -> Option<HostId> {
+        self.host.as_ref()?.to_ascii_lowercase().parse().ok()
+    }
+
     /// Returns whether a live migration or a resize was under way. Whether its guest runs on the other host, only that one knows.
     pub(super) fn is_migrating(&self) -> bool {
         self.task_state.as_deref().is_some_and(|task| task == "migrating" || task.starts_with("resize_"))
@@ -134,10 +137,6 @@ impl Server {
 
     pub(super) fn has_tpm(&self) -> bool {
         self.flavor.extra_specs.contains_key("hw:tpm_version")
-    }
-
-    pub(super) fn has_volume_of(&self, volumes: &BTreeSet<String>) -> bool {
-        self.volumes.iter().any(|volume| volumes.contains(&volume.id))
     }
 
     pub(super) fn is_broken(&self) -> bool {

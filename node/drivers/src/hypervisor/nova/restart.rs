@@ -18,17 +18,17 @@ const BOOTS: [&str; 6] = ["reboot", "start", "rebuild", "evacuate", "unshelve", 
 const BOOTING: [&str; 3] = ["reboot", "powering-on", "rebuild"];
 
 #[derive(Deserialize)]
-struct Actions {
+pub(super) struct Actions {
     /// The newest first; a thousand at most.
     #[serde(rename = "instanceActions")]
-    rows: Vec<Action>,
+    pub(super) rows: Vec<Action>,
 }
 
 #[derive(Deserialize)]
-struct Action {
+pub(super) struct Action {
     #[serde(rename = "action")]
-    kind: String,
-    request_id: String,
+    pub(super) kind: String,
+    pub(super) request_id: String,
     /// None where Nova did it by itself, as it stops a server that it finds off.
     user_id: Option<String>,
     /// Present only if it failed.
@@ -38,11 +38,18 @@ struct Action {
 }
 
 #[derive(Serialize)]
-enum Order {
+pub(super) enum Order {
     #[serde(rename = "reboot")]
     Reboot { r#type: &'static str },
     #[serde(rename = "os-migrateLive")]
-    Migrate { host: (), block_migration: &'static str },
+    Migrate { host: Option<String>, block_migration: &'static str },
+}
+
+impl Order {
+    /// Without a host the scheduler chooses. With one, it checks that host.
+    pub(super) fn live_migration(host: Option<String>) -> Self {
+        Self::Migrate { host, block_migration: "auto" }
+    }
 }
 
 impl Restarter for Nova {
@@ -59,7 +66,7 @@ impl Restarter for Nova {
     async fn remedy(&self, work: &RestartWork, send_deadline: &SendDeadline, deadline: Duration) -> CallOutcome {
         let (name, order) = match work.restart.remedy {
             Remedy::Reboot => ("reboot", Order::Reboot { r#type: "HARD" }),
-            Remedy::Migrate => ("migrate", Order::Migrate { host: (), block_migration: "auto" }),
+            Remedy::Migrate => ("migrate", Order::live_migration(None)),
         };
         let path = format!("/servers/{}/action", work.restart.instance);
         let answer = timeout(deadline, self.session.change((&Method::POST, &path), None, &order, send_deadline)).await;

@@ -62,6 +62,7 @@ impl Nova {
         let disabled_reason = match work.duty {
             DesiredService::Works | DesiredService::StandsIn { .. } => None,
             DesiredService::Reserved => Some(format!("{REASON_PREFIX}{} is reserved", work.host)),
+            DesiredService::Drained => Some(format!("{REASON_PREFIX}{} is drained and in maintenance", work.host)),
             DesiredService::Stopped => Some(format!("{REASON_PREFIX}a monitor says that nova-compute has stopped")),
         };
         let (status, state) = if disabled_reason.is_some() {
@@ -102,7 +103,9 @@ fn left_as_it_is(service: &ComputeHost, duty: &DesiredService) -> Option<Service
     match duty {
         // It could not replace a host, and operators must learn that before one dies.
         DesiredService::Reserved if service.forced_down => Some(ServiceState::ForcedDown),
-        DesiredService::Reserved | DesiredService::Stopped => is_others.then_some(ServiceState::Disabled),
+        DesiredService::Reserved | DesiredService::Stopped | DesiredService::Drained => {
+            is_others.then_some(ServiceState::Disabled)
+        }
         DesiredService::Works if is_others => Some(ServiceState::DisabledByOthers),
         DesiredService::StandsIn { .. } if is_others && !is_spare => Some(ServiceState::DisabledByOthers),
         DesiredService::Works | DesiredService::StandsIn { .. } if service.forced_down => {

@@ -39,6 +39,9 @@ const WRONG_AFTER: Duration = Duration::from_secs(10);
 /// One that has is looked up again when nothing was answered for this long: more likely Nova is down, and a login does not help.
 const MOVED_AFTER: Duration = Duration::from_secs(120);
 
+/// Tells periodic readings from those of a recovery, in the logs of Nova's web server.
+const BACKGROUND_AGENT: &str = "quorumfence-background";
+
 /// 4xx statuses that do not mean a bad login.
 const BUSY: [StatusCode; 2] = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
 
@@ -50,6 +53,8 @@ pub(super) struct Session {
     source: Source,
     login_state: Mutex<LoginState>,
     pub(super) meter: Meter,
+    /// Whether its readings are marked as no part of a recovery.
+    pub(super) is_background: bool,
 }
 
 #[derive(Default)]
@@ -141,7 +146,7 @@ fn request_id(token: Token) -> HeaderValue {
 
 impl Session {
     pub(super) fn new(source: Source) -> Self {
-        Self { source, login_state: Mutex::default(), meter: Meter::default() }
+        Self { source, login_state: Mutex::default(), meter: Meter::default(), is_background: false }
     }
 
     /// Reads the cloud's configuration.
@@ -160,12 +165,14 @@ impl Session {
         version: Option<&'static str>,
         path: &str,
     ) -> Result<T, Error> {
-        let answer = self
-            .send_authenticated(Recipient::Nova, |authenticated| {
-                authenticated.request(&Method::GET, path, version, Bytes::new())
-            })
-            .await?;
-        parse(path, answer.body())
+        let request = |authenticated: &Authenticated| {
+            let mut request = authenticated.request(&Method::GET, path, version, Bytes::new())?;
+            if self.is_background {
+                request.headers_mut().insert(hyper::header::USER_AGENT, HeaderValue::from_static(BACKGROUND_AGENT));
+            }
+            Ok(request)
+        };
+        parse(path, self.send_authenticated(Recipient::Nova, request).await?.body())
     }
 
     /// Sends a change before its send deadline, optionally with an older microversion. Ignores the response body.

@@ -10,6 +10,7 @@ const ID: &str = "0781c0b5-ff22-4c6d-9eba-f47c28ff4c49";
 
 mod consent;
 mod endpoints;
+mod inventory;
 mod sharing;
 mod troubles;
 

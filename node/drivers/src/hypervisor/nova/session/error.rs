@@ -43,6 +43,8 @@ pub(in super::super) enum Error {
     Endless,
     #[error("the cell of the host is down")]
     CellDown,
+    #[error("a cell of Nova is down")]
+    CellsDown,
     #[error("two lists of the host's servers differ")]
     Unsteady,
     #[error("Nova has {0} compute services of that name; the host's name must match exactly one")]
@@ -54,7 +56,7 @@ impl Error {
     pub(in super::super) fn outcome<T>(&self) -> Outcome<T> {
         match self {
             Self::Unreachable(..) => Outcome::Unknown(Doubt::Unreachable),
-            Self::CellDown => Outcome::Unknown(Doubt::Unreachable),
+            Self::CellDown | Self::CellsDown => Outcome::Unknown(Doubt::Unreachable),
             Self::Unsteady => Outcome::Unknown(Doubt::Busy),
             Self::Garbled { .. } | Self::Endless => Outcome::Unknown(Doubt::Garbled),
             Self::Login(error) => error.outcome(),

@@ -1,0 +1,194 @@
+//! A copy of Nova's list of servers, for display. No recovery depends on it.
+//!
+//! After one whole list it asks only for what has changed. Nova does not count the removal of a tag, or new tags of an
+//! image or an aggregate, as a change of the server, so the whole list is read again every hour.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_machine::{HostId, InstanceId, NovaInstance, Rules, WallMillis};
+use tokio::time::{Instant, timeout};
+
+use super::messages::{Server, Servers, Services};
+use super::obstacles::{Obstacle, Obstacles};
+use super::session::Error;
+use super::{Nova, instance};
+use crate::calendar;
+use crate::hypervisor::describe::one_line;
+
+const WHOLE_LIST_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Changes are asked for from this long before the last list began: Nova stamps them by its own clocks.
+const OVERLAP: Duration = Duration::from_secs(120);
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Time for the images of one page, and for its volumes.
+const OBSTACLES_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The servers that are on a host.
+pub type Inventory = BTreeMap<InstanceId, Arc<ListedServer>>;
+
+/// The recovery rules by the name of a compute service, in lower case. All other hosts have the default rules.
+pub type RulesByHost = BTreeMap<HostId, Rules>;
+
+/// A server as Nova last listed it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedServer {
+    /// What a survey would make of it, except that neither its migrations nor its root disk are read.
+    pub instance: NovaInstance,
+    /// The name of its compute service, in lower case.
+    pub host: HostId,
+    /// What it is doing.
+    pub status: ServerStatus,
+    /// Whether its host last saw it running, as it may in ERROR too.
+    pub has_power: bool,
+    /// Why its evacuation would fail.
+    pub obstacle: Option<Obstacle>,
+    /// Its flavor's memory.
+    pub memory_mib: u64,
+    /// Nova's message, if it is in ERROR.
+    pub fault: String,
+}
+
+/// What a server is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServerStatus {
+    /// It is active, rescued or resized.
+    Running,
+    /// It is stopped or shelved.
+    Stopped,
+    /// It is paused or suspended.
+    Paused,
+    /// It is being built, rebuilt or migrated.
+    Moving,
+    /// It is in ERROR.
+    Error,
+}
+
+/// Keeps an [`Inventory`] current.
+#[derive(Debug)]
+pub struct Lister {
+    nova: Arc<Nova>,
+    obstacles: Obstacles,
+    rules: RulesByHost,
+    /// When the last whole list began, and when the last list of any kind did.
+    listed: Option<(Instant, WallMillis)>,
+    /// Whether the volumes were listed since the last whole list began, and whether that worked.
+    knows_volumes: Option<bool>,
+}
+
+impl Lister {
+    /// Its first list is a whole one.
+    pub fn new(nova: Arc<Nova>) -> Self {
+        Self { nova, obstacles: Obstacles::default(), rules: RulesByHost::new(), listed: None, knows_volumes: None }
+    }
+
+    /// Returns the inventory that follows `known`, which MUST be the last one that it returned.
+    ///
+    /// # Errors
+    /// Says why Nova's list could not be read in full.
+    pub async fn refresh(
+        &mut self,
+        known: &Inventory,
+        rules: RulesByHost,
+        now: WallMillis,
+    ) -> Result<Inventory, String> {
+        if rules != self.rules {
+            (self.rules, self.listed) = (rules, None);
+        }
+        let mut path = String::from("/servers/detail?all_tenants=1");
+        let (whole_at, mut inventory) = match self.listed.filter(|(at, _)| at.elapsed() < WHOLE_LIST_INTERVAL) {
+            Some((whole_at, last)) => {
+                let since = WallMillis(last.0.saturating_sub(OVERLAP.as_secs() * 1000));
+                path = format!("{path}&changes-since={}", calendar::instant(since));
+                (whole_at, known.clone())
+            }
+            None => {
+                (self.obstacles, self.knows_volumes) = (Obstacles::default(), None);
+                (Instant::now(), Inventory::new())
+            }
+        };
+        let mut pages = self.nova.pages(&path);
+        while let Some(mut page) = in_time(pages.next::<Servers>()).await? {
+            read_obstacles(&self.nova, &mut self.obstacles, &mut self.knows_volumes, &page).await;
+            self.read_tags(&mut page).await;
+            page.iter().for_each(|server| self.take(&mut inventory, server));
+        }
+        in_time(self.check_cells()).await?;
+        self.listed = Some((whole_at, now));
+        Ok(inventory)
+    }
+
+    /// A paged list silently omits the servers of a cell that is down.
+    async fn check_cells(&self) -> Result<(), Error> {
+        let Services { services } = self.nova.session.get("/os-services?binary=nova-compute").await?;
+        if services.iter().all(|service| service.id.is_some()) { Ok(()) } else { Err(Error::CellsDown) }
+    }
+
+    fn rules_of(&self, server: &Server) -> Option<&Rules> {
+        self.rules.get(&server.host_id()?)
+    }
+
+    async fn read_tags(&self, servers: &mut [Server]) {
+        let mut kinds: Vec<&Rules> = Vec::new();
+        for rules in self.rules.values().filter(|rules| rules.ask_images_and_aggregates) {
+            kinds.extend((!kinds.contains(&rules)).then_some(rules));
+        }
+        for rules in kinds {
+            servers.sort_by_cached_key(|server| self.rules_of(server) != Some(rules));
+            let count = servers.partition_point(|server| self.rules_of(server) == Some(rules));
+            self.nova.read_inherited_tags(&mut servers[..count], rules).await;
+        }
+    }
+
+    fn take(&self, inventory: &mut Inventory, server: &Server) {
+        let Ok(id) = server.id.parse() else { return };
+        match self.listed_server(server) {
+            Some(listed) => inventory.insert(id, Arc::new(listed)),
+            None => inventory.remove(&id),
+        };
+    }
+
+    /// Returns `None` for a server that is deleted or on no host.
+    fn listed_server(&self, server: &Server) -> Option<ListedServer> {
+        let status = match server.vm_state.as_deref()? {
+            "deleted" | "soft-delete" => return None,
+            "error" => ServerStatus::Error,
+            "building" => ServerStatus::Moving,
+            _ if server.is_migrating() || server.is_being_rebuilt() => ServerStatus::Moving,
+            "active" | "rescued" | "resized" => ServerStatus::Running,
+            "paused" | "suspended" => ServerStatus::Paused,
+            _ => ServerStatus::Stopped,
+        };
+        let usual = Rules::default();
+        Some(ListedServer {
+            instance: instance(server, self.rules_of(server).unwrap_or(&usual), None, std::iter::empty())?,
+            host: server.host_id()?,
+            status,
+            has_power: server.ran(),
+            obstacle: self.obstacles.of(server),
+            memory_mib: server.flavor.ram,
+            fault: server.fault.as_ref().map(|fault| one_line(&fault.message)).unwrap_or_default(),
+        })
+    }
+}
+
+/// What cannot be read counts as no obstacle. `doctor openstack` says so.
+async fn read_obstacles(nova: &Nova, obstacles: &mut Obstacles, knows_volumes: &mut Option<bool>, page: &[Server]) {
+    if knows_volumes.is_none() && page.iter().any(|server| !server.volumes.is_empty()) {
+        *knows_volumes = Some(in_time(obstacles.list_volumes(nova)).await.is_ok());
+    }
+    if *knows_volumes == Some(true) {
+        drop(timeout(OBSTACLES_TIMEOUT, obstacles.read_volumes(nova, page)).await);
+    }
+    drop(timeout(OBSTACLES_TIMEOUT, obstacles.read_images(nova, page)).await);
+}
+
+async fn in_time<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
+    match timeout(REQUEST_TIMEOUT, request).await {
+        Ok(answer) => answer.map_err(|error| one_line(&error.with_causes())),
+        Err(_) => Err(format!("Nova gives no answer within {} s", REQUEST_TIMEOUT.as_secs())),
+    }
+}
