@@ -259,6 +259,12 @@ pub enum NovaTrouble {
     Fails,
     /// The guest runs on the other host, and Nova says that it failed.
     StartsAndFails,
+    /// The other host gives up before the guest starts.
+    FailsMidway,
+    /// The other host takes the order, and does not get on with it.
+    Stalls,
+    /// Owners ask for the start of servers whose host is off. The orders wait until it is back.
+    Queues,
 }
 
 /// How the group of controllers changes. Tried until it is done, as a person would.

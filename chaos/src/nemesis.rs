@@ -8,6 +8,7 @@ mod ambush;
 mod drill;
 mod lifecycle;
 mod monitored;
+mod nova;
 mod owners;
 mod storm;
 mod variety;
@@ -21,7 +22,7 @@ use quorumfence_raft::Failpoint;
 
 use crate::fault::{
     Blow, BmcTrouble, Deed, DiskTrouble, Fault, Gear, HostBlow, HypervisorTrouble, Impairment, Kept, Levels, Member,
-    NovaTrouble, OperatorAction, Place, Which,
+    OperatorAction, Place, Which,
 };
 use crate::rng::Rng;
 use crate::swarm::{Kind, Plan};
@@ -323,19 +324,6 @@ impl Nemesis {
         let after = self.rng.time(Millis(1000), Millis(30_000));
         let end = Fault::Hypervisor(host.clone(), HypervisorTrouble::Works);
         (Fault::Hypervisor(host, trouble), (after, end))
-    }
-
-    fn nova(&mut self) -> Blowing {
-        let trouble = match self.rng.below(6) {
-            0 => NovaTrouble::Silent,
-            1 => NovaTrouble::RefusesLogin,
-            2 => NovaTrouble::LosesAnswer,
-            3 => NovaTrouble::Fails,
-            4 => NovaTrouble::StartsAndFails,
-            _ => NovaTrouble::Late(self.rng.time(Millis(300), Millis(290_000))),
-        };
-        let after = self.rng.time(Millis(1000), Millis(40_000));
-        (Fault::Nova(trouble), Some((after, Fault::Nova(NovaTrouble::Works))))
     }
 
     /// Half of the time long enough for an election, sometimes past the life of a permit.

@@ -282,6 +282,9 @@ fn nova_trouble(words: &mut Words<'_>) -> Result<NovaTrouble, String> {
         "loses-answer" => Ok(NovaTrouble::LosesAnswer),
         "late" => time(words).map(NovaTrouble::Late),
         "fails" => Ok(NovaTrouble::Fails),
+        "fails-midway" => Ok(NovaTrouble::FailsMidway),
+        "stalls" => Ok(NovaTrouble::Stalls),
+        "queues" => Ok(NovaTrouble::Queues),
         "starts-and-fails" => Ok(NovaTrouble::StartsAndFails),
         other => Err(format!("no Nova is '{other}'")),
     }

@@ -173,6 +173,9 @@ impl fmt::Display for NovaTrouble {
             Self::LosesAnswer => f.write_str("loses-answer"),
             Self::Late(time) => write!(f, "late {}", Time(*time)),
             Self::Fails => f.write_str("fails"),
+            Self::FailsMidway => f.write_str("fails-midway"),
+            Self::Stalls => f.write_str("stalls"),
+            Self::Queues => f.write_str("queues"),
             Self::StartsAndFails => f.write_str("starts-and-fails"),
         }
     }

@@ -14,6 +14,8 @@ use crate::observation::{GuestChange, Observation, Seen};
 pub struct NothingDestroyed {
     committed: Committed,
     was_armed: bool,
+    /// The guests are Nova's servers, whose tags no host knows.
+    is_novas: bool,
     ever_opted_in: BTreeSet<InstanceId>,
     /// Where each guest ran last. That host has its newest state.
     last_host: BTreeMap<InstanceId, HostId>,
@@ -31,6 +33,8 @@ impl Promise for NothingDestroyed {
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
         if let Some(entry) = self.committed.entry(observation) {
             self.was_armed |= entry.events.iter().any(|event| matches!(event, Event::Armed { .. }));
+        } else if let Seen::Opened { segment, .. } = &observation.seen {
+            self.is_novas = segment.platform.is_nova();
         } else if let Seen::Started { instance, host, .. } = &observation.seen {
             self.last_host.insert(*instance, host.clone());
             self.saved.remove(instance);
@@ -67,6 +71,7 @@ impl NothingDestroyed {
                 (!ran_here_last || !self.saved.contains(&instance)).then_some("and has run since it was saved")
             }
             _ if !self.was_armed => Some("and the cluster was never armed"),
+            GuestChange::StartRefused if self.is_novas => None,
             _ if !self.ever_opted_in.contains(&instance) => Some("and never opted in"),
             GuestChange::Redefined => ran_here_last.then_some("which had its newest definition"),
             GuestChange::StartedOnLocalDisk => (!ran_here_last).then_some("and its data is on another host"),

@@ -91,6 +91,17 @@ impl Laboratory {
         self.world().start_by_hand(host, domain);
     }
 
+    /// Leaves a server's definition on a host, as Nova has it there. Returns false, and does nothing, unless the host's start
+    /// guard is in force and has heard of the server.
+    pub fn keep_server(&self, host: &HostId, domain: Domain) -> bool {
+        self.world().keep_server(host, domain)
+    }
+
+    /// Starts a kept server as `nova-compute` does, and removes its definition. The start guard may refuse.
+    pub fn start_kept_server(&self, host: &HostId, instance: InstanceId) {
+        self.world().start_kept_server(host, instance);
+    }
+
     /// Saves a defined guest as libvirt-guests does at shutdown: its host resumes it at the next boot.
     pub fn save_instance(&self, instance: InstanceId) {
         self.world().save(instance);

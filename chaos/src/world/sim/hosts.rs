@@ -24,6 +24,7 @@ use tokio::sync::oneshot;
 use super::controllers::address;
 use super::environment::{SimClock, SimEnvironment};
 use super::network::{STORAGE, SimLink};
+use super::nova::Nova;
 use super::record::Record;
 use super::runtime::{Node, Rate, in_the_world, mix};
 use super::{Sim, add};
@@ -129,7 +130,7 @@ impl Sim {
                 self.laboratory().start_by_hand(&host, domain);
             }
         }
-        if self.guests == Guests::Guarded {
+        if self.guests == Guests::Guarded || self.nova.is_some() {
             self.laboratory().install_guard(&host);
         }
         self.join(host.as_str(), Role::Agent, Joiner::Agent { host: host.clone() }).await?;
@@ -183,6 +184,7 @@ impl Sim {
 
     /// People start what is off on a host that Nova has it on, once the log has admitted that host.
     fn tend_servers(&self) {
+        self.nova.iter().for_each(Nova::tend);
         let Some((nova, leader)) = self.nova.as_ref().zip(self.leader()) else { return };
         nova.start_what_is_off(|host| {
             let admitted = self.read(leader, |state| state.host(host).and_then(Host::up_boot)).flatten();

@@ -4,6 +4,7 @@
 //! takes every order, also two for one server, and then it fails both.
 
 mod restart;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,11 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorumfence_drivers::lab::{Fact, FactKind, Laboratory};
 use quorumfence_drivers::order::{Disks, Domain, EvacuationStatus, Whereabouts};
 use quorumfence_machine::{
-    DesiredService, Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome, Refusal, Rules,
-    ServiceState, ServiceWork, SurveyWork,
+    BootId, DesiredService, Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome,
+    Refusal, Rules, ServiceState, ServiceWork, SurveyWork, TargetAttempt,
 };
 use tokio::time::sleep;
 
+use self::waiting::QueuedStart;
 use super::record::Record;
 use super::runtime::in_the_world;
 use crate::fault::NovaTrouble;
@@ -51,6 +53,8 @@ struct Database {
     migrations: Vec<Migration>,
     /// When the last order that it holds back is carried out.
     late_until: Millis,
+    /// The starts that wait for their host.
+    queued: Vec<QueuedStart>,
 }
 
 #[derive(Debug)]
@@ -80,6 +84,8 @@ struct Migration {
     from: HostId,
     /// The host that was asked for.
     to: Option<HostId>,
+    /// The host that took the order, in this boot.
+    target: Option<(HostId, BootId)>,
     status: Status,
 }
 
@@ -93,6 +99,12 @@ enum Status {
     Failed,
     /// The guest runs on the host that was found, and Nova has it where it was, as broken.
     Broken,
+    /// Nova shows the same, and the guest has not started.
+    GivenUp,
+    /// The host that was found has taken the order, and does not get on.
+    Stalled,
+    /// That host has died since. Nova shows the same.
+    Orphaned,
 }
 
 impl Nova {
@@ -124,11 +136,18 @@ impl Nova {
                 server.host = host.clone();
             }
         }
-        database
-            .migrations
-            .iter_mut()
-            .filter(|row| row.status == Status::Broken)
-            .for_each(|row| row.status = Status::Done);
+        for row in &mut database.migrations {
+            row.status = match row.status {
+                Status::Broken => Status::Done,
+                Status::Orphaned => Status::GivenUp,
+                same @ (Status::Running
+                | Status::Done
+                | Status::Error
+                | Status::Failed
+                | Status::GivenUp
+                | Status::Stalled) => same,
+            };
+        }
     }
 
     /// People take hosts that are up back into service, and start the guests that are off there, as far as Nova does not move them.
@@ -156,6 +175,7 @@ impl Nova {
     pub(super) fn is_well(&self, stays_off: Option<&HostId>) -> bool {
         let database = self.database();
         database.late_until <= self.laboratory.now()
+            && database.queued.iter().all(|order| Some(&order.host) == stays_off)
             && database.servers.iter().all(|(id, server)| {
                 let runs_on = self.laboratory.runs_on(*id);
                 let is_at_home = runs_on == [server.host.clone()] || (runs_on.len() == 1 && database.is_broken(*id));
@@ -172,6 +192,9 @@ impl Nova {
             | NovaTrouble::LosesAnswer
             | NovaTrouble::Late(_)
             | NovaTrouble::Fails
+            | NovaTrouble::FailsMidway
+            | NovaTrouble::Stalls
+            | NovaTrouble::Queues
             | NovaTrouble::StartsAndFails => Some(poll(self)),
         }
     }
@@ -191,7 +214,12 @@ impl Nova {
                 sleep(time.into()).await;
                 Some(act(self))
             }
-            NovaTrouble::Works | NovaTrouble::Fails | NovaTrouble::StartsAndFails => Some(act(self)),
+            NovaTrouble::Works
+            | NovaTrouble::Fails
+            | NovaTrouble::FailsMidway
+            | NovaTrouble::Stalls
+            | NovaTrouble::Queues
+            | NovaTrouble::StartsAndFails => Some(act(self)),
         }
     }
 
@@ -224,7 +252,7 @@ impl Nova {
                 return Outcome::Observed(ServiceState::Silent);
             }
             DesiredService::Works | DesiredService::StandsIn { .. } => false,
-            DesiredService::Reserved | DesiredService::Stopped => true,
+            DesiredService::Reserved | DesiredService::Stopped | DesiredService::Drained => true,
         };
         Outcome::Observed(if row.is_disabled { ServiceState::Disabled } else { ServiceState::Enabled })
     }
@@ -275,7 +303,15 @@ impl Nova {
         }
         Outcome::Observed(match later().last() {
             None => EvacuationStatus::Untouched(Disks::Kept),
-            Some((_, Migration { status: Status::Broken, .. })) => EvacuationStatus::Ended(Ending::Unclear),
+            Some((migration, Migration { status, target: Some((target, _)), .. })) if *status != Status::Done => {
+                let has_failed = matches!(status, Status::Broken | Status::GivenUp);
+                let attempt = TargetAttempt { migration, target: target.clone(), has_failed, fault: String::new() };
+                if has_failed {
+                    EvacuationStatus::Ended(Ending::Stranded(attempt.into()))
+                } else {
+                    EvacuationStatus::Arriving(attempt)
+                }
+            }
             Some((number, Migration { status: Status::Failed, .. })) => EvacuationStatus::Ended(Ending::Failed(number)),
             Some((number, _)) => EvacuationStatus::Ended(Ending::NoHost(number)),
         })
@@ -307,7 +343,13 @@ impl Nova {
             if self.is_up(&database, &from) {
                 return Outcome::Refused(Refusal::Hypervisor);
             }
-            database.migrations.push(Migration { server: instance, from: from.clone(), to, status: Status::Running });
+            database.migrations.push(Migration {
+                server: instance,
+                from: from.clone(),
+                to,
+                target: None,
+                status: Status::Running,
+            });
             (database.migrations.len() - 1, from)
         };
         self.record.see(Seen::EvacuationTaken { instance, host });
@@ -321,19 +363,31 @@ impl Nova {
     }
 
     fn rebuild(&self, number: usize, instance: InstanceId) {
-        let (status, to, domain) = {
+        let (status, to) = {
             let mut database = self.database();
             let (status, to) = self.schedule(&database, instance);
+            let target = to.as_ref().and_then(|to| Some((to.clone(), self.laboratory.boot(to)?)));
             let orders = database.migrations.iter_mut().skip(number);
             let running = orders.filter(|row| row.server == instance && row.status == Status::Running);
-            running.for_each(|row| row.status = status);
+            running.for_each(|row| (row.status, row.target) = (status, target.clone()));
+            (status, to)
+        };
+        if status != Status::Stalled {
+            self.finish(instance, status, to);
+        }
+    }
+
+    /// Does what the end of an evacuation with this status does.
+    fn finish(&self, instance: InstanceId, status: Status, to: Option<HostId>) {
+        let domain = {
+            let mut database = self.database();
             let Some(server) = database.servers.get_mut(&instance) else { return };
             if let (Status::Done, Some(to)) = (status, &to) {
                 server.host = to.clone();
             }
-            (status, to, server.domain.clone())
+            server.domain.clone()
         };
-        if let Some(to) = &to {
+        if let (Status::Done | Status::Broken, Some(to)) = (status, &to) {
             self.laboratory.seed_instance(to, domain);
         }
         self.record.see(Seen::EvacuationEnded { instance, to: to.filter(|_| status == Status::Done) });
@@ -355,6 +409,8 @@ impl Nova {
             |(host, row): &(&HostId, &ComputeHost)| !row.is_disabled && asked.is_none_or(|asked| asked == *host);
         match database.hosts.iter().filter(may_be).find(has_room) {
             Some((host, _)) if database.trouble == NovaTrouble::StartsAndFails => (Status::Broken, Some(host.clone())),
+            Some((host, _)) if database.trouble == NovaTrouble::FailsMidway => (Status::GivenUp, Some(host.clone())),
+            Some((host, _)) if database.trouble == NovaTrouble::Stalls => (Status::Stalled, Some(host.clone())),
             Some((host, _)) => (Status::Done, Some(host.clone())),
             None => (Status::Error, None),
         }
@@ -378,6 +434,12 @@ impl Nova {
     }
 }
 
+impl Migration {
+    fn is_under_way(&self) -> bool {
+        matches!(self.status, Status::Running | Status::Stalled)
+    }
+}
+
 impl Database {
     /// Returns the evacuations of a server with their numbers.
     fn migrations_of(&self, server: InstanceId) -> impl Iterator<Item = (u64, &Migration)> {
@@ -390,12 +452,12 @@ impl Database {
     }
 
     fn is_moving(&self, server: InstanceId) -> bool {
-        self.migrations_of(server).any(|(_, row)| row.status == Status::Running)
+        self.migrations_of(server).any(|(_, row)| row.is_under_way())
     }
 
     /// Returns the last evacuation of a server that ended before one that is under way; 0 where there is none.
     fn last_ended(&self, server: InstanceId) -> u64 {
-        let ended = self.migrations_of(server).take_while(|(_, row)| row.status != Status::Running);
+        let ended = self.migrations_of(server).take_while(|(_, row)| !row.is_under_way());
         ended.last().map_or(0, |(number, _)| number)
     }
 

@@ -109,6 +109,21 @@ impl World {
         self.boot_guest(host, domain, None);
     }
 
+    pub(in crate::lab) fn keep_server(&mut self, host: &HostId, domain: Domain) -> bool {
+        let Some(disk) = self.hosts.get_mut(host).map(|machine| &mut machine.disk) else { return false };
+        let is_guarded = disk.has_guard && disk.table.enforced && disk.table.guests.contains_key(&domain.instance);
+        if is_guarded {
+            disk.definitions.insert(domain.instance, domain);
+        }
+        is_guarded
+    }
+
+    pub(in crate::lab) fn start_kept_server(&mut self, host: &HostId, instance: InstanceId) {
+        if let Some(domain) = self.hosts.get_mut(host).and_then(|machine| machine.disk.definitions.remove(&instance)) {
+            self.start_by_hand(host, domain);
+        }
+    }
+
     /// Starts a guest for the agent.
     pub(in crate::lab) fn start_planned(
         &mut self,
