@@ -27,6 +27,7 @@ pub mod member;
 pub mod power;
 pub mod problem;
 pub mod segment;
+pub mod server;
 pub mod settings;
 pub mod state_copy;
 pub mod status;

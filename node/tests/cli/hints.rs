@@ -38,7 +38,8 @@ pub(crate) fn hints(text: &str) -> Vec<String> {
     let is_command = |first: &str| first == "quorumfence" || grammar.find_subcommand(first).is_some();
     let text = text.replace("\\\n", "").replace("{{ ", "{").replace(" }}", "}");
     let quoted = text.split('\'').filter(|part| part.split_once(' ').is_some_and(|(first, _)| is_command(first)));
-    quoted.map(Into::into).collect()
+    // OpenStack's own client has the name of one of our commands.
+    quoted.filter(|hint| !hint.starts_with("openstack server ")).map(Into::into).collect()
 }
 
 fn error(hint: &str) -> Option<String> {

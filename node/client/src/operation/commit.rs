@@ -81,7 +81,7 @@ async fn of_host(client: &mut Client, change: Change, mutation: pb::Mutation) ->
         }
         Change::HostMaintenance { host, reason } => {
             let (start, mutation) = (reason.is_some(), reason.map_or(given, because));
-            send!(host_maintenance, host, HostMaintenanceRequest { mutation, start })
+            send!(host_maintenance, host, HostMaintenanceRequest { mutation, start, is_drained: false })
         }
         Change::HostConfirmDead { host, reason, boot } => {
             let boot = boot.map(|boot| boot.0.into());

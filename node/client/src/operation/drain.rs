@@ -2,6 +2,7 @@
 //!
 //! It keeps no state. It plans again after each migration, so a second run goes on where an interrupted one ended.
 
+mod nova;
 pub mod plan;
 
 use std::collections::BTreeSet;
@@ -41,7 +42,12 @@ impl Drain {
         if self.to.contains(&self.host) {
             return Err(Failure::new(Exit::Usage, "the drained host cannot be a target").at("to"));
         }
-        plan::read(client, &self.host, &self.to).await
+        let rows = plan::read(client, &self.host, &self.to).await?;
+        if rows.iter().any(Row::is_moved_by_nova) && (self.tls || self.allow_unsafe || self.uri != DEFAULT_URI) {
+            let message = "Nova migrates by its own configuration; leave out the URI and the options for TLS and unsafe migrations";
+            return Err(Failure::new(Exit::Usage, message));
+        }
+        Ok(rows)
     }
 
     /// Returns the drain of a host to these targets.
@@ -77,9 +83,11 @@ pub async fn run(
         );
         return Err(Failure::new(Exit::Failed, message));
     }
-    let request = pb::HostMaintenanceRequest { mutation: Some(last), host: host.to_string(), start: true };
+    let request =
+        pb::HostMaintenanceRequest { mutation: Some(last), host: host.to_string(), start: true, is_drained: true };
     let reply = rpc!(client.change, host_maintenance, request)?;
-    // Until that entry the host was still a target of recoveries and of other drains.
+    nova::wait_until_disabled(client, host).await?;
+    // Until then the host was still a target of recoveries and of other drains.
     if let Some(names) = names(plan::read(client, host, &args.to).await?.iter().filter(|row| !row.may_stay())) {
         return Err(Failure::new(
             Exit::Failed,
@@ -100,27 +108,39 @@ async fn move_all(client: &mut Client, args: &Drain, progress: Progress<'_>) -> 
     let mut tried = BTreeSet::new();
     loop {
         let mut rows = args.plan(client).await?;
-        rows.sort_by_key(|row| !matches!(row.status, Status::Migrating { .. }));
-        let mut untried = rows.iter_mut().filter(|row| !tried.contains(&row.instance));
-        let Some((to, row)) = untried.find_map(|row| Some((row.target()?.clone(), row))) else {
+        rows.sort_by_key(|row| !matches!(row.status, Status::Migrating { .. } | Status::Leaving));
+        let Some(row) = rows.iter_mut().find(|row| row.can_move() && !tried.contains(&row.instance)) else {
             for row in rows.iter().filter(|row| row.may_stay() || !tried.contains(&row.instance)) {
                 progress(row)?;
             }
             return Ok(names(rows.iter().filter(|row| !row.may_stay())));
         };
         tried.insert(row.instance);
-        row.status = match request(client, args, row).await {
-            Ok(()) => {
-                row.status = Status::Migrating { to: to.clone() };
-                progress(row)?;
-                let from = args.host.clone();
-                let timeout = args.migration_timeout;
-                Requested { instance: row.instance, from, to, timeout, is_offline: false }.wait(client).await?
-            }
-            Err(failure) if failure.exit == Exit::Conflict => Status::Failed { to, reason: failure.message },
-            Err(failure) => return Err(failure),
+        row.status = match row.target().cloned() {
+            Some(to) => migrate(client, args, row, to, progress).await?,
+            None => nova::migrate(client, args, row, progress).await?,
         };
         progress(row)?;
+    }
+}
+
+/// Migrates a libvirt guest, and returns how that ended.
+async fn migrate(
+    client: &mut Client,
+    args: &Drain,
+    row: &mut Row,
+    to: HostId,
+    progress: Progress<'_>,
+) -> Result<Status, Failure> {
+    match request(client, args, row).await {
+        Ok(()) => {
+            row.status = Status::Migrating { to: to.clone() };
+            progress(row)?;
+            let (from, timeout) = (args.host.clone(), args.migration_timeout);
+            Requested { instance: row.instance, from, to, timeout, is_offline: false }.wait(client).await
+        }
+        Err(failure) if failure.exit == Exit::Conflict => Ok(Status::Failed { to, reason: failure.message }),
+        Err(failure) => Err(failure),
     }
 }
 

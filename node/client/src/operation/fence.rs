@@ -57,9 +57,13 @@ pub fn require_empty(
 /// Returns why guests may be running on a host.
 fn possible_guests(host: &Host, report: &pb::HostReport, is_nova: bool, suspect_after: Millis) -> Option<String> {
     let agent = host.agent.as_ref()?;
-    let guests = agent.running.union(&agent.moving).count();
+    // Nova may send a server to an empty host at any moment, unless a drain has disabled its service.
+    let is_drained = host.service.servers.is_drained && host.service.errand.is_none();
+    let servers = agent.details.as_ref().and_then(|details| details.servers.as_ref()).filter(|_| is_drained);
+    let guests =
+        agent.running.union(&agent.moving).count() + servers.map_or(0, |all| all.running.len() + all.moving.len());
     let is_heard = report.attending && report.heartbeat_age_ms.is_some_and(|age| age < suspect_after.0);
-    if is_nova {
+    if is_nova && servers.is_none() {
         Some("only Nova knows whether it runs instances".into())
     } else if !is_heard || report.hypervisor_down || !agent.is_current() {
         Some("it may run guests, and its agent cannot list them now".into())

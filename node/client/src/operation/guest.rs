@@ -2,10 +2,12 @@
 
 use std::str::FromStr;
 
-use super::{Context, Outcome, read};
+use super::{Context, Outcome};
 use crate::client::{Client, from_proto};
+use crate::view::instance::InstanceView;
+use crate::view::server;
 use crate::{Exit, Failure, rpc};
-use quorumfence_machine::{Change, GuestAction, GuestProblem, Instance, InstanceId, ProblemKind};
+use quorumfence_machine::{Change, GuestAction, Instance, InstanceId};
 use quorumfence_proto::pb;
 
 /// A guest's name is part of a file's name.
@@ -76,10 +78,10 @@ pub struct Forget(pub Guest);
 impl Forget {
     pub async fn run(self, context: &mut Context) -> Result<Outcome, Failure> {
         if let Some(server) = self.down_server(&mut context.client).await? {
-            context
-                .confirm(&server.name, "It is no longer shown as down, and is not restarted when its host is back.")?;
-            context.commit(Change::InstanceForget { instance: server.instance }).await?;
-            return context.done(format!("{} is dismissed; nothing was changed in Nova", server.name));
+            let name = server.printable_name();
+            context.confirm(&name, "It is no longer shown as down, and is not restarted when its host is back.")?;
+            context.commit(Change::InstanceForget { instance: server.id }).await?;
+            return context.done(format!("{name} is dismissed; nothing was changed in Nova"));
         }
         let instance = self.0.id(&mut context.client).await?;
         let change = Change::InstanceForget { instance };
@@ -95,21 +97,15 @@ impl Forget {
     }
 
     /// Returns the server that is meant, unless the registry has such a guest.
-    async fn down_server(&self, client: &mut Client) -> Result<Option<GuestProblem>, Failure> {
+    async fn down_server(&self, client: &mut Client) -> Result<Option<InstanceView>, Failure> {
         if !self.0.row(client, false).await.is_err_and(|failure| failure.exit == Exit::NotFound) {
             return Ok(None);
         }
-        let problems = read::status(client, false).await?.guest_problems.into_iter().map(from_proto);
-        let mut found = problems.collect::<Result<Vec<GuestProblem>, _>>()?;
-        found.retain(|problem| {
-            problem.kind == ProblemKind::Down
-                && match &self.0 {
-                    Guest::Id(id) => problem.instance == *id,
-                    Guest::Name(name) => problem.name == *name,
-                }
-        });
+        let pb::InstanceRequest { instance, name, local } = self.0.request(false);
+        let mut found = server::read(client, pb::ServersRequest { local, instance, name }).await?;
+        found.retain(|server| server.problem.is_some());
         if found.len() > 1 {
-            let ids = Vec::from_iter(found.iter().map(|problem| problem.instance.to_string())).join(", ");
+            let ids = Vec::from_iter(found.iter().map(|server| server.id.to_string())).join(", ");
             return Err(Failure::new(Exit::Usage, format!("several servers have that name; name one of {ids}")));
         }
         Ok(found.pop())

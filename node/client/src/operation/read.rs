@@ -93,9 +93,25 @@ pub async fn instances<T>(
     Ok(instances)
 }
 
-/// Returns an instance with the hosts that could run it.
+/// Returns the server of Nova with an id or a name, if there is one.
+async fn server(client: &mut Client, guest: &Guest, local: bool) -> Result<Option<InstanceView>, Failure> {
+    let pb::InstanceRequest { instance, name, local } = guest.request(local);
+    let mut found = view::server::read(client, pb::ServersRequest { local, instance, name }).await?;
+    if let [first, second, ..] = &found[..] {
+        let (count, first, second) = (found.len(), first.id, second.id);
+        let message = format!("{count} servers have that name, such as {first} and {second}; give the UUID");
+        return Err(Failure::new(Exit::Conflict, message));
+    }
+    Ok(found.pop())
+}
+
+/// Returns a server of Nova, or a libvirt guest with the hosts that could run it.
 pub async fn instance_view(client: &mut Client, guest: &Guest, local: bool) -> Result<InstanceView, Failure> {
-    let mut view = InstanceView::of(guest.row(client, local).await?)?;
+    let row = match guest.row(client, local).await {
+        Err(failure) if failure.exit == Exit::NotFound => return server(client, guest, local).await?.ok_or(failure),
+        row => row?,
+    };
+    let mut view = InstanceView::of(row)?;
     view.targets = TargetsView::read(client, Some(view.id), local).await?.pop();
     Ok(view)
 }

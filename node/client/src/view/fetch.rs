@@ -1,10 +1,10 @@
 //! The views that need no argument, and how each is read. The command line and REST both use them.
 
-use quorumfence_proto::pb::ReadRequest;
+use quorumfence_proto::pb::{ReadRequest, ServersRequest};
 use quorumfence_raft::{Clock, SystemClock};
 
 use super::integration::{ApiTokenView, NotifyTargetView};
-use super::{authority, certificate, host, instance, join_token, location, member, segment, status};
+use super::{authority, certificate, host, instance, join_token, location, member, segment, server, status};
 use crate::client::{Client, from_proto};
 use crate::operation::read;
 use crate::{Failure, rpc};
@@ -52,7 +52,9 @@ impl Fetch for location::LocationView {
 
 impl Fetch for instance::InstanceView {
     async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
-        read::instances(client, local, Self::of).await
+        let mut all = read::instances(client, local, Self::of).await?;
+        all.extend(server::read(client, ServersRequest { local, ..ServersRequest::default() }).await?);
+        Ok(all)
     }
 }
 

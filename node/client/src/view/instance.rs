@@ -10,6 +10,7 @@ use super::super::Failure;
 use super::super::client::from_proto;
 use super::super::output::{Printed, facts};
 use super::dash;
+use super::server::ServerView;
 use super::state_copy::StateCopyView;
 use super::targets::TargetsView;
 use crate::output::columns::{Column, Listed};
@@ -47,6 +48,9 @@ pub struct InstanceView {
     pub last_failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub targets: Option<TargetsView>,
+    /// Present if it is a server of Nova.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<ServerView>,
 }
 
 /// An instance's recovery on another host.
@@ -95,7 +99,31 @@ impl InstanceView {
             problem: details.and_then(|details| text(&details.problem)),
             last_failure: text(&instance.tracking.failure),
             targets: None,
+            server: None,
         })
+    }
+
+    /// Returns its name for a terminal. A server's is a tenant's choice, and may hold any character.
+    pub fn printable_name(&self) -> String {
+        if self.server.is_some() { self.name.escape_debug().to_string() } else { self.name.clone() }
+    }
+
+    /// Returns its state, marked if that is from a stale list.
+    pub fn state_text(&self) -> String {
+        let is_stale = self.server.as_ref().is_some_and(|server| server.stale);
+        format!("{}{}", self.state, if is_stale { " (stale)" } else { "" })
+    }
+
+    /// Returns whether it is opted in and, if it is a server, could be evacuated.
+    pub fn is_protected(&self) -> bool {
+        self.ha_enabled && self.server.as_ref().is_none_or(|server| server.stays.is_none())
+    }
+
+    fn remark(&self) -> Option<String> {
+        match &self.server {
+            Some(server) => server.remark(self.problem.as_ref()),
+            None => self.recovery.as_ref().map(RecoveryView::description),
+        }
     }
 }
 
@@ -136,20 +164,23 @@ pub fn state(state: InstanceState, presence: pb::Presence) -> &'static str {
 impl Listed for InstanceView {
     const COLUMNS: &'static [Column<Self>] = &[
         Column::new("INSTANCE", |instance| instance.id.to_string()),
-        Column::new("NAME", |instance| instance.name.clone()),
+        Column::new("NAME", Self::printable_name),
         Column::new("OWNER", |instance| instance.owner.to_string()),
         Column::wide("TOKEN", |instance| format!("#{}", instance.token)),
-        Column::new("STATE", |instance| instance.state.to_string()),
-        Column::new("HA", |instance| if instance.ha_enabled { "yes" } else { "no" }.to_string()),
+        Column::new("STATE", Self::state_text),
+        Column::new("HA", |instance| if instance.is_protected() { "yes" } else { "no" }.to_string()),
         Column::new("PRIORITY", |instance| instance.priority.to_string()),
         Column::new("MEMORY MIB", |instance| instance.memory_mib.to_string()),
-        Column::new("RECOVERY", |instance| dash(instance.recovery.as_ref().map(RecoveryView::description))),
+        Column::new("RECOVERY", |instance| dash(instance.remark())),
     ];
     const NONE: &'static str = "No instance is known: agents report them.";
 }
 
 /// Returns one instance with all that is known.
 pub fn instance_facts(instance: &InstanceView) -> String {
+    if let Some(server) = &instance.server {
+        return facts(&server.facts(instance));
+    }
     let mut lines = vec![
         ("instance", instance.id.to_string()),
         ("name", instance.name.clone()),

@@ -9,6 +9,7 @@ use super::dash;
 use super::fence::FenceView;
 use super::member::MemberView;
 use super::problem::{HostProblemGroupView, named};
+use super::server::{ServersView, stale_list};
 use super::settings::SettingsView;
 use crate::client::from_proto;
 use crate::output::columns::listing;
@@ -44,6 +45,12 @@ pub struct StatusView {
     pub hosts: HostsView,
     pub instances: u32,
     pub parked: u32,
+    /// Present if a segment is Nova's. `instances` and `parked` count the servers too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub servers: Option<ServersView>,
+    /// Why a service behind Nova would make evacuations fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cloud_refusal: Option<String>,
     pub guest_problems: Vec<ProblemView>,
     pub hypervisors_down: Vec<String>,
     pub host_problems: Vec<HostProblemGroupView>,
@@ -125,6 +132,8 @@ impl StatusView {
             },
             instances: reply.instances,
             parked: reply.parked,
+            cloud_refusal: reply.cloud_refusal,
+            servers: reply.servers.map(Into::into),
             guest_problems: reply
                 .guest_problems
                 .into_iter()
@@ -158,6 +167,9 @@ fn needs_person(status: &StatusView, absent_voters: &[ControllerId]) -> Vec<Stri
         let guests: Vec<String> = guests.map(|guest| guest.name.clone()).collect();
         causes.extend((!guests.is_empty()).then(|| format!("{} guest(s) {what}: {}", guests.len(), named(&guests))));
     }
+    let failing = status.servers.as_ref().filter(|servers| servers.failing).and_then(|servers| servers.stale.as_ref());
+    causes.extend(failing.map(|why| stale_list(why)));
+    causes.extend(status.cloud_refusal.clone());
     causes.extend(status.storm_brake_closed.then(|| "the storm limit has tripped".into()));
     causes.extend(status.leader.is_none().then(|| "no controller leads".into()));
     causes.extend(absent_voters.iter().map(|voter| format!("{voter} does not answer the leader")));
@@ -177,6 +189,14 @@ fn host_lines(status: &StatusView) -> Vec<(&'static str, String)> {
         lines.push(("note", format!("HA is OFF for segment {}: no host is fenced there", named(&status.segments_off))));
         lines.push(("", format!("'quorumfence segment set {first} --ha on --evacuation on' switches it on.")));
     }
+    lines
+}
+
+fn server_lines(servers: &ServersView) -> Vec<(&'static str, String)> {
+    let ServersView { count, unprotected, in_error, stale, .. } = servers;
+    let hint = if unprotected + in_error > 0 { "; 'quorumfence instance list' says why" } else { "" };
+    let mut lines = vec![("servers", format!("{count} in Nova, {unprotected} unprotected, {in_error} in ERROR{hint}"))];
+    lines.extend(stale.as_ref().map(|why| ("attention", stale_list(why))));
     lines
 }
 
@@ -206,6 +226,8 @@ pub fn text(status: &StatusView, format: Format) -> String {
         let what = "pending: run 'quorumfence cluster upgrade' once every controller runs this release";
         lines.push(("upgrade", what.into()));
     }
+    lines.extend(status.servers.iter().flat_map(server_lines));
+    lines.extend(status.cloud_refusal.clone().map(|why| ("attention", why)));
     lines.extend(host_lines(status));
     let shown = if format == Format::Wide { usize::MAX } else { PROBLEMS_SHOWN };
     lines.extend(status.guest_problems.iter().take(shown).map(|problem| ("attention", problem.message.clone())));

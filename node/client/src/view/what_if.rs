@@ -6,6 +6,8 @@ use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::instance::InstanceView;
+use super::server::{ServerView, stale_list};
 use crate::output::{Printed, table};
 use crate::{Exit, Failure};
 
@@ -16,9 +18,12 @@ pub struct LossView {
     pub host: String,
     /// What would hold its fence back; null if nothing.
     pub held: Option<String>,
-    /// Nova knows and places its instances, so `guests` is empty.
+    /// Nova places its instances, so they are in `servers` and `guests` is empty.
     pub nova: bool,
     pub guests: Vec<FateView>,
+    pub servers: Vec<InstanceView>,
+    /// How far the list of servers is out of date, and why; null while it is current.
+    pub stale: Option<String>,
 }
 
 /// What would become of one guest once its host is fenced.
@@ -54,17 +59,21 @@ pub fn message(state: &State, loss: Loss<'_>) -> pb::what_if_reply::Loss {
         held: loss.held.map(|why| why.to_string()),
         is_nova: state.platform(&loss.host.id).is_nova(),
         guests: guests.collect(),
+        servers: Vec::new(),
+        stale: None,
     }
 }
 
 impl LossView {
     /// Converts a controller's reply.
     pub fn list(reply: pb::WhatIfReply) -> Result<Vec<Self>, Failure> {
-        let loss = |pb::what_if_reply::Loss { host, held, is_nova, guests }| {
+        let loss = |pb::what_if_reply::Loss { host, held, is_nova, guests, servers, stale }| {
             Ok(Self {
                 host,
                 held,
                 nova: is_nova,
+                servers: servers.into_iter().map(InstanceView::of_server).collect::<Result<_, Failure>>()?,
+                stale,
                 guests: guests.into_iter().map(fate).collect::<Result<_, Failure>>()?,
             })
         };
@@ -73,7 +82,10 @@ impl LossView {
 
     /// Returns whether the host would be fenced and all its protected guests recovered, without a person.
     pub fn recovers(&self) -> bool {
-        self.held.is_none() && self.guests.iter().all(|guest| !guest.protected || guest.target.is_some())
+        self.held.is_none()
+            && self.stale.is_none()
+            && self.guests.iter().all(|guest| !guest.protected || guest.target.is_some())
+            && self.servers.iter().all(|server| !server.ha_enabled || server.is_protected())
     }
 
     /// Returns the outcome in one sentence.
@@ -82,7 +94,13 @@ impl LossView {
         let moved = self.guests.iter().filter(|guest| guest.target.is_some()).count();
         match &self.held {
             Some(why) => format!("{host} would NOT be fenced, so nothing would be recovered: {why}."),
-            None if self.nova => format!("{host} would be fenced, and Nova would place its instances."),
+            None if self.nova => {
+                let (all, moved) = (self.servers.len(), self.servers.iter().filter(|row| row.is_protected()).count());
+                let stale = self.stale.as_ref().map(|why| format!("; but {}", stale_list(why))).unwrap_or_default();
+                format!(
+                    "{host} would be fenced, and Nova would be asked to place {moved} of its {all} server(s){stale}."
+                )
+            }
             None if all == 0 => format!("{host} would be fenced; it runs no guest."),
             None => format!("{host} would be fenced, and {moved} of its {all} guest(s) would run elsewhere."),
         }
@@ -112,7 +130,9 @@ fn fate(guest: pb::what_if_reply::Guest) -> Result<FateView, Failure> {
 pub fn text(losses: &[LossView]) -> String {
     let summaries: String = losses.iter().map(|loss| loss.summary() + "\n").collect();
     let rows = losses.iter().flat_map(|loss| {
-        loss.guests.iter().map(|guest| vec![guest.name.clone(), loss.host.clone(), loss.outcome(guest)])
+        let guests = loss.guests.iter().map(|guest| vec![guest.name.clone(), loss.host.clone(), loss.outcome(guest)]);
+        let outlook = |row: &InstanceView| row.server.as_ref().map(ServerView::outlook).unwrap_or_default();
+        guests.chain(loss.servers.iter().map(move |row| vec![row.printable_name(), loss.host.clone(), outlook(row)]))
     });
-    summaries + "\n" + &table(&["GUEST", "HOST", "OUTCOME"], rows.collect(), "No libvirt guest is affected.")
+    summaries + "\n" + &table(&["GUEST", "HOST", "OUTCOME"], rows.collect(), "No guest is affected.")
 }

@@ -20,7 +20,7 @@ pub(super) use quorumfence_node_client::operation::guest::Guest;
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// List the instances.
+    /// List the libvirt guests and Nova's servers.
     List(ListArgs),
     /// Show what would happen to a Nova server or a libvirt guest if its host died.
     Explain(explain::Args),

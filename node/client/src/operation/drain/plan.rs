@@ -44,6 +44,10 @@ pub enum Status {
         to: HostId,
         reason: String,
     },
+    /// Nova can be asked to migrate it, and chooses the target.
+    Scheduled,
+    /// Nova is migrating it.
+    Leaving,
     Blocked {
         reason: String,
     },
@@ -60,6 +64,15 @@ impl Row {
     /// Returns its target, if it has yet to get there.
     pub fn target(&self) -> Option<&HostId> {
         if let Status::Planned { to } | Status::Migrating { to } = &self.status { Some(to) } else { None }
+    }
+
+    /// Returns whether a migration would be requested, or is under way.
+    pub fn can_move(&self) -> bool {
+        self.target().is_some() || self.is_moved_by_nova()
+    }
+
+    pub(super) fn is_moved_by_nova(&self) -> bool {
+        matches!(self.status, Status::Scheduled | Status::Leaving)
     }
 
     pub fn may_stay(&self) -> bool {
@@ -81,6 +94,8 @@ impl Status {
             Self::Migrating { to } => format!("{name} is migrating to {to}{copying}"),
             Self::Moved { to } => format!("{name} is running on {to}"),
             Self::Failed { to, reason } => format!("{name} did not move to {to}: {reason}"),
+            Self::Scheduled => format!("{name} would be live-migrated by Nova"),
+            Self::Leaving => format!("{name} is being live-migrated by Nova"),
             Self::Blocked { reason } => format!("{name} cannot move: {reason}"),
             Self::Stays { reason } => format!("{name} stays: {reason}"),
         }
@@ -106,11 +121,14 @@ async fn ask(client: &mut Client, host: &HostId, targets: &[HostId], instance: V
     reply.guests.into_iter().map(row).collect()
 }
 
-fn row(guest: pb::host_drain_plan_reply::Guest) -> Result<Row, Failure> {
+pub(super) fn row(guest: pb::host_drain_plan_reply::Guest) -> Result<Row, Failure> {
     let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let status = match required_field(guest.step)? {
         Step::MoveTo(to) => Status::Planned { to: convert::name(to, "move_to").map_err(malformed)? },
         Step::UnderWayTo(to) => Status::Migrating { to: convert::name(to, "under_way_to").map_err(malformed)? },
+        Step::Scheduled(pb::Unit {}) => Status::Scheduled,
+        Step::Leaving(pb::Unit {}) => Status::Leaving,
+        Step::LeftFor(to) => Status::Moved { to: convert::name(to, "left_for").map_err(malformed)? },
         Step::Blocked(reason) => Status::Blocked { reason },
         Step::Stays(reason) => Status::Stays { reason },
     };

@@ -179,7 +179,10 @@ impl Diagnosis {
 
     fn staying(&self, format: Format) -> String {
         let row = |host: &HostRow| -> Vec<Vec<String>> {
-            host.stays.iter().map(|row| vec![row.name.clone(), host.host.clone(), row.why.clone()]).collect()
+            host.stays
+                .iter()
+                .map(|row| vec![row.name.escape_debug().to_string(), host.host.clone(), row.why.clone()])
+                .collect()
         };
         let rows: Vec<Vec<String>> = self.hosts.iter().flat_map(row).collect();
         if rows.is_empty() {

@@ -32,7 +32,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let parameters = Drain::new(host.clone(), args.to, args.live.into(), args.reason);
     if args.change.is_dry_run() {
         let rows = parameters.plan(&mut context.client).await?;
-        let blocked = names(rows.iter().filter(|row| !row.may_stay() && row.target().is_none()));
+        let blocked = names(rows.iter().filter(|row| !row.may_stay() && !row.can_move()));
         let end = if blocked.is_none() { format!("{host} would go into maintenance. ") } else { String::new() };
         output::print(globals.output, &rows, |rows| {
             rows.iter().map(Row::line).collect::<String>() + &end + "Nothing was changed.\n"

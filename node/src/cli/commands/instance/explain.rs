@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::hypervisor::nova::diagnostics::{DISKS_GIVEN_UP, Explanation, TPM_STAYS};
+use quorumfence_drivers::hypervisor::nova::diagnostics::{DISKS_GIVEN_UP, Explanation};
 use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment};
 use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::operation::read;
@@ -67,10 +67,11 @@ async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Re
     let (host, segment) = segment_of(client, &host).await?;
     let explained = timeout(client.limit(), nova.explain(&found, &segment.rules)).await;
     let Explanation { instance, part_by, priority_by } = explained.map_err(late)?.map_err(failed)?;
+    let obstacle = timeout(client.limit(), nova.obstacle(&found)).await.map_err(late)?;
     let switched_off = (!segment.evacuation_enabled).then(|| Parking::EvacuationDisabled.to_string());
     let left = Evacuee::would_stay(&instance, segment.platform).map(|why| why.to_string());
     Ok(RecoveryForecast {
-        stays: switched_off.or(left).or_else(|| found.has_tpm().then(|| TPM_STAYS.into())),
+        stays: switched_off.or(left).or_else(|| obstacle.map(|why| why.text().into())),
         gives_up_disks: found.gives_up_disks(&segment.rules),
         name: instance.name,
         host,
