@@ -41,7 +41,9 @@ use crate::net::http::{BindError, listen};
 use crate::net::https::with_causes;
 use crate::production::{NetworkProbes, Production, SealedDevices, failpoints};
 use crate::service::Node;
+use crate::service::cloud_access::{self, CloudAccess};
 use crate::service::read_batcher::ReadBatcher;
+use crate::service::servers;
 use crate::telemetry::apply_observer::SocketObserver;
 
 /// Marker file: the database was created, so an empty one means data loss.
@@ -225,6 +227,8 @@ pub async fn start_with<E: DaemonEnvironment>(
         controller: Controller::start(setup),
         devices,
         nova: nova.clone(),
+        servers: watch::Sender::default(),
+        cloud_access: CloudAccess::default(),
         clock: SystemClock,
         signer: Signer { found: Arc::new(authority), as_of: identity.get().as_of(), life: config.certificate_life() },
         identity,
@@ -247,7 +251,7 @@ pub async fn start_with<E: DaemonEnvironment>(
     let certificates = spawn_certificate_tasks(&node, &directory, transport);
     let server = acceptor::serve(&node, listener, closed).await?;
     let http = http_ports.serve(&node, nova);
-    let tasks = start_tasks(&node, observer, kdump);
+    let tasks = start_tasks(&node, config, observer, kdump);
     let running = Running { node, replica, server, closing, certificates, config: config.clone(), http, _tasks: tasks };
     tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
         listen = config.listen, "controller runs");
@@ -260,14 +264,22 @@ async fn bind_kdump(config: &config::Controller) -> Result<Option<UdpSocket>, Er
     UdpSocket::bind(address).await.map(Some).map_err(|error| Error::Kdump(address.clone(), error))
 }
 
-/// Starts the notifier, and the receiver of kdump messages and the reports to the test harness where they are configured.
+/// Starts the notifier and, where they are configured, the watchers of Nova, the receiver of kdump messages and the
+/// reports to the test harness.
 fn start_tasks<E: DaemonEnvironment>(
     node: &Arc<Node<E>>,
+    config: &config::Controller,
     observer: Option<Arc<SocketObserver>>,
     kdump: Option<UdpSocket>,
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(crate::notify::run(Arc::clone(node)));
+    if let Some(openstack) = &config.openstack {
+        // A driver of their own, so that their logins and slow answers delay no recovery.
+        let nova = Arc::new(openstack.nova().for_background());
+        tasks.spawn(servers::follow(Arc::clone(node), Arc::clone(&nova)));
+        tasks.spawn(cloud_access::follow(Arc::clone(node), nova));
+    }
     if let Some(socket) = kdump {
         let controller = node.controller.clone();
         controller.expect_dumps();

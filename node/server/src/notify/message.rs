@@ -104,7 +104,7 @@ fn topic(state: &State, event: &Event, of_outage: impl Fn() -> Option<&'static s
         Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. } => EVACUATED,
         Event::InstanceChanged { what: GuestEvent::Done(action), .. } if action.is_remedy() => RESTARTED,
         Event::RecoveryPlanned { to: Destination::Parked(_), .. }
-        | Event::InstanceChanged { what: GuestEvent::KeepsCrashing(_), .. } => PARKED,
+        | Event::InstanceChanged { what: GuestEvent::KeepsCrashing(_) | GuestEvent::EvacuationFailed(_), .. } => PARKED,
         Event::InstanceStays { why, .. } if is_unwanted(*why) => PARKED,
         Event::NotificationSettled { finding: Finding::Instance { instance, ending }, .. }
             if state.instance(instance).is_none() =>

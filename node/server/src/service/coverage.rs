@@ -143,9 +143,9 @@ impl Target {
 }
 
 /// Returns the first of the [`REASONS`] that holds.
-fn reason(row: &Instance, host: &Host, segment: Option<&Segment>) -> Option<usize> {
+fn reason(is_opted_in: bool, host: &Host, segment: Option<&Segment>) -> Option<usize> {
     let holds = [
-        !row.ha_enabled,
+        !is_opted_in,
         segment.is_none(),
         segment.is_some_and(|segment| !segment.policy.enabled),
         segment.is_some_and(|segment| !segment.evacuation_enabled),
@@ -163,12 +163,17 @@ pub(crate) fn unprotected(state: &State, row: &Instance) -> Option<String> {
         return None;
     }
     let local = || Some(quorumfence_machine::pinned(row, &segment?.placement)?.to_string());
-    reason(row, host, segment).map(|place| REASONS[place].1.into()).or_else(local)
+    reason(row.ha_enabled, host, segment).map(|place| REASONS[place].1.into()).or_else(local)
+}
+
+/// Returns why no instance of a host would be recovered.
+pub(super) fn unprotected_host(host: &Host, segment: &Segment) -> Option<&'static str> {
+    reason(true, host, Some(segment)).map(|place| REASONS[place].1)
 }
 
 impl Unprotected {
     fn count(&mut self, row: &Instance, host: &Host, segment: Option<&Segment>) {
-        reason(row, host, segment).into_iter().for_each(|place| self.0[place] += 1);
+        reason(row.ha_enabled, host, segment).into_iter().for_each(|place| self.0[place] += 1);
     }
 
     pub(crate) fn named(&self) -> [(&'static str, usize); 6] {

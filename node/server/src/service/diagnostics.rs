@@ -52,21 +52,17 @@ async fn contact<E: Environment>(node: &Node<E>, peer: &Peer) -> pb::Contact {
 }
 
 async fn cloud<E: Environment>(node: &Node<E>) -> Option<pb::CloudContact> {
-    node.controller.replica().read(|state| state.segments().any(|segment| segment.platform.is_nova())).then_some(())?;
+    node.controller.replica().read(super::servers::has_nova).then_some(())?;
     let Some(nova) = &node.nova else {
         let failure = Some("its configuration has no [openstack] section".into());
         return Some(pb::CloudContact { failure, ..pb::CloudContact::default() });
     };
     let mut contact = pb::CloudContact { unverified: nova.is_unverified(), ..pb::CloudContact::default() };
-    let dependencies = tokio::time::timeout(CLOUD_TIMEOUT, nova.check_dependencies(CLOUD_TIMEOUT));
-    let (services, dependencies) = join(nova.compute_services(CLOUD_TIMEOUT), dependencies).await;
-    match dependencies {
-        Ok(checks) => {
-            contact.failure = checks.iter().find_map(|check| check.why_not.clone());
-            contact.untested = checks.into_iter().find_map(|check| check.untested);
-        }
-        Err(_) => contact.untested = services.as_ref().map(|_| "no answer came within a few seconds".into()),
-    }
+    let access = &node.cloud_access;
+    let (services, is_tested) = join(nova.compute_services(CLOUD_TIMEOUT), access.test(CLOUD_TIMEOUT)).await;
+    contact.failure = access.refusal();
+    let is_late = !is_tested && services.is_some() && contact.failure.is_none();
+    contact.untested = access.untested().or_else(|| is_late.then(|| "no answer came within a few seconds".into()));
     match services {
         Some(Ok(services)) => (contact.answered, contact.compute_services) = (true, services),
         Some(Err(why)) => contact.failure = Some(why),

@@ -15,6 +15,7 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use super::mutation::propose_with_reason;
+use super::servers::Listing;
 use super::{Caller, Error, Node};
 
 /// Targets and obstacles that are listed for each guest when all guests are asked for.
@@ -74,7 +75,7 @@ pub async fn forget<E: Environment>(
 pub(super) fn report<E: Environment>(node: &Node<E>, request: &pb::InstanceRequest) -> Result<pb::Instance, Error> {
     let down = node.controller.hypervisors_down();
     let found = |state: &State| find(state, request).map(|row| (row.clone(), presence(state, &down, row)));
-    let (row, presence) = node.controller.replica().read(found)?;
+    let (row, presence) = node.controller.replica().read(found).map_err(|error| or_server(node, request, error))?;
     Ok(redacted(&node.cluster_key, row, presence))
 }
 
@@ -122,6 +123,19 @@ fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Insta
             second.id,
             second.owner
         ))),
+    }
+}
+
+/// Says so if the instance that was not found is Nova's.
+fn or_server<E: Environment>(node: &Node<E>, request: &pb::InstanceRequest, error: Error) -> Error {
+    let listing = Listing::of(node);
+    let mut servers = listing.servers.values().map(|row| &row.instance);
+    match servers.find(|row| row.id.0[..] == request.instance || (!row.name.is_empty() && row.name == request.name)) {
+        Some(server) if matches!(error, Error::NotFound(_)) => Error::NotFound(format!(
+            "{} is a server of Nova, and this command is for libvirt guests; use 'openstack server'",
+            server.name.escape_debug()
+        )),
+        Some(_) | None => error,
     }
 }
 
@@ -220,6 +234,9 @@ pub async fn drain_plan<E: Environment>(
     let targets = targets.collect::<Result<BTreeSet<HostId>, _>>()?;
     let only = Some(request.instance).filter(|id| !id.is_empty());
     let only = only.map(|id| convert::uuid(id, "instance")).transpose()?.map(InstanceId);
+    if node.controller.replica().read(|state| state.follows_servers() && state.platform(&host).is_nova()) {
+        return super::servers::drain::plan(node, &host, &targets, only).await;
+    }
     let health_by_host = node.controller.health_by_host();
     let trouble = |id: &HostId| match health_by_host.get(id).filter(|health| health.connected) {
         None => Some("has an agent that is not connected"),
@@ -261,5 +278,6 @@ fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain_plan_reply
         name: guest.name.clone(),
         step: Some(step),
         copy_files,
+        last_failure: String::new(),
     }
 }

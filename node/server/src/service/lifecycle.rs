@@ -76,12 +76,17 @@ pub async fn set_maintenance<E: Environment>(
 ) -> Result<pb::MutationReply, Error> {
     let by = caller.authorize_change()?;
     let mutation = request.mutation.as_ref();
-    let host = convert::name(request.host, "host")?;
-    if request.start {
-        propose(node, by, mutation, Change::HostMaintenance { host, reason: Some(reason(mutation)?) }).await
-    } else {
-        propose_with_reason(node, by, mutation, Change::HostMaintenance { host, reason: None }).await
+    let host: HostId = convert::name(request.host, "host")?;
+    if !request.start {
+        return propose_with_reason(node, by, mutation, Change::HostMaintenance { host, reason: None }).await;
     }
+    let change = Change::HostMaintenance { host: host.clone(), reason: Some(reason(mutation)?) };
+    let reply = propose(node, by.clone(), mutation, change).await?;
+    let replica = node.controller.replica();
+    if request.is_drained && replica.read(|state| state.platform(&host).is_nova()) {
+        replica.propose(by, None, Change::HostService { host, step: ServiceStep::Drained }).await?;
+    }
+    Ok(reply)
 }
 
 /// Records an operator's confirmation that a host is off.

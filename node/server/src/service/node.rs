@@ -20,7 +20,9 @@ use quorumfence_node_pki::signer::Signer;
 use quorumfence_raft::ReadError;
 
 use super::Error;
+use super::cloud_access::CloudAccess;
 use super::read_batcher::ReadBatcher;
+use super::servers::ServerCopy;
 
 /// A running controller, with everything that operations need.
 pub struct Node<E: Environment> {
@@ -30,6 +32,10 @@ pub struct Node<E: Environment> {
     pub devices: E::Devices,
     /// The Nova client, if OpenStack is configured.
     pub nova: Option<Arc<Nova>>,
+    /// This controller's copy of Nova's list of servers.
+    pub servers: tokio::sync::watch::Sender<ServerCopy>,
+    /// Whether the services behind Nova accept this controller's credential.
+    pub cloud_access: CloudAccess,
     /// The clock of the loops.
     pub clock: E::Clock,
     /// Signs certificates for joins and renewals.

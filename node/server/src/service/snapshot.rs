@@ -16,7 +16,8 @@ use quorumfence_raft::Clock;
 use tokio::time::timeout;
 
 use super::problems::{self, Now, Problems};
-use super::{Node, hosts, incidents, instances, members};
+use super::servers::{Listing, Server};
+use super::{Node, hosts, incidents, instances, members, servers};
 
 /// A quorum that has not confirmed the state within this time counts as lost.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,6 +27,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Snapshot {
     pub(crate) state: Arc<State>,
     pub(crate) guest_problems: Arc<Vec<GuestProblem>>,
+    pub(crate) listing: Listing,
+    /// Why a service behind Nova would make evacuations fail.
+    pub(crate) cloud_refusal: Option<String>,
     pub(crate) controller: ControllerId,
     pub(crate) leader: Option<ControllerId>,
     /// No quorum has confirmed the state.
@@ -63,6 +67,8 @@ impl Snapshot {
         let health = node.controller.health_by_host();
         Self {
             problems: problems::of_all(&state, &health, Now::estimated(node, &state)),
+            listing: Listing::of(node),
+            cloud_refusal: node.cloud_access.refusal().filter(|_| servers::has_nova(&state)),
             controller: node.description.controller,
             leader: replica.status().leader.map(|leader| leader.id).filter(|_| !is_stale),
             taken: node.clock.wall(),
@@ -88,6 +94,11 @@ impl Snapshot {
     /// Returns an instance as `instance show` reports it.
     pub(crate) fn instance(&self, row: &Instance) -> pb::Instance {
         instances::redacted(&self.key, row.clone(), instances::presence(&self.state, &self.hypervisors_down, row))
+    }
+
+    /// Returns Nova's servers.
+    pub(crate) fn servers(&self) -> Vec<Server<'_>> {
+        servers::all(&self.state, &self.listing)
     }
 
     /// Returns where an instance could be recovered, with at most `most` targets and as many obstacles.

@@ -7,7 +7,8 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 
 use super::problems::{self, Now};
-use super::{Caller, Error, Node, members};
+use super::servers::Listing;
+use super::{Caller, Error, Node, members, servers};
 
 /// Returns a summary of the cluster.
 pub async fn show<E: Environment>(
@@ -34,6 +35,9 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     let (health_by_host, clocks) = (node.controller.health_by_host(), Now::at(node));
     let found = replica.read(|state| problems::of_all(state, &health_by_host, clocks));
     let host_problems = problems::grouped(&found);
+    let listing = Listing::of(node);
+    let servers = replica
+        .read(|state| servers::has_nova(state).then(|| servers::summary(&servers::all(state, &listing), &listing)));
     replica.read(|state| pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
@@ -42,7 +46,9 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
         applied: state.cluster().map_or(applied, |cluster| cluster.applied.max(applied)).0,
         members,
         hosts: Some(counts(state)),
-        instances: count(state.instances()),
+        instances: count(state.instances()).saturating_add(servers.as_ref().map_or(0, |servers| servers.count)),
+        cloud_refusal: servers.as_ref().and_then(|_| node.cloud_access.refusal()),
+        servers,
         fences: state
             .fences()
             .filter(|fence| match fence.stage {
@@ -52,10 +58,7 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
             .cloned()
             .map(Into::into)
             .collect(),
-        parked: count(state.instances().filter(|instance| {
-            let stage = instance.recovery.as_ref().map(|recovery| &recovery.stage);
-            matches!(stage, Some(RecoveryStage::Parked(_)))
-        })),
+        parked: parked(state),
         laboratory: node.laboratory,
         version: env!("CARGO_PKG_VERSION").into(),
         digest: state.digest().to_string(),
@@ -98,6 +101,15 @@ fn counts(state: &State) -> pb::HostCounts {
     counts
 }
 
-fn count<T>(rows: impl Iterator<Item = T>) -> u32 {
+/// Counts the guests and the servers that are down and wait for a change or for a person.
+pub(crate) fn parked(state: &State) -> u32 {
+    let guests = state.instances().filter(|instance| {
+        let stage = instance.recovery.as_ref().map(|recovery| &recovery.stage);
+        matches!(stage, Some(RecoveryStage::Parked(_)))
+    });
+    count(guests).saturating_add(count(state.down_servers().filter(|(host, id, _)| state.is_server_parked(host, *id))))
+}
+
+pub(super) fn count<T>(rows: impl Iterator<Item = T>) -> u32 {
     u32::try_from(rows.count()).unwrap_or(u32::MAX)
 }

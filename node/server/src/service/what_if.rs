@@ -6,7 +6,8 @@ use quorumfence_machine::{HostId, State, what_if};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
-use super::{Caller, Error, Node, hosts, view};
+use super::servers::Listing;
+use super::{Caller, Error, Node, hosts, servers, view};
 
 /// The planner's work grows with the guests of these hosts times the size of their segments.
 const HOSTS_MAX: usize = 64;
@@ -20,16 +21,27 @@ pub async fn show<E: Environment>(
     caller.authorize_read()?;
     node.read_barrier(request.local).await?;
     let state = node.controller.replica().read(State::clone);
-    let planned = tokio::task::spawn_blocking(move || of(&state, request.hosts)).await;
+    let listing = Listing::of(node);
+    let planned = tokio::task::spawn_blocking(move || of(&state, &listing, request.hosts)).await;
     planned.map_err(|error| Error::Internal(error.to_string()))?
 }
 
-pub(crate) fn of(state: &State, names: Vec<String>) -> Result<pb::WhatIfReply, Error> {
+pub(crate) fn of(state: &State, listing: &Listing, names: Vec<String>) -> Result<pb::WhatIfReply, Error> {
     if !(1..=HOSTS_MAX).contains(&names.len()) {
         return Err(Error::InvalidArgument(format!("name 1 to {HOSTS_MAX} hosts")));
     }
     let lost = names.into_iter().map(|name| convert::name(name, "hosts")).collect::<Result<BTreeSet<HostId>, _>>()?;
     lost.iter().try_for_each(|id| hosts::known(state, id).map(drop))?;
-    let losses = what_if(state, &lost).into_iter().map(|loss| view::what_if::message(state, loss));
+    let servers = servers::all(state, listing);
+    let losses = what_if(state, &lost).into_iter().map(|loss| {
+        let host = loss.host;
+        let mut message = view::what_if::message(state, loss);
+        if message.is_nova {
+            let there = servers.iter().filter(|server| *server.host == host.id && server.is_live());
+            message.servers = there.map(|server| server.message(state, listing)).collect();
+            message.stale.clone_from(&listing.stale);
+        }
+        message
+    });
     Ok(pb::WhatIfReply { losses: losses.collect() })
 }

@@ -9,8 +9,8 @@ use tonic::Request;
 use super::{Reply, ReplyStream, auth, respond, respond_stream};
 use crate::service::{
     Node, api_tokens, arming, audit, authority, backup, certificates, diagnostics, dry_run, enrolment, events, explain,
-    fences, hosts, instances, lifecycle, logins, members, notify_targets, segments, settings, status, tokens, upgrade,
-    what_if,
+    fences, hosts, instances, lifecycle, logins, members, notify_targets, segments, servers, settings, status, tokens,
+    upgrade, what_if,
 };
 
 #[derive(Debug)]
@@ -91,6 +91,7 @@ rpcs! {
         host_drain_plan(HostDrainPlanRequest) -> HostDrainPlanReply = instances::drain_plan;
         instance_act(InstanceActRequest) -> MutationReply = instances::act;
         instance_forget(InstanceForgetRequest) -> MutationReply = instances::forget;
+        server_migrate(ServerMigrateRequest) -> MutationReply = servers::migrate;
         explain(ExplainRequest) -> ExplainReply = explain::show;
         arm(Mutation) -> MutationReply = arming::arm;
         disarm(Mutation) -> MutationReply = arming::disarm;
@@ -113,6 +114,7 @@ rpcs! {
     streaming {
         instance_list(ReadRequest) -> InstanceListStream<Instance> = instances::list;
         instance_targets(InstanceTargetsRequest) -> InstanceTargetsStream<InstanceTargetsReply> = instances::targets;
+        servers(ServersRequest) -> ServersStream<ServersReply> = servers::list;
         event_list(EventListRequest) -> EventListStream<EventRecord> = events::list;
         backup(BackupRequest) -> BackupStream<BackupPart> = backup::take;
         audit_list(AuditListRequest) -> AuditListStream<AuditedEvent> = audit::list;
