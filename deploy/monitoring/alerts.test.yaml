@@ -192,6 +192,10 @@ tests:
         values: 0x80 1x50
       - series: quorumfence_hosts_without_start_guard{job="lab", instance="c1"}
         values: 1x130
+      - series: quorumfence_cloud_servers_stale{job="lab", instance="c1"}
+        values: 1x130
+      - series: quorumfence_cloud_credential_refused{job="lab", instance="c2"}
+        values: 1x130
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 4m
@@ -210,6 +214,8 @@ tests:
             value: 1
           - labels: '{alertname="QuorumfenceStartGuardMissing"}'
             value: 1
+          - labels: '{alertname="QuorumfenceCloudUnusable"}'
+            value: 2
 
   - name: a planned stop raises no alert within its grace, and one after it
     interval: 1m

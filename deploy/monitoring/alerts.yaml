@@ -337,6 +337,16 @@ groups:
           summary: "{{ $value }} host(s) could start a guest that is running elsewhere."
           action: "'quorumfence doctor' names them. Install the start guard there and reload libvirtd."
 
+      - alert: QuorumfenceCloudUnusable
+        expr: quorumfence_cloud_servers_stale == 1 or quorumfence_cloud_credential_refused == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencecloudunusable
+          summary: "{{ $labels.instance }} could not have Nova's servers evacuated."
+          action: "'quorumfence doctor' says why. Repair OpenStack, or the controller's credential."
+
       - alert: QuorumfenceHypervisorSilent
         expr: quorumfence_agent_hypervisor_answers == 0
         for: 5m

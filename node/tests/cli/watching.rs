@@ -11,7 +11,7 @@ use super::open_metrics;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A controller's metrics. Users' alerts and dashboards depend on these names.
-pub(crate) const CONTROLLER: [&str; 51] = [
+pub(crate) const CONTROLLER: [&str; 55] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -62,6 +62,10 @@ pub(crate) const CONTROLLER: [&str; 51] = [
     "quorumfence_decision_blocked_total",
     "quorumfence_cloud_api_requests_total",
     "quorumfence_cloud_api_request_duration_seconds",
+    "quorumfence_cloud_servers",
+    "quorumfence_cloud_servers_unprotected",
+    "quorumfence_cloud_servers_stale",
+    "quorumfence_cloud_credential_refused",
     "quorumfence_notify_target_failing",
 ];
 

@@ -7,6 +7,7 @@ pub(super) mod incidents;
 pub(super) mod instances;
 pub(super) mod overview;
 pub(super) mod readiness;
+mod servers;
 
 use std::sync::Arc;
 

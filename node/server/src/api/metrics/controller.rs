@@ -12,10 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::hypervisor::nova::traffic::Traffic;
-use quorumfence_machine::{
-    ControllerId, HostId, HostState, Millis, ProofClass, RecoveryStage, Report, Stage, State, failure_timeout,
-};
+use quorumfence_machine::{ControllerId, HostId, HostState, Millis, ProofClass, Report, Stage, State, failure_timeout};
 use quorumfence_node_core::controller::{
     DURATION_BUCKETS, DurationHistogram, EventCounters, HostHealth, LocalCounters, newly_blocked,
 };
@@ -24,10 +21,9 @@ use quorumfence_node_pki::validity::Validity;
 use quorumfence_raft::Status;
 
 use super::{Metric, MetricType, Samples, expiry, seconds};
-use crate::service::Node;
 use crate::service::coverage::Coverage;
-use crate::service::problems;
 use crate::service::problems::{Now, Problems};
+use crate::service::{Node, problems, status};
 
 /// Renders the controller's metrics. Must be called inside the environment's runtime.
 pub(crate) fn text<E: Environment>(node: &Node<E>) -> String {
@@ -50,7 +46,7 @@ struct Scrape {
     event_counters: EventCounters,
     local_counters: LocalCounters,
     snapshot_time: Option<Duration>,
-    traffic: Traffic,
+    cloud: cloud::CloudFacts,
     /// Whether the last delivery to each notification target failed; empty on a follower.
     targets: Vec<(String, bool)>,
 }
@@ -99,7 +95,7 @@ impl Scrape {
             event_counters: node.controller.event_counters(),
             local_counters: node.controller.local_counters(),
             snapshot_time: replica.snapshot_time(),
-            traffic: node.nova.as_ref().map(|nova| nova.traffic()).unwrap_or_default(),
+            cloud: cloud::CloudFacts::of(node),
             targets: if raft.leads { notify::targets(node) } else { Vec::new() },
             raft,
         }
@@ -118,6 +114,8 @@ impl Facts {
         let mut facts = Self {
             guard: state.cluster().map(|cluster| (cluster.armed, cluster.storm.is_some())),
             hosts: hosts.collect(),
+            instances_protected: state.instances().filter(|instance| instance.ha_enabled).count(),
+            instances_parked: status::parked(state) as usize,
             cover: Coverage::of(state),
             guests: guests::GuestCounts::of(state),
             holds: hosts::Holds::of(state),
@@ -129,11 +127,6 @@ impl Facts {
                 Stage::NeedsHuman => facts.fences_that_need_a_human += 1,
                 Stage::Proven { .. } => {}
             }
-        }
-        for instance in state.instances() {
-            facts.instances_protected += usize::from(instance.ha_enabled);
-            let stage = instance.recovery.as_ref().map(|recovery| &recovery.stage);
-            facts.instances_parked += usize::from(matches!(stage, Some(RecoveryStage::Parked(_))));
         }
         facts
     }
@@ -479,6 +472,10 @@ const METRICS: &[Metric<Scrape>] = &[
     },
     cloud::REQUESTS,
     cloud::DURATION_BUCKETS,
+    cloud::SERVERS,
+    cloud::UNPROTECTED,
+    cloud::STALE,
+    cloud::REFUSED,
     notify::FAILING,
 ];
 

@@ -21,6 +21,10 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
         "end-maintenance" => Form::new(format!("End maintenance of {name}"), back, hosts::end_maintenance)
             .says("If it is silent and has announced no stop, it is fenced at once. Wait until it is up.")
             .fields([reason()]),
+        "drain" if request.snapshot.state.platform(name).is_nova() => Form::new(format!("Drain {name}"), back, hosts::drain)
+            .says("Nova live-migrates its servers one after another. Then it goes into maintenance, and is disabled in Nova.")
+            .fields([Field::new("to", "Targets", Kind::List).help("Leave it empty for the choice of Nova's scheduler.")])
+            .asks_why(),
         "drain" => Form::new(format!("Drain {name}"), back, hosts::drain)
             .says("Its protected guests are live-migrated one after another. Then it goes into maintenance.")
             .fields([

@@ -106,7 +106,7 @@ pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page,
         blocks.insert(2, Block::listing("Fence", &[FenceView::of(fence.clone(), paused.as_slice())]));
     }
     blocks.extend(drain(request, host));
-    let guests = Vec::from_iter(state.instances_of(&host.id));
+    let guests = instances::Entry::all(snapshot, |entry| *entry.host() == host.id);
     blocks.push(request.paged(&guests, |guests| instances::table("Guests", snapshot, guests, "It has no guest.")));
     let own = Vec::from_iter(state.events_from(0).filter(|record| hosts_of(&record.event).contains(&Some(&host.id))));
     let all = ActionKind::Look.to("All", format!("/events?host={}", host.id));
@@ -119,7 +119,7 @@ fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
     let (is_enrolled, is_up, rests) = (host.enrolment.is_some(), host.up_boot().is_some(), host.maintenance.is_some());
     let is_open = matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. });
     let has_device = host.devices().next().is_some();
-    let can_migrate = request.web.playground.is_none() && !request.snapshot.state.platform(&host.id).is_nova();
+    let can_migrate = request.web.playground.is_none();
     let offers = [
         (!is_enrolled, Form, "Enrol", "enrol"),
         (is_enrolled, Form, "Edit", "enrol"),

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{Instance, ProblemKind};
+use quorumfence_machine::{HostId, Instance, InstanceId, ProblemKind, State};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::dash;
 use quorumfence_node_client::view::event_filter::instance_of;
 use quorumfence_node_client::view::instance::{InstanceView, RecoveryView};
 
-use super::{PageRequest, ROWS_MAX, events};
+use super::{PageRequest, ROWS_MAX, events, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text};
 use crate::service::coverage::unprotected;
+use crate::service::servers::Server;
 use crate::service::snapshot::Snapshot;
 
 const EVENTS_SHOWN: usize = 15;
@@ -29,16 +30,66 @@ fn condition(view: &InstanceView) -> Cell {
 
 fn protection(snapshot: &Snapshot, row: &Instance) -> Cell {
     match unprotected(&snapshot.state, row) {
-        _ if snapshot.state.platform(&row.owner).is_nova() => Tone::Idle.cell("by its segment's rules"),
         Some(why) => Tone::Warn.cell(why),
         None if row.ha_enabled => Tone::Ok.cell("protected"),
         None => Tone::Idle.cell("off"),
     }
 }
 
-pub(super) fn table(title: &str, snapshot: &Snapshot, rows: &[&Instance], empty: &str) -> Block {
-    let rows = rows.iter().map(|row| {
-        vec![
+/// A row of a list of instances.
+pub(super) enum Entry<'a> {
+    Guest(&'a Instance),
+    Server(Server<'a>),
+}
+
+impl<'a> Entry<'a> {
+    /// Returns the guests and the servers, sorted by name.
+    pub(super) fn all(snapshot: &'a Snapshot, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self> {
+        let all = snapshot.state.instances().map(Self::Guest).chain(snapshot.servers().into_iter().map(Self::Server));
+        let mut wanted = Vec::from_iter(all.filter(is_wanted));
+        wanted.sort_unstable_by_key(|entry| (entry.name(), entry.id()));
+        wanted
+    }
+
+    fn id(&self) -> InstanceId {
+        match self {
+            Self::Guest(row) => row.id,
+            Self::Server(server) => server.id,
+        }
+    }
+
+    fn name(&self) -> &'a str {
+        match self {
+            Self::Guest(row) => &row.name,
+            Self::Server(server) => server.name,
+        }
+    }
+
+    pub(super) fn host(&self) -> &HostId {
+        match self {
+            Self::Guest(row) => &row.owner,
+            Self::Server(server) => server.host,
+        }
+    }
+
+    fn is_protected(&self, state: &State) -> bool {
+        match self {
+            Self::Guest(row) => row.ha_enabled && unprotected(state, row).is_none(),
+            Self::Server(server) => server.stays.is_none(),
+        }
+    }
+
+    fn is_unprotected(&self, state: &State) -> bool {
+        match self {
+            Self::Guest(row) => unprotected(state, row).is_some(),
+            Self::Server(server) => server.is_unprotected(),
+        }
+    }
+}
+
+pub(super) fn table(title: &str, snapshot: &Snapshot, rows: &[Entry<'_>], empty: &str) -> Block {
+    let rows = rows.iter().map(|entry| match entry {
+        Entry::Guest(row) => vec![
             text(&row.name).to(format!("/instances/{}", row.id)),
             InstanceView::of(snapshot.instance(row))
                 .map_or_else(|failure| Tone::Bad.cell(failure.message), |view| condition(&view)),
@@ -46,7 +97,8 @@ pub(super) fn table(title: &str, snapshot: &Snapshot, rows: &[&Instance], empty:
             protection(snapshot, row),
             text(row.priority),
             text(format!("{} MiB", row.memory_mib)),
-        ]
+        ],
+        Entry::Server(server) => servers::row(snapshot, server),
     });
     Block::table(title, &["Name", "State", "Host", "Protection", "Priority", "Memory"], rows, empty)
 }
@@ -56,28 +108,35 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
     let (name, host) = (request.query("name").to_lowercase(), request.query("host").to_lowercase());
     let troubled = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
     let (troubled, id) = (BTreeSet::from_iter(troubled.map(|guest| guest.instance)), name.parse().ok());
-    let is_wanted = |row: &&Instance| {
-        (name.is_empty() || Some(row.id) == id || row.name.to_lowercase().contains(&name))
-            && (host.is_empty() || row.owner.as_str() == host)
+    let rows = Entry::all(snapshot, |entry| {
+        (name.is_empty() || Some(entry.id()) == id || entry.name().to_lowercase().contains(&name))
+            && (host.is_empty() || entry.host().as_str() == host)
             && match request.query("protection") {
-                "protected" => row.ha_enabled && unprotected(&snapshot.state, row).is_none(),
-                "unprotected" => unprotected(&snapshot.state, row).is_some(),
-                "troubled" => troubled.contains(&row.id),
+                "protected" => entry.is_protected(&snapshot.state),
+                "unprotected" => entry.is_unprotected(&snapshot.state),
+                "troubled" => troubled.contains(&entry.id()),
                 _ => true,
             }
-    };
-    let mut rows = Vec::from_iter(snapshot.state.instances().filter(is_wanted));
-    rows.sort_unstable_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+    });
     let filter = vec![
         request.search_text("name", "Name or UUID"),
         request.search_text("host", "Host"),
         request.search_choice("protection", "Show", ["protected", "unprotected", "troubled"]),
     ];
-    let empty = "No instance matches. Agents report the guests of libvirt; Nova keeps its own list.";
-    Ok(Page { filter, ..Page::new("Instances", vec![request.paged(&rows, |rows| table("", snapshot, rows, empty))]) })
+    let mut blocks = Vec::from_iter(servers::stale_note(snapshot).map(|note| Block::new("", Body::Notes(vec![note]))));
+    blocks.push(request.paged(&rows, |rows| table("", snapshot, rows, "No instance matches.")));
+    Ok(Page { filter, ..Page::new("Instances", blocks) })
 }
 
 pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {
+    let id = request.parameter("instance").parse().ok();
+    match request.snapshot.servers().iter().find(|server| Some(server.id) == id) {
+        Some(server) => servers::show(&request.snapshot, server),
+        None => show_guest(request),
+    }
+}
+
+fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
     let (snapshot, row) = (&*request.snapshot, request.instance()?);
     let view = InstanceView::of(snapshot.instance(row))?;
     let switch = |is_on| text(if is_on { "on" } else { "off" });

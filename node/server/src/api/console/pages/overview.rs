@@ -7,7 +7,7 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::problem::HostProblemGroupView;
 use quorumfence_proto::pb;
 
-use super::{PageRequest, events, hosts, incidents};
+use super::{PageRequest, events, hosts, incidents, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
 use crate::service::coverage::{Coverage, unprotected};
 use crate::service::problems;
@@ -23,7 +23,9 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
     let (snapshot, cluster) = (&*request.snapshot, request.cluster()?);
     let state = &*snapshot.state;
     let exposed = Vec::from_iter(state.instances().filter_map(|row| Some((row, unprotected(state, row)?))));
-    let running = state.instances().filter(|row| row.state.dies_with_its_owner()).count();
+    let live_servers = Vec::from_iter(snapshot.servers().into_iter().filter(|server| server.is_live()));
+    let exposed_servers = Vec::from_iter(live_servers.iter().filter_map(|server| Some((server, server.stays?))));
+    let running = state.instances().filter(|row| row.state.dies_with_its_owner()).count() + live_servers.len();
     let up = state.hosts().filter(|host| host.up_boot().is_some()).count();
     let all = state.hosts().count();
     let stats = vec![
@@ -32,13 +34,17 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         Stat {
             label: "Hosts up",
             value: if up == all { Tone::Plain } else { Tone::Warn }.cell(format!("{up} of {all}")).to("/hosts"),
-            detail: format!("{running} guests, {} unprotected", exposed.len()),
+            detail: format!("{running} guests, {} unprotected", exposed.len() + exposed_servers.len()),
         },
         tolerance(snapshot, cluster),
     ];
-    let rows = exposed.iter().take(SHOWN).map(|(row, why)| {
+    let rows = exposed.iter().map(|(row, why)| {
         vec![text(&row.name).to(format!("/instances/{}", row.id)), link("hosts", &row.owner), text(why)]
     });
+    let server_rows = exposed_servers
+        .iter()
+        .map(|(server, why)| vec![servers::name(server), servers::host(snapshot, server), text(why.text())]);
+    let rows = rows.chain(server_rows).take(SHOWN);
     let unprotected =
         Block::table("Unprotected guests", &["Guest", "Host", "Reason"], rows, "No running guest is unprotected.");
     let recent = Vec::from_iter(state.events_from(state.last_event().saturating_sub(SHOWN as u64 - 1)));
@@ -124,12 +130,12 @@ fn attention(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Note> {
                 .advise("Start the controllers that are down, or repair their network."),
         );
     }
+    notes.extend(servers::stale_note(snapshot).filter(|_| snapshot.listing.has_failed));
+    notes.extend(snapshot.cloud_refusal.as_ref().map(|why| Tone::Bad.cell(why).advise("")));
     let urgent = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
     for guest in urgent.clone().take(SHOWN) {
         let cell = Tone::Bad.cell(format!("{} {}", guest.name, guest.text));
-        // Nova's servers have no page.
-        let has_page = snapshot.state.instance(&guest.instance).is_some();
-        notes.push(if has_page { cell.to(format!("/instances/{}", guest.instance)) } else { cell }.advise(""));
+        notes.push(cell.to(format!("/instances/{}", guest.instance)).advise(""));
     }
     if let more @ 1.. = urgent.count().saturating_sub(SHOWN) {
         notes.push(

@@ -1,8 +1,10 @@
 //! Readiness: the doctor's report, the fencing devices, and what would follow if hosts died.
 
+use quorumfence_machine::InstanceId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::doctor::{Diagnosis, Severity};
 use quorumfence_node_client::view::device::DeviceView;
+use quorumfence_node_client::view::server::ServerView;
 use quorumfence_node_client::view::what_if::LossView;
 
 use super::{PageRequest, ROWS_MAX, hosts};
@@ -72,13 +74,42 @@ pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page,
     })
 }
 
+/// What would become of a guest or a server.
+struct Fate<'a> {
+    instance: InstanceId,
+    name: &'a str,
+    host: &'a str,
+    is_recovered: bool,
+    outcome: String,
+}
+
+fn fates(loss: &LossView) -> impl Iterator<Item = Fate<'_>> {
+    let guests = loss.guests.iter().map(|guest| Fate {
+        instance: guest.instance,
+        name: &guest.name,
+        host: &loss.host,
+        is_recovered: loss.held.is_none() && guest.target.is_some(),
+        outcome: loss.outcome(guest),
+    });
+    guests.chain(loss.servers.iter().map(|row| Fate {
+        instance: row.id,
+        name: &row.name,
+        host: &loss.host,
+        is_recovered: loss.held.is_none() && row.is_protected(),
+        outcome: row.server.as_ref().map(ServerView::outlook).unwrap_or_default(),
+    }))
+}
+
 pub(in crate::api::console) fn what_if(request: &PageRequest) -> Result<Page, Failure> {
     let mut field = request.search_text("hosts", "Hosts that die at once").help("Names, separated by commas.");
     let names = Vec::from_iter(field.value.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_lowercase));
     let intro = text("Name one or more hosts.")
         .advise("The recovery planner answers from the present state. Nothing is changed.");
     let mut blocks = vec![Block::new("", Body::Notes(vec![intro]))];
-    match Some(names).filter(|names| !names.is_empty()).map(|names| what_if::of(&request.snapshot.state, names)) {
+    match Some(names)
+        .filter(|names| !names.is_empty())
+        .map(|names| what_if::of(&request.snapshot.state, &request.snapshot.listing, names))
+    {
         None => {}
         Some(Err(why)) => field.error = Some(sentence(why.to_string().trim_start_matches("field 'hosts': "))),
         Some(Ok(reply)) => {
@@ -86,18 +117,16 @@ pub(in crate::api::console) fn what_if(request: &PageRequest) -> Result<Page, Fa
             let notes = losses
                 .iter()
                 .map(|loss| if loss.recovers() { Tone::Ok } else { Tone::Bad }.cell(loss.summary()).advise(""));
-            let guests =
-                Vec::from_iter(losses.iter().flat_map(|loss| loss.guests.iter().map(move |guest| (loss, guest))));
-            let table = request.paged(&guests, |guests| {
-                let rows = guests.iter().map(|(loss, guest)| {
-                    let tone = if guest.target.is_some() && loss.held.is_none() { Tone::Ok } else { Tone::Warn };
+            let rows = Vec::from_iter(losses.iter().flat_map(fates));
+            let table = request.paged(&rows, |rows| {
+                let rows = rows.iter().map(|fate| {
                     vec![
-                        text(&guest.name).to(format!("/instances/{}", guest.instance)),
-                        link("hosts", &loss.host),
-                        tone.cell(loss.outcome(guest)),
+                        text(fate.name).to(format!("/instances/{}", fate.instance)),
+                        link("hosts", fate.host),
+                        if fate.is_recovered { Tone::Ok } else { Tone::Warn }.cell(&fate.outcome),
                     ]
                 });
-                Block::table("Guests", &["Guest", "Host", "Outcome"], rows, "No libvirt guest is affected.")
+                Block::table("Guests", &["Guest", "Host", "Outcome"], rows, "No guest is affected.")
             });
             blocks = vec![Block::new("Hosts", Body::Notes(notes.collect())), table];
         }

@@ -16,6 +16,7 @@ impl GuestCounts {
     pub(super) fn of(state: &State) -> Self {
         let problems = state.guest_problems();
         let was_armed = state.cluster().is_some_and(Cluster::was_armed);
+        // On a compute host libvirt may run in a container, where the agent is the barrier.
         let hosts =
             state.hosts().filter(|host| was_armed && host.up_boot().is_some() && !state.platform(&host.id).is_nova());
         let details = hosts.filter_map(|host| host.agent.as_ref()?.details.as_ref());
@@ -29,7 +30,7 @@ impl GuestCounts {
 pub(super) const PROBLEMS: Metric<Scrape> = Metric {
     name: "quorumfence_guest_problems",
     kind: MetricType::Gauge,
-    help: "libvirt guests that run twice, are down, are misconfigured or cannot leave their host.",
+    help: "Guests that run twice, are down, are misconfigured or cannot leave their host.",
     read: |scrape, samples| {
         for (kind, count) in ProblemKind::ALL.into_iter().zip(scrape.facts.guests.problems) {
             samples.labelled([("problem", kind.name())], count);

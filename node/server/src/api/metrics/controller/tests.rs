@@ -7,7 +7,7 @@ use quorumfence_drivers::hypervisor::nova::traffic::Requests;
 use quorumfence_machine::{
     Actor, Change, ClusterTime, Evacuation, Evacuee, ForceDownIntent, Host, Instance, InstanceId, InstanceState,
     Joiner, LOSSES_MAX, LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power,
-    Record, Recovery, RecoveryMethod, Reserve, Role, Segment, Token, WallMillis, capacity,
+    Record, Recovery, RecoveryMethod, RecoveryStage, Reserve, Role, Segment, Token, WallMillis, capacity,
 };
 use quorumfence_node_core::controller::{DeviceCheck, LocalState, Readiness};
 use quorumfence_node_core::sample;
@@ -111,7 +111,11 @@ fn a_scrape_covers_ten_thousand_hosts() {
         event_counters: EventCounters::default(),
         local_counters: LocalCounters::default(),
         snapshot_time: None,
-        traffic: [(("GET servers".into(), None), Requests { count: 3, ..Requests::default() })].into(),
+        cloud: cloud::CloudFacts {
+            traffic: [(("GET servers".into(), None), Requests { count: 3, ..Requests::default() })].into(),
+            servers: None,
+            is_refused: false,
+        },
     };
     let (text, written) = timed(|| super::super::text(METRICS, &scrape));
     println!(
