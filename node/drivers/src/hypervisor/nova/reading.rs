@@ -212,6 +212,10 @@ pub(super) fn plain(work: &EvacuateWork, migrations: &[Migration]) -> Option<Eva
     Some(EvacuationStatus::Ended(Ending::On(to)))
 }
 
+fn stranded(attempt: Option<TargetAttempt>) -> EvacuationStatus {
+    EvacuationStatus::Ended(attempt.map_or(Ending::Unclear, |attempt| Ending::Stranded(attempt.into())))
+}
+
 /// Returns what became of an instance since its host was fenced.
 pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migration]) -> EvacuationStatus {
     let later = later(work, migrations);
@@ -234,16 +238,17 @@ pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migratio
     }
     match doubtful_failures(server, &work.host, work.harmless_to, migrations)[..] {
         [] => {}
-        [only] => {
-            let attempt = only.attempt(server.fault.as_ref());
-            return EvacuationStatus::Ended(
-                attempt.map_or(Ending::Unclear, |attempt| Ending::Stranded(attempt.into())),
-            );
-        }
+        [only] => return stranded(only.attempt(server.fault.as_ref())),
         _ => return EvacuationStatus::Ended(Ending::Unclear),
     }
     let ended = |status: &str| later.iter().any(|migration| migration.status == status);
-    match later.iter().map(|migration| migration.id).max() {
+    let last = later.iter().max_by_key(|migration| migration.id);
+    if let Some(last) = last.filter(|last| last.status == "completed" && server.is_broken()) {
+        // It failed, and a source that was starting has overwritten the record.
+        let attempt = last.attempt(server.fault.as_ref()).map(|attempt| TargetAttempt { has_failed: true, ..attempt });
+        return stranded(attempt);
+    }
+    match last.map(|migration| migration.id) {
         Some(_) if ended("done") || ended("completed") => EvacuationStatus::Moving,
         // The target did nothing yet: it had no room, or a member of the same group. A retry may succeed.
         Some(last) if ended("failed") => EvacuationStatus::Ended(Ending::Failed(last)),

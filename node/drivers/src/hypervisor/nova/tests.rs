@@ -124,7 +124,9 @@ fn an_evacuation_that_reached_its_target_names_that_host() {
     let failed = TargetAttempt { has_failed: true, fault: "Unauthorized".into(), ..begun.clone() };
     assert_eq!(plain(&work(), &[to(8, "accepted")]), Some(EvacuationStatus::Moving));
     assert_eq!(plain(&work(), &[to(8, "pre-migrating")]), Some(EvacuationStatus::Arriving(begun)));
-    assert_eq!(judge(&work(), &broken, &[to(8, "failed")]), EvacuationStatus::Ended(Ending::Stranded(failed.into())));
+    let stranded = EvacuationStatus::Ended(Ending::Stranded(failed.into()));
+    assert_eq!(judge(&work(), &broken, &[to(8, "failed")]), stranded);
+    assert_eq!(judge(&work(), &broken, &[to(8, "completed")]), stranded, "a starting source overwrote the failure");
     assert_eq!(judge(&work(), &broken, &[to(8, "failed"), to(9, "failed")]), EvacuationStatus::Ended(Ending::Unclear));
 
     let again = EvacuateWork { last_migration: 8, harmless_to: 8, ..work() };
