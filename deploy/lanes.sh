@@ -4,7 +4,7 @@
 # The gate runs every test that no lane names. A test belongs in a lane if it is slow, waits for a real timeout, assumes
 # that a real timeout does not fire (an election's, a BMC's), or draws fresh seeds. CONTRIBUTING.md says when to run which.
 
-unoptimised_lanes="consensus fencing cli web hosts storage openstack processes security seeds soak"
+unoptimised_lanes="consensus fencing cli web hosts storage openstack cloud processes security seeds soak"
 optimised_lanes="upgrade package deploy"
 lanes="$unoptimised_lanes $optimised_lanes install"
 
@@ -63,6 +63,9 @@ lane_filter() {
         tests_of drivers hypervisor::nova::tests::sharing::
         tests_of node::masakari clients:: entering:: notifying:: securing:: trying:: refusing::whoever_sends_many
         all_but node::nova evacuating::what_was_made_from_an_image_stays
+        ;;
+    cloud)
+        binaries node::cloud
         ;;
     processes)
         binaries chaos::processes

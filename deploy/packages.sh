@@ -7,6 +7,7 @@
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
 #   deploy/packages.sh ceph         run that demo on Ceph
 #   deploy/packages.sh storage      test and measure it on Ceph, NFS and iSCSI
+#   deploy/packages.sh cloud        test it on OpenStack with real compute hosts
 #   deploy/packages.sh package      compile it and make its Debian package
 #   deploy/packages.sh image        make its OCI image
 #   deploy/packages.sh deploy       test the RPM, the image, the Helm chart and the Ansible collection
@@ -19,12 +20,13 @@ host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-c
 test_packages="chromium dbus fence-agents fonts-dejavu-core openssl ovmf polkitd python3 python3-aiosmtpd python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
 ceph_packages="ceph-common ceph-mon ceph-osd qemu-block-extra"
 storage_packages="binutils ceph-fuse ceph-mds lvm2 nfs-kernel-server tgt valgrind"
+cloud_packages="binutils ceph-mgr curl mariadb-client-core mariadb-server-core python3-libvirt python3-rados python3-rbd rabbitmq-server"
 lint_packages="git python3 python3-venv shellcheck"
 image_packages="buildah mmdebstrap netavark"
 guest_kernel_package="linux-image-cloud-amd64"
 
 usage() {
-    echo "usage: $0 build|test|lint|demo|ceph|storage|package|image|deploy|etcd|masakari" >&2
+    echo "usage: $0 build|test|lint|demo|ceph|storage|cloud|package|image|deploy|etcd|masakari" >&2
     exit 2
 }
 
@@ -167,6 +169,9 @@ ceph)
     ;;
 storage)
     install_packages $ceph_packages $storage_packages
+    ;;
+cloud)
+    install_packages $ceph_packages $cloud_packages
     ;;
 package)
     install_packages $build_packages dpkg-dev lintian

@@ -118,6 +118,10 @@ fi
 if runs storage; then
     ./deploy/packages.sh storage
 fi
+if runs cloud; then
+    ./deploy/packages.sh cloud
+    prepare cloud ./node/tests/cloud/install.sh node/tests/nova/constraints.txt node/tests/cloud/control_plane.py
+fi
 if runs fencing; then
     prepare pyghmi ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh
 fi

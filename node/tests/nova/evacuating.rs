@@ -66,7 +66,8 @@ fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
     assert_eq!(site.events(&format!("fence cmp-1 decided, token #{token}")), 1, "{names:?}");
     let (requests, tokens): (u32, u32) = site.cloud.ask("asked");
     assert_eq!(tokens, 1, "one token serves for all {requests} requests");
-    assert_eq!(site.lab.must(&["instance", "list"]).matches("cmp-").count(), 0, "agents claim nothing");
+    let listed = site.lab.must(&["instance", "list", "-o", "jsonl"]);
+    assert!(listed.lines().all(|line| line.contains(r#""server":{"#)), "agents claim nothing: {listed}");
 
     let payload = r#"{"event": "STOPPED", "cluster_status": "OFFLINE", "host_status": "NORMAL"}"#;
     let report = ["notification", "create", "COMPUTE_HOST", "cmp-1", "2026-12-24T01:38:50", payload];

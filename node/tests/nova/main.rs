@@ -16,6 +16,7 @@ mod importing;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]
 mod lab;
+mod listing;
 mod monitoring;
 mod restarting;
 mod serving;

@@ -180,7 +180,8 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
             result = getattr(self, 'box_' + order.replace('-', '_'))(*words)
             start('200 OK', [('Content-Type', 'application/json')])
             return [json.dumps(result).encode()]
-        answer = list((self.nova if path in VERSIONS else self.count_and_trap)(environ, start))
+        is_background = environ.get('HTTP_USER_AGENT') == 'quorumfence-background'
+        answer = list((self.nova if path in VERSIONS or is_background else self.count_and_trap)(environ, start))
         if self.delay:
             # The head is sent with the body, so it waits too.
             eventlet.sleep(self.delay)

@@ -36,5 +36,10 @@ transfer:
     int $0x13
     ret
 
+# Glance and Nova refuse a boot sector that has no partition: a Linux one in the third and fourth sectors.
+    .org 446
+    .byte 0x80, 0, 3, 0, 0x83, 0, 4, 0
+    .long 2, 2
+
     .org 510
     .byte 0x55, 0xaa
