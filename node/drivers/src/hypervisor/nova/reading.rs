@@ -104,6 +104,12 @@ impl Migration {
         })
     }
 
+    /// Returns whether it may be a record that Nova never updates. Its conductor takes a server's first `accepted`
+    /// record for the evacuation's, and that can be a live migration which waits for the dead host.
+    fn may_be_passed_over(&self) -> bool {
+        self.status == "accepted" && self.dest_compute.is_none()
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         ["done", "completed", "error", "failed"].contains(&self.status.as_str())
     }
@@ -204,6 +210,9 @@ fn later<'a>(work: &EvacuateWork, migrations: &'a [Migration]) -> Vec<&'a Migrat
 /// (`finish_evacuation`). Not so `completed`, which a source that starts again also writes over what never ended.
 pub(super) fn plain(work: &EvacuateWork, migrations: &[Migration]) -> Option<EvacuationStatus> {
     let later = later(work, migrations);
+    if later.iter().any(|migration| migration.may_be_passed_over()) {
+        return None;
+    }
     if let Some(status) = under_way(&later) {
         return Some(status);
     }
@@ -218,12 +227,13 @@ fn stranded(attempt: Option<TargetAttempt>) -> EvacuationStatus {
 
 /// Returns what became of an instance since its host was fenced.
 pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migration]) -> EvacuationStatus {
-    let later = later(work, migrations);
+    let new_host = server.host.as_deref().filter(|host| !host.eq_ignore_ascii_case(work.host.as_str()));
+    let mut later = later(work, migrations);
+    later.retain(|migration| new_host.is_none() || !migration.may_be_passed_over());
     if let Some(status) = under_way(&later) {
         return status;
     }
-    let is_elsewhere = |host: &&str| !host.eq_ignore_ascii_case(work.host.as_str());
-    if let Some(host) = server.host.as_deref().filter(is_elsewhere) {
+    if let Some(host) = new_host {
         // Nova starts what was stopped, and stops it again.
         if server.task_state.is_some() {
             return EvacuationStatus::Moving;

@@ -136,6 +136,16 @@ fn an_evacuation_that_reached_its_target_names_that_host() {
 }
 
 #[test]
+fn an_evacuation_whose_record_nova_never_updates_ends_when_the_server_is_elsewhere() {
+    let untouched = [migration(8, "accepted")];
+    assert_eq!(plain(&work(), &untouched), None);
+    let seen = |host, task| judge(&work(), &server(host, "active", task), &untouched);
+    assert_eq!(seen("cmp-1", None), EvacuationStatus::Moving);
+    assert_eq!(seen("cmp-2", Some("rebuild_spawning")), EvacuationStatus::Moving);
+    assert_eq!(seen("cmp-2", None), EvacuationStatus::Ended(Ending::On(host("cmp-2"))));
+}
+
+#[test]
 fn only_a_live_migration_without_a_target_has_left_the_guest_where_it_was() {
     let live = |id, status| Migration { kind: "live-migration".into(), ..migration(id, status) };
     assert!(never_left(&[live(1, "completed"), live(2, "accepted")]));
