@@ -19,8 +19,8 @@ pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
     Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, HostStep, InstanceId,
     InstanceState, IntegrationChange, JoinTokenId, Label, Level, LogIndex, Millis, Notice, NovaInstance, Outcome,
-    PolicyChange, RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings,
-    StateUpload, Token, Version, WallMillis,
+    PlacementChange, PolicyChange, RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment, SegmentId,
+    ServiceStep, Settings, StateUpload, Token, Version, WallMillis,
 };
 
 /// A request to change the replicated state, with who asked and when.
@@ -359,6 +359,8 @@ pub enum Change {
     Integration(IntegrationChange),
     /// Stores a copy of a guest's TPM state or UEFI variables.
     StateCopy { host: HostId, upload: StateUpload },
+    /// Changes a rule, a host's labels, a drain or a restore.
+    Placement(PlacementChange),
 }
 
 /// Where a host belongs, how to probe it and how to fence it.
@@ -405,7 +407,7 @@ pub enum Destination {
 pub enum Parking {
     /// No healthy host in the segment.
     NoHost,
-    /// No healthy host with enough memory.
+    /// The healthy hosts that could run it have no room.
     NoRoom,
     /// Every start was refused, `max_restart_attempts` times.
     Refused(Refusal),

@@ -18,8 +18,8 @@ pub use self::state_copy::{
     CopySummary, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateDigest, StateFileId, StateRestore, StateUpload,
 };
 use crate::{
-    Added, ClusterTime, HostId, InstanceId, MonitorReport, NetworkDisk, ServerList, StorageReport, StoreIdentities,
-    Token,
+    Added, ClusterTime, GuestSize, Hardware, HostId, InstanceId, MonitorReport, NetworkDisk, ServerList, StorageReport,
+    StoreIdentities, Token,
 };
 
 /// The highest recovery priority.
@@ -72,6 +72,12 @@ pub struct GuestDetails {
     /// Why it has a process and yet does not run, where no restart is known to help; empty if it runs.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub stall: Added<String>,
+    /// Its vCPUs and huge pages.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub size: Added<GuestSize>,
+    /// Its guest agent has answered in this run. Only guests that a start order waits for are asked.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub answers: Added<bool>,
 }
 
 /// A kind of state that may exist on one host only.
@@ -158,6 +164,9 @@ pub struct HostDetails {
     /// On a compute host of Nova, in place of the report's instances. The controller fills it in.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub servers: Added<Option<ServerList>>,
+    /// Its CPUs and huge pages.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub hardware: Added<Hardware>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.
@@ -189,6 +198,12 @@ pub struct Tracking {
     /// an earlier stay.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub died_on_arrival: Added<bool>,
+    /// The host that a drain or a recovery took it from, and to which a restore takes it back.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub home: Added<Option<HostId>>,
+    /// The target that the plan of its recovery has for it, while it waits for its turn.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub queued_for: Added<Option<HostId>>,
 }
 
 /// How often a guest was restarted after a crash.

@@ -114,6 +114,14 @@ name! {
     LocationId
 }
 name! {
+    /// A placement rule or a start order.
+    RuleId
+}
+name! {
+    /// The key or the value of a host's label.
+    LabelText
+}
+name! {
     /// An API token or a notification target.
     IntegrationId
 }

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, HostId, LogIndex, Millis, MonitorEvent,
-    MonitorState, Outcome, Power, Reason, Token,
+    Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, HostId, Labels, LogIndex, Millis, MonitorEvent,
+    MonitorState, Outcome, Power, Reason, Relocation, RelocationEnd, RelocationKind, Token,
 };
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
@@ -64,6 +64,12 @@ pub struct HostLife {
     pub drill: Option<Drill>,
     /// The failures of its services and storage.
     pub monitors: MonitorState,
+    /// Its labels, for placement rules.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub labels: Added<Labels>,
+    /// Its last drain or restore.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub relocation: Added<Option<Box<Relocation>>>,
 }
 
 /// An operator's order to fence a host.
@@ -251,6 +257,12 @@ pub enum HostEvent {
     Vouched { devices: String, reason: String },
     /// Another host fell silent when a drill switched a level off.
     DrillSilenced { other: HostId },
+    /// It has these labels now.
+    Labelled(Labels),
+    /// A drain or a restore began.
+    RelocationBegan(RelocationKind),
+    /// It ended.
+    RelocationEnded { is_drain: bool, end: RelocationEnd },
 }
 
 /// Why a host is not powered off, beside the limits.

@@ -5,7 +5,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, HeartbeatSetting, LocationId, Millis, Platform, Segment, SegmentId};
+use crate::{
+    Added, HeartbeatSetting, LocationId, Millis, PlacementRule, Planning, PlanningPatch, Platform, RuleId, Segment,
+    SegmentId,
+};
 
 /// A value that a segment can inherit from its location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -37,6 +40,9 @@ pub struct SegmentPolicy {
     /// Whether the guests of a host that announced its shutdown are recovered as soon as it reads Off.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub recover_after_shutdown: Added<bool>,
+    /// Its settings for the planner.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub planning: Added<Planning>,
 }
 
 impl Default for SegmentPolicy {
@@ -50,6 +56,7 @@ impl Default for SegmentPolicy {
             stop_grace: Millis(900_000),
             storage_heartbeat: Added::default(),
             recover_after_shutdown: Added(false),
+            planning: Added::default(),
         }
     }
 }
@@ -105,6 +112,9 @@ pub struct SegmentPatch {
     /// Whether a host that was shut down is treated as dead once it reads Off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recover_after_shutdown: Option<bool>,
+    /// Its settings for the planner.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub planning: Added<PlanningPatch>,
 }
 
 /// A change of a segment or a location.
@@ -129,6 +139,10 @@ pub enum PolicyEvent {
     Location(LocationPolicy),
     /// A location was deleted.
     LocationDeleted(LocationId),
+    /// A rule was set. The text says what it asks for, with the names that its guests had then.
+    Rule { rule: Box<PlacementRule>, text: String },
+    /// A rule was deleted.
+    RuleDeleted(RuleId),
 }
 
 impl fmt::Display for PolicyChange {
@@ -166,6 +180,7 @@ impl fmt::Display for PolicyEvent {
                 if *policy.recover_after_shutdown {
                     f.write_str(", recovery after a shutdown on")?;
                 }
+                policy.planning.fmt(f)?;
                 policy.location.iter().try_for_each(|location| write!(f, ", location {location}"))
             }
             Self::Location(LocationPolicy { id, enabled, failure_threshold, evacuation_enabled }) => {
@@ -173,6 +188,8 @@ impl fmt::Display for PolicyEvent {
                 write!(f, "location {id} has HA {ha}, failure threshold {failure_threshold}, evacuation {evacuation}")
             }
             Self::LocationDeleted(location) => write!(f, "location {location} deleted"),
+            Self::Rule { rule, text } => write!(f, "rule {} set: {text}", rule.id),
+            Self::RuleDeleted(rule) => write!(f, "rule {rule} deleted"),
         }
     }
 }

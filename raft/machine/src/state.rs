@@ -21,6 +21,7 @@ pub(crate) mod lifecycle;
 mod location;
 pub(crate) mod monitor;
 mod openstack;
+mod placement;
 mod recovery;
 mod reserve;
 mod segment;
@@ -50,6 +51,7 @@ pub(crate) use host::admission_waits_for;
 pub use host::{CastVote, Host, HostState, Maintenance};
 use indexed::Indexed;
 pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
+pub use placement::broken::BrokenRule;
 pub(crate) use recovery::{awaited_inventories, listed_anywhere, may_run_on, runs_since};
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
 use table::Table;
@@ -58,8 +60,8 @@ pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, Forc
 pub use self::openstack::notification::{Notification, Settled};
 use crate::{
     Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState,
-    IntegrationId, JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, Segment, SegmentId,
-    StateCopy, StateFileId, Token, Version, Work,
+    IntegrationId, JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord,
+    Segment, SegmentId, StateCopy, StateFileId, Token, Version, Work,
 };
 
 /// Events kept in the state; older ones leave with the oldest first. The audit trail keeps them all outside.
@@ -88,6 +90,7 @@ pub struct State {
     notify_targets: Table<IntegrationId, NotifyTarget>,
     state_copies: Table<StateFileId, StateCopy>,
     forgotten: Table<InstanceId, ForgottenGuest>,
+    rules: Indexed<RuleId, RuleRecord, placement::rules::Group>,
 }
 
 impl State {

@@ -30,6 +30,7 @@
 //! | 5 | a guest is restarted also if no report of its run reached the log |
 //! | 5 | guests: copies of TPM state and UEFI variables, their disks, forgotten UUIDs, moves of stopped guests |
 //! | 5 | Nova: agents list servers; the start guard; retries after a target failed; restarts after a reset; servers that are down; drains |
+//! | 5 | placement: vCPUs and huge pages, labels, rules, start orders, drains and restores that the leader drives |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
 
 use std::fmt;
@@ -39,8 +40,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Change, Destination, Device, Driver, Ending, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep, Joiner,
-    Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, RecoveryMethod, Role, Segment, ServiceStep, Stay,
-    Uncertainty, Verdict, Vote,
+    Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, PolicyEvent, RecoveryMethod, Role, Segment, ServiceStep,
+    Stay, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -88,6 +89,8 @@ impl Version {
     pub const RECORDS_GUESTS: Self = Self(5);
     /// From this one on the log has the servers that agents list on Nova's hosts, and those that are down.
     pub const FOLLOWS_SERVERS: Self = Self(5);
+    /// From this one on the log has labels, rules, guests' homes, drains and restores.
+    pub const PLANS_PLACEMENT: Self = Self(5);
 }
 
 impl Default for Version {
@@ -132,6 +135,15 @@ impl Event {
         | Self::InstanceStays { why: Stay::FailedTooOften, .. } = self
         {
             return version >= Version::FOLLOWS_SERVERS;
+        }
+        if let Self::PolicyChanged(PolicyEvent::Rule { .. } | PolicyEvent::RuleDeleted(_))
+        | Self::InstanceChanged { what: GuestEvent::WaitTimedOut(_), .. }
+        | Self::HostChanged {
+            what: HostEvent::Labelled(_) | HostEvent::RelocationBegan(_) | HostEvent::RelocationEnded { .. },
+            ..
+        } = self
+        {
+            return version >= Version::PLANS_PLACEMENT;
         }
         let is_new = matches!(
             self,
@@ -181,6 +193,9 @@ impl Change {
             Self::EvacuationResult { outcome: Outcome::Observed(Ending::Stranded(_)), .. } => Version::FOLLOWS_SERVERS,
             Self::HostService { step: ServiceStep::Migrate(_) | ServiceStep::Drained, .. } => Version::FOLLOWS_SERVERS,
             Self::AgentReport { report, .. } if report.servers().is_some() => Version::FOLLOWS_SERVERS,
+            Self::Placement(_) => Version::PLANS_PLACEMENT,
+            Self::SegmentCreate { segment } if !segment.policy.planning.is_unset() => Version::PLANS_PLACEMENT,
+            Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.planning.is_unset() => Version::PLANS_PLACEMENT,
             Self::StateCopy { .. } => Version::RECORDS_GUESTS,
             Self::AgentReport { report, .. } if report.has_guest_records() => Version::RECORDS_GUESTS,
             Self::InstanceRequest { action: GuestAction::Tag(change), .. } if change.copy_state.is_some() => {

@@ -19,8 +19,8 @@ use openraft::impls::{BasicNode, leader_id_std};
 use openraft::vote::RaftLeaderId;
 use prost::Message;
 use quorumfence_machine::{
-    Actor, Added, Change, Cluster, Command, Controller, ControllerId, Host, HostState, LogIndex, Record, State,
-    WallMillis,
+    Actor, Added, Change, Cluster, Command, Controller, ControllerId, Host, HostLife, HostState, LogIndex, Record,
+    RuleRecord, StartGate, State, WallMillis,
 };
 use quorumfence_storage::{self as storage, Expect, Fatal, Identity, Records, Rocks};
 
@@ -175,9 +175,11 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
             agent: None,
             state: HostState::New,
             votes: BTreeMap::new(),
-            life: Added::default(),
+            life: Added(HostLife { labels: row.life.0.labels, ..HostLife::default() }),
             ..row
         })),
+        // Agents register the guests again, under the same UUIDs.
+        Record::Rule(row) => Some(Record::Rule(RuleRecord { rule: row.rule, gate: StartGate::default() })),
         Record::Location(_)
         | Record::NotifyTarget(_)
         | Record::StateCopy(_)

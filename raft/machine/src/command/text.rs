@@ -30,6 +30,7 @@ impl fmt::Display for Change {
             }
             Self::Host { host, step } => write!(f, "act on host {host}: {step}"),
             Self::Policy(change) => change.fmt(f),
+            Self::Placement(change) => change.fmt(f),
             Self::Integration(change) => change.fmt(f),
             Self::Rearm => f.write_str("arm again"),
             Self::ReasonGive { wish, reason } => write!(f, "note the reason to {wish}: {reason}"),
@@ -163,7 +164,7 @@ impl fmt::Display for Parking {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoHost => f.pad("no healthy host in the segment"),
-            Self::NoRoom => f.pad("no healthy host with enough memory"),
+            Self::NoRoom => f.pad("no healthy host that can run it has room"),
             Self::Refused(refusal) => write!(f, "every start was refused: {refusal}"),
             Self::NoEligibleHost => f.pad("no healthy host can run it; 'quorumfence instance show' says why"),
             Self::EvacuationDisabled => f.pad("evacuation is switched off for the segment"),

@@ -47,6 +47,8 @@ pub struct Custody {
     pub watched_state: BTreeMap<StateFileId, Option<StateDigest>>,
     /// The servers of dead compute hosts whose RBD locks this host is to remove.
     pub stale_locks: BTreeSet<InstanceId>,
+    /// The guests whose guest agents a start order waits for.
+    pub awaited: BTreeSet<InstanceId>,
 }
 
 /// Where a guest belongs, seen from one host.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, FaultKind, InstanceId, Migration, Millis, StateKind, Token};
+use crate::{Added, FaultKind, InstanceId, Migration, Millis, RuleId, StateKind, Token};
 
 /// A request that the agent of a guest's owner has yet to carry out.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -102,6 +102,8 @@ pub enum GuestEvent {
     EvacuationFailed(String),
     /// Nova is asked to live-migrate it away from this host.
     MigrationAsked,
+    /// It no longer waits for the guests that this start order puts first.
+    WaitTimedOut(RuleId),
 }
 
 impl GuestAction {
@@ -212,6 +214,9 @@ impl fmt::Display for GuestEvent {
             Self::Fault(kind) => write!(f, "it {kind}"),
             Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
             Self::MigrationAsked => f.write_str("Nova is asked to live-migrate it away"),
+            Self::WaitTimedOut(rule) => {
+                write!(f, "its wait under rule {rule} has timed out, so it starts out of order")
+            }
             Self::EvacuationFailed(why) => write!(f, "its evacuation to this host failed: {why}"),
             Self::ProtectionLost => {
                 f.write_str("it is no longer protected, because its definition was changed on its host")

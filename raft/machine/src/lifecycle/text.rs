@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::{Hold, HostEvent, HostStep, StopKind};
 use crate::event::shortfall;
+use crate::{HostLabel, RelocationKind};
 
 impl fmt::Display for HostStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -55,6 +56,15 @@ impl fmt::Display for HostEvent {
             Self::DrillSilenced { other } => {
                 write!(f, "may have a device of host {other}, which fell silent in the drill")
             }
+            Self::Labelled(labels) if labels.is_empty() => f.write_str("has no labels now"),
+            Self::Labelled(labels) => write!(f, "has the labels {}", HostLabel::written(labels).join(", ")),
+            Self::RelocationBegan(RelocationKind::Drain { reason, .. }) => write!(f, "is being drained: {reason}"),
+            Self::RelocationBegan(RelocationKind::Restore) => f.write_str("gets its guests back"),
+            Self::RelocationBegan(RelocationKind::AutomaticRestore) => {
+                f.write_str("gets its guests back once it has been stable")
+            }
+            Self::RelocationEnded { is_drain: true, end } => write!(f, "had a drain that {end}"),
+            Self::RelocationEnded { is_drain: false, end } => write!(f, "had a restore that {end}"),
             Self::Removed => f.write_str("was removed from the cluster"),
             Self::DeviceTrusted { device } => write!(f, "reads on at device {device}, which is now trusted"),
             Self::DeviceDistrusted { device } => {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::openstack::{evacuation, notification, restart, service};
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
-    certificates, cluster, fence, guest, host, integration, lifecycle, location, recovery, segment, vote,
+    certificates, cluster, fence, guest, host, integration, lifecycle, location, placement, recovery, segment, vote,
 };
 use crate::{
     Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Enrolment, Event, EventRecord, LogIndex, Reason,
@@ -188,11 +188,12 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::RecoveryResult { instance, token, outcome, reason } => {
             recovery::result(state, at, *instance, *token, outcome, reason)
         }
-        Change::InstanceRequest { instance, action } => guest::request(state, at, *instance, action),
+        Change::InstanceRequest { instance, action } => guest::request_by_operator(state, at, *instance, action),
         Change::Host { host, step } => lifecycle::step(state, at, command, host, step),
         Change::Policy(change) => location::change(state, change),
         Change::Integration(change) => integration::change(state, change),
         Change::StateCopy { host, upload } => guest::state_copy::store(state, at, command.wall, host, upload),
+        Change::Placement(change) => placement::change(state, at, change),
         Change::InstanceForget { instance } => guest::forget(state, at, *instance),
         Change::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
             segment::change_placement(state, segment, *overcommit_percent, shared_storage.as_ref())

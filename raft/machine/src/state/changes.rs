@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{
     Actor, ApiToken, ControllerId, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId, LocationId,
-    LocationPolicy, LogIndex, NotifyTarget, RequestId, Segment, SegmentId, StateCopy, StateFileId, Token,
+    LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId, StateCopy, StateFileId,
+    Token,
 };
 
 /// One row of the state.
@@ -49,6 +50,8 @@ pub enum Record {
     StateCopy(StateCopy),
     /// A guest that was removed from the registry.
     Forgotten(ForgottenGuest),
+    /// A placement rule or a start order.
+    Rule(RuleRecord),
 }
 
 /// The name of a row.
@@ -90,6 +93,8 @@ pub enum RecordKey {
     StateCopy(StateFileId),
     /// A forgotten guest.
     Forgotten(InstanceId),
+    /// A rule.
+    Rule(RuleId),
 }
 
 impl Record {
@@ -114,6 +119,7 @@ impl Record {
             Self::NotifyTarget(row) => RecordKey::NotifyTarget(row.id.clone()),
             Self::StateCopy(row) => RecordKey::StateCopy(row.file()),
             Self::Forgotten(row) => RecordKey::Forgotten(row.id),
+            Self::Rule(row) => RecordKey::Rule(row.rule.id.clone()),
         }
     }
 }
@@ -140,6 +146,7 @@ impl State {
         records.extend(self.notify_targets.values().cloned().map(Record::NotifyTarget));
         records.extend(self.state_copies.values().cloned().map(Record::StateCopy));
         records.extend(self.forgotten.values().cloned().map(Record::Forgotten));
+        records.extend(self.rules.values().cloned().map(Record::Rule));
         records
     }
 
@@ -169,6 +176,7 @@ impl State {
                 Record::NotifyTarget(row) => state.notify_targets.load(row.id.clone(), row),
                 Record::StateCopy(row) => state.state_copies.load(row.file(), row),
                 Record::Forgotten(row) => state.forgotten.load(row.id, row),
+                Record::Rule(row) => state.rules.load(row.rule.id.clone(), row),
             }
         }
         state
@@ -202,6 +210,7 @@ impl State {
         take!(notify_targets, NotifyTarget, RecordKey::NotifyTarget);
         take!(state_copies, StateCopy, RecordKey::StateCopy);
         take!(forgotten, Forgotten, RecordKey::Forgotten);
+        take!(rules, Rule, RecordKey::Rule);
         changes
     }
 }

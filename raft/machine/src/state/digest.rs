@@ -50,6 +50,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.state_copies.len() + state.forgotten.len() > 0 {
         feed!(state_copies, forgotten);
     }
+    if state.rules.len() > 0 {
+        feed!(rules);
+    }
     Digest(fnv.0)
 }
 

@@ -24,7 +24,7 @@ pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy
 pub(super) use self::crash::{RESTART_WINDOW, failed, restarts_on};
 pub use self::forgotten::{FORGOTTEN_MAX, ForgottenGuest};
 pub(crate) use self::outage::waits_for_owner;
-pub(super) use self::request::{forget, request};
+pub(super) use self::request::{forget, request, request_by_operator};
 pub use self::status::{GuestProblem, Presence, ProblemKind};
 use super::{Host, HostState, Instance, State};
 use crate::{
@@ -77,12 +77,14 @@ impl AgentReport {
     /// Returns whether the report needs [`Version::RECORDS_GUESTS`].
     pub(crate) fn has_guest_records(&self) -> bool {
         let mut guests = self.instances.iter().filter_map(|row| row.details.as_ref());
-        self.details.as_ref().is_some_and(|host| *host.restores_state) || guests.any(|guest| guest.has_records())
+        self.details.as_ref().is_some_and(|host| *host.restores_state || !host.hardware.is_unset())
+            || guests.any(|guest| guest.has_records())
     }
 
     fn strip_guest_records(&mut self) {
-        if let Some(host) = self.details.as_mut() {
-            *Arc::make_mut(host).restores_state = false;
+        if let Some(host) = self.details.as_mut().map(Arc::make_mut) {
+            *host.restores_state = false;
+            host.hardware = Added::default();
         }
         let guests = self.instances.iter_mut().filter_map(|row| row.details.as_mut());
         guests.filter(|guest| guest.has_records()).for_each(|guest| Arc::make_mut(guest).strip_records());
@@ -112,7 +114,8 @@ impl AgentReport {
 impl GuestDetails {
     fn has_records(&self) -> bool {
         let has_disks = self.disks_digest.is_some() || !self.exclusive_disks.is_empty();
-        has_disks || !self.copied_state.is_empty() || *self.refuses_copies || !self.stall.is_empty()
+        let is_for_planner = !self.size.is_unset() || *self.answers;
+        has_disks || is_for_planner || !self.copied_state.is_empty() || *self.refuses_copies || !self.stall.is_empty()
     }
 
     fn strip_records(&mut self) {
@@ -121,6 +124,8 @@ impl GuestDetails {
         *self.disks_digest = None;
         self.exclusive_disks.clear();
         self.stall.clear();
+        self.size = Added::default();
+        *self.answers = false;
     }
 }
 
@@ -188,9 +193,14 @@ impl Instance {
         self.tracking.left_down = false;
         *self.tracking.died_on_arrival = false;
         self.tracking.crashes.is_parked = false;
+        *self.tracking.queued_for = None;
+        // The answer was given in another run, or to another host.
+        if let Some(details) = self.details.as_mut().filter(|details| *details.answers) {
+            *Arc::make_mut(details).answers = false;
+        }
     }
 
-    fn event(&self, what: GuestEvent) -> Event {
+    pub(super) fn event(&self, what: GuestEvent) -> Event {
         Event::InstanceChanged { instance: self.id, host: self.owner.clone(), what }
     }
 }

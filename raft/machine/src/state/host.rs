@@ -401,6 +401,8 @@ fn instances_left(state: &State, host: &Host, fence: &Fence, clock: ClusterTime)
         .instances_of(&host.id)
         .filter(on_its_way)
         .filter(|row| !guest::is_adopted(state, row) && !guest::waits_for_owner(state, row, clock))
+        // What it waits for may need this host.
+        .filter(|row| row.assignment().is_some() || state.holding_rule(row).is_none())
         .map(|row| row.id)
         .collect();
     let nobody_up = state.hosts.values().all(|other| other.up_boot().is_none());

@@ -194,6 +194,7 @@ impl Instance {
 
     /// Transfers it to a new owner.
     pub(super) fn set_owner(&mut self, owner: HostId, token: Token) {
+        self.tracking.home.take_if(|home| *home == owner);
         self.owner = owner;
         self.token = token;
         self.seen_as_of = None;
@@ -229,6 +230,8 @@ pub(super) enum Group {
     MayHaveDied,
     InRecovery,
     MigratingTo(HostId),
+    /// A drain or a recovery has taken it from its home.
+    Away,
 }
 
 impl Grouped<Group> for Instance {
@@ -236,7 +239,8 @@ impl Grouped<Group> for Instance {
         let may_have_died = self.may_have_died.iter().map(|_| Group::MayHaveDied);
         let in_recovery = self.recovery.iter().map(|_| Group::InRecovery);
         let migrating = self.migration().map(|migration| Group::MigratingTo(migration.to.clone()));
-        may_have_died.chain(in_recovery).chain(migrating).chain([Group::OwnedBy(self.owner.clone())])
+        let away = self.tracking.home.iter().map(|_| Group::Away);
+        may_have_died.chain(in_recovery).chain(migrating).chain(away).chain([Group::OwnedBy(self.owner.clone())])
     }
 }
 

@@ -207,6 +207,7 @@ fn remove(state: &mut State, at: LogIndex, host: &Host) -> Result<Vec<Event>, Re
     check_removal(state, host).map_err(Rejected::Conflict)?;
     let (_, mut events) = segment::release(state, at, name)?;
     for (instance, guest) in state.instances_of(name).map(|row| (row.id, row.name.clone())).collect::<Vec<_>>() {
+        events.extend(super::placement::rules::remove_guest(state, instance));
         state.remove_instance(instance);
         events.push(Event::InstanceChanged { instance, host: name.clone(), what: GuestEvent::Forgotten(guest) });
     }

@@ -111,6 +111,7 @@ fn change_segment(state: &mut State, id: &SegmentId, patch: &SegmentPatch) -> Re
     if let Some(is_on) = patch.recover_after_shutdown {
         *segment.policy.recover_after_shutdown = is_on;
     }
+    *segment.policy.planning = segment.policy.planning.patched(&patch.planning);
     segment.platform = patch.platform.unwrap_or(segment.platform);
     let segment = inherited(state, segment)?;
     segment::check(&segment)?;

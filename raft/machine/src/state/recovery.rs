@@ -185,6 +185,7 @@ pub(super) fn plan(state: &mut State, at: LogIndex, token: Token, moves: &[Move]
             });
         }
         if let Destination::Host { host, .. } = &step.to {
+            *instance.tracking.queued_for = None;
             instance.tracking.ordered_elsewhere |= is_tracked && *host != from;
             events.extend(reserve::consume(state, at, host, &from));
         }
@@ -333,10 +334,15 @@ pub(super) fn moved(state: &mut State, at: LogIndex, id: InstanceId, to: &HostId
 pub(super) fn started(state: &mut State, at: LogIndex, id: InstanceId, token: Token) -> Vec<Event> {
     let target = state.instance(&id).and_then(Instance::assignment);
     let left_behind = target.and_then(|target| guest::state_left_behind(state, id, &target.host));
+    let keeps_homes = state.plans_placement();
     let Some(instance) = state.instances.get_mut(&id) else { return Vec::new() };
     let Some(assignment) = instance.assignment().filter(|assignment| assignment.token == token).cloned() else {
         return Vec::new();
     };
+    // A guest that kept crashing on its host is not taken back there.
+    if keeps_homes && !instance.is_relocated() && instance.tracking.home.is_none() {
+        *instance.tracking.home = Some(instance.owner.clone());
+    }
     let with_stop = instance.is_start_cancelled().then(|| instance.tracking.requests.clone());
     let Some(recovery) = instance.recovery.take() else { return Vec::new() };
     instance.set_owner(assignment.host.clone(), token);

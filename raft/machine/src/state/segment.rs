@@ -7,8 +7,8 @@ use super::apply::Effect;
 use super::openstack::evacuation;
 use super::{AgentFacts, Host, HostState, State, awaited_inventories, certificates, location, reserve};
 use crate::{
-    Added, Enrolment, Event, HeartbeatSetting, HostId, InstanceId, Label, LogIndex, Millis, Placement, PolicyField,
-    RecoveryMethod, Rejected, Reply, Rules, Segment, SegmentId, Stay,
+    Added, Enrolment, Event, HeartbeatSetting, HostId, InstanceId, LOSSES_MAX, Label, LogIndex, Millis, Placement,
+    PolicyField, RecoveryMethod, Rejected, Reply, Rules, Segment, SegmentId, Stay,
 };
 
 /// A page of text fits in; more is a wrong file.
@@ -22,6 +22,12 @@ const RESTART_ATTEMPTS_MAX: u32 = 10;
 
 /// Outside this range a ratio is more likely a percentage or a typing error.
 const OVERCOMMIT_PERCENT: RangeInclusive<u32> = 10..=1000;
+
+/// Nova's default was 16 for many years.
+const VCPU_PERCENT: RangeInclusive<u32> = 10..=6400;
+
+/// A host that has just booted may still be mounting its storage.
+const RESTORE_AFTER: RangeInclusive<Millis> = Millis(10_000)..=Millis(86_400_000);
 
 /// Every file of a guest is compared with each declared path.
 const SHARED_PATHS_MAX: usize = 64;
@@ -57,7 +63,10 @@ fn refuse(invalid: Option<InvalidValue>) -> Result<(), Rejected> {
 impl Segment {
     /// Returns the first value that breaks a rule, by its key in JSON, and why it is refused.
     pub fn invalid_value(&self) -> Option<InvalidValue> {
-        invalid_policy(self).or_else(|| Some(("rules", invalid_rules(self)?))).or_else(|| invalid_placement(self))
+        invalid_policy(self)
+            .or_else(|| Some(("rules", invalid_rules(self)?)))
+            .or_else(|| invalid_placement(self))
+            .or_else(|| invalid_planning(self))
     }
 }
 
@@ -108,6 +117,27 @@ fn invalid_placement(segment: &Segment) -> Option<InvalidValue> {
         return None;
     };
     Some((if paths.is_empty() { "overcommitPercent" } else { "sharedStorage" }, why))
+}
+
+fn invalid_planning(segment: &Segment) -> Option<InvalidValue> {
+    let planning = &segment.policy.planning;
+    if segment.platform.is_nova() && !planning.is_unset() {
+        let id = &segment.id;
+        let why = format!(
+            "Nova places the instances of segment {id}; the vCPU ratio, the losses to tolerate and restores are for libvirt"
+        );
+        return Some(("instances", why));
+    }
+    if planning.vcpu_percent != 0 && !VCPU_PERCENT.contains(&planning.vcpu_percent) {
+        return Some(("vcpuPercent", "the vCPU ratio is off, or a number from 0.1 to 64".into()));
+    }
+    if usize::from(planning.losses_wanted) > LOSSES_MAX {
+        return Some(("tolerate", format!("the losses to tolerate are a number from 0 to {LOSSES_MAX}")));
+    }
+    if planning.restore_after != Millis::ZERO && !RESTORE_AFTER.contains(&planning.restore_after) {
+        return Some(("restoreAfterMs", "the wait before a restore is off, or a time from 10 s to 24 h".into()));
+    }
+    planning.restore_options().invalid_value().map(|(_, why)| ("restoreUri", why))
 }
 
 pub(super) fn change_placement(

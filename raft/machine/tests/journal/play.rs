@@ -241,6 +241,7 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::NotifyTarget(id) => format!("notification target {id}"),
         RecordKey::StateCopy((id, kind)) => format!("copy of the {} of {id}", kind.noun()),
         RecordKey::Forgotten(id) => format!("forgotten guest {id}"),
+        RecordKey::Rule(id) => format!("rule {id}"),
         RecordKey::Authority => "authority".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

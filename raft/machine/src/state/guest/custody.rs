@@ -53,6 +53,7 @@ impl State {
             storage: None,
             watched_state: self.watched_state(host, boot),
             stale_locks: BTreeSet::new(),
+            awaited: listed.iter().copied().filter(|id| self.is_agent_awaited(*id)).collect(),
         }
     }
 
@@ -145,11 +146,13 @@ impl State {
         let holds = row.recovery.is_none() && is_in_service(host) && is_admitted(host, boot);
         let is_armed = self.is_armed_for(&host.id);
         let restarts = crash::restarts_on(self, host);
+        let is_held = self.holding_rule(row).is_some();
         row.tracking
             .requests
             .iter()
             .filter(move |request| *row.addressee(request) == host.id)
             .filter(move |request| holds && (is_armed || request.action != GuestAction::Restart))
+            .filter(move |request| !is_held || !request.action.is_automatic())
             .filter(move |request| restarts || !request.action.is_remedy())
     }
 }

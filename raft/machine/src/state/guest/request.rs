@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{ForgottenGuest, is_in_service, migration};
 use crate::state::apply::Effect;
 use crate::state::openstack::servers;
-use crate::state::{HostState, Instance, State, may_run_on, recovery};
+use crate::state::{HostState, Instance, State, may_run_on, placement, recovery};
 use crate::{
     Crashes, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, PRIORITY_MAX,
     RESTARTS_MAX, Rejected, Reply, RequestResult, TagChange, Token, Version,
@@ -67,6 +67,20 @@ pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId,
     }
     let event = state.instances.get_mut(&id).map(|row| row.open_request(at, action.clone()));
     Ok((Reply::Done, event.into_iter().collect()))
+}
+
+/// Applies an operator's request. A guest that an operator moves has its home where it goes.
+pub(in crate::state) fn request_by_operator(
+    state: &mut State,
+    at: LogIndex,
+    id: InstanceId,
+    action: &GuestAction,
+) -> Effect {
+    let effect = request(state, at, id, action)?;
+    if let Some(row) = action.migration().and_then(|_| state.instances.get_mut(&id)) {
+        *row.tracking.home = None;
+    }
+    Ok(effect)
 }
 
 fn check(action: &GuestAction) -> Result<(), Rejected> {
@@ -208,6 +222,7 @@ pub(in crate::state) fn forget(state: &mut State, at: LogIndex, id: InstanceId) 
     if state.records_guests() {
         state.remember_forgotten(ForgottenGuest { id, at, was_protected: row.ha_enabled });
     }
+    events.extend(placement::rules::remove_guest(state, id));
     let recovery = state.remove_instance(id).and_then(|row| row.recovery);
     events.extend(recovery.and_then(|recovery| recovery::finished(state, recovery.fence)));
     Ok((Reply::Done, events))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::policy::parked_reasons;
 use crate::state::{Host, HostState, Instance, RecoveryStage, State, recovery};
 use crate::{
     FaultKind, HostId, InstanceId, InstanceState, Obstacle, StopKind, StoreNeed, Verdict, pinned, storage_obstacle,
@@ -104,6 +105,7 @@ impl State {
         let mut problems = self.server_problems();
         let mut shared_disks = self.shared_disks();
         let mut verdicts = StorageVerdicts::new();
+        let parked = parked_reasons(self);
         for row in self.instances() {
             let hosts = copies.get(&row.id).map_or(&[][..], Vec::as_slice);
             let found = [
@@ -113,7 +115,7 @@ impl State {
                     row.ha_enabled
                         .then(|| {
                             if hosts.is_empty() {
-                                self.why_down(row)
+                                self.why_down(row, parked.get(&row.id))
                             } else {
                                 self.why_stalled(row).or_else(|| self.why_without_storage(row))
                             }
@@ -131,7 +133,7 @@ impl State {
         problems
     }
 
-    fn why_down(&self, row: &Instance) -> Option<String> {
+    fn why_down(&self, row: &Instance, lack: Option<&String>) -> Option<String> {
         let host = &row.owner;
         if row.recovery.is_none() && self.host(host).is_some_and(|owner| self.is_shutting_down(owner)) {
             return None;
@@ -139,7 +141,8 @@ impl State {
 
         let start = row.tracking.requests.iter().find(|request| request.action.power() == Some(true));
         let why = match (row.recovery.as_ref().map(|recovery| &recovery.stage), row.state) {
-            (Some(RecoveryStage::Parked(why)), _) => format!("it is parked: {why}"),
+            (Some(RecoveryStage::Parked(why)), _) => format!("it is parked: {}", why.explained(lack)),
+            _ if row.assignment().is_none() && self.holding_rule(row).is_some() => self.why_held(row)?,
             (Some(RecoveryStage::Assigned(order)), _) if self.waits_for_lock(row) => format!(
                 "it waits for a lock on its disk, and starts on {} when that ends; a dead host's lock lasts about 90 s on \
                  NFS 4, and on NFS 3 until that host boots",

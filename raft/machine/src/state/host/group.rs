@@ -21,6 +21,8 @@ pub(in crate::state) enum Group {
     WithMonitorWork,
     /// Taken from the reserve in place of this host.
     StandsInFor(HostId),
+    /// It has an open drain or restore.
+    Relocating,
 }
 
 impl Grouped<Group> for Host {
@@ -44,6 +46,7 @@ impl Grouped<Group> for Host {
             .into_iter()
             .flatten()
             .chain(self.has_monitor_work().then_some(Group::WithMonitorWork))
+            .chain(self.open_relocation().map(|_| Group::Relocating))
     }
 }
 
@@ -62,6 +65,11 @@ impl State {
     pub(crate) fn hosts_going_off(&self) -> impl Iterator<Item = &Host> {
         let drilled = self.hosts.group(&Group::InDrill).filter(|host| host.ordered_off_at().is_some());
         self.lost_or_fencing_hosts().chain(drilled)
+    }
+
+    /// Returns the hosts that have an open drain or restore, by name.
+    pub(crate) fn relocating_hosts(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::Relocating)
     }
 
     /// Returns the hosts whose monitors may need a step, by name.

@@ -198,7 +198,7 @@ fn places(rig: &Rig) -> Vec<Destination> {
 #[test]
 fn each_method_places_instances_of_libvirt_and_fills_one_reserved_host_before_the_next() {
     let table =
-        [(Auto, [2, 2, 0, 0]), (ReservedHost, [4, 4, 3, 0]), (AutoPriority, [2, 2, 4, 3]), (RhPriority, [4, 4, 3, 2])];
+        [(Auto, [2, 2, 0, 0]), (ReservedHost, [4, 4, 3, 0]), (AutoPriority, [3, 3, 2, 4]), (RhPriority, [2, 2, 4, 3])];
     let place = |number| match number {
         0 => Destination::Parked(Parking::NoRoom),
         _ => Destination::Host { host: host(number), boot: boot(number) },

@@ -1,0 +1,209 @@
+//! The table of rules, and what the log refuses to put there.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::start_order;
+use crate::state::State;
+use crate::state::indexed::Grouped;
+use crate::{
+    Event, HostLabel, InstanceId, Millis, PlacementRule, PolicyEvent, RULE_GUESTS_MAX, RULES_MAX, Rejected, RuleId,
+    RuleKind, RuleRecord, START_WAIT_MAX,
+};
+
+/// Secondary index keys of rules.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::state) enum Group {
+    About(InstanceId),
+    Awaits(InstanceId),
+    StartOrder,
+}
+
+impl Grouped<Group> for RuleRecord {
+    fn groups(&self) -> impl Iterator<Item = Group> {
+        let order = self.rule.start_order();
+        let awaited = order.into_iter().flat_map(|order| &order.awaited).copied().map(Group::Awaits);
+        self.rule.guests.iter().copied().map(Group::About).chain(awaited).chain(order.map(|_| Group::StartOrder))
+    }
+}
+
+impl State {
+    /// Returns the rules, by name.
+    pub fn rules(&self) -> impl Iterator<Item = &PlacementRule> {
+        self.rules.values().map(|record| &record.rule)
+    }
+
+    /// Returns the rules that are about a guest, by name.
+    pub fn rules_of(&self, guest: InstanceId) -> impl Iterator<Item = &PlacementRule> {
+        self.rules.group(&Group::About(guest)).map(|record| &record.rule)
+    }
+
+    /// Returns why a rule cannot be set beside the others, whatever room there is.
+    pub fn check_rule(&self, rule: &PlacementRule) -> Result<(), Rejected> {
+        let refusal = |why| format!("rule {} cannot be set: {why}", rule.id);
+        check_form(self, rule).and_then(|()| check_names(self, rule)).map_err(refusal).map_err(Rejected::Invalid)?;
+        contradiction(self, rule).map(refusal).map_or(Ok(()), |why| Err(Rejected::Conflict(why)))
+    }
+}
+
+pub(super) fn set(state: &mut State, rule: &PlacementRule) -> Result<Vec<Event>, Rejected> {
+    state.check_rule(rule)?;
+    if state.rules.get(&rule.id).is_some_and(|known| known.rule == *rule) {
+        return Ok(Vec::new());
+    }
+    let gate = start_order::first_gate(state, rule);
+    state.rules.insert(rule.id.clone(), RuleRecord { rule: rule.clone(), gate });
+    Ok(vec![set_event(state, rule)])
+}
+
+fn set_event(state: &State, rule: &PlacementRule) -> Event {
+    let text = rule.describe(|id| state.guest_name(id));
+    Event::PolicyChanged(PolicyEvent::Rule { rule: Box::new(rule.clone()), text })
+}
+
+pub(super) fn delete(state: &mut State, id: &RuleId) -> Result<Event, Rejected> {
+    match state.rules.remove(id) {
+        Some(_) => Ok(Event::PolicyChanged(PolicyEvent::RuleDeleted(id.clone()))),
+        None => Err(Rejected::Invalid(format!("rule {id} is not known; 'quorumfence rule list' shows the known ones"))),
+    }
+}
+
+/// Takes a forgotten guest out of all rules, and deletes those that have no effect without it.
+pub(in crate::state) fn remove_guest(state: &mut State, guest: InstanceId) -> Vec<Event> {
+    let naming = state.rules.group(&Group::About(guest)).chain(state.rules.group(&Group::Awaits(guest)));
+    let mut events = Vec::new();
+    for mut record in naming.cloned().collect::<Vec<_>>() {
+        record.rule.guests.remove(&guest);
+        if let RuleKind::After(order) = &mut record.rule.kind {
+            order.awaited.remove(&guest);
+        }
+        if record.rule.is_void() {
+            events.extend(delete(state, &record.rule.id));
+        } else {
+            events.push(set_event(state, &record.rule));
+            state.rules.insert(record.rule.id.clone(), record);
+        }
+    }
+    events
+}
+
+fn check_form(state: &State, rule: &PlacementRule) -> Result<(), String> {
+    let awaited = rule.start_order().map_or(0, |order| order.awaited.len());
+    if rule.guests.len().max(awaited) > RULE_GUESTS_MAX {
+        return Err(format!("a rule is about at most {RULE_GUESTS_MAX} guests, and waits for at most as many"));
+    }
+    if state.rules.len() >= RULES_MAX && !state.rules.contains(&rule.id) {
+        return Err(format!("the cluster has {RULES_MAX} rules already, which is the limit"));
+    }
+    if rule.is_void() {
+        return Err(match rule.kind {
+            RuleKind::Apart(_) | RuleKind::Together => "name at least two different guests".into(),
+            RuleKind::On(_) => "name at least one guest".into(),
+            RuleKind::After(_) => "name at least one guest that waits, and one that it waits for".into(),
+        });
+    }
+    let Some(order) = rule.start_order() else { return Ok(()) };
+    if rule.is_hard {
+        return Err("a start order cannot be hard: its wait always ends at its timeout".into());
+    }
+    if !(Millis(1000)..=START_WAIT_MAX).contains(&order.timeout) || order.delay >= order.timeout {
+        return Err("the timeout of its wait is a time from 1 s to 1 h, and longer than its delay".into());
+    }
+    Ok(())
+}
+
+fn check_names(state: &State, rule: &PlacementRule) -> Result<(), String> {
+    if let Some(unknown) = rule.named_guests().find(|id| state.instance(id).is_none()) {
+        return Err(format!("guest {unknown} is not known; 'quorumfence instance list' shows the known ones"));
+    }
+    let mut labels = state.hosts().map(|host| &*host.life.labels);
+    let unknown = match &rule.kind {
+        RuleKind::After(_) => return Ok(()),
+        RuleKind::Apart(Some(key)) if !labels.any(|labels| labels.contains_key(key)) => Some(key.to_string()),
+        RuleKind::On(label) if !labels.any(|labels| label.is_in(labels)) => Some(label.to_string()),
+        RuleKind::Apart(_) | RuleKind::On(_) | RuleKind::Together => None,
+    };
+    if let Some(label) = unknown {
+        return Err(format!("no host has the label {label}; give it to hosts first, with 'quorumfence host label'"));
+    }
+    let guests = rule.guests.iter().filter_map(|id| state.instance(id));
+    let segments: BTreeMap<_, _> =
+        guests.map(|row| (state.segment_of(&row.owner).map(|segment| &segment.id), &row.name)).collect();
+    match Vec::from_iter(segments.into_values())[..] {
+        [one, other, ..] => Err(format!("{one} and {other} are not in the same segment")),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the stored rules about a guest, without the one that `new` replaces.
+fn others<'a>(state: &'a State, new: &'a PlacementRule, guest: InstanceId) -> impl Iterator<Item = &'a PlacementRule> {
+    state.rules_of(guest).filter(|rule| rule.id != new.id)
+}
+
+fn contradiction(state: &State, rule: &PlacementRule) -> Option<String> {
+    if rule.start_order().is_some() {
+        return cycle(state, rule);
+    }
+    for guest in &rule.guests {
+        for other in others(state, rule, *guest) {
+            let shared = Vec::from_iter(rule.guests.intersection(&other.guests).take(2).map(|id| state.guest_name(id)));
+            let id = &other.id;
+            match (&rule.kind, &other.kind, &shared[..]) {
+                (RuleKind::Together, RuleKind::Together, [name, ..]) => {
+                    return Some(format!("rule {id} keeps {name} together with others; add these guests to that rule"));
+                }
+                (RuleKind::Together, RuleKind::Apart(_), [one, two]) => {
+                    return Some(format!("rule {id} keeps {one} and {two} apart"));
+                }
+                (RuleKind::Apart(_), RuleKind::Together, [one, two]) => {
+                    return Some(format!("rule {id} keeps {one} and {two} together"));
+                }
+                _ => {}
+            }
+        }
+    }
+    rule.guests.iter().find_map(|guest| conflicting_labels(state, rule, *guest))
+}
+
+/// Finds two rules that ask the host of a guest, and of those that run with it, for different values of one label.
+fn conflicting_labels(state: &State, new: &PlacementRule, guest: InstanceId) -> Option<String> {
+    let together = others(state, new, guest).chain([new]).find(|rule| rule.kind == RuleKind::Together);
+    let group = together.map_or_else(|| BTreeSet::from([guest]), |rule| rule.guests.clone());
+    let mut wanted: Vec<(&RuleId, &HostLabel)> = Vec::new();
+    for rule in group.iter().flat_map(|member| others(state, new, *member)).chain([new]) {
+        let RuleKind::On(label) = &rule.kind else { continue };
+        if let Some((other, known)) = wanted.iter().find(|(_, known)| known.key == label.key && *known != label) {
+            let name = state.guest_name(&guest);
+            return Some(format!(
+                "the host of {name} would need {known} by rule {other}, and {label} by rule {}",
+                rule.id
+            ));
+        }
+        if wanted.iter().all(|(_, known)| *known != label) {
+            wanted.push((&rule.id, label));
+        }
+    }
+    None
+}
+
+/// Finds a chain of start orders that leads from an awaited guest back to one that waits.
+fn cycle(state: &State, new: &PlacementRule) -> Option<String> {
+    // Each guest that was reached, with the one that waits for it.
+    let mut reached: BTreeMap<InstanceId, Option<InstanceId>> =
+        new.start_order()?.awaited.iter().map(|id| (*id, None)).collect();
+    let mut queue: VecDeque<InstanceId> = reached.keys().copied().collect();
+    while let Some(guest) = queue.pop_front() {
+        if new.guests.contains(&guest) {
+            let mut chain = Vec::from_iter(std::iter::successors(Some(guest), |id| reached[id]));
+            chain.push(guest);
+            let names = Vec::from_iter(chain.iter().rev().map(|id| state.guest_name(id)));
+            return Some(format!("it would make a cycle: {}", names.join(" waits for ")));
+        }
+        for next in others(state, new, guest).filter_map(PlacementRule::start_order).flat_map(|order| &order.awaited) {
+            if !reached.contains_key(next) {
+                reached.insert(*next, Some(guest));
+                queue.push_back(*next);
+            }
+        }
+    }
+    None
+}
