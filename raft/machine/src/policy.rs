@@ -7,16 +7,20 @@ mod admission;
 mod capacity;
 mod drain;
 mod eligibility;
+mod feasibility;
 mod fencing;
 pub(crate) mod guard;
 mod lifecycle;
 mod liveness;
 mod offline;
 mod openstack;
-mod placement;
+mod planner;
 mod quorum;
 mod recovery;
+mod relocation;
 mod report;
+mod room;
+mod start_order;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -24,10 +28,11 @@ mod verdict;
 mod view;
 mod what_if;
 
-pub use capacity::{Capacity, LOSSES_MAX, Shortfall, capacity};
-pub use drain::{DrainStep, plan_drain, plan_move};
-pub(crate) use drain::{copied_files, target_obstacle};
+pub use capacity::{Capacity, LOSSES_MAX, Limit, Shortfall, Tolerance, capacity, tolerances};
+pub use drain::{DrainStep, plan_drain, plan_move, plan_restore};
+pub(crate) use drain::{copied_files, drainable, restorable, target_obstacle};
 pub use eligibility::{Obstacle, obstacle, pinned, storage_obstacle, store_needs};
+pub use feasibility::check_feasible;
 pub(crate) use liveness::silence_min;
 pub use liveness::{
     RECONNECT_TIME, VOTE_REFRESH, changed_votes, failure_timeout, judge, judge_changes, late_after, outage, suspects,
@@ -35,16 +40,17 @@ pub use liveness::{
 pub(crate) use offline::{offline_obstacle, offline_target_obstacle};
 pub use quorum::{lost_host_of, successors};
 pub(crate) use recovery::Pool;
+pub(crate) use recovery::loss::parked_reasons;
 pub use report::{Decision, Reason, Report};
 pub use storage::{STORAGE_SILENCE, StorageEvidence, WATCHED_MAX, storage_witnesses};
 pub use verdict::ANSWER_FRESH;
 pub use view::{Heartbeat, HostObservation, Outage, PowerReading, View};
-pub use what_if::{Loss, what_if};
+pub use what_if::{Loss, what_if, what_if_without};
 
 use self::guard::LimitCache;
 use self::quorum::SurvivingVoters;
 use crate::state::monitor::{self, StorageCensus};
-use crate::{Change, HostStep, Millis, State};
+use crate::{Change, Host, HostStep, Millis, Settings, State};
 
 /// Decides what the leader proposes, and reports why the rest is held back.
 ///
@@ -56,6 +62,10 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     if cluster.rearm.is_due(clock) {
         decision.propose(Change::Rearm);
     }
+    let settings = state.settings();
+    let healthy = |host: &Host| is_healthy(host, view, &settings, now);
+    // A gate must close before the admission of a host whose guests it holds back.
+    start_order::decide(state, &healthy, clock, &mut decision);
     let (mut cache, mut survivors) = (LimitCache::at(clock), SurvivingVoters::of(state, view));
     for host in state.hosts_in_question() {
         fencing::decide(state, host, &mut cache, &mut survivors, &mut decision);
@@ -66,7 +76,11 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     for host in state.hosts_with_monitor_work().filter(|host| monitor::is_due(state, host, clock, &mut census)) {
         decision.propose(Change::Host { host: host.id.clone(), step: HostStep::Monitor });
     }
-    recovery::decide(state, view, now, clock, &mut decision);
+    recovery::decide(state, &healthy, clock, &mut decision);
+    // A controller that has just started has not heard from every host yet.
+    if now - view.since > RECONNECT_TIME {
+        relocation::decide(state, &healthy, clock, &mut decision);
+    }
     openstack::decide(state, &mut decision);
     for row in state.open_notifications() {
         if state.finding(row, clock).is_some() {
@@ -74,6 +88,13 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
         }
     }
     decision
+}
+
+/// Returns whether a host sends heartbeats of its admitted boot, has announced no stop, and has a hypervisor that answers.
+fn is_healthy(host: &Host, view: &View, settings: &Settings, now: Millis) -> bool {
+    let Some(beat) = view.hosts.get(&host.id).and_then(|observed| observed.heartbeat) else { return false };
+    let is_fresh = now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval);
+    is_fresh && beat.stop.is_none() && host.up_boot() == Some(beat.boot) && !view.hypervisors_down.contains(&host.id)
 }
 
 impl Decision {

@@ -1,9 +1,10 @@
 //! Target eligibility: whether a host has what a guest needs. The planner, `doctor` and `instance show` share these
 //! checks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::room::{Demand, Room};
 use crate::{
     GuestFile, Host, Instance, Need, Placement, Reserve, Resource, Segment, State, StateKind, Store, StoreNeed,
 };
@@ -94,14 +95,14 @@ pub fn storage_obstacle(needs: &[StoreNeed], host: &Host) -> Option<Obstacle> {
 }
 
 /// Like [`storage_obstacle`] for all that a guest needs. It applies to the guest's own host too.
-pub(super) fn storage_mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
+fn storage_mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
     host.storage()?;
     let placement = &state.segment_of(&guest.owner)?.placement;
     storage_obstacle(&store_needs(guest, placement, state.host(&guest.owner)), host)
 }
 
 /// Returns why a host cannot run a guest that is not pinned. Agents of release 0.1.0 report nothing to check.
-pub(super) fn mismatch(state: &State, guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
+fn mismatch(state: &State, guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
     mismatch_with(state, guest, host, needed_files(guest, placement))
         .or_else(|| restore_obstacle(guest, placement, host))
 }
@@ -129,38 +130,77 @@ fn mismatch_with<'a>(
 
 /// Returns why a host of a segment could not take a guest that is not pinned, if that guest alone had to move now.
 pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
-    obstacle_with(state, segment, guest, host, needed_files(guest, &segment.placement))
+    obstacle_with(state, segment, guest, host, needed_files(guest, &segment.placement), false)
         .or_else(|| restore_obstacle(guest, &segment.placement, host))
 }
 
-/// Like [`obstacle`], for a guest that needs the mounts of these files.
+/// Like [`obstacle`], for a guest that needs the mounts of these files. A guest that goes home may leave the hosts
+/// that the recovery method uses, but takes no reserved host.
 pub(super) fn obstacle_with<'a>(
     state: &State,
     segment: &Segment,
     guest: &'a Instance,
     host: &Host,
     files: impl Iterator<Item = &'a GuestFile>,
+    goes_home: bool,
 ) -> Option<Obstacle> {
-    let Some(agent) = host.agent.as_ref().filter(|agent| host.up_boot() == Some(agent.boot)) else {
-        return Some(Obstacle::Unavailable("is not up"));
-    };
     let reserve = &host.service.reserve;
-    let is_in_pool = segment.method.pools().iter().any(|pool| pool.rank(reserve, &guest.owner).is_some());
+    let is_in_pool = segment.method.rank(reserve, &guest.owner).is_some() || (goes_home && *reserve == Reserve::No);
+    if let Some(why) = unavailable(host).or((!is_in_pool).then(|| outside_pool(reserve))) {
+        return Some(Obstacle::Unavailable(why));
+    }
+    mismatch_with(state, guest, host, files)
+        .or_else(|| Room::of(state, segment, host, Some(guest.id)).lack(Demand::of(guest, segment)))
+}
+
+/// Returns why a host takes no guests.
+pub(super) fn unavailable(host: &Host) -> Option<&'static str> {
+    let Some(agent) = host.agent.as_ref().filter(|agent| host.up_boot() == Some(agent.boot)) else {
+        return Some("is not up");
+    };
     let reasons = [
         (host.maintenance.is_some(), "is in maintenance"),
         (host.life.monitors.degraded, "is degraded by a failed service or lost storage"),
         (agent.cannot_refuse, "has an agent that cannot write to its disk"),
-        (!is_in_pool, if *reserve == Reserve::No { "is not a reserved host" } else { "is reserved" }),
     ];
-    if let Some((_, why)) = reasons.into_iter().find(|(holds, _)| *holds) {
-        return Some(Obstacle::Unavailable(why));
+    reasons.into_iter().find(|(holds, _)| *holds).map(|(_, why)| why)
+}
+
+/// Says why the recovery method does not use a host.
+pub(super) fn outside_pool(reserve: &Reserve) -> &'static str {
+    if *reserve == Reserve::No { "is not a reserved host" } else { "is reserved" }
+}
+
+/// Returns why a recovery cannot start a guest on a host, whatever room that has.
+pub(super) fn recovery_obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
+    if host.id == guest.owner {
+        return storage_mismatch(state, guest, host);
     }
-    mismatch_with(state, guest, host, files).or_else(|| {
-        let running =
-            state.instances_of(&host.id).filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner());
-        let needed = running.map(|row| row.memory_mib).fold(guest.memory_mib, u64::saturating_add);
-        (needed > segment.placement.usable_mib(agent.memory_mib)).then_some(Obstacle::NoRoom)
-    })
+    // A reserved host is kept for the guests of a dead host.
+    if guest.is_relocated() && host.service.reserve == Reserve::Reserved {
+        return Some(Obstacle::Unavailable(outside_pool(&Reserve::Reserved)));
+    }
+    pinned(guest, &segment.placement).or_else(|| mismatch(state, guest, &segment.placement, host))
+}
+
+/// All that [`mismatch`] asks of a host for a guest, apart from a free name.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Requirements<'a> {
+    needs: Option<&'a [Need]>,
+    mounts: BTreeSet<&'a str>,
+    stores: Vec<StoreNeed>,
+    needs_copies: bool,
+}
+
+impl<'a> Requirements<'a> {
+    pub(super) fn of(state: &State, guest: &'a Instance, placement: &'a Placement) -> Self {
+        Self {
+            needs: guest.details.as_ref().map(|details| &details.needs[..]),
+            mounts: needed_files(guest, placement).map(|file| file.mount.as_str()).collect(),
+            stores: store_needs(guest, placement, state.host(&guest.owner)),
+            needs_copies: needed_copies(guest, placement).next().is_some(),
+        }
+    }
 }
 
 impl fmt::Display for Obstacle {

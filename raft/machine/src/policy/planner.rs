@@ -1,0 +1,273 @@
+//! The planner: chooses hosts for a set of guests at once. Recoveries, drains, moves, restores, `whatif` and the number
+//! of hosts that may be lost all use it, so they cannot disagree. `deploy/docs/placement.md` describes its choices.
+//!
+//! It is pure, counts in integers, and limits its work in steps and not in time.
+
+mod constraint;
+mod explain;
+mod plan;
+mod search;
+
+use std::cell::Cell;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use self::constraint::Constraint;
+pub(super) use self::plan::Goal;
+use super::eligibility::unavailable;
+use super::room::{Demand, Room};
+use crate::{Host, HostId, Instance, PlacementRule, Reserve, Segment, State};
+
+/// Returns why a host cannot run a guest, whatever room it has, as the rest of a sentence that begins with its name.
+pub(super) type Eligibility<'a> = Box<dyn Fn(&Instance, &Host) -> Option<String> + 'a>;
+
+/// Returns a reason against a target that the log does not know, in the same form.
+pub(super) type Excluded<'a> = &'a dyn Fn(&Host) -> Option<&'static str>;
+
+/// A guest that the planner may place, and what its caller prefers for it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) row: &'a Instance,
+    /// A host that may take it under every recovery method.
+    pub(super) own: Option<&'a HostId>,
+    /// Whether that host comes before the others.
+    pub(super) prefers_own: bool,
+    /// The host that has just refused it, which comes last.
+    pub(super) shunned: Option<&'a HostId>,
+    /// Its host is not proven dead yet, so it chooses after the others of its priority.
+    pub(super) is_anticipated: bool,
+}
+
+/// The hosts of one segment, the guests that may move, and the rules about them.
+pub(super) struct Planner<'a> {
+    pub(super) segment: &'a Segment,
+    /// By name. Everything else refers to hosts and guests by their index.
+    pub(super) hosts: Vec<Target<'a>>,
+    pub(super) guests: Vec<Guest<'a>>,
+    /// The hosts that take guests, most free memory first.
+    pub(super) targets: Vec<usize>,
+    /// Where the guests are before any is planned.
+    pub(super) layout: Layout,
+    constraints: Vec<Constraint<'a>>,
+    eligibility: Eligibility<'a>,
+    /// The work so far, in comparisons of a guest with a host.
+    steps: Cell<u64>,
+}
+
+/// A host of the segment.
+pub(super) struct Target<'a> {
+    pub(super) row: &'a Host,
+    /// Why it takes no guests.
+    unavailable: Option<&'static str>,
+    /// It flaps or is being drained, which is still better than no host.
+    is_last_resort: bool,
+}
+
+/// A [`Request`] with indexes in place of names.
+pub(super) struct Guest<'a> {
+    pub(super) row: &'a Instance,
+    pub(super) demand: Demand,
+    own: Option<usize>,
+    prefers_own: bool,
+    shunned: Option<usize>,
+    queued: Option<usize>,
+    is_anticipated: bool,
+    constraints: Vec<usize>,
+}
+
+/// One arrangement of the guests on the hosts.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Layout {
+    pub(super) rooms: Vec<Room>,
+    reserves: Vec<Reserve>,
+    is_lost: Vec<bool>,
+    places: Vec<Place>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Place {
+    /// The host that it is on, or was on last.
+    host: usize,
+    is_there: bool,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn of(row: &'a Instance) -> Self {
+        Self { row, own: None, prefers_own: false, shunned: None, is_anticipated: false }
+    }
+}
+
+impl<'a> Planner<'a> {
+    /// Returns a planner for guests whose owners are in the segment, under the cluster's rules.
+    pub(super) fn new(
+        state: &'a State,
+        segment: &'a Segment,
+        requests: &[Request<'a>],
+        excluded: Excluded<'_>,
+        eligibility: Eligibility<'a>,
+    ) -> Self {
+        let mut planner = Self::without_rules(state, segment, requests, excluded, eligibility);
+        let rules = requests.iter().flat_map(|request| state.rules_of(request.row.id));
+        let rules: BTreeMap<_, &PlacementRule> = rules.map(|rule| (&rule.id, rule)).collect();
+        planner.constrain(state, rules.into_values());
+        planner
+    }
+
+    pub(super) fn without_rules(
+        state: &'a State,
+        segment: &'a Segment,
+        requests: &[Request<'a>],
+        excluded: Excluded<'_>,
+        eligibility: Eligibility<'a>,
+    ) -> Self {
+        let members = state.hosts().filter(|host| host.segment() == Some(&segment.id));
+        let hosts = Vec::from_iter(members.map(|row| Target {
+            row,
+            unavailable: excluded(row).or_else(|| unavailable(row)),
+            is_last_resort: row.life.quarantined_until.is_some()
+                || row.open_relocation().is_some_and(|open| open.kind.is_drain()),
+        }));
+        let layout = Layout {
+            rooms: hosts.iter().map(|host| Room::of(state, segment, host.row, None)).collect(),
+            reserves: hosts.iter().map(|host| host.row.service.reserve.clone()).collect(),
+            is_lost: vec![false; hosts.len()],
+            places: Vec::new(),
+        };
+        let mut planner = Self {
+            segment,
+            hosts,
+            guests: Vec::new(),
+            targets: Vec::new(),
+            layout,
+            constraints: Vec::new(),
+            eligibility,
+            steps: Cell::new(0),
+        };
+        for row in state.instances_in_recovery() {
+            if let Some(target) = row.assignment().and_then(|order| planner.index_of(&order.host)) {
+                planner.layout.rooms[target].take(Demand::of(row, segment));
+            }
+        }
+        planner.list_targets();
+        requests.iter().for_each(|request| planner.add(request));
+        planner
+    }
+
+    /// Takes every host that has an agent for up and empty.
+    pub(super) fn assume_ideal_hosts(&mut self) {
+        for (host, room) in self.hosts.iter_mut().zip(&mut self.layout.rooms) {
+            host.unavailable = host.row.agent.is_none().then_some("has not reported yet");
+            *room = Room::of_empty(self.segment, host.row);
+        }
+        self.list_targets();
+    }
+
+    fn list_targets(&mut self) {
+        self.targets = (0..self.hosts.len()).filter(|host| self.hosts[*host].unavailable.is_none()).collect();
+        self.targets.sort_by_key(|host| Reverse(self.layout.rooms[*host].memory_mib(0)));
+    }
+
+    pub(super) fn add(&mut self, request: &Request<'a>) {
+        let row = request.row;
+        let holder = row.assignment().map_or(&row.owner, |order| &order.host);
+        let host = self.index_of(holder).or_else(|| self.index_of(&row.owner)).expect("its owner is in the segment");
+        self.layout.places.push(Place { host, is_there: row.holder().is_some() });
+        let own = request.own.and_then(|own| self.available(own));
+        // A host that is back takes its own guests, whatever was planned while it was away.
+        let queued = row.tracking.queued_for.as_ref().filter(|_| row.recovery.is_some() && own.is_none());
+        self.guests.push(Guest {
+            row,
+            demand: Demand::of(row, self.segment),
+            own,
+            prefers_own: request.prefers_own,
+            shunned: request.shunned.and_then(|host| self.index_of(host)),
+            queued: queued.and_then(|host| self.available(host)),
+            is_anticipated: request.is_anticipated,
+            constraints: Vec::new(),
+        });
+    }
+
+    pub(super) fn index_of(&self, name: &HostId) -> Option<usize> {
+        self.hosts.binary_search_by(|host| host.row.id.cmp(name)).ok()
+    }
+
+    /// Returns a host's index if it takes guests.
+    pub(super) fn available(&self, name: &HostId) -> Option<usize> {
+        self.index_of(name).filter(|host| self.hosts[*host].unavailable.is_none())
+    }
+
+    pub(super) fn steps(&self) -> u64 {
+        self.steps.get()
+    }
+
+    pub(super) fn count_steps(&self, steps: usize) {
+        self.steps.set(self.steps.get().saturating_add(steps as u64));
+    }
+
+    /// Returns where a host stands in the recovery method's order for a guest; `None` if the method does not use it.
+    fn pool_rank(&self, layout: &Layout, guest: usize, host: usize) -> Option<(usize, u8)> {
+        let from = &self.hosts[layout.places[guest].host].row.id;
+        let rank = self.segment.method.rank(&layout.reserves[host], from);
+        rank.or_else(|| (self.guests[guest].own == Some(host)).then_some((usize::MAX, 0)))
+    }
+
+    /// Returns whether a target could run a guest, if it had room and the other guests did not matter.
+    pub(super) fn is_eligible(&self, layout: &Layout, guest: usize, host: usize) -> bool {
+        /// The checks of mounts, networks and stores take about as long as this many plain comparisons.
+        const STEPS: usize = 100;
+        self.count_steps(STEPS);
+        let row = self.hosts[host].row;
+        !layout.is_lost[host]
+            && self.pool_rank(layout, guest, host).is_some()
+            && !self.constraints_of(guest).any(|rule| rule.is_hard && rule.kind.excludes(row))
+            && (self.eligibility)(self.guests[guest].row, row).is_none()
+    }
+
+    /// Puts a guest on a host that has room for it. Returns what undoes that.
+    fn put(&self, layout: &mut Layout, guest: usize, host: usize) -> (Place, Reserve) {
+        let before = (layout.places[guest], layout.reserves[host].clone());
+        layout.rooms[host].take(self.guests[guest].demand);
+        if layout.reserves[host] == Reserve::Reserved {
+            layout.reserves[host] = Reserve::StandsIn(self.hosts[before.0.host].row.id.clone());
+        }
+        layout.places[guest] = Place { host, is_there: true };
+        before
+    }
+
+    fn take_back(&self, layout: &mut Layout, guest: usize, (place, reserve): (Place, Reserve)) {
+        let host = layout.places[guest].host;
+        layout.rooms[host].give_back(self.guests[guest].demand);
+        layout.reserves[host] = reserve;
+        layout.places[guest] = place;
+    }
+
+    /// Returns the host that a guest is on.
+    pub(super) fn host_of(&self, layout: &Layout, guest: usize) -> Option<&'a Host> {
+        layout.place_of(guest).map(|host| self.hosts[host].row)
+    }
+}
+
+impl Layout {
+    pub(super) fn place_of(&self, guest: usize) -> Option<usize> {
+        Some(self.places[guest]).filter(|place| place.is_there).map(|place| place.host)
+    }
+
+    /// Takes guests off their hosts. Their room there stays taken.
+    pub(super) fn lift(&mut self, guests: &[usize]) {
+        guests.iter().for_each(|guest| self.places[*guest].is_there = false);
+    }
+
+    /// Takes hosts away, and returns the guests that were on them.
+    pub(super) fn lose(&mut self, hosts: &[usize]) -> Vec<usize> {
+        hosts.iter().for_each(|host| self.is_lost[*host] = true);
+        let displaced =
+            (0..self.places.len()).filter(|guest| self.place_of(*guest).is_some_and(|host| self.is_lost[host]));
+        let displaced = Vec::from_iter(displaced);
+        self.lift(&displaced);
+        displaced
+    }
+
+    pub(super) fn is_lost(&self, host: usize) -> bool {
+        self.is_lost[host]
+    }
+}
