@@ -1,17 +1,12 @@
-//! Migration planner: where one guest or each guest of a host goes, and which of its files are copied.
+//! Plans of migrations: where one guest, each guest of a host or each that it has lost goes, and which of its files are copied.
 
 use std::cmp::Reverse;
 
 use super::eligibility::{Obstacle, obstacle_with};
 use super::offline::{offline_obstacle, offline_target_obstacle};
-use super::placement::Targets;
+use super::planner::{Goal, Layout, Planner, Request};
 use crate::state::may_run_on;
-use crate::{
-    Destination, GuestFile, Host, HostId, Instance, InstanceState, Rejected, Resource, Segment, State, StateKind,
-};
-
-/// Hosts whose obstacles are named for a guest without a target.
-const OBSTACLES_LISTED: usize = 5;
+use crate::{GuestFile, Host, HostId, Instance, InstanceState, Rejected, Resource, Segment, State, StateKind, Version};
 
 /// What a drain does with one guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +26,9 @@ pub enum DrainStep {
     Stays(&'static str),
 }
 
+/// Returns a reason against a target that the log does not know.
+pub(super) type Exclusion<'a> = &'a dyn Fn(&HostId) -> Option<&'static str>;
+
 /// Plans the drain of a host, highest priority first. `excluded` gives a reason against a target that the log does not
 /// know.
 pub fn plan_drain<'a>(
@@ -38,26 +36,82 @@ pub fn plan_drain<'a>(
     name: &HostId,
     excluded: impl Fn(&HostId) -> Option<&'static str>,
 ) -> Result<Vec<(&'a Instance, DrainStep)>, Rejected> {
+    plan_drain_without(state, name, &excluded, &|_| false)
+}
+
+/// Like [`plan_drain`], where the guests whose migrations have failed stay.
+pub(super) fn plan_drain_without<'a>(
+    state: &'a State,
+    name: &HostId,
+    excluded: Exclusion<'_>,
+    has_failed: &dyn Fn(&Instance) -> bool,
+) -> Result<Vec<(&'a Instance, DrainStep)>, Rejected> {
     let segment = drainable(state, name)?;
-    let mut targets = Targets::of(state, segment, |host| host.id != *name && excluded(&host.id).is_none());
-    let mut guests: Vec<&Instance> =
-        state.instances_of(name).filter(|row| row.recovery.is_none() && !row.tracking.undefined).collect();
-    guests.sort_by_key(|row| (Reverse(row.priority), Reverse(row.memory_mib), &row.name));
-    let mut plan = Vec::new();
-    for guest in guests {
-        let step = match under_way(state, guest) {
-            Some(step) => step,
-            None if guest.state == InstanceState::Migrated => continue,
-            None if guest.state != InstanceState::Running => DrainStep::Stays("it is not running"),
-            None if !guest.ha_enabled => DrainStep::Stays("it is running, and is not protected"),
-            None => place(state, segment, &mut targets, guest, &excluded).unwrap_or_else(DrainStep::Blocked),
-        };
-        plan.push((guest, step));
-    }
-    let starting = state.instances_in_recovery().filter(|row| row.assignment().is_some_and(|to| to.host == *name));
+    let guests = state.instances_of(name).filter(|row| row.recovery.is_none() && !row.tracking.undefined);
+    let mut plan = plan_all(&Moves { state, segment, excluded, home: None }, guests, has_failed);
     let why = || DrainStep::Blocked(format!("it is on its way to {name}; wait until it has arrived"));
-    plan.extend(starting.chain(arriving(state, name)).map(|row| (row, why())));
+    let name = &state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?.id;
+    plan.extend(state.bound_for(name).map(|row| (row, why())));
     Ok(plan)
+}
+
+/// Plans the return of the guests that a drain or a recovery took from a host. It breaks no rule, not even a soft one.
+pub fn plan_restore<'a>(
+    state: &'a State,
+    name: &HostId,
+    excluded: impl Fn(&HostId) -> Option<&'static str>,
+) -> Result<Vec<(&'a Instance, DrainStep)>, Rejected> {
+    plan_restore_without(state, name, &excluded, &|_| false)
+}
+
+/// Like [`plan_restore`], where the guests whose migrations have failed stay.
+pub(super) fn plan_restore_without<'a>(
+    state: &'a State,
+    name: &HostId,
+    excluded: Exclusion<'_>,
+    has_failed: &dyn Fn(&Instance) -> bool,
+) -> Result<Vec<(&'a Instance, DrainStep)>, Rejected> {
+    let segment = restorable(state, name)?;
+    let away = state.instances_away().filter(|row| row.tracking.home.as_ref() == Some(name) && !row.tracking.undefined);
+    let mut plan = Vec::new();
+    let mut guests = Vec::new();
+    for guest in away.filter(|row| state.segment_of(&row.owner).is_some_and(|own| own.id == segment.id)) {
+        let trouble = excluded(&guest.owner).or(state
+            .host(&guest.owner)
+            .and_then(Host::up_boot)
+            .is_none()
+            .then_some("is not up"));
+        match trouble {
+            _ if guest.recovery.is_some() => plan.push((guest, DrainStep::Blocked("it is being recovered".into()))),
+            Some(why) => plan.push((guest, DrainStep::Blocked(format!("its host {} {why}", guest.owner)))),
+            None => guests.push(guest),
+        }
+    }
+    let home = state.host(name).map(|host| &host.id);
+    plan.extend(plan_all(&Moves { state, segment, excluded, home }, guests.into_iter(), has_failed));
+    Ok(plan)
+}
+
+fn plan_all<'a>(
+    moves: &Moves<'a, '_>,
+    guests: impl Iterator<Item = &'a Instance>,
+    has_failed: &dyn Fn(&Instance) -> bool,
+) -> Vec<(&'a Instance, DrainStep)> {
+    let mut plan = Vec::new();
+    let mut movers = Vec::new();
+    for guest in guests {
+        match under_way(moves.state, guest) {
+            Some(step) => plan.push((guest, step)),
+            None if guest.state == InstanceState::Migrated => {}
+            None if guest.state != InstanceState::Running => plan.push((guest, DrainStep::Stays("it is not running"))),
+            None if !guest.ha_enabled => plan.push((guest, DrainStep::Stays("it is running, and is not protected"))),
+            None if has_failed(guest) => plan.push((guest, DrainStep::Blocked("its migration has failed".into()))),
+            None => movers.push(guest),
+        }
+    }
+    plan.extend(moves.place(movers));
+    plan.sort_by_key(|(row, _)| (Reverse(row.priority), Reverse(row.memory_mib), &row.name));
+    plan
 }
 
 /// Plans the move of one guest, live or stopped. `excluded` is as for [`plan_drain`].
@@ -73,14 +127,16 @@ pub fn plan_move(
     if let Some(step) = under_way(state, guest) {
         return Ok(step);
     }
-    let mut targets = Targets::of(state, segment, |host| host.id != guest.owner && excluded(&host.id).is_none());
-    let step = match guest.state {
-        _ if !guest.ha_enabled => Err("it is not protected; protect it first, or move it with virsh".into()),
-        InstanceState::Running | InstanceState::Stopped => place(state, segment, &mut targets, guest, &excluded),
-        InstanceState::Crashed => Err("it has crashed; start or stop it first".into()),
-        InstanceState::Moving | InstanceState::Migrated => Err("it is between two hosts".into()),
+    let why = match guest.state {
+        _ if !guest.ha_enabled => "it is not protected; protect it first, or move it with virsh",
+        InstanceState::Running | InstanceState::Stopped => {
+            let mut plan = Moves { state, segment, excluded: &excluded, home: None }.place(vec![guest]);
+            return Ok(plan.pop().expect("every guest gets a step").1);
+        }
+        InstanceState::Crashed => "it has crashed; start or stop it first",
+        InstanceState::Moving | InstanceState::Migrated => "it is between two hosts",
     };
-    Ok(step.unwrap_or_else(DrainStep::Blocked))
+    Ok(DrainStep::Blocked(why.into()))
 }
 
 /// Returns the step for a guest whose live migration has begun.
@@ -96,7 +152,7 @@ fn other_copy<'a>(state: &'a State, guest: &Instance) -> Option<&'a HostId> {
 }
 
 /// Returns the segment of a host that can be drained.
-fn drainable<'a>(state: &'a State, name: &HostId) -> Result<&'a Segment, Rejected> {
+pub(crate) fn drainable<'a>(state: &'a State, name: &HostId) -> Result<&'a Segment, Rejected> {
     let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     let why = match host.segment().and_then(|id| state.segment(id)) {
         None => format!("{name} is in no segment, so its guests have no targets; enrol it first"),
@@ -114,37 +170,98 @@ fn drainable<'a>(state: &'a State, name: &HostId) -> Result<&'a Segment, Rejecte
     Err(Rejected::Conflict(why))
 }
 
-fn place(
-    state: &State,
-    segment: &Segment,
-    targets: &mut Targets,
-    guest: &Instance,
-    excluded: &impl Fn(&HostId) -> Option<&'static str>,
-) -> Result<DrainStep, String> {
-    if let Some(other) = other_copy(state, guest) {
-        return Err(format!("{other} reports a copy of it; wait until that migration has ended"));
+/// Returns the segment of a host that can get its guests back.
+pub(crate) fn restorable<'a>(state: &'a State, name: &HostId) -> Result<&'a Segment, Rejected> {
+    let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    if state.platform(name).is_nova() {
+        return Err(Rejected::Conflict(format!("Nova places the servers of {name}; use 'openstack server migrate'")));
     }
-    let is_offline = guest.state == InstanceState::Stopped;
-    let copy_files = if is_offline {
-        offline_obstacle(state, segment, guest).map_or(Ok(Vec::new()), Err)?
-    } else {
-        copied_files(state, segment, guest)?
-    };
-    let obstacle = if is_offline { offline_target_obstacle } else { target_obstacle };
-    let against = |host: &Host| excluded(&host.id).map(String::from).or_else(|| obstacle(state, segment, guest, host));
-    let is_eligible = |id: &HostId| state.host(id).is_some_and(|host| against(host).is_none());
-    if let Some(Destination::Host { host, .. }) = targets.take_eligible(guest, None, u32::MAX, is_eligible) {
-        return Ok(DrainStep::Move { to: host, copy_files });
+    if !state.plans_placement() {
+        return Err(Rejected::NeedsVersion(Version::PLANS_PLACEMENT));
     }
-    let mut others: Vec<&Host> =
-        state.hosts().filter(|host| host.segment() == Some(&segment.id) && host.id != guest.owner).collect();
-    others.sort_by_key(|host| excluded(&host.id).is_some());
-    let why = |host: &&Host| format!("{} {}", host.id, against(host).unwrap_or_else(|| Obstacle::NoRoom.to_string()));
-    let mut reasons: Vec<String> = others.iter().take(OBSTACLES_LISTED).map(why).collect();
-    if others.len() > reasons.len() {
-        reasons.push(format!("{} more cannot take it either", others.len() - reasons.len()));
+    if host.maintenance.is_some() {
+        let why = format!(
+            "{name} is in maintenance; end that first, with 'quorumfence host maintenance off {name} --reason TEXT'"
+        );
+        return Err(Rejected::Conflict(why));
     }
-    Err(if reasons.is_empty() { "its segment has no other host".into() } else { reasons.join("; ") })
+    drainable(state, name)
+}
+
+/// The migrations of one drain, restore or move.
+struct Moves<'a, 'e> {
+    state: &'a State,
+    segment: &'a Segment,
+    excluded: Exclusion<'e>,
+    /// The only target of a restore.
+    home: Option<&'a HostId>,
+}
+
+impl<'a> Moves<'a, '_> {
+    fn place(&self, guests: Vec<&'a Instance>) -> Vec<(&'a Instance, DrainStep)> {
+        let mut plan = Vec::new();
+        let mut movers = Vec::new();
+        for guest in guests {
+            match self.files_to_copy(guest) {
+                Ok(copy_files) => movers.push((guest, copy_files)),
+                Err(why) => plan.push((guest, DrainStep::Blocked(why))),
+            }
+        }
+        while !movers.is_empty() {
+            let planner = self.planner(movers.iter().map(|(guest, _)| *guest));
+            let all = Vec::from_iter(0..movers.len());
+            let mut layout = planner.layout.clone();
+            layout.lift(&all);
+            let left = planner.plan(&mut layout, &all, Goal::Best);
+            // A guest that stays on its host still counts for its rules, so the others are planned again.
+            let is_final = left.iter().all(|guest| !planner.is_constrained(*guest));
+            for (index, (guest, copy_files)) in std::mem::take(&mut movers).into_iter().enumerate() {
+                match planner.host_of(&layout, index) {
+                    None => plan.push((guest, DrainStep::Blocked(self.explain(&planner, &layout, index)))),
+                    Some(host) if is_final => plan.push((guest, DrainStep::Move { to: host.id.clone(), copy_files })),
+                    Some(_) => movers.push((guest, copy_files)),
+                }
+            }
+        }
+        plan
+    }
+
+    /// Returns what a guest's move copies, or why it cannot move to any host.
+    fn files_to_copy(&self, guest: &Instance) -> Result<Vec<String>, String> {
+        if let Some(other) = other_copy(self.state, guest) {
+            return Err(format!("{other} reports a copy of it; wait until that migration has ended"));
+        }
+        if guest.state == InstanceState::Stopped {
+            return offline_obstacle(self.state, self.segment, guest).map_or(Ok(Vec::new()), Err);
+        }
+        copied_files(self.state, self.segment, guest)
+    }
+
+    fn planner(&self, guests: impl Iterator<Item = &'a Instance>) -> Planner<'a> {
+        let Self { state, segment, home, .. } = *self;
+        let requests = Vec::from_iter(guests.map(|row| Request { own: home, ..Request::of(row) }));
+        let excluded = |host: &Host| {
+            let is_out = home.map_or_else(|| host.id == requests[0].row.owner, |home| host.id != *home);
+            if is_out { Some("is not a target") } else { (self.excluded)(&host.id) }
+        };
+        let eligibility = move |guest: &Instance, host: &Host| {
+            let obstacle =
+                if guest.state == InstanceState::Stopped { offline_target_obstacle } else { target_obstacle };
+            obstacle(state, segment, guest, host)
+        };
+        let mut planner = Planner::new(state, segment, &requests, &excluded, Box::new(eligibility));
+        if home.is_some() {
+            planner.harden_rules();
+        }
+        planner
+    }
+
+    fn explain(&self, planner: &Planner<'_>, layout: &Layout, guest: usize) -> String {
+        match self.home.and_then(|home| Some((home, planner.index_of(home)?))) {
+            Some((name, host)) => format!("{name} {}", planner.why_not(layout, guest, host)),
+            None => planner.explain(layout, guest),
+        }
+    }
 }
 
 /// Returns the paths that a migration of a guest copies, or why it cannot migrate to any host.
@@ -182,17 +299,12 @@ pub(crate) fn copied_files(state: &State, segment: &Segment, guest: &Instance) -
 /// Returns why a guest cannot migrate to a host, as the rest of a sentence that begins with the host's name.
 pub(crate) fn target_obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<String> {
     let (shared, local): (Vec<_>, Vec<_>) = files(guest).partition(|file| segment.placement.is_shared(file));
-    if let Some(why) = obstacle_with(state, segment, guest, host, shared.into_iter()) {
+    let goes_home = guest.tracking.home.as_ref() == Some(&host.id);
+    if let Some(why) = obstacle_with(state, segment, guest, host, shared.into_iter(), goes_home) {
         return Some(why.to_string());
     }
     if !takes_requests(host) {
         return Some("has an agent that is too old".into());
-    }
-    let running = state.instances_of(&host.id).filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner());
-    let others = running.chain(arriving(state, &host.id)).filter(|row| row.id != guest.id);
-    let needed = others.map(|row| row.memory_mib).fold(guest.memory_mib, u64::saturating_add);
-    if host.agent.as_ref().is_some_and(|agent| needed > segment.placement.usable_mib(agent.memory_mib)) {
-        return Some(Obstacle::NoRoom.to_string());
     }
     local.into_iter().filter(|file| file.kind != StateKind::Media).find_map(|file| {
         if let Some(other) = user_of(state, &host.id, file, guest) {
@@ -210,13 +322,9 @@ fn files(guest: &Instance) -> impl Iterator<Item = &GuestFile> {
     guest.details.iter().flat_map(|details| &details.files)
 }
 
-fn arriving<'a>(state: &'a State, host: &HostId) -> impl Iterator<Item = &'a Instance> + use<'a> {
-    state.instances_migrating_to(host).filter(|row| state.unexpired_migration(row).is_some())
-}
-
 /// Returns another guest that uses a file's path on a host, or is about to.
 fn user_of<'a>(state: &'a State, host: &HostId, file: &GuestFile, but: &Instance) -> Option<&'a Instance> {
-    let mut guests = state.instances_of(host).chain(arriving(state, host));
+    let mut guests = state.instances_of(host).chain(state.instances_arriving_at(host));
     guests.find(|row| row.id != but.id && !row.tracking.undefined && files(row).any(|used| used.path == file.path))
 }
 

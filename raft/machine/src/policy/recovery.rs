@@ -1,51 +1,119 @@
-//! Recovery planner: chooses targets for the instances of fenced hosts, in priority order.
+//! Recovery policy: which guests of fenced hosts are planned now, and which of them start.
 
 mod auto;
 mod auto_priority;
+pub(super) mod loss;
 mod reserved_host;
 mod rh_priority;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::eligibility::{mismatch, pinned, storage_mismatch};
-use super::placement::Targets;
 use super::report::{Decision, Reason};
 use crate::state::{awaited_inventories, listed_anywhere, may_run_on, runs_since, waits_for_owner};
 use crate::{
-    Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Millis, Move, Parking, Recovery,
-    RecoveryMethod, RecoveryStage, Reserve, SegmentId, State, Token, View,
+    Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Move, Parking, PlacementChange,
+    RecoveryMethod, RecoveryStage, Reserve, SegmentId, State, Token,
 };
 
 /// Moves in one command: what one entry can carry with definitions left out.
 const MOVES_MAX: usize = 256;
 
-pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime, decision: &mut Decision) {
-    let settings = state.settings();
-    let healthy = |host: &Host| {
-        let beat = view.hosts.get(&host.id).and_then(|observed| observed.heartbeat);
-        beat.is_some_and(|beat| {
-            let fresh = settings.suspect_after + beat.slack(settings.heartbeat_interval);
-            beat.stop.is_none() && host.up_boot() == Some(beat.boot) && now - beat.at <= fresh
-        })
-    };
-    let healthy = |host: &Host| healthy(host) && !view.hypervisors_down.contains(&host.id);
-    let mut open: Vec<(&Instance, &Recovery)> =
-        state.instances_in_recovery().filter_map(|row| Some((row, row.recovery.as_ref()?))).collect();
-    open.retain(|(_, recovery)| !matches!(recovery.stage, RecoveryStage::Assigned(_)));
-    open.sort_by(|(a, _), (b, _)| b.priority.cmp(&a.priority).then(a.id.cmp(&b.id)));
-
+/// `healthy` tells whether a host sends heartbeats and its hypervisor answers.
+pub(super) fn decide(state: &State, healthy: &dyn Fn(&Host) -> bool, clock: ClusterTime, decision: &mut Decision) {
+    let mut open = Vec::from_iter(state.instances_in_recovery());
+    open.retain(|row| row.assignment().is_none());
     let listed = if open.is_empty() { BTreeSet::new() } else { listed_anywhere(state) };
     let inventories = Inventories { state, listed };
-    let mut by_segment: BTreeMap<SegmentId, Targets> = BTreeMap::new();
-    let mut plans: BTreeMap<Token, Vec<Move>> = BTreeMap::new();
-    let mut parked: BTreeMap<(HostId, Parking), u32> = BTreeMap::new();
+    let mut outcomes: Vec<(&Instance, Destination)> = Vec::new();
+    let mut by_segment: BTreeMap<&SegmentId, Vec<&Instance>> = BTreeMap::new();
     let mut copies: BTreeMap<(HostId, HostId), u32> = BTreeMap::new();
-    for (instance, recovery) in open {
+    for instance in open {
         if let Some(other) = inventories.copy_elsewhere(instance) {
             *copies.entry((instance.owner.clone(), other.id.clone())).or_default() += 1;
-            continue;
+        } else if let Some(to) = unplanned_destination(&inventories, instance) {
+            outcomes.push((instance, to));
+        } else if let Some(segment) = state.segment_of(&instance.owner)
+            && !waits_for_owner(state, instance, clock)
+        {
+            by_segment.entry(&segment.id).or_default().push(instance);
         }
-        let Some(to) = destination(&inventories, healthy, clock, &mut by_segment, instance, recovery) else { continue };
+    }
+    let mut queue = Vec::new();
+    for (segment, guests) in by_segment {
+        let Some(segment) = state.segment(segment) else { continue };
+        let planned = loss::plan(state, segment, &guests, healthy, clock);
+        outcomes.extend(pace(state, planned, clock, &mut queue));
+    }
+    queue.truncate(MOVES_MAX);
+    if !queue.is_empty() && state.plans_placement() {
+        decision.propose(Change::Placement(PlacementChange::Queue(queue)));
+    }
+    for (dead, owner) in awaited_inventories(state) {
+        *copies.entry((dead.clone(), owner.clone())).or_default() += 1;
+    }
+    for ((owner, host), instances) in copies {
+        decision.report.note(&owner, Reason::WaitsForCopies { instances, host });
+    }
+    propose(outcomes, decision);
+}
+
+/// Returns the destination of a guest that the planner has no say in.
+fn unplanned_destination(inventories: &Inventories<'_>, instance: &Instance) -> Option<Destination> {
+    if let Some((host, boot)) = inventories.runs_on(instance).and_then(|host| Some((host.id.clone(), host.up_boot()?)))
+    {
+        return Some(Destination::Host { host, boot });
+    }
+    loss::without_recovery(inventories.state, instance).map(Destination::Parked)
+}
+
+/// Returns the part of a plan that is carried out now. The targets of the guests that wait go to `queue`, so that the
+/// next decision, by whichever leader, keeps to this plan.
+fn pace<'a>(
+    state: &State,
+    mut planned: Vec<loss::Planned<'a>>,
+    clock: ClusterTime,
+    queue: &mut Vec<(InstanceId, HostId)>,
+) -> Vec<(&'a Instance, Destination)> {
+    let starts_max = state.settings().starts_per_host_max;
+    let mut starting: BTreeMap<HostId, u32> = BTreeMap::new();
+    // A lock can last for hours, and must not keep other guests from their starts.
+    for order in state.instances_in_recovery().filter(|row| !state.waits_for_lock(row)).filter_map(Instance::assignment)
+    {
+        *starting.entry(order.host.clone()).or_default() += 1;
+    }
+    planned.sort_by_key(|step| (Reverse(step.guest.priority), step.guest.id));
+    let mut due = Vec::new();
+    for loss::Planned { guest, to, is_queued } in planned {
+        let Destination::Host { host, .. } = &to else {
+            if !backs_off(guest, clock) || matches!(to, Destination::Parked(Parking::Refused(_))) {
+                due.push((guest, to));
+            }
+            continue;
+        };
+        let starts = starting.entry(host.clone()).or_default();
+        if *starts < starts_max && !backs_off(guest, clock) && state.holding_rule(guest).is_none() {
+            *starts += 1;
+            due.push((guest, to));
+        } else if !is_queued && *host != guest.owner && !backs_off(guest, clock) {
+            queue.push((guest.id, host.clone()));
+        }
+    }
+    due
+}
+
+/// Returns whether the pause after a refused start lasts.
+fn backs_off(guest: &Instance, clock: ClusterTime) -> bool {
+    let Some(recovery) = guest.recovery.as_ref().filter(|recovery| clock < recovery.not_before) else { return false };
+    !guest.tracking.refused_by.is_empty() || matches!(recovery.stage, RecoveryStage::Refused { .. })
+}
+
+fn propose(mut outcomes: Vec<(&Instance, Destination)>, decision: &mut Decision) {
+    outcomes.sort_by_key(|(instance, _)| (Reverse(instance.priority), instance.id));
+    let mut plans: BTreeMap<Token, Vec<Move>> = BTreeMap::new();
+    let mut parked: BTreeMap<(HostId, Parking), u32> = BTreeMap::new();
+    for (instance, to) in outcomes {
+        let Some(recovery) = &instance.recovery else { continue };
         if let Destination::Parked(why) = to {
             *parked.entry((instance.owner.clone(), why)).or_default() += 1;
         }
@@ -58,36 +126,9 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
     for (token, moves) in plans.into_iter().filter(|(_, moves)| !moves.is_empty()) {
         decision.propose(Change::RecoveryPlan { token, moves });
     }
-    for (dead, owner) in awaited_inventories(state) {
-        *copies.entry((dead.clone(), owner.clone())).or_default() += 1;
-    }
-    for ((owner, host), instances) in copies {
-        decision.report.note(&owner, Reason::WaitsForCopies { instances, host });
-    }
     for ((host, why), instances) in parked {
         decision.report.note(&host, Reason::Parked { instances, why });
     }
-}
-
-/// Returns where [`decide`] would send these instances if only the `healthy` hosts were left and every start worked.
-pub(super) fn simulate<'a>(
-    state: &State,
-    healthy: impl Fn(&Host) -> bool + Copy,
-    mut displaced: Vec<&'a Instance>,
-) -> BTreeMap<&'a InstanceId, Destination> {
-    displaced.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.id.cmp(&b.id)));
-    let (inventories, clock) = (Inventories { state, listed: BTreeSet::new() }, ClusterTime::default());
-    let mut by_segment: BTreeMap<SegmentId, Targets> = BTreeMap::new();
-    let place = |instance: &'a Instance| {
-        let recovery =
-            Recovery { fence: instance.token, stage: RecoveryStage::Waiting, refusals: 0, not_before: clock };
-        let to = destination(&inventories, healthy, clock, &mut by_segment, instance, &recovery).or_else(|| {
-            by_segment.values_mut().for_each(Targets::finish_starts);
-            destination(&inventories, healthy, clock, &mut by_segment, instance, &recovery)
-        });
-        Some((&instance.id, to?))
-    };
-    displaced.into_iter().filter_map(place).collect()
 }
 
 /// A class of candidate targets.
@@ -108,6 +149,11 @@ impl RecoveryMethod {
             Self::AutoPriority => auto_priority::POOLS,
             Self::RhPriority => rh_priority::POOLS,
         }
+    }
+
+    /// Returns a host's rank as a target for guests of `dead`, lowest first; `None` if the method does not use it.
+    pub(super) fn rank(self, reserve: &Reserve, dead: &HostId) -> Option<(usize, u8)> {
+        self.pools().iter().enumerate().find_map(|(place, pool)| Some((place, pool.rank(reserve, dead)?)))
     }
 }
 
@@ -147,68 +193,4 @@ impl<'a> Inventories<'a> {
         let runs_on = self.runs_on(instance).map(|host| &host.id);
         may_run_on(self.state, instance.id).find(|host| Some(&host.id) != runs_on)
     }
-}
-
-/// `None` defers the decision: too many starts are in flight, its own host is about to be admitted, or the backoff after
-/// a refusal lasts.
-fn destination(
-    inventories: &Inventories<'_>,
-    healthy: impl Fn(&Host) -> bool,
-    clock: ClusterTime,
-    by_segment: &mut BTreeMap<SegmentId, Targets>,
-    instance: &Instance,
-    recovery: &Recovery,
-) -> Option<Destination> {
-    let state = inventories.state;
-    let settings = state.settings();
-    let segment = state.host(&instance.owner)?.segment();
-    if let Some((host, boot)) = inventories.runs_on(instance).and_then(|host| Some((host.id.clone(), host.up_boot()?)))
-    {
-        return Some(Destination::Host { host, boot });
-    }
-    // An operator confirmed the death of a host without a segment. Its instances have no targets until it is in one
-    // again.
-    let Some(segment) = segment else { return Some(Destination::Parked(Parking::NoHost)) };
-    let segment = state.segment(segment)?;
-    if !segment.evacuation_enabled {
-        return Some(Destination::Parked(Parking::EvacuationDisabled));
-    }
-    if waits_for_owner(state, instance, clock) {
-        return None;
-    }
-    let pauses = clock < recovery.not_before;
-    let is_pinned = pinned(instance, &segment.placement).is_some();
-    // A reserved host is kept for the guests of a dead host.
-    let is_spared = |host: &Host| instance.is_relocated() && host.service.reserve == Reserve::Reserved;
-    let is_eligible = |id: &HostId| {
-        let Some(host) = state.host(id) else { return false };
-        if *id == instance.owner {
-            return storage_mismatch(state, instance, host).is_none();
-        }
-        !is_pinned && !is_spared(host) && mismatch(state, instance, &segment.placement, host).is_none()
-    };
-    let targets = by_segment.entry(segment.id.clone()).or_insert_with(|| Targets::of(state, segment, healthy));
-    let refusers = &instance.tracking.refused_by;
-    if !refusers.is_empty() {
-        if pauses {
-            return None;
-        }
-        // Every eligible host is tried once before any is tried twice, and before the guest is parked.
-        let is_untried = |id: &HostId| !refusers.contains(id) && is_eligible(id);
-        if let to @ Destination::Host { .. } =
-            targets.take_eligible(instance, None, settings.starts_per_host_max, is_untried)?
-        {
-            return Some(to);
-        }
-    }
-    let refused_by = match &recovery.stage {
-        RecoveryStage::Refused { refusal, .. } if recovery.refusals >= settings.max_restart_attempts => {
-            return Some(Destination::Parked(Parking::Refused(*refusal)));
-        }
-        RecoveryStage::Refused { .. } if pauses => return None,
-        RecoveryStage::Parked(why @ Parking::Refused(_)) if pauses => return Some(Destination::Parked(*why)),
-        RecoveryStage::Refused { host, .. } => Some(host),
-        RecoveryStage::Waiting | RecoveryStage::Assigned(_) | RecoveryStage::Parked(_) => None,
-    };
-    targets.take_eligible(instance, refused_by, settings.starts_per_host_max, is_eligible)
 }

@@ -27,7 +27,7 @@ fn everything_that_is_said_has_words_of_its_own() {
         (&Verdict::CannotTell(Uncertainty::NeverSeen), "cannot tell (never seen alive)"),
         (&Verdict::CannotTell(Uncertainty::RunsThere), "cannot tell (agent silent, this controller runs there)"),
         (&Parking::NoHost, "no healthy host in the segment"),
-        (&Parking::NoRoom, "no healthy host with enough memory"),
+        (&Parking::NoRoom, "no healthy host that can run it has room"),
         (&Parking::Refused(Refusal::Hypervisor), "every start was refused: the hypervisor refused"),
         (&Parking::EvacuationDisabled, "evacuation is switched off for the segment"),
         (&Refusal::Credentials, "wrong user name, password or Kg"),

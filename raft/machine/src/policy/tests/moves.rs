@@ -161,7 +161,7 @@ fn a_host_that_refused_is_asked_again_only_when_there_is_no_other() {
     assert_eq!(plan(&rig), [(instance(2), 1)], "nobody else is left");
     rig.ok(Change::HostMaintenance { host: host(3), reason: None });
     report(&mut rig, 3, 10, &[]);
-    assert_eq!(plan(&rig), [(instance(2), 0)], "there is another, and it is full");
+    assert_eq!(plan(&rig), [(instance(2), 1)], "the only other one is full");
 }
 
 #[test]
