@@ -2,10 +2,16 @@
 
 mod capacity;
 mod evidence;
+mod fleet;
 mod limits;
 mod moves;
+mod planner;
+mod properties;
 mod quorum;
+mod relocation;
+mod rules;
 mod site;
+mod start_order;
 
 use crate::state::tests_rig::{Rig, boot, host, instance};
 use crate::{
