@@ -5,12 +5,13 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "fencing/v1/store.proto",
     "fencing/v1/server.proto",
     "fencing/v1/monitor.proto",
     "fencing/v1/types.proto",
     "fencing/v1/state_copy.proto",
+    "fencing/v1/placement.proto",
     "fencing/v1/integration.proto",
     "fencing/v1/lifecycle.proto",
     "fencing/v1/log.proto",

@@ -101,6 +101,7 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::NotifyTarget(_)
         | Record::StateCopy(_)
         | Record::Forgotten(_)
+        | Record::Rule(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

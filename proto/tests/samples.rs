@@ -14,6 +14,7 @@ mod guests;
 mod integrations;
 mod lifecycle;
 mod masakari;
+mod placement;
 mod records;
 mod rejections;
 mod restarts;

@@ -123,6 +123,7 @@ impl From<Change> for pb::Change {
                 })
             }
             Change::Host { host, step } => Kind::Host(pb::HostChange { host: host.into(), step: Some(step.into()) }),
+            Change::Placement(change) => Kind::Placement(change.into()),
             Change::Policy(change) => Kind::Policy(change.into()),
             Change::Integration(change) => Kind::Integration(change.into()),
             Change::Rearm => Kind::Rearm(pb::Unit {}),
@@ -293,6 +294,7 @@ impl TryFrom<pb::Change> for Change {
             Kind::Host(pb::HostChange { host, step }) => {
                 Self::Host { host: name(host, "host.host")?, step: required(step, "host.step")? }
             }
+            Kind::Placement(change) => Self::Placement(required(Some(change), "placement")?),
             Kind::Policy(change) => Self::Policy(required(Some(change), "policy")?),
             Kind::Integration(change) => Self::Integration(required(Some(change), "integration")?),
             Kind::Rearm(pb::Unit {}) => Self::Rearm,

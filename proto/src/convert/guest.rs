@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Added, ClusterTime, Crashes, GuestAction, GuestDetails, GuestEvent, GuestFile, GuestProblem, GuestRequest,
-    HostDetails, InstanceId, LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind,
-    StoreIdentities, TagChange, Token, Tracking,
+    Added, ClusterTime, Crashes, GuestAction, GuestDetails, GuestFile, GuestRequest, GuestSize, HostDetails,
+    InstanceId, LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind, StoreIdentities,
+    TagChange, Token, Tracking,
 };
 
 use super::instance::priority;
@@ -130,6 +130,9 @@ impl From<GuestDetails> for pb::GuestDetails {
             disks_digest: details.disks_digest.0,
             exclusive_disks: details.exclusive_disks.0.into_iter().map(Into::into).collect(),
             stall: details.stall.0,
+            vcpus: details.size.vcpus,
+            huge_page_kib: details.size.huge_page_kib,
+            answers: *details.answers,
         }
     }
 }
@@ -155,6 +158,8 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
             disks_digest: Added(message.disks_digest),
             exclusive_disks: Added(list(message.exclusive_disks, "exclusive_disks")?),
             stall: Added(message.stall),
+            size: Added(GuestSize { vcpus: message.vcpus, huge_page_kib: message.huge_page_kib }),
+            answers: Added(message.answers),
         })
     }
 }
@@ -201,6 +206,7 @@ impl From<HostDetails> for pb::HostDetails {
             bmc_address: details.bmc_address.map(|address| address.to_string()),
             restores_state: details.restores_state.0,
             servers: details.servers.0.map(Into::into),
+            hardware: details.hardware.into_set().map(Into::into),
         }
     }
 }
@@ -219,6 +225,7 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             bmc_address: Added(message.bmc_address.and_then(|address| address.parse().ok())),
             restores_state: Added(message.restores_state),
             servers: Added(optional(message.servers, "servers")?),
+            hardware: Added(message.hardware.map(Into::into).unwrap_or_default()),
         })
     }
 }
@@ -382,6 +389,8 @@ impl From<Tracking> for pb::Tracking {
             crash_restarts: tracking.crashes.restarts,
             crashes_since_ms: tracking.crashes.since.0,
             keeps_crashing: tracking.crashes.is_parked,
+            home: tracking.home.0.map(Into::into),
+            queued_for: tracking.queued_for.0.map(Into::into),
             was_evicted: tracking.crashes.was_evicted,
             proven_stopped: tracking.crashes.stopped.map(|token| token.0.0),
         }
@@ -402,6 +411,8 @@ impl TryFrom<pb::Tracking> for Tracking {
             stores: Added(StoreIdentities(list(message.stores, "stores")?.into_iter().collect())),
             state_copies: Added(list(message.state_copies, "state_copies")?.into_iter().collect()),
             died_on_arrival: Added(message.died_on_arrival),
+            home: Added(message.home.map(|host| name(host, "home")).transpose()?),
+            queued_for: Added(message.queued_for.map(|host| name(host, "queued_for")).transpose()?),
             crashes: Crashes {
                 restarts: message.crash_restarts,
                 since: ClusterTime(message.crashes_since_ms),
@@ -409,71 +420,6 @@ impl TryFrom<pb::Tracking> for Tracking {
                 was_evicted: message.was_evicted,
                 stopped: message.proven_stopped.map(|at| Token(LogIndex(at))),
             },
-        })
-    }
-}
-
-impl From<GuestEvent> for pb::GuestEvent {
-    fn from(event: GuestEvent) -> Self {
-        use pb::guest_event::Kind;
-        let kind = match event {
-            GuestEvent::Requested(action) => Kind::Requested(action.into()),
-            GuestEvent::Done(action) => Kind::Done(action.into()),
-            GuestEvent::Failed(reason) => Kind::Failed(reason),
-            GuestEvent::KeepsCrashing(restarts) => Kind::KeepsCrashing(restarts),
-            GuestEvent::Fault(kind) => Kind::Fault(pb::FaultKind::from(kind).into()),
-            GuestEvent::ProvenStopped => Kind::ProvenStopped(pb::Unit {}),
-            GuestEvent::ProtectionLost => Kind::ProtectionLost(pb::Unit {}),
-            GuestEvent::MigrationAsked => Kind::MigrationAsked(pb::Unit {}),
-            GuestEvent::EvacuationFailed(why) => Kind::EvacuationFailed(why),
-            GuestEvent::Forgotten(name) => Kind::Forgotten(name),
-            GuestEvent::CopyStopped { was_only } => Kind::CopyStopped(was_only),
-            GuestEvent::StateLeftBehind(kinds) => Kind::StateLeftBehind(kinds.into()),
-        };
-        Self { kind: Some(kind) }
-    }
-}
-
-impl TryFrom<pb::GuestEvent> for GuestEvent {
-    type Error = Error;
-    fn try_from(message: pb::GuestEvent) -> Result<Self, Error> {
-        use pb::guest_event::Kind;
-        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
-            Kind::Requested(action) => Self::Requested(required(Some(action), "requested")?),
-            Kind::Done(action) => Self::Done(required(Some(action), "done")?),
-            Kind::Failed(reason) => Self::Failed(reason),
-            Kind::KeepsCrashing(restarts) => Self::KeepsCrashing(restarts),
-            Kind::Fault(kind) => Self::Fault(number::<pb::FaultKind, _>(kind, "fault")?),
-            Kind::ProvenStopped(pb::Unit {}) => Self::ProvenStopped,
-            Kind::ProtectionLost(pb::Unit {}) => Self::ProtectionLost,
-            Kind::MigrationAsked(pb::Unit {}) => Self::MigrationAsked,
-            Kind::EvacuationFailed(why) => Self::EvacuationFailed(why),
-            Kind::Forgotten(name) => Self::Forgotten(name),
-            Kind::CopyStopped(was_only) => Self::CopyStopped { was_only },
-            Kind::StateLeftBehind(kinds) => Self::StateLeftBehind(required(Some(kinds), "state_left_behind")?),
-        })
-    }
-}
-
-impl From<GuestProblem> for pb::GuestProblem {
-    fn from(problem: GuestProblem) -> Self {
-        Self {
-            instance: problem.instance.0.into(),
-            name: problem.name,
-            kind: pb::ProblemKind::from(problem.kind).into(),
-            text: problem.text,
-        }
-    }
-}
-
-impl TryFrom<pb::GuestProblem> for GuestProblem {
-    type Error = Error;
-    fn try_from(message: pb::GuestProblem) -> Result<Self, Error> {
-        Ok(Self {
-            instance: InstanceId(uuid(message.instance, "instance")?),
-            name: message.name,
-            kind: number::<pb::ProblemKind, _>(message.kind, "kind")?,
-            text: message.text,
         })
     }
 }

@@ -43,6 +43,8 @@ impl From<HostLife> for pb::HostLife {
             returned_at: life.returned_at.0,
             drill: life.drill.map(Into::into),
             monitors: unless_empty(life.monitors),
+            labels: life.labels.into_set().map(Into::into),
+            relocation: life.relocation.0.map(|relocation| (*relocation).into()),
         }
     }
 }
@@ -69,6 +71,8 @@ impl TryFrom<pb::HostLife> for HostLife {
             returned_at: LogIndex(life.returned_at),
             drill: optional(life.drill, "drill")?,
             monitors: optional(life.monitors, "monitors")?.unwrap_or_default(),
+            labels: Added(optional(life.labels, "labels")?.unwrap_or_default()),
+            relocation: Added(optional(life.relocation, "relocation")?.map(Box::new)),
         })
     }
 }
@@ -218,6 +222,11 @@ impl From<HostEvent> for pb::HostEvent {
             HostEvent::QuarantineEnded => Kind::QuarantineEnded(pb::Unit {}),
             HostEvent::Vouched { devices, reason } => Kind::Vouched(Vouched { devices, reason }),
             HostEvent::DrillSilenced { other } => Kind::DrillSilenced(other.into()),
+            HostEvent::Labelled(labels) => Kind::Labelled(labels.into()),
+            HostEvent::RelocationBegan(kind) => Kind::RelocationBegan(kind.into()),
+            HostEvent::RelocationEnded { is_drain, end } => {
+                Kind::RelocationEnded(pb::host_event::RelocationEnded { is_drain, end: Some(end.into()) })
+            }
             HostEvent::Removed => Kind::Removed(pb::Unit {}),
             HostEvent::Monitor(what) => Kind::Monitor(what.into()),
             HostEvent::DeviceTrusted { device } => Kind::DeviceTrusted(device),
@@ -244,6 +253,11 @@ impl TryFrom<pb::HostEvent> for HostEvent {
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::StopAnnounced(stop) => Self::StopAnnounced(number::<pb::StopKind, _>(stop, "stop_announced")?),
             Kind::FenceOrdered(FenceOrdered { reason, force }) => Self::FenceOrdered { reason, force },
+            Kind::Labelled(labels) => Self::Labelled(required(Some(labels), "labelled")?),
+            Kind::RelocationBegan(kind) => Self::RelocationBegan(required(Some(kind), "relocation_began")?),
+            Kind::RelocationEnded(ended) => {
+                Self::RelocationEnded { is_drain: ended.is_drain, end: required(ended.end, "relocation_ended.end")? }
+            }
             Kind::FenceCancelled(reason) => Self::FenceCancelled { reason },
             Kind::FenceWithdrawn(FenceWithdrawn { token, why }) => {
                 Self::FenceWithdrawn { token: Token(LogIndex(token)), why: required(why, "fence_withdrawn.why")? }

@@ -7,7 +7,7 @@ use quorumfence_machine::{
 };
 
 use super::segment::platform;
-use super::{Error, byte, each, missing, name, number, plain_enum, required, sorted};
+use super::{Error, byte, each, missing, name, number, optional, plain_enum, required, sorted};
 use crate::pb;
 
 plain_enum!(PolicyField { Enabled, FailureThreshold, Evacuation });
@@ -23,8 +23,16 @@ fn fields(numbers: Vec<i32>, field: &str) -> Result<BTreeSet<PolicyField>, Error
 
 impl From<SegmentPolicy> for pb::SegmentPolicy {
     fn from(policy: SegmentPolicy) -> Self {
-        let SegmentPolicy { enabled, location, own, power_on, stop_grace, storage_heartbeat, recover_after_shutdown } =
-            policy;
+        let SegmentPolicy {
+            enabled,
+            location,
+            own,
+            power_on,
+            stop_grace,
+            storage_heartbeat,
+            recover_after_shutdown,
+            planning,
+        } = policy;
         Self {
             disabled: !enabled,
             location: location.map(Into::into),
@@ -33,6 +41,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             stop_grace_ms: stop_grace.0,
             storage_heartbeat: storage_heartbeat.into_set().map(Into::into),
             recover_after_shutdown: *recover_after_shutdown,
+            planning: planning.into_set().map(Into::into),
         }
     }
 }
@@ -49,6 +58,7 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             stop_grace: Millis(policy.stop_grace_ms),
             storage_heartbeat: Added(policy.storage_heartbeat.map(Into::into).unwrap_or_default()),
             recover_after_shutdown: Added(policy.recover_after_shutdown),
+            planning: Added(optional(policy.planning, "planning")?.unwrap_or_default()),
         })
     }
 }
@@ -93,6 +103,7 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             stop_grace_ms: patch.stop_grace.map(|time| time.0),
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             recover_after_shutdown: patch.recover_after_shutdown,
+            planning: patch.planning.into_set().map(Into::into),
             platform: patch.platform.map(|platform| pb::Platform::from(platform).into()),
         }
     }
@@ -114,6 +125,7 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             stop_grace: patch.stop_grace_ms.map(Millis),
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             recover_after_shutdown: patch.recover_after_shutdown,
+            planning: Added(optional(patch.planning, "planning")?.unwrap_or_default()),
             platform: patch.platform.map(platform).transpose()?,
         })
     }
@@ -161,6 +173,8 @@ impl From<PolicyEvent> for pb::PolicyEvent {
         let kind = match event {
             PolicyEvent::Segment(segment) => Kind::Segment((*segment).into()),
             PolicyEvent::Location(location) => Kind::Location(location.into()),
+            PolicyEvent::Rule { rule, text } => Kind::Rule(pb::policy_event::Rule { rule: Some((*rule).into()), text }),
+            PolicyEvent::RuleDeleted(rule) => Kind::RuleDeleted(rule.into()),
             PolicyEvent::LocationDeleted(location) => Kind::LocationDeleted(location.into()),
         };
         Self { kind: Some(kind) }
@@ -175,6 +189,8 @@ impl TryFrom<pb::PolicyEvent> for PolicyEvent {
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::Segment(segment) => Self::Segment(Box::new(required(Some(segment), "segment")?)),
             Kind::Location(location) => Self::Location(required(Some(location), "location")?),
+            Kind::Rule(set) => Self::Rule { rule: Box::new(required(set.rule, "rule.rule")?), text: set.text },
+            Kind::RuleDeleted(rule) => Self::RuleDeleted(name(rule, "rule_deleted")?),
             Kind::LocationDeleted(location) => Self::LocationDeleted(name(location, "location_deleted")?),
         })
     }

@@ -40,6 +40,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::ApiToken(id) => (62, id.as_str().into()),
         RecordKey::NotifyTarget(id) => (63, id.as_str().into()),
         RecordKey::Forgotten(id) => (65, id.0.into()),
+        RecordKey::Rule(id) => (66, id.as_str().into()),
         RecordKey::StateCopy((id, kind)) => (64, [&id.0[..], &[pb::StateKind::from(*kind) as u8]].concat()),
     }
 }
@@ -75,6 +76,7 @@ impl From<Record> for pb::Record {
             Record::ApiToken(row) => Kind::ApiToken(row.into()),
             Record::NotifyTarget(row) => Kind::NotifyTarget(row.into()),
             Record::StateCopy(row) => Kind::StateCopy(row.into()),
+            Record::Rule(row) => Kind::Rule(row.into()),
             Record::Forgotten(row) => Kind::Forgotten(row.into()),
         };
         Self { kind: Some(kind) }
@@ -102,6 +104,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::ApiToken(row) => Self::ApiToken(required(Some(row), "api_token")?),
             Kind::NotifyTarget(row) => Self::NotifyTarget(required(Some(row), "notify_target")?),
             Kind::StateCopy(row) => Self::StateCopy(required(Some(row), "state_copy")?),
+            Kind::Rule(row) => Self::Rule(required(Some(row), "rule")?),
             Kind::Forgotten(row) => Self::Forgotten(required(Some(row), "forgotten")?),
         })
     }

@@ -18,6 +18,7 @@ names!(Change, CHANGE_NAMES, change_name, {
     InstanceForget => "instance_forget",
     StateCopy => "state_copy",
     SegmentPlacement => "segment_placement",
+    Placement => "placement",
     Host => "host",
     Policy => "policy",
     Integration => "integration",
@@ -130,6 +131,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::wiring::changes());
     changes.extend(super::state_copies::changes());
     changes.extend(super::servers::changes());
+    changes.extend(super::placement::changes());
     named(changes, change_name)
 }
 

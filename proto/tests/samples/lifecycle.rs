@@ -44,6 +44,7 @@ fn segment() -> Segment {
         stop_grace: Millis(61_000),
         storage_heartbeat: Default::default(),
         recover_after_shutdown: Added(false),
+        planning: Added::default(),
     };
     Segment { id: segment_id(), policy: Added(policy), ..Segment::default() }
 }
@@ -71,6 +72,7 @@ pub(super) fn changes() -> Vec<Change> {
         stop_grace: Some(Millis(9)),
         storage_heartbeat: None,
         recover_after_shutdown: None,
+        planning: Added::default(),
         platform: Some(Platform::Libvirt),
     };
     let policies = [
@@ -149,8 +151,7 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
                 quarantined_until: Some(ClusterTime(10)),
                 returned: ClusterTime(11),
                 returned_at: LogIndex(12),
-                drill: None,
-                monitors: Default::default(),
+                ..HostLife::default()
             };
         } else if let Record::Fence(row) = &mut record {
             *row.control = FenceControl {

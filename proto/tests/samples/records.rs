@@ -32,6 +32,7 @@ names!(Record, RECORD_NAMES, record_name, {
     ApiToken => "api_token",
     NotifyTarget => "notify_target",
     StateCopy => "state_copy",
+    Rule => "rule",
     Forgotten => "forgotten",
     Notification => "notification",
     Evacuation => "evacuation",
@@ -104,6 +105,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::wiring::records(&records));
     records.extend(super::state_copies::records(&records));
     records.extend(super::servers::records(&records));
+    records.extend(super::placement::records(&records));
     named(records, record_name)
 }
 
