@@ -15,6 +15,7 @@ pub mod mounts;
 pub mod needs;
 mod network_disk;
 pub mod nova;
+mod sizes;
 pub mod state_files;
 
 #[doc(hidden)]

@@ -18,7 +18,7 @@ const ROWS_BYTES_MAX: usize = CONTROL_MESSAGE_BYTES_MAX - (512 << 10);
 const DETAILS_BYTES_MAX: usize = 2 << 20;
 
 /// Upper bounds of what protobuf adds to the texts of a row, and to those of one of its files or needs.
-const ROW_BYTES: usize = 96;
+const ROW_BYTES: usize = 116;
 const ITEM_BYTES: usize = 16;
 
 /// Refuses protection to the guests that are past a limit, and leaves out the definitions for which there is no room.

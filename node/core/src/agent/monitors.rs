@@ -75,6 +75,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     let (stop, Monitors { guests, services, directories, .. }) = (shared.stop.clone(), &shared.monitors);
     let mut loops = Vec::from_iter(directories.iter().map(|directory| storage::run(&shared, &**directory).boxed()));
     loops.extend(guests.iter().map(|checks| guests::run(&shared, checks).boxed()));
+    loops.extend(guests.iter().map(|checks| guests::ask_awaited(&shared, checks).boxed()));
     loops.extend(services.iter().map(|(control, groups)| services::run(&shared, &**control, groups).boxed()));
     loops.extend(shared.monitors.state.iter().map(|reader| state_copies::run(&shared, &**reader).boxed()));
     if let Some(access) = &shared.monitors.storage {

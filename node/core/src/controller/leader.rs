@@ -18,8 +18,8 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorumfence_machine::inventory::differs;
 use quorumfence_machine::{
-    Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, HostStep, Millis, Report, Work, decide,
-    lost_host_of, successors,
+    Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, HostStep, Millis, PlacementChange,
+    Report, Work, decide, lost_host_of, successors,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, ProposeError, Replica, Runtime, Term};
 use tokio::sync::watch::Receiver;
@@ -247,7 +247,8 @@ impl<E: Environment> LeaderTerm<E> {
         // The state does not yet show the capacity that a plan in flight allocates; a second plan would reuse it.
         let is_planning = self.proposals.is_planning();
         let waits = |change: &Change| {
-            (is_planning && matches!(change, Change::RecoveryPlan { .. }))
+            (is_planning
+                && matches!(change, Change::RecoveryPlan { .. } | Change::Placement(PlacementChange::Queue(_))))
                 || matches!(change, Change::FenceDecide { host, .. } if is_own_host(host))
                 || matches!(change, Change::Host { host, step: HostStep::DrillAdvance { .. } } if is_own_host(host) && has_successor)
         };

@@ -183,14 +183,9 @@ fn text_of<'a>(domain: Node<'a, '_>, element: &'static str) -> Result<&'a str, E
     }
 }
 
-fn memory_mib(domain: Node<'_, '_>) -> Result<u64, Error> {
-    let text = text_of(domain, "memory")?;
-    let unit = domain
-        .children()
-        .find(|child| child.has_tag_name("memory"))
-        .and_then(|node| node.attribute("unit"))
-        .unwrap_or("KiB");
-    let unit_bytes = match unit {
+/// Returns the bytes in one of libvirt's units.
+pub(super) fn unit_bytes(unit: &str) -> Option<u64> {
+    match unit {
         "b" | "bytes" => Some(1),
         "KB" => Some(1_000),
         "k" | "K" | "KiB" => Some(1 << 10),
@@ -201,9 +196,18 @@ fn memory_mib(domain: Node<'_, '_>) -> Result<u64, Error> {
         "TB" => Some(1_000_000_000_000),
         "t" | "T" | "TiB" => Some(1 << 40),
         _ => None,
-    };
+    }
+}
+
+fn memory_mib(domain: Node<'_, '_>) -> Result<u64, Error> {
+    let text = text_of(domain, "memory")?;
+    let unit = domain
+        .children()
+        .find(|child| child.has_tag_name("memory"))
+        .and_then(|node| node.attribute("unit"))
+        .unwrap_or("KiB");
     let amount: Option<u64> = text.parse().ok().filter(|amount| *amount > 0);
-    unit_bytes
+    unit_bytes(unit)
         .zip(amount)
         .and_then(|(unit_bytes, amount)| amount.checked_mul(unit_bytes))
         .map(|bytes| bytes.div_ceil(1 << 20))

@@ -14,6 +14,7 @@ use super::definition::{self, DEFINITION_BYTES_MAX, Error, TAG_NAMESPACE, child,
 use super::metadata::{self, Protection};
 use super::mounts::Mount;
 use super::needs::{HostView, Needs, exclusive_disks};
+use super::sizes;
 use super::state_files::Place;
 use crate::order::Domain;
 
@@ -64,6 +65,7 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         problem: one_line(&Vec::from_iter(problems).join("; ")),
         digest,
         exclusive_disks: Added(exclusive_disks(live.unwrap_or(domain), host)),
+        size: Added(sizes::of_guest(live.unwrap_or(domain))),
         ..GuestDetails::default()
     };
     if protection.enabled {

@@ -14,6 +14,9 @@ use crate::hypervisor::describe::describe;
 use crate::hypervisor::needs::HostView;
 use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder};
 
+/// How long the copy of a guest's memory takes.
+const MIGRATION_TIME: Duration = Duration::from_secs(2);
+
 /// The hypervisor of one simulated host.
 #[derive(Debug, Clone)]
 pub struct LaboratoryHypervisor {
@@ -144,6 +147,21 @@ impl LaboratoryHypervisor {
         }
     }
 
+    /// Migrates a guest live. A copy that an earlier, abandoned try has left is given up first.
+    async fn migrate(&self, instance: InstanceId, to: &HostId) -> Outcome<()> {
+        if self.runs(instance) {
+            self.laboratory.abandon_move(instance);
+            self.laboratory.begin_move(instance, to);
+            sleep(MIGRATION_TIME).await;
+            self.laboratory.finish_move(instance);
+        }
+        if self.laboratory.runs_on(instance).contains(to) {
+            return Outcome::Observed(());
+        }
+        self.laboratory.abandon_move(instance);
+        Outcome::Refused(Refusal::Hypervisor)
+    }
+
     fn runs(&self, instance: InstanceId) -> bool {
         self.laboratory.runs_on(instance).contains(&self.host)
     }
@@ -177,6 +195,9 @@ impl GuestControl for LaboratoryHypervisor {
         let Some(mode) = self.mode().filter(|mode| *mode != HypervisorMode::Hangs) else {
             return self.silence(deadline).await;
         };
+        if let Operation::Migrate(plan) = &operation {
+            return self.migrate(instance, &plan.migration.to).await;
+        }
         let (mut world, host) = (self.laboratory.world(), &self.host);
         match operation {
             // Simulated migrations have no post-copy phase.
@@ -201,7 +222,8 @@ impl GuestControl for LaboratoryHypervisor {
             Operation::Tag(change) => world.tag(host, instance, &change),
             Operation::TakeAutostart => world.move_autostart(host, instance, true),
             Operation::ReturnAutostart => world.move_autostart(host, instance, false),
-            Operation::PrepareMigration(_) | Operation::Migrate(_) => return Outcome::Refused(Refusal::Unsupported),
+            // Simulated guests have no files that a migration could overwrite.
+            Operation::PrepareMigration(_) | Operation::Migrate(_) => {}
         }
         Outcome::Observed(())
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor};
 use quorumfence_machine::{FaultKind, GuestFault, GuestWatch, InstanceId, InstanceState, Millis, Outcome, Pulse};
@@ -17,6 +18,9 @@ const LIST_DEADLINE: Duration = Duration::from_secs(5);
 /// A guest's agent may take this long to start.
 const BOOT_TIME: Millis = Millis(300_000);
 
+/// Time between two questions to a guest agent that a start order waits for.
+const AWAITED_INTERVAL: Duration = Duration::from_secs(2);
+
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     /// As of the last inventory, like the next two.
@@ -24,6 +28,8 @@ pub(super) struct Findings {
     running: BTreeSet<InstanceId>,
     /// The guests that are checked.
     watches: BTreeMap<InstanceId, GuestWatch>,
+    /// The awaited guests whose agents have answered since they started.
+    answering: BTreeSet<InstanceId>,
 }
 
 impl GuestChecks {
@@ -56,6 +62,8 @@ pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains:
             let known = before.faults.get(&id).filter(|known| known.kind == kind);
             known.copied().unwrap_or(GuestFault { kind, since: before.running.contains(&id).then_some(now) })
         });
+        *domain.details.answers = runs && before.answering.contains(&id);
+        found.answering.extend(domain.details.answers.then_some(id));
         found.faults.extend(fault.map(|fault| (id, fault)));
         found.running.extend(runs.then_some(id));
         found.watches.extend(watch.map(|watch| (id, watch)));
@@ -76,6 +84,31 @@ pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestC
                 results.extend(due.into_iter().map(|id| check(shared, checks, id)));
             }
         }
+    }
+}
+
+/// Asks the guest agents that start orders wait for, each until it answers. Never returns.
+pub(super) async fn ask_awaited<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks) {
+    let mut custody_updates = shared.guests.custody.subscribe();
+    loop {
+        let awaited = custody_updates.borrow_and_update().1.awaited.clone();
+        if awaited.is_empty() {
+            assert!(custody_updates.changed().await.is_ok(), "the agent holds the sender");
+            continue;
+        }
+        let silent = {
+            let found = &shared.findings().guests;
+            Vec::from_iter(awaited.intersection(&found.running).filter(|id| !found.answering.contains(id)).copied())
+        };
+        join_all(silent.into_iter().map(|id| ask(shared, checks, id))).await;
+        E::Runtime::sleep(AWAITED_INTERVAL).await;
+    }
+}
+
+async fn ask<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks, id: InstanceId) {
+    if checks.probe.pulse(id).await == Pulse::Answers {
+        shared.findings().guests.answering.insert(id);
+        shared.guests.relist.notify_one();
     }
 }
 
@@ -115,5 +148,7 @@ pub(in crate::agent) async fn is_alive<E: AgentEnvironment>(shared: &Shared<E>, 
 
 /// Forgets the checks of a guest that was destroyed.
 pub(in crate::agent) fn destroyed<E: AgentEnvironment>(shared: &Shared<E>, id: InstanceId) {
-    shared.findings().guests.watches.remove(&id);
+    let found = &mut shared.findings().guests;
+    found.watches.remove(&id);
+    found.answering.remove(&id);
 }

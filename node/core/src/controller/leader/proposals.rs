@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorumfence_machine::{Actor, Change, HostId, LogIndex, Millis, Token};
+use quorumfence_machine::{Actor, Change, HostId, LogIndex, Millis, PlacementChange, Token};
 use quorumfence_raft::{Failpoint, ProposeError, Replica};
 
 use crate::environment::Environment;
@@ -29,6 +29,10 @@ pub(super) enum ProposalKey {
     Reserve(HostId),
     Lifecycle(HostId),
     Rearm,
+    Queue,
+    Gates,
+    /// One for all hosts: each step counts on room that another could take.
+    Relocation,
 }
 
 /// A proposal that ended.
@@ -117,6 +121,9 @@ fn about(change: &Change) -> Option<ProposalKey> {
         Change::AgentReport { host, .. } => Some(ProposalKey::Report(host.clone())),
         Change::NotificationSettle { notification } => Some(ProposalKey::Notification(*notification)),
         Change::Host { host, .. } => Some(ProposalKey::Lifecycle(host.clone())),
+        Change::Placement(PlacementChange::Queue(_)) => Some(ProposalKey::Queue),
+        Change::Placement(PlacementChange::Gates(_)) => Some(ProposalKey::Gates),
+        Change::Placement(_) => Some(ProposalKey::Relocation),
         Change::Rearm => Some(ProposalKey::Rearm),
         Change::HostService { host, .. } => Some(ProposalKey::Reserve(host.clone())),
         _ => None,

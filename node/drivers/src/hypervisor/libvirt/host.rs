@@ -12,6 +12,7 @@ use super::secrets;
 use crate::hypervisor::definition::child;
 use crate::hypervisor::mounts::Mounts;
 use crate::hypervisor::needs::HostView;
+use crate::hypervisor::sizes;
 
 /// Interfaces that come and go with guests and containers.
 const GUEST_INTERFACES: [&str; 4] = ["vnet", "macvtap", "tap", "veth"];
@@ -34,6 +35,7 @@ fn with_pools(pools: &Pools) -> HostView {
 pub(super) fn view(connect: &Connect, cpus: HostDetails, pools: &Pools) -> HostView {
     let mut host = HostView { details: cpus, ..with_pools(pools) };
     host.details.offer(Resource::Mount, host.mounts.names());
+    host.details.hardware.huge_pages_mib = sizes::huge_pages_mib(sizes::POOLS.as_ref());
     let usable = pools.values().filter(|listed| listed.is_usable);
     host.details.offer(Resource::Pool, usable.map(|listed| listed.pool.identity.clone()));
     let networks = connect.list_all_networks(sys::VIR_CONNECT_LIST_NETWORKS_ACTIVE).unwrap_or_default();
@@ -72,6 +74,8 @@ pub(super) fn cpus(connect: &Connect) -> Option<HostDetails> {
         Some(Vec::from_iter(present.filter_map(|feature| feature.attribute("name")).map(String::from)))
     };
     let mut details = HostDetails::default();
+    let threads = capabilities.descendants().filter(|node| node.has_tag_name("cpu") && node.has_attribute("id"));
+    details.hardware.cpus = u32::try_from(threads.count()).unwrap_or(u32::MAX);
     details.offer(Resource::Platform, kinds.iter().map(|kind| format!("{kind} {architecture}")));
     details.offer(Resource::CpuModel, kinds.iter().filter_map(models).flatten());
     details.offer(Resource::CpuFeature, features().unwrap_or_default());
