@@ -60,6 +60,9 @@ struct ClusterView {
     segments: Vec<Segment>,
     hosts: Vec<Host>,
     instances: Vec<Instance>,
+    /// What else the planner reads: the cluster's record and the rules.
+    other_records: Vec<quorumfence_machine::Record>,
+    hypervisors_down: std::collections::BTreeSet<HostId>,
     guest_problems: Vec<GuestProblem>,
     /// Of each protected guest.
     targets: Vec<TargetsView>,
@@ -214,7 +217,10 @@ impl Printed for Diagnosis {
 
 /// Collects every controller's observations and runs the checks.
 pub async fn examine(client: &mut Client, devices: Devices) -> Result<Diagnosis, Failure> {
-    Ok(Diagnosis::of(&collect::collect(client, devices).await?))
+    let cluster = collect::collect(client, devices).await?;
+    // The planner can take seconds, and the console runs this beside consensus.
+    let diagnosis = tokio::task::spawn_blocking(move || Diagnosis::of(&cluster)).await;
+    diagnosis.map_err(|error| Failure::of(crate::Exit::Failed, &error))
 }
 
 impl Finding {

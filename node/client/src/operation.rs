@@ -11,12 +11,15 @@ pub mod enrolment;
 pub mod fence;
 pub mod guest;
 pub mod host;
+pub mod label;
 pub mod location;
 pub mod masakari_import;
 pub mod member;
 pub mod migration;
 pub mod read;
+pub mod relocation;
 mod request_id;
+pub mod rule;
 pub mod segment;
 pub mod settings;
 

@@ -26,12 +26,14 @@ pub mod location;
 pub mod member;
 pub mod power;
 pub mod problem;
+pub mod rule;
 pub mod segment;
 pub mod server;
 pub mod settings;
 pub mod state_copy;
 pub mod status;
 pub mod targets;
+pub mod tolerance;
 pub mod what_if;
 
 pub use quorumfence_drivers::calendar::instant;

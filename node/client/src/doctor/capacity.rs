@@ -1,48 +1,81 @@
-//! Capacity: how many hosts may be lost before a guest finds no room, or the minimum healthy share holds a fence back.
+//! Capacity: how many hosts may be lost before a guest finds no place, or the minimum healthy share holds a fence back.
 
-use quorumfence_machine::{LOSSES_MAX, Shortfall, capacity};
+use quorumfence_machine::{BrokenRule, Record, Segment, State, Tolerance, tolerances};
 
 use super::{Check, ClusterView, Finding};
+use crate::view::tolerance::Losses;
 
 pub(super) fn check(cluster: &ClusterView) -> Check {
-    let (mut findings, mut limits) = (Vec::new(), Vec::new());
+    let state = state(cluster);
+    let tolerances = tolerances(&state, &cluster.hypervisors_down);
+    let mut findings = Vec::new();
+    let mut limits = Vec::new();
     for segment in &cluster.segments {
-        let (id, percent) = (&segment.id, segment.minimum_healthy_percent);
-        let room = capacity(segment, &cluster.hosts, &cluster.instances);
         let allowed = segment.losses_allowed(&cluster.hosts, cluster.version);
+        let tolerance = tolerances.get(&segment.id).filter(|tolerance| tolerance.capacity.protected > 0);
+        let members = cluster.hosts.iter().filter(|host| host.segment() == Some(&segment.id));
+        let up = members.filter(|host| host.up_boot().is_some() && host.maintenance.is_none()).count();
         // Nova's instances are not known beforehand, but the share holds their recovery too.
-        if allowed == 0 && room.hosts > 1 && (room.protected > 0 || segment.platform.is_nova()) {
-            let finding = Finding::warning(
-                format!("segment {id} would not recover the next host that it loses"),
-                format!("It keeps {percent} % of its hosts healthy, so that fence would wait for a person."),
-                format!("Add a host, bring one back, or run 'quorumfence segment set {id} --minimum-healthy PERCENT'."),
-            );
-            findings.push(finding.grouped_as("segments are at their minimum healthy share", id));
+        if allowed == 0 && up > 1 && (tolerance.is_some() || segment.platform.is_nova()) {
+            findings.push(at_minimum_share(segment));
         }
-        if room.protected == 0 {
-            continue;
-        }
-        let (losses, why) = if !segment.policy.enabled || !segment.evacuation_enabled {
-            (0, ", which recovers no guest".into())
-        } else if allowed < room.losses {
-            (allowed, format!(", which keeps {percent} % healthy"))
-        } else {
-            (room.losses, String::new())
-        };
-        let or_more = if losses == LOSSES_MAX && allowed > losses { " or more" } else { "" };
-        limits.push((losses, format!("{losses} of {} hosts{or_more} may be lost in segment {id}{why}", room.hosts)));
-        if let Some(Shortfall { lost, parked }) = room.shortfall.filter(|loss| loss.lost.len() == 1) {
-            let finding = Finding::warning(
-                format!("segment {id} has no room for the loss of {}", lost[0]),
-                format!("{parked} of its guests would wait until a host is back."),
-                "Add a host, or switch protection off for guests of low priority.",
-            );
-            findings.push(finding.grouped_as("segments have no room for the loss of a host", id));
-        }
+        let Some(tolerance) = tolerance else { continue };
+        let losses = Losses::of(segment, tolerance, allowed);
+        let summary =
+            format!("{} of {up} hosts may be lost in segment {}{}", losses.figure(), segment.id, losses.limit);
+        limits.push((losses.count, summary));
+        findings.extend(without_room(segment, tolerance));
+        findings.extend(losses.below_wanted(segment).map(|what| {
+            let advice =
+                format!("Add a host, or ask for less with 'quorumfence segment set {} --tolerate N'.", segment.id);
+            let finding = Finding::warning(what, "More losses than that may leave guests down.", advice);
+            finding.grouped_as("segments tolerate fewer losses than they should", &segment.id)
+        }));
     }
+    findings.extend(state.broken_rules().into_iter().map(broken));
     let scarcest = limits.into_iter().min_by_key(|(losses, _)| *losses);
     let seen = scarcest.map_or_else(|| "no protected guest is running".into(), |(_, summary)| summary);
     Check { name: "capacity", seen, findings }
+}
+
+fn state(cluster: &ClusterView) -> State {
+    let segments = cluster.segments.iter().cloned().map(Record::Segment);
+    let hosts = cluster.hosts.iter().cloned().map(Record::Host);
+    let instances = cluster.instances.iter().cloned().map(Record::Instance);
+    State::from_records(segments.chain(hosts).chain(instances).chain(cluster.other_records.iter().cloned()))
+}
+
+fn at_minimum_share(segment: &Segment) -> Finding {
+    let Segment { id, minimum_healthy_percent: percent, .. } = segment;
+    let finding = Finding::warning(
+        format!("segment {id} would not recover the next host that it loses"),
+        format!("It keeps {percent} % of its hosts healthy, so that fence would wait for a person."),
+        format!("Add a host, bring one back, or run 'quorumfence segment set {id} --minimum-healthy PERCENT'."),
+    );
+    finding.grouped_as("segments are at their minimum healthy share", id)
+}
+
+fn without_room(segment: &Segment, tolerance: &Tolerance) -> Option<Finding> {
+    let shortfall = tolerance.capacity.shortfall.as_ref().filter(|loss| loss.lost.len() == 1)?;
+    let limit = tolerance.limit.as_ref()?;
+    let finding = Finding::warning(
+        format!("segment {} has no room for the loss of {}", segment.id, shortfall.lost[0]),
+        format!(
+            "{} of its guests would wait until a host is back, such as {}: {}.",
+            shortfall.parked, limit.guest, limit.lack
+        ),
+        "Give the hosts what they lack, add a host, or switch protection off for guests of low priority.",
+    );
+    Some(finding.grouped_as("segments have no room for the loss of a host", &segment.id))
+}
+
+fn broken(BrokenRule { rule, text, .. }: BrokenRule) -> Finding {
+    let finding = Finding::warning(
+        format!("rule {rule} is broken: {text}"),
+        "The cluster moves no running guest for the sake of a rule.",
+        "Move one with 'quorumfence instance move GUEST'.",
+    );
+    finding.grouped_as("rules are broken", &rule)
 }
 
 #[cfg(test)]
@@ -60,7 +93,10 @@ mod tests {
             let Check { seen, findings, .. } = check(&cluster);
             (seen, findings.len())
         };
-        assert_eq!(of_three(33), ("2 of 3 hosts may be lost in segment default".into(), 0));
+        assert_eq!(
+            of_three(33),
+            ("2 of 3 hosts may be lost in segment default; the loss of a and b and c would leave vm1 down".into(), 0)
+        );
         assert_eq!(of_three(50), ("1 of 3 hosts may be lost in segment default, which keeps 50 % healthy".into(), 0));
         assert_eq!(of_three(67), ("0 of 3 hosts may be lost in segment default, which keeps 67 % healthy".into(), 1));
     }
@@ -69,11 +105,27 @@ mod tests {
     fn the_first_loss_that_has_no_room_is_told() {
         let mut cluster = cluster();
         let Check { seen, findings, .. } = check(&cluster);
-        assert_eq!((seen.as_str(), findings), ("1 of 2 hosts may be lost in segment default", vec![]));
+        assert_eq!(
+            (seen.as_str(), findings),
+            ("1 of 2 hosts may be lost in segment default; the loss of a and b would leave vm1 down", vec![])
+        );
         cluster.instances[0].memory_mib = 16_000;
         let Check { seen, findings, .. } = check(&cluster);
-        assert_eq!(seen, "0 of 2 hosts may be lost in segment default");
+        assert_eq!(seen, "0 of 2 hosts may be lost in segment default; the loss of a would leave vm1 down");
         let what: Vec<&str> = findings.iter().map(|finding| finding.what.as_str()).collect();
         assert_eq!(what, ["segment default has no room for the loss of a"]);
+    }
+
+    #[test]
+    fn a_segment_that_tolerates_fewer_losses_than_it_wants_is_a_finding() {
+        let mut cluster = cluster();
+        cluster.segments[0].policy.planning.losses_wanted = 1;
+        assert_eq!(check(&cluster).findings, []);
+        cluster.segments[0].policy.planning.losses_wanted = 2;
+        assert!(
+            check(&cluster).findings[0]
+                .what
+                .starts_with("only 1 of the 2 wanted host(s) may be lost in segment default")
+        );
     }
 }

@@ -8,7 +8,7 @@ use crate::view::{device, required_field};
 use crate::{Exit, Failure, rpc};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorumfence_machine::{
-    Cluster, ControllerId, Host, HostId, HostState, Millis, Outcome, Power, Refusal, WallMillis,
+    Cluster, ControllerId, Host, HostId, HostState, Millis, Outcome, Power, Record, Refusal, RuleRecord, WallMillis,
 };
 use quorumfence_proto::pb::contact::Kind;
 use quorumfence_proto::{convert, pb};
@@ -60,7 +60,11 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
     let doubtful = hosts.iter().filter(|host| devices == Devices::TestDoubtful && is_doubtful(host, &observations));
     let tests = Vec::from_iter(doubtful.map(|host| test(client.clone().patient(), host.id.clone())));
     let tests = stream::iter(tests).buffer_unordered(TESTS_MAX).try_collect().await?;
+    let rules = read::rules(client, false).await?.into_iter();
+    let rules = rules.map(|view| Record::Rule(RuleRecord { rule: view.rule, gate: Default::default() }));
     Ok(ClusterView {
+        other_records: rules.chain([Record::Cluster(cluster.clone())]).collect(),
+        hypervisors_down: status.hypervisors_down.iter().filter_map(|name| name.parse().ok()).collect(),
         settings: cluster.settings,
         version: cluster.version,
         is_armed: cluster.armed,

@@ -32,6 +32,8 @@ pub(super) fn cluster() -> ClusterView {
         instances: log.state.instances().cloned().collect(),
         observations: ids.map(|id| (id, Ok(observation(id, &ids)))).into(),
         tests: BTreeMap::new(),
+        other_records: Vec::new(),
+        hypervisors_down: Default::default(),
         guest_problems: Default::default(),
         host_problems: Default::default(),
         targets: Default::default(),

@@ -44,6 +44,9 @@ pub async fn change(client: &mut Client, change: Change, mutation: pb::Mutation)
             send!(segment_delete, SegmentDeleteRequest { mutation: given, segment: segment.into() })
         }
         Change::Policy(change) => send!(policy_set, PolicySetRequest { mutation: given, change: Some(change.into()) }),
+        Change::Placement(change) => {
+            send!(placement_set, PlacementSetRequest { mutation: given, change: Some(change.into()) })
+        }
         Change::InstanceRequest { instance, action } => {
             let (instance, action) = (instance.0.into(), Some(action.into()));
             send!(instance_act, InstanceActRequest { mutation: given, instance, action })

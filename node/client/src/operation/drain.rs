@@ -1,18 +1,20 @@
-//! Drain: requests one live migration after another, then maintenance.
+//! Drain: one live migration after another, then maintenance.
 //!
-//! It keeps no state. It plans again after each migration, so a second run goes on where an interrupted one ended.
+//! The leader drives the drain of a libvirt host, and the command follows it. On Nova's hosts and before cluster
+//! version 5 the command drives it, and plans again after each migration, so a second run goes on where the first ended.
 
 mod nova;
 pub mod plan;
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{GuestAction, HostId, Millis};
+use quorumfence_machine::{GuestAction, HostId, Millis, RelocationKind, Version};
 use quorumfence_proto::pb;
 
 use self::plan::{Row, Status};
+use super::migration::{self, LiveOptions, Requested};
 pub use super::migration::{DEFAULT_URI, template};
-use super::migration::{LiveOptions, Requested};
+use super::{read, relocation};
 use crate::client::{Client, mutation};
 use crate::{Exit, Failure, rpc};
 
@@ -38,7 +40,7 @@ pub struct Drain {
 impl Drain {
     /// Checks the parameters, and returns what would happen to each guest.
     pub async fn plan(&self, client: &mut Client) -> Result<Vec<Row>, Failure> {
-        self.options().check()?;
+        migration::check(&self.options())?;
         if self.to.contains(&self.host) {
             return Err(Failure::new(Exit::Usage, "the drained host cannot be a target").at("to"));
         }
@@ -54,6 +56,20 @@ impl Drain {
     pub fn new(host: HostId, to: Vec<HostId>, options: LiveOptions, reason: String) -> Self {
         let LiveOptions { uri, timeout, tls, allow_unsafe } = options;
         Self { host, to, uri, migration_timeout: timeout, tls, allow_unsafe, reason }
+    }
+
+    /// Hands the drain to the leader, if that can drive it. Returns whether it has.
+    pub async fn begin(&self, client: &mut Client) -> Result<bool, Failure> {
+        self.plan(client).await?;
+        let host = read::host_record(&read::host(client, &self.host).await?)?;
+        let segments = read::segments(client, false).await?;
+        let is_nova = segments.iter().any(|segment| host.segment() == Some(&segment.id) && segment.platform.is_nova());
+        if is_nova || read::cluster(client).await?.version < Version::PLANS_PLACEMENT {
+            return Ok(false);
+        }
+        let kind = RelocationKind::Drain { to: self.to.iter().cloned().collect(), reason: self.reason.clone() };
+        relocation::begin(client, &self.host, kind, self.options(), mutation("")).await?;
+        Ok(true)
     }
 
     fn options(&self) -> LiveOptions {
@@ -76,13 +92,27 @@ pub async fn run(
     last: pb::Mutation,
     progress: Progress<'_>,
 ) -> Result<u64, Failure> {
+    let is_led = args.begin(client).await?;
+    finish(client, args, is_led, last, progress).await
+}
+
+/// The rest of [`run`], after [`Drain::begin`] has returned `is_led`.
+pub async fn finish(
+    client: &mut Client,
+    args: &Drain,
+    is_led: bool,
+    last: pb::Mutation,
+    progress: Progress<'_>,
+) -> Result<u64, Failure> {
     let host = &args.host;
-    if let Some(names) = move_all(client, args, progress).await? {
+    let left = if is_led { follow(client, args, progress).await? } else { move_all(client, args, progress).await? };
+    if let Some(names) = left {
         let message = format!(
             "{host} still has {names}, so no maintenance was started; remove the cause, or stop what cannot move, and repeat the command"
         );
         return Err(Failure::new(Exit::Failed, message));
     }
+    // The leader has started the maintenance of a drain that it drove. This still uses up the request's id.
     let request =
         pb::HostMaintenanceRequest { mutation: Some(last), host: host.to_string(), start: true, is_drained: true };
     let reply = rpc!(client.change, host_maintenance, request)?;
@@ -101,6 +131,16 @@ pub async fn run(
 pub fn names<'a>(rows: impl Iterator<Item = &'a Row>) -> Option<String> {
     let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
     (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// Follows the leader's drain. Returns the names of the guests that should have left and have not.
+async fn follow(client: &mut Client, args: &Drain, progress: Progress<'_>) -> Result<Option<String>, Failure> {
+    let ended = relocation::follow(client, &args.host, progress).await?;
+    let left = relocation::left_over(&args.host, &ended)?;
+    for row in args.plan(client).await?.iter().filter(|row| row.may_stay() || !ended.has_tried(row.instance)) {
+        progress(row)?;
+    }
+    Ok(left)
 }
 
 /// Tries each guest once. Returns the names of those that should have left and have not.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{Added, ClusterTime, GuestAction, HostId, InstanceId, InstanceState, Migration, Millis};
+pub use quorumfence_machine::{DEFAULT_URI, LiveOptions};
+use quorumfence_machine::{GuestAction, HostId, InstanceId, InstanceState, Migration, Millis};
 use tokio::time::{Instant, sleep};
 
 use super::drain::plan::{self, Status};
@@ -13,54 +14,13 @@ use crate::{Exit, Failure};
 
 const POLL: Duration = Duration::from_millis(250);
 
-/// Stands for the target's name in the migration URI.
-const PLACEHOLDER: &str = "{host}";
-
-/// How a source's libvirt daemon reaches a target's, unless the operator says otherwise.
-pub const DEFAULT_URI: &str = "qemu+ssh://{host}/system";
-
 /// Checks a migration URI with `{host}` in it.
 pub fn template(text: &str) -> Result<String, String> {
-    Migration::check_uri(&text.replace(PLACEHOLDER, "host"))?;
-    let names_target = text.rsplit('@').next().is_some_and(|server| server.contains(PLACEHOLDER));
-    if names_target { Ok(text.into()) } else { Err(format!("write {PLACEHOLDER} where the target's name belongs")) }
+    LiveOptions::check_template(text).map(|()| text.into())
 }
 
-/// How a running guest is migrated.
-#[derive(Debug, Clone)]
-pub struct LiveOptions {
-    /// A [`template`].
-    pub uri: String,
-    /// The migration is aborted after this time.
-    pub timeout: Millis,
-    /// Encrypts the migration stream.
-    pub tls: bool,
-    /// Migrates although libvirt considers it unsafe.
-    pub allow_unsafe: bool,
-}
-
-impl LiveOptions {
-    pub(super) fn check(&self) -> Result<(), Failure> {
-        if !(Millis(1)..=Migration::TIMEOUT_MAX).contains(&self.timeout) {
-            return Err(Failure::new(Exit::Usage, "give a migration timeout of 1ms to 24h").at("migrationTimeoutMs"));
-        }
-        template(&self.uri).map(drop).map_err(|why| Failure::new(Exit::Usage, why).at("uri"))
-    }
-
-    pub(super) fn migration(&self, to: &HostId, copy_files: &[String]) -> Migration {
-        Migration {
-            to: to.clone(),
-            uri: self.uri.replace(PLACEHOLDER, to.as_str()),
-            copy_files: copy_files.to_vec(),
-            timeout: self.timeout,
-            tls: self.tls,
-            allow_unsafe: self.allow_unsafe,
-            requested_at: ClusterTime::default(),
-            target_ready: false,
-            is_offline: Added(false),
-            is_released: Added(false),
-        }
-    }
+pub(super) fn check(options: &LiveOptions) -> Result<(), Failure> {
+    options.invalid_value().map_or(Ok(()), |(field, why)| Err(Failure::new(Exit::Usage, why).at(field)))
 }
 
 /// Moves one guest to another host, live if it runs. The agents do so afterwards.
@@ -75,7 +35,7 @@ pub struct Move {
 impl Move {
     /// Commits the request. Also returns what to wait for, unless the guest is on its target already.
     pub async fn run(self, context: &mut Context) -> Result<(Outcome, Option<Requested>), Failure> {
-        self.options.check()?;
+        check(&self.options)?;
         let guest = self.guest.find(&mut context.client).await?;
         let name = &guest.name;
         if self.to.as_ref() == Some(&guest.owner) && guest.recovery.is_none() && guest.migration().is_none() {

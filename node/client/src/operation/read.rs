@@ -13,6 +13,7 @@ use crate::view::explanation::Explained;
 use crate::view::fence::FenceView;
 use crate::view::instance::InstanceView;
 use crate::view::required_field;
+use crate::view::rule::RuleView;
 use crate::view::status::StatusView;
 use crate::view::targets::TargetsView;
 use crate::{Exit, Failure, rpc, view};
@@ -60,6 +61,22 @@ pub async fn segment(client: &mut Client, id: &SegmentId) -> Result<Segment, Fai
 /// Returns every location.
 pub async fn locations(client: &mut Client, local: bool) -> Result<Vec<LocationPolicy>, Failure> {
     rpc!(client.read, location_list, pb::ReadRequest { local })?.locations.into_iter().map(from_proto).collect()
+}
+
+/// Returns every rule. A controller of release 0.2.0 has none.
+pub async fn rules(client: &mut Client, local: bool) -> Result<Vec<RuleView>, Failure> {
+    let asked = client.read(pb::ReadRequest { local }, |mut client, request| async move {
+        match client.rule_list(request).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(tonic::Response::new(None)),
+            answered => answered.map(|rows| rows.map(Some)),
+        }
+    });
+    let mut rules = Vec::new();
+    let Some(mut rows) = asked.await? else { return Ok(rules) };
+    while let Some(row) = rows.message().await? {
+        rules.push(RuleView::of(row)?);
+    }
+    Ok(rules)
 }
 
 /// Returns every host's record.

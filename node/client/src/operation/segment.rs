@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Added, Change, HeartbeatSetting, HostId, Inheritable, Placement, PolicyChange, PolicyField, RecoveryMethod,
-    Rejected, Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch, SegmentPolicy, ServiceStep, Settings,
-    Version,
+    Added, Change, HeartbeatSetting, HostId, Inheritable, Placement, Planning, PolicyChange, PolicyField,
+    RecoveryMethod, Rejected, Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch, SegmentPolicy,
+    ServiceStep, Settings, Version,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -43,6 +43,7 @@ fn patched(usual: Segment, given: SegmentPatch) -> Segment {
         stop_grace: given.stop_grace.unwrap_or(usual.policy.stop_grace),
         storage_heartbeat: Added(given.storage_heartbeat.unwrap_or_default()),
         recover_after_shutdown: Added(given.recover_after_shutdown.unwrap_or(*usual.policy.recover_after_shutdown)),
+        planning: Added(usual.policy.planning.patched(&given.planning)),
     };
     Segment {
         failure_threshold: given.own.failure_threshold.unwrap_or(usual.failure_threshold),
@@ -191,7 +192,7 @@ async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) ->
 
 /// Repeating that a setting is off must work at every cluster version, also at one that does not have the setting.
 async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> Result<(), Failure> {
-    if patch.storage_heartbeat.is_none() && patch.recover_after_shutdown.is_none() {
+    if patch.storage_heartbeat.is_none() && patch.recover_after_shutdown.is_none() && patch.planning.is_unset() {
         return Ok(());
     }
     let version = read::cluster(client).await?.version;
@@ -199,6 +200,9 @@ async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> R
         .storage_heartbeat
         .take_if(|place| *place == HeartbeatSetting::default() && version < Version::IDENTIFIES_STORAGE);
     patch.recover_after_shutdown.take_if(|is_on| !*is_on && version < Version::RECORDS_GUESTS);
+    if version < Version::PLANS_PLACEMENT && Planning::default().patched(&patch.planning) == Planning::default() {
+        patch.planning = Added::default();
+    }
     Ok(())
 }
 

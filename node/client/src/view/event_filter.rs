@@ -2,8 +2,8 @@
 
 use quorumfence_drivers::calendar::parse_time;
 use quorumfence_machine::{
-    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent, Verdict,
-    WallMillis,
+    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent, RelocationEnd,
+    Verdict, WallMillis,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -196,12 +196,14 @@ pub fn status_of(event: &Event) -> EventStatus {
                 | GuestEvent::CopyStopped { .. }
                 | GuestEvent::StateLeftBehind(_)
                 | GuestEvent::ProtectionLost
+                | GuestEvent::WaitTimedOut(_)
                 | GuestEvent::EvacuationFailed(_),
             ..
         }
         | Event::HostChanged {
             what:
                 HostEvent::Quarantined
+                | HostEvent::RelocationEnded { end: RelocationEnd::Incomplete(_) | RelocationEnd::Interrupted, .. }
                 | HostEvent::DeviceDistrusted { .. }
                 | HostEvent::DrillSilenced { .. }
                 | HostEvent::Monitor(

@@ -50,6 +50,12 @@ impl Fetch for location::LocationView {
     }
 }
 
+impl Fetch for super::rule::RuleView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        read::rules(client, local).await
+    }
+}
+
 impl Fetch for instance::InstanceView {
     async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
         let mut all = read::instances(client, local, Self::of).await?;

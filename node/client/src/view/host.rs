@@ -37,6 +37,12 @@ pub struct HostView {
     /// The name of its compute service in Nova, where that is not its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compute_name: Option<String>,
+    /// Its labels, each as key=value.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<String>,
+    /// How far its last drain or restore is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relocation: Option<String>,
     /// Whether a monitor last reported its nova-compute as stopped.
     pub compute_stopped: bool,
     pub agent_joined: bool,
@@ -161,6 +167,8 @@ impl HostView {
                 Reserve::StandsIn(dead) => Some(dead),
                 Reserve::No | Reserve::Reserved => None,
             },
+            labels: quorumfence_machine::HostLabel::written(&host.life.labels),
+            relocation: host.life.relocation.as_ref().map(|relocation| relocation.describe()),
             compute_stopped: host.service.is_stopped,
             reported_bmc,
             agent_joined: host.agent_joined,
@@ -308,6 +316,7 @@ impl Listed for HostView {
         Column::wide("FENCEABLE", |host| dash(host.readiness.as_ref().map(ReadinessView::cell))),
         Column::new("INSTANCES", |host| host.running.to_string()),
         Column::wide("MEMORY MIB", |host| dash(host.memory_mib)),
+        Column::wide("LABELS", |host| dash((!host.labels.is_empty()).then(|| host.labels.join(",")))),
         Column::wide("MACHINE", |host| dash(host.system_uuid)),
         Column::new("PROBLEMS", |host| {
             let cells: Vec<String> = host.problems.iter().map(HostProblemView::cell).collect();
@@ -345,6 +354,8 @@ pub fn host_facts(host: &HostView) -> String {
         lines.push((kind, dash(probes.next())));
         lines.extend(probes.map(|description| (kind, description)));
     }
+    lines.extend((!host.labels.is_empty()).then(|| ("labels", host.labels.join(", "))));
+    lines.extend(host.relocation.clone().map(|state| ("moves", state)));
     lines.extend(host.compute_name.clone().map(|name| ("compute service", name)));
     lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
     lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));

@@ -37,6 +37,19 @@ pub struct SegmentView {
     pub stop_grace_ms: u64,
     pub storage_heartbeat: String,
     pub recover_after_shutdown: bool,
+    /// The vCPU ratio times 100. This and the following values are left out while they are off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub vcpu_percent: Option<u32>,
+    /// How many hosts it should be able to lose.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tolerate: Option<u8>,
+    /// How long a host must be stable before it gets its guests back by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_after_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_uri: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_tls: Option<bool>,
     #[schema(value_type = Option<String>)]
     pub location: Option<LocationId>,
     /// The values that come from the location.
@@ -52,7 +65,14 @@ impl From<Segment> for SegmentView {
         let policy = segment.policy.0;
         let inherited =
             INHERITABLE.iter().filter(|(_, field)| policy.location.is_some() && !policy.own.contains(field));
+        let planning = &policy.planning;
+        let restores = planning.restore_after.0 > 0;
         Self {
+            vcpu_percent: Some(planning.vcpu_percent).filter(|percent| *percent > 0),
+            tolerate: Some(planning.losses_wanted).filter(|losses| *losses > 0),
+            restore_after_ms: restores.then_some(planning.restore_after.0),
+            restore_uri: restores.then(|| planning.restore_options().uri),
+            restore_tls: restores.then_some(planning.restore_tls),
             inherited: inherited.map(|(name, _)| *name).collect(),
             ha_enabled: policy.enabled,
             power_on: policy.power_on,
@@ -97,6 +117,9 @@ impl Listed for SegmentView {
         }),
         Column::wide("STORAGE HEARTBEAT", |segment| segment.storage_heartbeat.clone()),
         Column::wide("RECOVER AFTER SHUTDOWN", |segment| switch(segment.recover_after_shutdown)),
+        Column::wide("VCPU RATIO", |segment| dash(segment.vcpu_percent.map(|percent| f64::from(percent) / 100.0))),
+        Column::wide("TOLERATE", |segment| dash(segment.tolerate)),
+        Column::wide("RESTORE AFTER", |segment| dash(segment.restore_after_ms.map(threshold))),
     ];
     const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";
 }

@@ -55,6 +55,9 @@ pub struct StatusView {
     pub hypervisors_down: Vec<String>,
     pub host_problems: Vec<HostProblemGroupView>,
     pub segments_off: Vec<String>,
+    /// Broken rules, segments that tolerate fewer losses than they should, and open drains and restores.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub placement: Vec<PlacementFindingView>,
     /// What `--check` fails for.
     pub needs_person: Vec<String>,
     pub fences: Vec<FenceView>,
@@ -79,6 +82,21 @@ pub struct ProblemView {
     pub name: String,
     pub problem: &'static str,
     pub message: String,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PlacementFindingView {
+    /// broken_rule, low_tolerance or relocation.
+    pub kind: String,
+    pub message: String,
+    pub needs_person: bool,
+}
+
+impl From<pb::PlacementFinding> for PlacementFindingView {
+    fn from(pb::PlacementFinding { kind, text, needs_person }: pb::PlacementFinding) -> Self {
+        Self { kind, message: text, needs_person }
+    }
 }
 
 impl From<GuestProblem> for ProblemView {
@@ -142,6 +160,7 @@ impl StatusView {
             hypervisors_down: reply.hypervisors_down,
             host_problems: reply.host_problems.into_iter().map(Into::into).collect(),
             segments_off: reply.segments_off,
+            placement: reply.placement_findings.into_iter().map(Into::into).collect(),
             needs_person: Vec::new(),
             fences: fences.into_iter().map(|fence| FenceView::of(fence, &reply.paused_fences)).collect(),
             settings: cluster.settings.into(),
@@ -170,6 +189,8 @@ fn needs_person(status: &StatusView, absent_voters: &[ControllerId]) -> Vec<Stri
     let failing = status.servers.as_ref().filter(|servers| servers.failing).and_then(|servers| servers.stale.as_ref());
     causes.extend(failing.map(|why| stale_list(why)));
     causes.extend(status.cloud_refusal.clone());
+    causes
+        .extend(status.placement.iter().filter(|finding| finding.needs_person).map(|finding| finding.message.clone()));
     causes.extend(status.storm_brake_closed.then(|| "the storm limit has tripped".into()));
     causes.extend(status.leader.is_none().then(|| "no controller leads".into()));
     causes.extend(absent_voters.iter().map(|voter| format!("{voter} does not answer the leader")));
@@ -230,8 +251,13 @@ pub fn text(status: &StatusView, format: Format) -> String {
     lines.extend(status.cloud_refusal.clone().map(|why| ("attention", why)));
     lines.extend(host_lines(status));
     let shown = if format == Format::Wide { usize::MAX } else { PROBLEMS_SHOWN };
-    lines.extend(status.guest_problems.iter().take(shown).map(|problem| ("attention", problem.message.clone())));
-    if let more @ 1.. = status.guest_problems.len().saturating_sub(shown) {
+    let guests = status.guest_problems.iter().map(|problem| ("attention", problem.message.clone()));
+    let placement = status
+        .placement
+        .iter()
+        .map(|finding| (if finding.kind == "relocation" { "note" } else { "attention" }, finding.message.clone()));
+    lines.extend(guests.chain(placement).take(shown));
+    if let more @ 1.. = (status.guest_problems.len() + status.placement.len()).saturating_sub(shown) {
         lines.push(("attention", format!("{more} more; '-o wide' lists them")));
     }
     if status.storm_brake_closed {

@@ -1,6 +1,6 @@
 //! The answer of `whatif`.
 
-use quorumfence_machine::{Destination, InstanceId, Loss, State};
+use quorumfence_machine::{Destination, HostLabel, InstanceId, Loss, State};
 use quorumfence_proto::pb::what_if_reply::guest::Fate;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -44,6 +44,17 @@ impl Printed for LossView {
     const KIND: &'static str = "WhatIf";
 }
 
+/// Returns the request for the hosts that some words name: each is a host, or one of them a label such as `rack=a`.
+pub fn request(words: impl IntoIterator<Item = String>, local: bool) -> Result<pb::WhatIfRequest, Failure> {
+    let (labels, hosts): (Vec<String>, Vec<String>) = words.into_iter().partition(|word| word.contains('='));
+    let invalid = |why: String| Failure::new(Exit::Usage, why).at("hosts");
+    if labels.len() > 1 {
+        return Err(invalid("give one label at most; name further hosts one by one".into()));
+    }
+    let label = labels.first().map(|label| label.parse::<HostLabel>()).transpose().map_err(invalid)?;
+    Ok(pb::WhatIfRequest { hosts, local, label: label.map(Into::into) })
+}
+
 /// Converts the planner's answer for a reply.
 pub fn message(state: &State, loss: Loss<'_>) -> pb::what_if_reply::Loss {
     let guests = loss.guests.into_iter().map(|(row, to)| pb::what_if_reply::Guest {
@@ -51,7 +62,7 @@ pub fn message(state: &State, loss: Loss<'_>) -> pb::what_if_reply::Loss {
         name: row.name.clone(),
         fate: to.map(|to| match to {
             Destination::Host { host, .. } => Fate::MovesTo(host.into()),
-            Destination::Parked(why) => Fate::Parked(why.to_string()),
+            Destination::Parked(why) => Fate::Parked(why.explained(loss.lacks.get(&row.id))),
         }),
     });
     pb::what_if_reply::Loss {

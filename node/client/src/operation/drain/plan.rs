@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::Printed;
 use crate::view::required_field;
 use crate::{Exit, Failure, rpc};
-use quorumfence_machine::{HostId, Instance, InstanceId};
+use quorumfence_machine::{HostId, Instance, InstanceId, MoveState, RelocatedGuest};
 use quorumfence_proto::pb::host_drain_plan_reply::guest::Step;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -58,6 +58,18 @@ pub enum Status {
 
 impl Printed for Row {
     const KIND: &'static str = "DrainStep";
+}
+
+impl From<&RelocatedGuest> for Row {
+    fn from(guest: &RelocatedGuest) -> Self {
+        let to = guest.to.clone();
+        let status = match &guest.state {
+            MoveState::UnderWay => Status::Migrating { to },
+            MoveState::Moved => Status::Moved { to },
+            MoveState::Failed(reason) => Status::Failed { to, reason: reason.clone() },
+        };
+        Self { instance: guest.instance, name: guest.name.clone(), status, copy_files: guest.copy_files.clone() }
+    }
 }
 
 impl Row {
@@ -121,7 +133,7 @@ async fn ask(client: &mut Client, host: &HostId, targets: &[HostId], instance: V
     reply.guests.into_iter().map(row).collect()
 }
 
-pub(super) fn row(guest: pb::host_drain_plan_reply::Guest) -> Result<Row, Failure> {
+pub(crate) fn row(guest: pb::host_drain_plan_reply::Guest) -> Result<Row, Failure> {
     let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let status = match required_field(guest.step)? {
         Step::MoveTo(to) => Status::Planned { to: convert::name(to, "move_to").map_err(malformed)? },
