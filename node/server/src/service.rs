@@ -36,6 +36,7 @@ mod mutation;
 mod node;
 pub mod notify_targets;
 mod own_guest;
+pub mod placement;
 pub(crate) mod problems;
 pub(crate) mod read_batcher;
 pub mod renewal;
@@ -46,6 +47,7 @@ pub mod snapshot;
 pub mod status;
 pub mod timing;
 pub mod tokens;
+pub mod tolerance;
 pub mod upgrade;
 pub mod what_if;
 

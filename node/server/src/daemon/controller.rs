@@ -229,6 +229,7 @@ pub async fn start_with<E: DaemonEnvironment>(
         nova: nova.clone(),
         servers: watch::Sender::default(),
         cloud_access: CloudAccess::default(),
+        tolerances: Default::default(),
         clock: SystemClock,
         signer: Signer { found: Arc::new(authority), as_of: identity.get().as_of(), life: config.certificate_life() },
         identity,
@@ -274,6 +275,7 @@ fn start_tasks<E: DaemonEnvironment>(
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(crate::notify::run(Arc::clone(node)));
+    tasks.spawn(crate::service::tolerance::follow(Arc::clone(node)));
     if let Some(openstack) = &config.openstack {
         // A driver of their own, so that their logins and slow answers delay no recovery.
         let nova = Arc::new(openstack.nova().for_background());

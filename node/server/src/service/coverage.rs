@@ -1,22 +1,12 @@
-//! Coverage: unprotected instances, pending recoveries and spare capacity.
+//! Coverage: unprotected instances and pending recoveries.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
-
-use quorumfence_machine::{
-    Evacuation, EvacuationStage, Host, HostId, Instance, InstanceId, LOSSES_MAX, RecoveryMethod, RecoveryStage,
-    Reserve, Segment, SegmentId, State, Stay, capacity,
-};
+use quorumfence_machine::{Evacuation, EvacuationStage, Host, Instance, RecoveryStage, Segment, State, Stay};
 
 /// How well the instances are protected.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Coverage {
     pub(crate) unprotected: Unprotected,
     pub(crate) recoveries: Recoveries,
-    /// The hosts that take instances, in the order of their names.
-    targets: BTreeMap<SegmentId, Vec<Target>>,
-    /// Segments with reserved hosts, which need the full capacity calculation.
-    with_reserve: Vec<(Segment, Vec<Host>, Vec<Instance>)>,
 }
 
 /// Why an instance would stay down if its host died: its label in the metrics, and in words.
@@ -43,102 +33,16 @@ pub(crate) struct Recoveries {
     stays: usize,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-struct Target {
-    free_mib: u64,
-    guests: Vec<Guest>,
-}
-
-/// A protected instance. They sort as a recovery places them.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Guest {
-    priority: Reverse<u16>,
-    id: InstanceId,
-    memory_mib: u64,
-}
-
 impl Coverage {
     pub(crate) fn of(state: &State) -> Self {
         let mut cover = Self { recoveries: Recoveries::of(state), ..Self::default() };
-        let hosts = state.hosts().map(|host| {
-            let segment = host.segment().and_then(|segment| state.segment(segment));
-            (&host.id, (host, segment, segment.and_then(|segment| Target::of(host, segment))))
-        });
-        // What Nova has on its hosts is not known before they are fenced.
-        let mut hosts: BTreeMap<&HostId, _> =
-            hosts.filter(|(_, (_, segment, _))| !segment.is_some_and(|segment| segment.platform.is_nova())).collect();
-        for row in state.instances().filter(|row| row.state.dies_with_its_owner()) {
-            let Some((host, segment, target)) = row.holder().and_then(|(id, _, _)| hosts.get_mut(id)) else { continue };
-            if row.recovery.is_none() && host.fence().is_none() {
-                cover.unprotected.count(row, host, *segment);
-            }
-            let Some(target) = target else { continue };
-            target.free_mib = target.free_mib.saturating_sub(row.memory_mib);
-            if row.ha_enabled && row.recovery.is_none() {
-                target.guests.push(Guest { priority: Reverse(row.priority), id: row.id, memory_mib: row.memory_mib });
-            }
-        }
-        for (_, segment, target) in hosts.into_values() {
-            let Some((segment, target)) = segment.filter(|row| row.evacuation_enabled).zip(target) else { continue };
-            cover.targets.entry(segment.id.clone()).or_default().push(target);
-        }
-        let reserved = state.hosts().filter(|host| host.service.reserve != Reserve::No);
-        let reserved: Vec<&SegmentId> = reserved.filter_map(Host::segment).collect();
-        let has_reserve = |row: &&Segment| row.method == RecoveryMethod::ReservedHost || reserved.contains(&&row.id);
-        for segment in state.segments().filter(has_reserve).filter(|row| cover.targets.contains_key(&row.id)) {
-            let hosts: Vec<Host> = state.hosts().filter(|host| host.segment() == Some(&segment.id)).cloned().collect();
-            let instances = hosts.iter().flat_map(|host| state.instances_of(&host.id)).cloned().collect();
-            cover.with_reserve.push((segment.clone(), hosts, instances));
+        for host in state.hosts().filter(|host| host.fence().is_none() && !state.platform(&host.id).is_nova()) {
+            let segment = state.segment_of(&host.id);
+            let running =
+                state.instances_of(&host.id).filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner());
+            running.for_each(|row| cover.unprotected.count(row, host, segment));
         }
         cover
-    }
-
-    /// Returns how many hosts may be lost, for each segment in which something protected runs.
-    pub(crate) fn losses_tolerated(&self) -> impl Iterator<Item = (&SegmentId, usize)> {
-        let used = self.targets.iter().filter(|(_, targets)| targets.iter().any(|target| !target.guests.is_empty()));
-        used.map(|(id, targets)| match self.with_reserve.iter().find(|(segment, ..)| segment.id == *id) {
-            Some((segment, hosts, instances)) => (id, capacity(segment, hosts, instances).losses),
-            None => (id, losses(targets)),
-        })
-    }
-}
-
-/// A cheaper [`quorumfence_machine::capacity`], which copies the segment for each loss. Each guest goes to the host
-/// with the most free memory, so only as many hosts matter as there are guests. A test checks that the two agree.
-fn losses(targets: &[Target]) -> usize {
-    let ranked = |weight: fn(&Target) -> u64| {
-        let mut places: Vec<usize> = (0..targets.len()).collect();
-        places.sort_by_cached_key(|at| Reverse(weight(&targets[*at])));
-        places
-    };
-    let freest = ranked(|target| target.free_mib);
-    let heaviest =
-        ranked(|target| target.guests.iter().map(|guest| guest.memory_mib).fold(target.free_mib, u64::saturating_add));
-    let has_room = |lost: &[usize]| {
-        let mut displaced: Vec<&Guest> = lost.iter().flat_map(|at| &targets[*at].guests).collect();
-        displaced.sort();
-        let left = freest.iter().filter(|at| !lost.contains(at)).take(displaced.len());
-        let mut room: BinaryHeap<u64> = left.map(|at| targets[*at].free_mib).collect();
-        displaced.iter().all(|guest| {
-            let rest = room.pop().and_then(|free| free.checked_sub(guest.memory_mib));
-            room.extend(rest);
-            rest.is_some()
-        })
-    };
-    if !heaviest.chunks(1).all(has_room) {
-        return 0;
-    }
-    (1..=targets.len().min(LOSSES_MAX)).take_while(|count| has_room(&heaviest[..*count])).count()
-}
-
-impl Target {
-    fn of(host: &Host, segment: &Segment) -> Option<Self> {
-        let agent = host.agent.as_ref()?;
-        let takes = host.maintenance.is_none()
-            && !host.life.monitors.degraded
-            && host.up_boot() == Some(agent.boot)
-            && !agent.cannot_refuse;
-        takes.then(|| Self { free_mib: segment.placement.usable_mib(agent.memory_mib), guests: Vec::new() })
     }
 }
 

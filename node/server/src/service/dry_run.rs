@@ -66,6 +66,9 @@ async fn dispatch<E: Environment>(
     {
         checked_reason(reason)?;
     }
+    if let Change::Placement(change) = &change {
+        super::placement::check(node, change).await?;
+    }
     if let Change::Host { step, .. } = &change {
         lifecycle::check_step(step)?;
     }

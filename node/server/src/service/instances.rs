@@ -107,11 +107,7 @@ fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Insta
         let id = InstanceId(convert::uuid(request.instance.clone(), "instance")?);
         return state.instance(&id).ok_or_else(|| unknown(&id.to_string()));
     }
-    let mut named: Vec<&Instance> = state.instances().filter(|row| row.name == *name).collect();
-    // A guest that was deleted does not compete with the one that was made in its place.
-    if named.iter().any(|row| !row.tracking.undefined) {
-        named.retain(|row| !row.tracking.undefined);
-    }
+    let named = state.instances_named(name);
     match named[..] {
         [] => Err(unknown(name)),
         [row] => Ok(row),
@@ -237,11 +233,7 @@ pub async fn drain_plan<E: Environment>(
     if node.controller.replica().read(|state| state.follows_servers() && state.platform(&host).is_nova()) {
         return super::servers::drain::plan(node, &host, &targets, only).await;
     }
-    let health_by_host = node.controller.health_by_host();
-    let trouble = |id: &HostId| match health_by_host.get(id).filter(|health| health.connected) {
-        None => Some("has an agent that is not connected"),
-        Some(health) => health.hypervisor_down.then_some("has a hypervisor that does not answer"),
-    };
+    let trouble = agent_troubles(node);
     let excluded = |id: &HostId| {
         if targets.is_empty() || targets.contains(id) { trouble(id) } else { Some("is not a chosen target") }
     };
@@ -265,7 +257,16 @@ pub async fn drain_plan<E: Environment>(
     Ok(pb::HostDrainPlanReply { guests: planned? })
 }
 
-fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain_plan_reply::Guest {
+/// Returns why a host can take part in no migration, as this controller sees it.
+pub(super) fn agent_troubles<E: Environment>(node: &Node<E>) -> impl Fn(&HostId) -> Option<&'static str> + use<E> {
+    let health_by_host = node.controller.health_by_host();
+    move |id| match health_by_host.get(id).filter(|health| health.connected) {
+        None => Some("has an agent that is not connected"),
+        Some(health) => health.hypervisor_down.then_some("has a hypervisor that does not answer"),
+    }
+}
+
+pub(super) fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain_plan_reply::Guest {
     use pb::host_drain_plan_reply::guest::Step;
     let (step, copy_files) = match step {
         DrainStep::Move { to, copy_files } => (Step::MoveTo(to.to_string()), copy_files),

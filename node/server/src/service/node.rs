@@ -36,6 +36,8 @@ pub struct Node<E: Environment> {
     pub servers: tokio::sync::watch::Sender<ServerCopy>,
     /// Whether the services behind Nova accept this controller's credential.
     pub cloud_access: CloudAccess,
+    /// How many hosts each libvirt segment may lose, as it was found last.
+    pub tolerances: tokio::sync::watch::Sender<super::tolerance::Tolerances>,
     /// The clock of the loops.
     pub clock: E::Clock,
     /// Signs certificates for joins and renewals.

@@ -28,6 +28,7 @@ pub struct Snapshot {
     pub(crate) state: Arc<State>,
     pub(crate) guest_problems: Arc<Vec<GuestProblem>>,
     pub(crate) listing: Listing,
+    pub(crate) tolerances: super::tolerance::Tolerances,
     /// Why a service behind Nova would make evacuations fail.
     pub(crate) cloud_refusal: Option<String>,
     pub(crate) controller: ControllerId,
@@ -41,7 +42,7 @@ pub struct Snapshot {
     /// How long each lost host had been silent here, by the entry that found it lost.
     pub(crate) silences: BTreeMap<(LogIndex, HostId), Millis>,
     report: Arc<Report>,
-    hypervisors_down: BTreeSet<HostId>,
+    pub(crate) hypervisors_down: BTreeSet<HostId>,
     key: ClusterKey,
 }
 
@@ -68,6 +69,7 @@ impl Snapshot {
         Self {
             problems: problems::of_all(&state, &health, Now::estimated(node, &state)),
             listing: Listing::of(node),
+            tolerances: node.tolerances.borrow().clone(),
             cloud_refusal: node.cloud_access.refusal().filter(|_| servers::has_nova(&state)),
             controller: node.description.controller,
             leader: replica.status().leader.map(|leader| leader.id).filter(|_| !is_stale),

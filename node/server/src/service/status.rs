@@ -8,7 +8,7 @@ use quorumfence_proto::pb;
 
 use super::problems::{self, Now};
 use super::servers::Listing;
-use super::{Caller, Error, Node, members, servers};
+use super::{Caller, Error, Node, members, placement, servers};
 
 /// Returns a summary of the cluster.
 pub async fn show<E: Environment>(
@@ -36,6 +36,7 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     let found = replica.read(|state| problems::of_all(state, &health_by_host, clocks));
     let host_problems = problems::grouped(&found);
     let listing = Listing::of(node);
+    let tolerances = node.tolerances.borrow().clone();
     let servers = replica
         .read(|state| servers::has_nova(state).then(|| servers::summary(&servers::all(state, &listing), &listing)));
     replica.read(|state| pb::StatusReply {
@@ -67,6 +68,7 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
         segments_off: state.segments().filter(|row| !row.policy.enabled).map(|row| row.id.to_string()).collect(),
         paused_fences: state.fences().filter_map(|fence| paused(state, fence)).collect(),
         guest_problems: state.guest_problems().into_iter().map(Into::into).collect(),
+        placement_findings: placement::findings(state, &tolerances),
         members_changing: raft.changing,
         never_armed: state.cluster().is_none_or(|cluster| !cluster.was_armed()),
         rearm_in_ms: state.cluster().and_then(|cluster| Some(cluster.rearm.0?.since(now.unwrap_or(cluster.clock)).0)),

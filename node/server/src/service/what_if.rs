@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{HostId, State, what_if};
+use quorumfence_machine::{HostId, HostLabel, State, what_if_without};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
@@ -22,18 +22,34 @@ pub async fn show<E: Environment>(
     node.read_barrier(request.local).await?;
     let state = node.controller.replica().read(State::clone);
     let listing = Listing::of(node);
-    let planned = tokio::task::spawn_blocking(move || of(&state, &listing, request.hosts)).await;
+    let down = node.controller.hypervisors_down();
+    let planned = tokio::task::spawn_blocking(move || of(&state, &listing, &down, request)).await;
     planned.map_err(|error| Error::Internal(error.to_string()))?
 }
 
-pub(crate) fn of(state: &State, listing: &Listing, names: Vec<String>) -> Result<pb::WhatIfReply, Error> {
-    if !(1..=HOSTS_MAX).contains(&names.len()) {
+pub(crate) fn of(
+    state: &State,
+    listing: &Listing,
+    hypervisors_down: &BTreeSet<HostId>,
+    request: pb::WhatIfRequest,
+) -> Result<pb::WhatIfReply, Error> {
+    let named = request.hosts.into_iter().map(|name| convert::name(name, "hosts"));
+    let mut lost = named.collect::<Result<BTreeSet<HostId>, _>>()?;
+    if let Some(label) = convert::optional::<_, HostLabel>(request.label, "label")? {
+        let labelled = Vec::from_iter(state.hosts().filter(|host| label.is_in(&host.life.labels)));
+        if labelled.is_empty() {
+            return Err(Error::NotFound(format!(
+                "no host has the label {label}; 'quorumfence host list -o wide' shows the labels"
+            )));
+        }
+        lost.extend(labelled.into_iter().map(|host| host.id.clone()));
+    }
+    if !(1..=HOSTS_MAX).contains(&lost.len()) {
         return Err(Error::InvalidArgument(format!("name 1 to {HOSTS_MAX} hosts")));
     }
-    let lost = names.into_iter().map(|name| convert::name(name, "hosts")).collect::<Result<BTreeSet<HostId>, _>>()?;
     lost.iter().try_for_each(|id| hosts::known(state, id).map(drop))?;
     let servers = servers::all(state, listing);
-    let losses = what_if(state, &lost).into_iter().map(|loss| {
+    let losses = what_if_without(state, &lost, hypervisors_down).into_iter().map(|loss| {
         let host = loss.host;
         let mut message = view::what_if::message(state, loss);
         if message.is_nova {

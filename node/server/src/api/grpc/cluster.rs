@@ -9,8 +9,8 @@ use tonic::Request;
 use super::{Reply, ReplyStream, auth, respond, respond_stream};
 use crate::service::{
     Node, api_tokens, arming, audit, authority, backup, certificates, diagnostics, dry_run, enrolment, events, explain,
-    fences, hosts, instances, lifecycle, logins, members, notify_targets, segments, servers, settings, status, tokens,
-    upgrade, what_if,
+    fences, hosts, instances, lifecycle, logins, members, notify_targets, placement, segments, servers, settings,
+    status, tokens, upgrade, what_if,
 };
 
 #[derive(Debug)]
@@ -80,6 +80,8 @@ rpcs! {
         segment_set(SegmentSetRequest) -> MutationReply = segments::set_evacuation;
         policy_set(PolicySetRequest) -> MutationReply = segments::set_policy;
         location_list(ReadRequest) -> LocationListReply = segments::list_locations;
+        placement_set(PlacementSetRequest) -> MutationReply = placement::change;
+        host_restore_plan(HostRequest) -> HostDrainPlanReply = placement::restore_plan;
         segment_place(SegmentPlaceRequest) -> MutationReply = segments::set_placement;
         segment_recover(SegmentRecoverRequest) -> MutationReply = segments::set_recovery;
         host_place(HostPlaceRequest) -> MutationReply = lifecycle::place;
@@ -114,6 +116,7 @@ rpcs! {
     streaming {
         instance_list(ReadRequest) -> InstanceListStream<Instance> = instances::list;
         instance_targets(InstanceTargetsRequest) -> InstanceTargetsStream<InstanceTargetsReply> = instances::targets;
+        rule_list(ReadRequest) -> RuleListStream<RuleReport> = placement::list_rules;
         servers(ServersRequest) -> ServersStream<ServersReply> = servers::list;
         event_list(EventListRequest) -> EventListStream<EventRecord> = events::list;
         backup(BackupRequest) -> BackupStream<BackupPart> = backup::take;

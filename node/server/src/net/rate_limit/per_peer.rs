@@ -14,7 +14,7 @@ use tonic::Status;
 use crate::net::rate_limit;
 
 /// Methods whose cost grows with the cluster or its history.
-const COSTLY: [&str; 12] = [
+const COSTLY: [&str; 13] = [
     "AuditList",
     "Backup",
     "CertificateList",
@@ -24,6 +24,7 @@ const COSTLY: [&str; 12] = [
     "Foresee",
     "HostList",
     "InstanceList",
+    "RuleList",
     "Servers",
     "SitePlan",
     "WhatIf",
