@@ -54,6 +54,10 @@ tests:
         values: 0x300
       - series: quorumfence_capacity_host_failures_tolerated{job="lab", instance="c1", segment="default"}
         values: 1x300
+      - series: quorumfence_capacity_host_failures_wanted{job="lab", instance="c1", segment="default"}
+        values: 1x300
+      - series: quorumfence_placement_rules_broken{job="lab", instance="c1", strength="hard"}
+        values: 0x300
       - series: quorumfence_fences_paused{job="lab", instance="c1"}
         values: 0x300
       - series: quorumfence_segment_enabled{job="lab", instance="c1", segment="default"}
@@ -156,12 +160,20 @@ tests:
         values: 1x300
       - series: quorumfence_capacity_host_failures_tolerated{job="lab", instance="c1", segment="default"}
         values: 0x300
+      - series: quorumfence_capacity_host_failures_wanted{job="lab", instance="c1", segment="default"}
+        values: 1x300
+      - series: quorumfence_placement_rules_broken{job="lab", instance="c1", strength="hard"}
+        values: 1x300
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 4m
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h
         exp_samples:
+          - labels: '{alertname="QuorumfenceCapacityBelowWanted"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHardRuleBroken"}'
+            value: 1
           - labels: '{alertname="QuorumfenceCapacityNPlus1Lost"}'
             value: 1
           - labels: '{alertname="QuorumfenceControllerBehind"}'

@@ -427,6 +427,28 @@ groups:
           summary: "Segment {{ $labels.segment }} has a host whose instances would not all find room elsewhere."
           action: "Add a host or bring one back, or remove the protection of low-priority instances."
 
+      - alert: QuorumfenceCapacityBelowWanted
+        expr: >-
+          max by (job, segment) (quorumfence_capacity_host_failures_tolerated)
+          < max by (job, segment) (quorumfence_capacity_host_failures_wanted)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencecapacitybelowwanted
+          summary: "Segment {{ $labels.segment }} can lose only {{ $value }} host(s), which is fewer than it should."
+          action: "Add a host or bring one back; 'quorumfence doctor' names the loss that is too much."
+
+      - alert: QuorumfenceHardRuleBroken
+        expr: max by (job) (quorumfence_placement_rules_broken{strength="hard"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehardrulebroken
+          summary: "Running guests break {{ $value }} hard placement rule(s)."
+          action: "See 'quorumfence rule list', and move a guest with 'quorumfence instance move'."
+
       - alert: QuorumfenceNotificationsFail
         expr: max by (job, target) (quorumfence_notify_target_failing) == 1
         for: 10m

@@ -237,3 +237,31 @@ fn a_stopped_guest_is_moved_over_rest_and_in_the_console() {
     assert_eq!(moved.status, 303, "{moved:?}");
     arrives_on("host3");
 }
+
+#[test]
+#[ignore = "needs ipmi_sim"]
+fn a_rule_is_made_edited_and_deleted_and_survives_an_export() {
+    let site = Site::armed(1);
+    let session = Http::log_in(&site.link(1), None);
+    let guest = site.lab.items(&words("instance list"))[0]["id"].as_str().expect("a UUID").to_string();
+    let create = Form::open(&session, "/cluster/new-rule");
+    let typed = [("name", "licence"), ("kind", "hosts"), ("guests", &guest), ("label", "rack=a")];
+    let unknown = create.send(&session, &typed);
+    assert!(unknown.status == 400 && unknown.text.contains("rack=a"), "{unknown:?}");
+
+    assert_eq!(Form::open(&session, "/hosts/host1/labels").send(&session, &[("labels", "rack=a")]).status, 303);
+    assert_eq!(Form::open(&session, &create.path).send(&session, &typed).status, 303);
+    let list = session.get("/rules").text;
+    assert!(list.contains("BROKEN") && list.contains("alert(1)") && !list.contains("<script>alert"), "{list}");
+    assert_eq!(Form::open(&session, "/rules/licence/edit").send(&session, &[("hard", "on")]).status, 303);
+    let api = site.api(1, "operator");
+    let rules = || api.get("/rules").json()["items"].clone();
+    let made = rules();
+    assert_eq!([&made[0]["hard"], &made[0]["label"]], [&json!(true), &json!("rack=a")]);
+
+    write(&site.lab.path("site.yaml"), &site.must("site export"));
+    assert_eq!(Form::open(&session, "/rules/licence/delete").send(&session, &[]).status, 303);
+    assert_eq!(rules(), json!([]));
+    site.must("site apply site.yaml --yes");
+    assert_eq!(rules(), made);
+}

@@ -18,7 +18,7 @@ use axum::routing::{MethodRouter, get, post};
 use quorumfence_node_client::{Exit, Failure};
 
 use self::page::Page;
-use self::pages::{PageRequest, cluster, events, hosts, incidents, instances, overview, readiness};
+use self::pages::{PageRequest, cluster, events, hosts, incidents, instances, overview, readiness, rules};
 use super::web::Web;
 
 /// htmx is release 4.0.2 of htmx.org, unchanged, under the Zero-Clause BSD licence.
@@ -43,6 +43,8 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/hosts/{host}/levels/{level}/vouch", form(forms::devices::vouch))
         .route("/segments", page(cluster::segments))
         .route("/segments/{segment}/{action}", form(forms::segments::of))
+        .route("/rules", page(rules::list))
+        .route("/rules/{rule}/{action}", form(forms::rules::of))
         .route("/instances", page(instances::list))
         .route("/instances/{instance}", page(instances::show))
         .route("/instances/{instance}/{action}", form(forms::instances::of))

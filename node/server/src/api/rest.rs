@@ -13,7 +13,7 @@ use quorumfence_node_client::view;
 
 use self::endpoint::Api;
 use super::web::Web;
-use super::web::actions::{cluster, devices, hosts, instances, segments};
+use super::web::actions::{cluster, devices, hosts, instances, placement, segments};
 
 pub(super) const PREFIX: &str = "/api/v1";
 
@@ -27,6 +27,7 @@ pub(super) fn routes() -> Router<Arc<Web>> {
     of_cluster(&mut api);
     of_hosts(&mut api);
     of_policy(&mut api);
+    of_placement(&mut api);
     of_access(&mut api);
     api.finish()
 }
@@ -60,7 +61,7 @@ fn of_hosts(api: &mut Api) {
     api.change(PUT, "/hosts/{host}/reserve", "Reserve a host or end that", hosts::reserve);
     api.change(DELETE, "/hosts/{host}/quarantine", "End a quarantine", hosts::end_quarantine);
     api.change(POST, "/hosts/{host}/drain", "Start a drain", hosts::drain);
-    api.read("/hosts/{host}/drain", "Show the drain that this controller runs", reads::drain);
+    api.read("/hosts/{host}/drain", "Show a host's last drain", reads::drain);
     api.change(POST, "/hosts/{host}/fence", "Fence a silent host", hosts::fence);
     api.change(DELETE, "/hosts/{host}/fence", "Cancel a fence or a drill", hosts::cancel);
     api.change(POST, "/hosts/{host}/confirm-dead", "Confirm that a host is off", hosts::confirm_dead);
@@ -94,6 +95,16 @@ fn of_policy(api: &mut Api) {
     api.change(POST, "/instances/{instance}/start", "Start an instance", instances::start);
     api.change(POST, "/instances/{instance}/stop", "Stop an instance", instances::stop);
     api.change(POST, "/instances/{instance}/move", "Move an instance to another host", instances::migrate);
+}
+
+fn of_placement(api: &mut Api) {
+    api.read("/rules", "List placement rules and start orders", reads::all::<view::rule::RuleView>);
+    api.change(PUT, "/rules/{rule}", "Create or replace a rule", placement::set_rule);
+    api.change(DELETE, "/rules/{rule}", "Delete a rule", placement::delete_rule);
+    api.change(PUT, "/hosts/{host}/labels", "Set a host's labels", placement::set_labels);
+    api.change(POST, "/hosts/{host}/restore", "Take a host's guests back to it", placement::restore);
+    api.read("/hosts/{host}/restore", "Show a host's last restore", reads::restore);
+    api.change(DELETE, "/hosts/{host}/relocation", "Cancel a drain or a restore", placement::cancel_relocation);
 }
 
 fn of_access(api: &mut Api) {

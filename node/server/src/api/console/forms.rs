@@ -4,6 +4,7 @@ pub(super) mod cluster;
 pub(super) mod devices;
 pub(super) mod hosts;
 pub(super) mod instances;
+pub(super) mod rules;
 pub(super) mod segments;
 
 use quorumfence_node_client::Failure;

@@ -7,6 +7,7 @@ pub(super) mod incidents;
 pub(super) mod instances;
 pub(super) mod overview;
 pub(super) mod readiness;
+pub(super) mod rules;
 mod servers;
 
 use std::sync::Arc;
@@ -30,11 +31,12 @@ use crate::service::snapshot::Snapshot;
 /// Rows of a table on one page.
 const ROWS_MAX: usize = 100;
 
-const NAVIGATION: [(&str, &str); 12] = [
+const NAVIGATION: [(&str, &str); 13] = [
     ("Overview", "/"),
     ("Hosts", "/hosts"),
     ("Segments", "/segments"),
     ("Instances", "/instances"),
+    ("Rules", "/rules"),
     ("Incidents", "/incidents"),
     ("Events", "/events"),
     ("Notifications", "/notifications"),

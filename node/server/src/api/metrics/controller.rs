@@ -7,6 +7,7 @@ mod guests;
 mod hosts;
 mod notify;
 mod phases;
+mod placement;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ struct Scrape {
     health_by_host: BTreeMap<HostId, HostHealth>,
     problems: Problems,
     knows_boot: bool,
+    tolerances: crate::service::tolerance::Tolerances,
     report: Arc<Report>,
     event_counters: EventCounters,
     local_counters: LocalCounters,
@@ -62,6 +64,7 @@ struct Facts {
     instances_protected: usize,
     instances_parked: usize,
     cover: Coverage,
+    placement: placement::PlacementFacts,
     guests: guests::GuestCounts,
     holds: hosts::Holds,
 }
@@ -89,6 +92,7 @@ impl Scrape {
             quorum_silence: replica.quorum_silence(),
             facts: replica.read(Facts::of),
             problems: replica.read(|state| problems::of_all(state, &health_by_host, now)),
+            tolerances: node.tolerances.borrow().clone(),
             knows_boot: node.controller.knows_boot(),
             health_by_host,
             report: Arc::clone(&node.controller.report().borrow()),
@@ -117,6 +121,7 @@ impl Facts {
             instances_protected: state.instances().filter(|instance| instance.ha_enabled).count(),
             instances_parked: status::parked(state) as usize,
             cover: Coverage::of(state),
+            placement: placement::PlacementFacts::of(state),
             guests: guests::GuestCounts::of(state),
             holds: hosts::Holds::of(state),
             ..Self::default()
@@ -440,16 +445,9 @@ const METRICS: &[Metric<Scrape>] = &[
             }
         },
     },
-    Metric {
-        name: "quorumfence_capacity_host_failures_tolerated",
-        kind: MetricType::Gauge,
-        help: "Hosts that a segment may lose at once with memory left for all protected instances, 8 at most.",
-        read: |scrape, samples| {
-            for (segment, losses) in scrape.facts.cover.losses_tolerated() {
-                samples.labelled([("segment", segment.as_str())], losses);
-            }
-        },
-    },
+    placement::TOLERATED,
+    placement::WANTED,
+    placement::BROKEN_RULES,
     Metric {
         name: "quorumfence_hosts_blocked",
         kind: MetricType::Gauge,

@@ -1,6 +1,6 @@
 //! The reads of the REST API. Each returns the view that the command of the same name prints.
 
-use quorumfence_machine::{HostId, SegmentId};
+use quorumfence_machine::{HostId, RelocationEnd, SegmentId};
 use quorumfence_node_client::doctor::{Devices, Diagnosis, examine};
 use quorumfence_node_client::operation::drain::plan::Row;
 use quorumfence_node_client::operation::guest::Guest;
@@ -15,7 +15,7 @@ use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_node_client::view::power::{Reading, readings};
 use quorumfence_node_client::view::segment::RecoveryRulesView;
 use quorumfence_node_client::view::settings::SettingsView;
-use quorumfence_node_client::view::what_if::LossView;
+use quorumfence_node_client::view::what_if::{self, LossView};
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::explain_request::Subject;
@@ -52,7 +52,7 @@ pub(super) struct OfHost {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct DeadHosts {
-    /// Names, separated by commas.
+    /// Names, separated by commas. One may be a label such as rack=a.
     hosts: String,
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn doctor(mut call: Call, _: Nothing) -> Items<Diagnosis> {
 }
 
 pub(super) async fn what_if(Call { mut client, .. }: Call, DeadHosts { hosts }: DeadHosts) -> Items<LossView> {
-    let request = pb::WhatIfRequest { hosts: hosts.split(',').map(Into::into).collect(), local: false };
+    let request = what_if::request(hosts.split(',').map(Into::into), false)?;
     LossView::list(rpc!(client.read, what_if, request)?)
 }
 
@@ -93,10 +93,10 @@ pub(super) async fn explain_instance(mut call: Call, _: Nothing) -> Items<Explai
     read::explanation(&mut call.client, Subject::Instance(id.0.into())).await
 }
 
-/// A drain that was started through this controller.
+/// A drain or a restore.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Drain {
-    /// running, drained or failed.
+    /// running, drained, restored or failed.
     state: &'static str,
     /// Why it failed.
     error: Option<String>,
@@ -108,10 +108,26 @@ impl Printed for Drain {
     const KIND: &'static str = "Drain";
 }
 
-pub(super) async fn drain(call: Call, _: Nothing) -> Items<Drain> {
+pub(super) async fn restore(call: Call, _: Nothing) -> Items<Drain> {
+    relocation(call, "restore").await
+}
+
+async fn relocation(mut call: Call, noun: &str) -> Items<Drain> {
     let host: HostId = call.path("host")?;
-    let unknown = || Failure::new(Exit::NotFound, format!("this controller has not drained {host} since its start"));
-    let job = call.web.jobs.drain(&host).ok_or_else(unknown)?;
+    let last = read::host_record(&read::host(&mut call.client, &host).await?)?.life.0.relocation.0;
+    let unknown = || Failure::new(Exit::NotFound, format!("no {noun} of {host} is known"));
+    let last = last.filter(|last| last.kind.noun() == noun).ok_or_else(unknown)?;
+    let (state, error) = match &last.end {
+        None => ("running", None),
+        Some(RelocationEnd::Done) => (if last.kind.is_drain() { "drained" } else { "restored" }, None),
+        Some(end) => ("failed", Some(format!("the {noun} {end}"))),
+    };
+    Ok(vec![Drain { state, error, steps: last.guests.iter().map(Row::from).collect() }])
+}
+
+/// The controller that was asked for a drain also knows the guests that stay, and it alone knows a drain through Nova.
+pub(super) async fn drain(call: Call, _: Nothing) -> Items<Drain> {
+    let Some(job) = call.web.jobs.drain(&call.path("host")?) else { return relocation(call, "drain").await };
     let state = job.result.as_ref().map_or("running", |result| if result.is_ok() { "drained" } else { "failed" });
     Ok(vec![Drain { state, error: job.result.and_then(Result::err), steps: job.steps }])
 }

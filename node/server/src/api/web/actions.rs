@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod devices;
 pub(crate) mod hosts;
 pub(crate) mod instances;
+pub(crate) mod placement;
 pub(crate) mod segments;
 
 use serde::Deserialize;

@@ -49,6 +49,13 @@ struct Examination {
     not_before: Option<Instant>,
 }
 
+fn check_no_drain(drains: &BTreeMap<HostId, DrainJob>, host: &HostId) -> Result<(), Failure> {
+    if drains.get(host).is_some_and(|job| job.result.is_none()) {
+        return Err(Failure::new(Exit::Conflict, format!("{host} is being drained already")));
+    }
+    Ok(())
+}
+
 impl Jobs {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = lock(&self.tasks);
@@ -60,14 +67,22 @@ impl Jobs {
         lock(&self.drains).get(host).cloned()
     }
 
-    /// Starts a drain, which ends with the request `last`.
-    pub(crate) fn start_drain(&self, mut client: Client, parameters: Drain, last: pb::Mutation) -> Result<(), Failure> {
+    pub(crate) fn check_no_drain(&self, host: &HostId) -> Result<(), Failure> {
+        check_no_drain(&lock(&self.drains), host)
+    }
+
+    /// Drives a drain, or follows one that `is_led` by the leader. It ends with the request `last`.
+    pub(crate) fn start_drain(
+        &self,
+        mut client: Client,
+        parameters: Drain,
+        is_led: bool,
+        last: pb::Mutation,
+    ) -> Result<(), Failure> {
         let (drains, host) = (Arc::clone(&self.drains), parameters.host.clone());
         {
             let mut known = lock(&drains);
-            if known.get(&host).is_some_and(|job| job.result.is_none()) {
-                return Err(Failure::new(Exit::Conflict, format!("{host} is being drained already")));
-            }
+            check_no_drain(&known, &host)?;
             known.insert(host.clone(), DrainJob::default());
         }
         self.spawn(async move {
@@ -78,7 +93,7 @@ impl Jobs {
                 steps.push(row.clone());
                 Ok(())
             };
-            let result = drain::run(&mut client, &parameters, last, &progress).await;
+            let result = drain::finish(&mut client, &parameters, is_led, last, &progress).await;
             lock(&drains).entry(host.clone()).or_default().result = Some(result.map(drop).map_err(|why| why.message));
         });
         Ok(())

@@ -32,6 +32,7 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             .fields([Field::new("forMs", "Arm again after", Kind::Duration).help("Such as 2h. Empty stays disarmed.")])
             .asks_why(),
         "settings" => Form::new("Edit settings", "/settings", cluster::set_settings).edits(settings(&row.settings)),
+        "new-rule" => super::rules::create(),
         "new-segment" => super::segments::create(),
         _ => return Err(not_found("action")),
     })

@@ -1,13 +1,13 @@
 //! Forms that act on a host.
 
-use quorumfence_machine::Host;
+use quorumfence_machine::{Host, HostLabel};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::drain::DEFAULT_URI;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
 use crate::api::console::not_found;
 use crate::api::console::pages::PageRequest;
-use crate::api::web::actions::hosts;
+use crate::api::web::actions::{hosts, placement};
 
 pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure> {
     let host = request.host()?;
@@ -33,6 +33,20 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
                 Field::new("tls", "Encrypt the migration with TLS", Kind::Checkbox),
             ])
             .asks_why(),
+        "restore" => Form::new(format!("Restore {name}"), back, placement::restore)
+            .says("The guests that a drain or a recovery took from it are live-migrated back, one after another.")
+            .fields([
+                Field::new("uri", "Migration URI", Kind::Text).value(DEFAULT_URI),
+                Field::new("tls", "Encrypt the migration with TLS", Kind::Checkbox),
+                reason(),
+            ]),
+        "cancel-moves" => Form::new(format!("Stop moving guests for {name}"), back, placement::cancel_relocation)
+            .says("A migration that is under way goes on to its end. No other begins.")
+            .fields([reason()]),
+        "labels" => Form::new(format!("Labels of {name}"), back, placement::set_labels).fields([
+            Field::list("labels", "Labels", HostLabel::written(&host.life.labels)).help("Such as rack=a, licence=oracle. Rules refer to them."),
+            reason(),
+        ]),
         "power-on" => Form::new(format!("Power on {name}"), back, hosts::power_on)
             .says("It rejoins by itself once its agent runs. After a fence, the order waits until no power-off can still arrive.")
             .fields([reason()]),

@@ -1,6 +1,6 @@
 //! Forms for segments.
 
-use quorumfence_machine::{RecoveryMethod, Reserve, Segment};
+use quorumfence_machine::{LOSSES_MAX, RecoveryMethod, Reserve, Segment};
 use quorumfence_node_client::Failure;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
@@ -40,6 +40,24 @@ fn policy(segment: &Segment) -> [Field; 9] {
     ]
 }
 
+/// Nova places its own servers.
+fn planning(segment: &Segment) -> Vec<Field> {
+    let planning = &segment.policy.planning;
+    let fields = [
+        Field::new("tolerate", "Host losses to tolerate", Kind::Number(0, LOSSES_MAX as u64))
+            .value(planning.losses_wanted)
+            .help("A person is called when the segment could not lose so many hosts."),
+        Field::new("vcpuPercent", "vCPU limit", Kind::Number(0, 6400))
+            .value(planning.vcpu_percent)
+            .help("In percent of a host's logical CPUs. 0 is no limit."),
+        Field::duration("restoreAfterMs", "Restore hosts after", planning.restore_after.0)
+            .help("A host that is back gets its guests again once it has been stable for this long. 0 is never."),
+        Field::new("restoreUri", "Migration URI for that", Kind::Text).value(planning.restore_options().uri),
+        Field::switch("restoreTls", "TLS for that", planning.restore_tls),
+    ];
+    if segment.platform.is_nova() { Vec::new() } else { fields.into() }
+}
+
 pub(super) fn create() -> Form {
     let platform = Field::choice("instances", "Instances", PLATFORMS.map(|(name, _)| name)).value(PLATFORMS[0].0);
     Form::new("Create segment", BACK, segments::create)
@@ -58,6 +76,7 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
     Ok(match request.parameter("action") {
         "edit" => Form::new(format!("Edit segment {}", segment.id), BACK, segments::set)
             .edits(policy(segment))
+            .fields(planning(segment))
             .fields([reserved, reason()]),
         "delete" => Form::new(format!("Delete segment {}", segment.id), BACK, segments::delete).dangerous(&segment.id),
         _ => return Err(not_found("action")),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Host, LOSSES_MAX, Reserve, Segment};
+use quorumfence_machine::{Host, Reserve, Segment};
 use quorumfence_node_client::duration::written;
 use quorumfence_node_client::view::integration::{ApiTokenView, NotifyTargetView};
 use quorumfence_node_client::view::member::MemberView;
@@ -13,16 +13,19 @@ use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 use tokio::time::timeout;
 
-use super::{PageRequest, overview};
+use super::PageRequest;
 use crate::api::console::forms;
 use crate::api::console::page::{ActionKind, Block, Cell, Page, Tone, switch, text};
 use crate::api::web::LEADER_TIMEOUT;
-use crate::service::notify_targets;
+use crate::service::{notify_targets, tolerance};
 
 pub(in crate::api::console) fn segments(request: &PageRequest) -> Result<Page, Failure> {
     let state = &*request.snapshot.state;
-    let losses =
-        BTreeMap::from_iter(overview::losses(state).into_iter().map(|(segment, losses)| (&segment.id, losses)));
+    let losses = BTreeMap::from_iter(
+        tolerance::losses(state, &request.snapshot.tolerances)
+            .into_iter()
+            .map(|(segment, losses)| (&segment.id, losses)),
+    );
     let row = |segment: &&Segment| {
         let (id, members) =
             (&segment.id, Vec::from_iter(state.hosts().filter(|host| host.segment() == Some(&segment.id))));
@@ -39,9 +42,7 @@ pub(in crate::api::console) fn segments(request: &PageRequest) -> Result<Page, F
             text(SegmentView::from((*segment).clone()).instances),
             text(members.len()),
             text(dash(Some(reserved).filter(|names| !names.is_empty()))),
-            text(dash(
-                losses.get(id).map(|count| format!("{count}{}", if *count >= LOSSES_MAX { " or more" } else { "" })),
-            )),
+            text(dash(losses.get(id).map(|losses| losses.figure()))),
             Cell::buttons(buttons),
         ]
     };

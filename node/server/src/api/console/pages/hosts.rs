@@ -1,7 +1,8 @@
 //! The list of hosts, and the page of one host.
 
-use quorumfence_machine::{ControllerId, Host, HostState, Reason, Reserve, Stage, WallMillis};
+use quorumfence_machine::{ControllerId, Host, HostState, Reason, RelocationEnd, Reserve, Stage, WallMillis};
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::drain::plan::Row;
 use quorumfence_node_client::operation::read;
 use quorumfence_node_client::view::device::{self, DeviceView};
 use quorumfence_node_client::view::event_filter::hosts_of;
@@ -120,12 +121,17 @@ fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
     let is_open = matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. });
     let has_device = host.devices().next().is_some();
     let can_migrate = request.web.playground.is_none();
+    let has_guests_away =
+        request.snapshot.state.instances_away().any(|row| row.tracking.home.as_ref() == Some(&host.id));
     let offers = [
         (!is_enrolled, Form, "Enrol", "enrol"),
         (is_enrolled, Form, "Edit", "enrol"),
         (is_enrolled && !rests, Form, "Maintenance", "maintenance"),
         (rests, Form, "End maintenance", "end-maintenance"),
         (is_enrolled && is_up && can_migrate, Form, "Drain", "drain"),
+        (is_up && !rests && has_guests_away && host.open_relocation().is_none(), Form, "Restore", "restore"),
+        (host.open_relocation().is_some(), Form, "Stop moving guests", "cancel-moves"),
+        (is_enrolled, Form, "Labels", "labels"),
         (host.life.quarantined_until.is_some(), Form, "End quarantine", "end-quarantine"),
         (has_device && !is_up, Form, "Power on", "power-on"),
         (has_device && is_up && rests, Danger, "Drill", "drill"),
@@ -199,6 +205,7 @@ fn facts(host: &Host, view: &HostView) -> Block {
         ("Machine", text(dash(view.system_uuid))),
         ("Boot", text(dash(host.agent.as_ref().map(|agent| agent.boot)))),
     ];
+    facts.extend((!view.labels.is_empty()).then(|| ("Labels", text(view.labels.join(", ")))));
     facts.extend(view.maintenance.iter().map(|reason| ("Maintenance", text(reason))));
     facts.extend(
         (host.service.reserve == Reserve::Reserved).then(|| ("Reserved", text("for the guests of a dead host"))),
@@ -270,8 +277,21 @@ pub(super) fn device_table(snapshot: &Snapshot, devices: &[DeviceView], names_ho
     Block::table("Fencing devices", columns, rows, "There is no fencing device, so only a person can prove a host off.")
 }
 
+fn relocation(host: &Host) -> Option<Block> {
+    let last = host.life.relocation.as_ref()?;
+    let tone = match last.end {
+        None | Some(RelocationEnd::Cancelled) => Tone::Idle,
+        Some(RelocationEnd::Done) => Tone::Ok,
+        Some(RelocationEnd::Incomplete(_) | RelocationEnd::Interrupted) => Tone::Warn,
+    };
+    let steps = last.guests.iter().map(|guest| text(Row::from(guest).line().trim_end()).advise(""));
+    let notes = std::iter::once(tone.cell(sentence(&last.describe())).advise("")).chain(steps);
+    Some(Block::new("Last drain or restore", Body::Notes(notes.collect())))
+}
+
 fn drain(request: &PageRequest, host: &Host) -> Option<Block> {
-    let job = request.web.jobs.drain(&host.id)?;
+    let is_restore = host.life.relocation.as_ref().is_some_and(|last| !last.kind.is_drain());
+    let Some(job) = request.web.jobs.drain(&host.id).filter(|_| !is_restore) else { return relocation(host) };
     let first = match job.result {
         None => Tone::Idle.cell("The drain is under way."),
         Some(Ok(())) if host.maintenance.is_none() => return None,

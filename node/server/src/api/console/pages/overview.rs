@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Cluster, Host, LOSSES_MAX, ProblemKind, Segment, State};
+use quorumfence_machine::{Cluster, ProblemKind, State};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::problem::HostProblemGroupView;
 use quorumfence_proto::pb;
 
 use super::{PageRequest, events, hosts, incidents, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
-use crate::service::coverage::{Coverage, unprotected};
-use crate::service::problems;
+use crate::service::coverage::unprotected;
 use crate::service::snapshot::Snapshot;
+use crate::service::{placement, problems, tolerance};
 
 /// Hosts in the grid, troubled ones first.
 const TILES_MAX: usize = 600;
@@ -92,29 +92,20 @@ fn quorum(snapshot: &Snapshot) -> Stat {
     Stat { label: "Quorum", value: value.to("/controllers"), detail }
 }
 
-/// Returns how many hosts each segment may lose, by its memory and by its minimum healthy share.
-pub(super) fn losses(state: &State) -> Vec<(&Segment, usize)> {
-    let coverage = Coverage::of(state);
-    let room: BTreeMap<_, _> = coverage.losses_tolerated().collect();
-    let mut members: BTreeMap<_, Vec<&Host>> = BTreeMap::new();
-    state.hosts().for_each(|host| members.entry(host.segment().cloned()).or_default().push(host));
-    let of = |segment: &Segment| {
-        let allowed = segment.losses_allowed(members.remove(&Some(segment.id.clone()))?, state.version());
-        let recovers = segment.policy.enabled && segment.evacuation_enabled;
-        Some(if recovers { allowed.min(*room.get(&segment.id).unwrap_or(&LOSSES_MAX)) } else { 0 })
-    };
-    state.segments().zip(state.segments().map(of)).filter_map(|(segment, losses)| Some((segment, losses?))).collect()
-}
-
 fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
-    let (value, detail) = match losses(&snapshot.state).into_iter().min_by_key(|(_, losses)| *losses) {
+    let (value, detail) = match tolerance::losses(&snapshot.state, &snapshot.tolerances)
+        .into_iter()
+        .min_by_key(|(_, losses)| losses.count)
+    {
         _ if snapshot.is_stale => (Tone::Bad.cell(0), "until the quorum is back".into()),
+        None if snapshot.state.hosts().any(|host| host.enrolment.is_some()) => {
+            (Tone::Idle.cell("-"), "it is being computed".into())
+        }
         None => (Tone::Idle.cell("-"), "no host is enrolled".into()),
         Some((segment, losses)) => {
-            let tone = if losses == 0 || !cluster.armed { Tone::Warn } else { Tone::Ok };
-            let or_more = if losses >= LOSSES_MAX { " or more" } else { "" };
+            let tone = if losses.count == 0 || !cluster.armed { Tone::Warn } else { Tone::Ok };
             let once = if cluster.armed { "" } else { ", once armed" };
-            (tone.cell(format!("{losses}{or_more}")), format!("in segment {}{once}", segment.id))
+            (tone.cell(losses.figure()), format!("in segment {}{once}{}", segment.id, losses.limit))
         }
     };
     Stat { label: "Hosts that may be lost", value: value.to("/whatif"), detail }
@@ -145,6 +136,7 @@ fn attention(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Note> {
                 .advise(""),
         );
     }
+    notes.extend(placement_notes(snapshot));
     if cluster.storm.is_some() {
         notes.push(
             Tone::Bad
@@ -175,6 +167,17 @@ fn attention(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Note> {
         notes.insert(0, Tone::Ok.cell("Nothing needs a person now").advise(""));
     }
     notes
+}
+
+fn placement_notes(snapshot: &Snapshot) -> impl Iterator<Item = Note> {
+    placement::findings(&snapshot.state, &snapshot.tolerances).into_iter().take(SHOWN).map(|finding| {
+        let (tone, href) = match finding.kind.as_str() {
+            "broken_rule" => (if finding.needs_person { Tone::Bad } else { Tone::Warn }, "/rules"),
+            "low_tolerance" => (Tone::Warn, "/segments"),
+            _ => (Tone::Idle, "/hosts"),
+        };
+        tone.cell(finding.text).to(href).advise("")
+    })
 }
 
 fn grid(snapshot: &Snapshot) -> Block {

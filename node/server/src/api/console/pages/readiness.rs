@@ -1,11 +1,11 @@
 //! Readiness: the doctor's report, the fencing devices, and what would follow if hosts died.
 
 use quorumfence_machine::InstanceId;
-use quorumfence_node_client::Failure;
 use quorumfence_node_client::doctor::{Diagnosis, Severity};
 use quorumfence_node_client::view::device::DeviceView;
 use quorumfence_node_client::view::server::ServerView;
 use quorumfence_node_client::view::what_if::LossView;
+use quorumfence_node_client::{Failure, view};
 
 use super::{PageRequest, ROWS_MAX, hosts};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text, time};
@@ -101,17 +101,21 @@ fn fates(loss: &LossView) -> impl Iterator<Item = Fate<'_>> {
 }
 
 pub(in crate::api::console) fn what_if(request: &PageRequest) -> Result<Page, Failure> {
-    let mut field = request.search_text("hosts", "Hosts that die at once").help("Names, separated by commas.");
+    let mut field = request
+        .search_text("hosts", "Hosts that die at once")
+        .help("Names, separated by commas, or a label such as rack=a.");
     let names = Vec::from_iter(field.value.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_lowercase));
     let intro = text("Name one or more hosts.")
         .advise("The recovery planner answers from the present state. Nothing is changed.");
     let mut blocks = vec![Block::new("", Body::Notes(vec![intro]))];
-    match Some(names)
-        .filter(|names| !names.is_empty())
-        .map(|names| what_if::of(&request.snapshot.state, &request.snapshot.listing, names))
-    {
+    match Some(names).filter(|names| !names.is_empty()).map(|names| {
+        let snapshot = &request.snapshot;
+        let asked = view::what_if::request(names, true).map_err(|failure| failure.message)?;
+        what_if::of(&snapshot.state, &snapshot.listing, &snapshot.hypervisors_down, asked)
+            .map_err(|why| why.to_string())
+    }) {
         None => {}
-        Some(Err(why)) => field.error = Some(sentence(why.to_string().trim_start_matches("field 'hosts': "))),
+        Some(Err(why)) => field.error = Some(sentence(why.trim_start_matches("field 'hosts': "))),
         Some(Ok(reply)) => {
             let losses = LossView::list(reply)?;
             let notes = losses

@@ -7,7 +7,7 @@ use quorumfence_drivers::hypervisor::nova::traffic::Requests;
 use quorumfence_machine::{
     Actor, Change, ClusterTime, Evacuation, Evacuee, ForceDownIntent, Host, Instance, InstanceId, InstanceState,
     Joiner, LOSSES_MAX, LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power,
-    Record, Recovery, RecoveryMethod, RecoveryStage, Reserve, Role, Segment, Token, WallMillis, capacity,
+    Record, Recovery, RecoveryMethod, RecoveryStage, Reserve, Role, Segment, Token, WallMillis, tolerances,
 };
 use quorumfence_node_core::controller::{DeviceCheck, LocalState, Readiness};
 use quorumfence_node_core::sample;
@@ -106,6 +106,7 @@ fn a_scrape_covers_ten_thousand_hosts() {
         facts,
         problems: problems::of_all(&log.state, &health_by_host, Now::default()),
         knows_boot: true,
+        tolerances: Arc::default(),
         health_by_host,
         report: Arc::default(),
         event_counters: EventCounters::default(),
@@ -182,37 +183,8 @@ fn maintenance() -> Maintenance {
     Maintenance { reason: "test".into(), since: LogIndex(1) }
 }
 
-fn tolerated(cover: &Coverage) -> Option<usize> {
-    cover.losses_tolerated().next().map(|(_, losses)| losses)
-}
-
-#[test]
-fn as_many_losses_are_tolerated_as_the_planner_says() {
-    let mut seed = 1_u64;
-    let mut below = |limit: u16| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        u16::try_from(seed >> 48).unwrap() % limit
-    };
-    let mut seen = BTreeSet::new();
-    for round in 0..2000 {
-        let mut fleet = Fleet::of(usize::from(1 + below(16)));
-        for host in &mut fleet.hosts {
-            host.maintenance = (below(20) == 0).then(maintenance);
-            host.state = if below(20) == 0 { HostState::New } else { host.state };
-            let agent = host.agent.as_mut().unwrap();
-            (agent.memory_mib, agent.cannot_refuse) = (u64::from(10 + below(10)), below(20) == 0);
-        }
-        let largest = 1 + below(12);
-        for row in &mut fleet.instances {
-            (row.memory_mib, row.priority, row.ha_enabled) = (u64::from(1 + below(largest)), below(3), below(8) > 0);
-            row.state = if below(10) == 0 { InstanceState::Stopped } else { row.state };
-        }
-        let planned = capacity(&fleet.segment, &fleet.hosts, &fleet.instances);
-        let reported = tolerated(&Coverage::of(&fleet.state()));
-        assert_eq!(reported, (planned.protected > 0).then_some(planned.losses), "round {round}");
-        seen.extend(reported);
-    }
-    assert_eq!(seen, (0..=LOSSES_MAX).collect());
+fn tolerated(state: &State) -> Option<usize> {
+    tolerances(state, &BTreeSet::new()).into_values().next().map(|tolerance| tolerance.capacity.losses)
 }
 
 #[test]
@@ -222,7 +194,7 @@ fn room_that_the_method_does_not_use_tolerates_no_loss() {
         fleet.segment.method = method;
         fleet.instances.iter_mut().for_each(|row| row.memory_mib = 1);
         fleet.hosts.iter_mut().for_each(|host| host.service.reserve = reserve.clone());
-        tolerated(&Coverage::of(&fleet.state()))
+        tolerated(&fleet.state())
     };
     assert_eq!(RecoveryMethod::ALL.map(|method| tolerated(method, Reserve::No)), [1, 0, 1, 1].map(Some));
     assert_eq!(RecoveryMethod::ALL.map(|method| tolerated(method, Reserve::Reserved)), [0, 1, 1, 1].map(Some));
@@ -232,12 +204,11 @@ fn room_that_the_method_does_not_use_tolerates_no_loss() {
 fn one_instance_that_fits_nowhere_else_is_found_among_ten_thousand_hosts() {
     let mut fleet = Fleet::of(HOSTS);
     let state = fleet.state();
-    let (cover, held) = timed(|| Coverage::of(&state));
-    let (losses, tried) = timed(|| tolerated(&cover));
-    println!("{HOSTS} hosts: the state is held for {:.1} ms, losses are tried in {:.1} ms", held * 1e3, tried * 1e3);
+    let (losses, tried) = timed(|| tolerated(&state));
+    println!("{HOSTS} hosts: losses are tried in {:.1} ms", tried * 1e3);
     assert_eq!(losses, Some(LOSSES_MAX));
     fleet.instances[HOSTS - 1].memory_mib = 15_500;
-    assert_eq!(tolerated(&Coverage::of(&fleet.state())), Some(0));
+    assert_eq!(tolerated(&fleet.state()), Some(0));
 }
 
 #[test]

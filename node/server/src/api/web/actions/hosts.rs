@@ -166,6 +166,8 @@ pub(crate) async fn drain(mut call: Call, given: StartDrain) -> Result<Outcome, 
     // A retry after the drain has finished must not move guests that have come back since.
     read::dry_run(&mut call.client, Wish::Request(last.request.clone())).await?;
     let message = format!("host {} is being drained; it goes into maintenance when it is empty", parameters.host);
-    call.web.jobs.start_drain(call.client.clone(), parameters, last)?;
+    call.web.jobs.check_no_drain(&parameters.host)?;
+    let is_led = parameters.begin(&mut call.client).await?;
+    call.web.jobs.start_drain(call.client.clone(), parameters, is_led, last)?;
     Ok(Outcome::Committed(view::Change { log_index: 0, message }))
 }

@@ -11,8 +11,6 @@ use utoipa::ToSchema;
 use super::{OptionalReason, RequiredReason};
 use crate::api::web::call::{Call, invalid, parse};
 
-const MIGRATION_TIMEOUT: Millis = Millis(3_600_000);
-
 /// What is left out stays as it is.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -101,7 +99,7 @@ pub(crate) async fn migrate(call: Call, given: MoveInstance) -> Result<Outcome, 
 pub(super) fn live_options(uri: Option<String>, timeout_ms: Option<u64>, tls: bool, allow_unsafe: bool) -> LiveOptions {
     LiveOptions {
         uri: uri.unwrap_or_else(|| DEFAULT_URI.into()),
-        timeout: timeout_ms.map_or(MIGRATION_TIMEOUT, Millis),
+        timeout: timeout_ms.map_or(LiveOptions::default().timeout, Millis),
         tls,
         allow_unsafe,
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Inheritable, Millis, Platform, RecoveryMethod, SegmentPatch};
+use quorumfence_machine::{Added, Inheritable, Millis, PlanningPatch, Platform, RecoveryMethod, SegmentPatch};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::location::LocationOperation;
@@ -46,6 +46,15 @@ pub(crate) struct SegmentRequest {
     /// The overcommit ratio times 100: 10 to 1000.
     overcommit_percent: Option<u32>,
     shared_storage: Option<Vec<String>>,
+    /// The vCPU ratio times 100: 10 to 6400, or 0 for no limit.
+    vcpu_percent: Option<u32>,
+    /// How many hosts it should be able to lose: 0 to 8.
+    tolerate: Option<u8>,
+    /// How long a host must be stable before it gets its guests back by itself; 0 for never.
+    restore_after_ms: Option<u64>,
+    /// How the sources of those migrations reach the host.
+    restore_uri: Option<String>,
+    restore_tls: Option<bool>,
     /// An empty name leaves the location.
     location: Option<String>,
     /// The values to take from the location again: ha, failure-threshold and evacuation.
@@ -81,6 +90,13 @@ impl SegmentRequest {
                 .as_ref()
                 .map(|place| parse("storageHeartbeat", place))
                 .transpose()?,
+            planning: Added(PlanningPatch {
+                vcpu_percent: self.vcpu_percent,
+                losses_wanted: self.tolerate,
+                restore_after: self.restore_after_ms.map(Millis),
+                restore_uri: self.restore_uri.clone(),
+                restore_tls: self.restore_tls,
+            }),
             platform: self.instances.as_ref().map(|name| named("instances", &PLATFORMS, name)).transpose()?,
         })
     }
