@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::access::{Revoke, SetNotifyTarget};
 use quorumfence_node_client::operation::enrolment::Declare;
+use quorumfence_node_client::operation::label::LabelOperation;
 use quorumfence_node_client::operation::{Context, RequestIds};
 use quorumfence_node_client::{Exit, Failure, rpc};
 use quorumfence_proto::pb;
@@ -84,6 +85,8 @@ impl Item {
                 Call::Settings(request) => request.run(context).await?,
                 Call::Location(operation) => operation.run(context, &name.id()).await?,
                 Call::Segment(operation) => operation.run(context, &name.id()).await?,
+                Call::Labels(labels) => LabelOperation::Replace(labels).run(context, &name.id()).await?,
+                Call::Rule(operation) => operation.run(context, &name.id()).await?,
                 Call::Host(operation) => operation.run(context, &name.id()).await?,
                 Call::Declare(host) => {
                     let request = pb::HostApplyRequest { mutation: None, host: Some(*host), prune, skip_probe_check };

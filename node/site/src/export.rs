@@ -6,13 +6,14 @@ use quorumfence_drivers::fencing::agent::AGENT_OPTION;
 use quorumfence_machine::{self as machine, Cluster, LocationPolicy, NotifyTarget, PolicyField, Reserve};
 use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::operation::read;
+use quorumfence_node_client::view::rule::RuleView;
 use quorumfence_node_client::view::{self, required_field};
 use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 
 use crate::file::{
-    Device, Driver, HeartbeatPlace, Host, List, Location, Name, Ratio, Rules, Scalar, SecretRef, Segment, Settings,
-    Site, Target, Time,
+    Device, Driver, HeartbeatPlace, Host, List, Location, Name, Ratio, Rule, Rules, Scalar, SecretRef, Segment,
+    Settings, Site, Target, Time, TimeOrOff, VcpuRatio,
 };
 
 /// What the cluster has of the things that a site file describes.
@@ -24,6 +25,7 @@ pub(crate) struct Current {
     pub(crate) segments: Vec<machine::Segment>,
     pub(crate) hosts: BTreeMap<String, machine::Host>,
     pub(crate) targets: Vec<NotifyTarget>,
+    pub(crate) rules: Vec<RuleView>,
 }
 
 impl Current {
@@ -41,6 +43,7 @@ impl Current {
             cluster: view::status::record(status.cluster)?,
             locations: locations.collect::<Result<_, _>>()?,
             segments: read::segments(client, false).await?,
+            rules: read::rules(client, false).await?,
             hosts: hosts.collect::<Result<_, Failure>>()?,
             targets: targets.map(|row| from_proto(required_field(row.target)?)).collect::<Result<_, _>>()?,
         })
@@ -56,6 +59,7 @@ pub async fn site(client: &mut Client) -> Result<Site, Failure> {
         locations: Some(current.locations.iter().map(location).collect()),
         segments: Some(current.segments.iter().map(segment).map(without_unused).collect()),
         hosts: Some(current.hosts.values().filter_map(host).collect()),
+        rules: Some(Vec::from_iter(current.rules.iter().map(rule))).filter(|rules| !rules.is_empty()),
         notifications: Some(current.targets.iter().map(target).collect()),
         ..Site::default()
     })
@@ -89,13 +93,23 @@ pub(crate) fn segment(segment: &machine::Segment) -> Segment {
         storage_heartbeat: Some(HeartbeatPlace(policy.storage_heartbeat.0.clone())),
         overcommit: Some(Ratio(segment.placement.overcommit_percent)),
         shared_storage: Some(List(Vec::from_iter(segment.placement.shared_storage.clone()))),
+        vcpu_ratio: Some(VcpuRatio(policy.planning.vcpu_percent)),
+        tolerate: Some(policy.planning.losses_wanted),
+        restore_after: Some(TimeOrOff(policy.planning.restore_after)),
+        restore_uri: Some(policy.planning.restore_options().uri),
+        restore_tls: Some(policy.planning.restore_tls),
         method: Some(segment.method.into()),
         rules: Some(Rules::of(segment.rules.clone())),
     }
 }
 
-/// Placement is for libvirt, and the rules are for Nova.
-fn without_unused(segment: Segment) -> Segment {
+/// Placement is for libvirt, and the rules are for Nova. The planner's settings are left out while they are off.
+fn without_unused(mut segment: Segment) -> Segment {
+    segment.vcpu_ratio.take_if(|ratio| ratio.0 == 0);
+    segment.tolerate.take_if(|losses| *losses == 0);
+    segment.restore_after.take_if(|time| time.0.0 == 0);
+    segment.restore_uri.take_if(|uri| uri == machine::DEFAULT_URI);
+    segment.restore_tls.take_if(|is_on| !*is_on);
     if segment.instances.is_some_and(|platform| machine::Platform::from(platform).is_nova()) {
         Segment { overcommit: None, shared_storage: None, ..segment }
     } else {
@@ -114,9 +128,29 @@ fn host(host: &machine::Host) -> Option<Host> {
         reserved: (host.service.reserve != Reserve::No).then_some(true),
         // A word is given by a person, and the cluster keeps those that it has.
         vouch: None,
+        labels: Some(BTreeMap::from_iter(
+            host.life.labels.iter().map(|(key, value)| (key.to_string(), Scalar(value.to_string()))),
+        ))
+        .filter(|labels| !labels.is_empty()),
         compute_name: host.label.alias.name.clone(),
         fencing: Some(levels.flat_map(|(level, row)| row.devices.iter().map(move |one| device(level, one))).collect()),
     })
+}
+
+fn rule(view: &RuleView) -> Rule {
+    let time = |millis: Option<u64>| millis.filter(|millis| *millis > 0).map(|millis| Time(machine::Millis(millis)));
+    Rule {
+        name: Name::of(&view.name),
+        kind: Some(view.kind.into()),
+        guests: Some(List(view.guests.clone())),
+        hard: view.hard.then_some(true),
+        domain: view.domain.clone(),
+        label: view.label.clone(),
+        after: Some(List(view.after.clone())).filter(|list| !list.0.is_empty()),
+        wait_for_agent: view.wait_for_agent.then_some(true),
+        delay: time(view.delay_ms),
+        timeout: time(view.timeout_ms),
+    }
 }
 
 fn device(level: u32, device: &machine::Device) -> Device {

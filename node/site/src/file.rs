@@ -12,7 +12,9 @@ use quorumfence_node_client::{Failure, output};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::values::{Driver, HeartbeatPlace, List, Method, Name, Platform, Protocol, Ratio, Scalar, SecretRef};
+pub use self::values::{
+    Driver, HeartbeatPlace, List, Method, Name, Platform, Protocol, Ratio, Scalar, SecretRef, TimeOrOff, VcpuRatio,
+};
 use crate::{FILE_BYTES_MAX, refused, yaml};
 
 /// Defines a mapping whose keys are all optional, apart from its name.
@@ -53,6 +55,7 @@ mapping! {
         segments: Vec<Segment>,
         defaults: Defaults,
         hosts: Vec<Host>,
+        rules: Vec<Rule>,
         notifications: Vec<Target>,
     }
 }
@@ -94,6 +97,15 @@ mapping! {
         overcommit: Ratio,
         /// Paths below which all of its hosts see the same storage.
         shared_storage: List,
+        /// Guests may be given this multiple of a host's logical CPUs, or off.
+        vcpu_ratio: VcpuRatio,
+        /// How many hosts it should be able to lose.
+        tolerate: u8,
+        /// How long a host must be stable before it gets its guests back by itself, or off.
+        restore_after: TimeOrOff,
+        /// The URI for those migrations, with {host} for the target's name.
+        restore_uri: String,
+        restore_tls: bool,
         /// Whether reserved hosts take recovered instances.
         method: Method,
         rules: Rules,
@@ -141,9 +153,34 @@ mapping! {
         reserved: bool,
         /// The name of its compute service in Nova, if that is neither its own nor its own with a domain.
         compute_name: String,
+        /// All its labels, such as {rack: a}. Rules refer to them.
+        labels: BTreeMap<String, Scalar>,
         fencing: Vec<Device>,
         /// Your word for levels that name no machine, in place of a drill.
         vouch: Vec<Vouch>,
+    }
+}
+
+mapping! {
+    /// A placement rule or a start order. What it leaves out has the default.
+    Rule(name) {
+        /// apart, together, hosts or order.
+        kind: String,
+        /// Names or UUIDs.
+        guests: List,
+        /// Whether a guest stays down rather than break the rule.
+        hard: bool,
+        /// For apart: the key of the label in which their hosts must differ.
+        domain: String,
+        /// For hosts: the label that their hosts need, as key=value.
+        label: String,
+        /// For order: the guests that they wait for.
+        after: List,
+        /// For order: whether those must answer through their guest agents.
+        wait_for_agent: bool,
+        delay: Time,
+        /// Default: 5m.
+        timeout: Time,
     }
 }
 

@@ -1,15 +1,17 @@
 //! Compares a site file with the cluster. Whatever is wrong in the file is found here, before anything changes.
 
 mod hosts;
+mod rules;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use quorumfence_machine::{Rejected, Version};
+use quorumfence_machine::{Labels, Rejected, Version};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::fence::Vouch;
 use quorumfence_node_client::operation::host::HostOperation;
 use quorumfence_node_client::operation::location::LocationOperation;
+use quorumfence_node_client::operation::rule::RuleOperation;
 use quorumfence_node_client::operation::segment::SegmentOperation;
 use quorumfence_node_client::operation::settings::SetSettings;
 use quorumfence_node_client::operation::{Context, RequestIds};
@@ -38,7 +40,7 @@ pub enum Action {
 /// An object in which the cluster differs from the file.
 #[derive(Debug, Serialize)]
 pub struct Item {
-    /// `settings`, `location`, `segment`, `host` or `notification`.
+    /// `settings`, `location`, `segment`, `host`, `rule` or `notification`.
     pub kind: &'static str,
     pub name: String,
     pub action: Action,
@@ -66,6 +68,8 @@ pub(crate) enum Call {
     Segment(Box<SegmentOperation>),
     Declare(Box<pb::SiteHost>),
     Host(HostOperation),
+    Labels(Labels),
+    Rule(Box<RuleOperation>),
     /// With its own reason.
     Vouch(Vouch, String),
     SetTarget(Box<pb::NotifySetRequest>),
@@ -148,6 +152,7 @@ impl Plan {
             planner.try_policy(client).await?;
             planner.targets(client).await?;
             planner.hosts(client).await?;
+            planner.rules(client).await?;
             planner.undeclared_groups();
         }
         if !planner.mistakes.is_empty() {
@@ -190,9 +195,14 @@ impl Planner<'_> {
         let segments = Vec::from_iter(site.segments.iter().flatten().map(|one| &one.name));
         let hosts = Vec::from_iter(site.hosts.iter().flatten().map(|one| &one.name));
         let targets = Vec::from_iter(site.notifications.iter().flatten().map(|one| &one.name));
-        for (kind, names) in
-            [("location", &locations), ("segment", &segments), ("host", &hosts), ("notification", &targets)]
-        {
+        let rules = Vec::from_iter(site.rules.iter().flatten().map(|one| &one.name));
+        for (kind, names) in [
+            ("location", &locations),
+            ("segment", &segments),
+            ("host", &hosts),
+            ("rule", &rules),
+            ("notification", &targets),
+        ] {
             let mut lines = BTreeMap::new();
             for name in names {
                 if let Some(first) = lines.insert(name.as_str(), name.line) {

@@ -78,6 +78,13 @@ fn patch(segment: &Segment) -> SegmentPatch {
         stop_grace: segment.stop_grace.map(Into::into),
         recover_after_shutdown: segment.recover_after_shutdown,
         storage_heartbeat: segment.storage_heartbeat.clone().map(|place| place.0),
+        planning: machine::Added(machine::PlanningPatch {
+            vcpu_percent: segment.vcpu_ratio.map(|ratio| ratio.0),
+            losses_wanted: segment.tolerate,
+            restore_after: segment.restore_after.map(|time| time.0),
+            restore_uri: segment.restore_uri.clone(),
+            restore_tls: segment.restore_tls,
+        }),
         platform: segment.instances.map(Into::into),
         ..SegmentPatch::default()
     }

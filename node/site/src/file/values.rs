@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use quorumfence_machine::{self as machine, HostId, ParseError, RecoveryMethod};
-use quorumfence_node_client::{from_text, schema};
+use quorumfence_node_client::{duration, from_text, schema};
 use schemars::JsonSchema;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
@@ -84,8 +84,7 @@ from_text!(HeartbeatPlace);
 impl FromStr for HeartbeatPlace {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        // Tools that read YAML 1.1, such as Ansible, turn a bare `off` into `false`.
-        let text = if text.eq_ignore_ascii_case("false") { "off" } else { text };
+        let text = if is_off(text) { "off" } else { text };
         text.parse().map(Self)
     }
 }
@@ -141,6 +140,55 @@ impl FromStr for Ratio {
 impl Serialize for Ratio {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_f64(f64::from(self.0) / 100.0)
+    }
+}
+
+/// A vCPU ratio in percent, or 0 for `off`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VcpuRatio(pub u32);
+
+schema!(VcpuRatio, { "anyOf": [{ "type": "number", "minimum": 0.1, "maximum": 64 }, { "enum": ["off", false] }] });
+from_text!(VcpuRatio);
+
+/// Tools that read YAML 1.1, such as Ansible, turn a bare `off` into `false`.
+fn is_off(text: &str) -> bool {
+    text.eq_ignore_ascii_case("off") || text.eq_ignore_ascii_case("false")
+}
+
+impl FromStr for VcpuRatio {
+    type Err = &'static str;
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        if is_off(text) { Ok(Self(0)) } else { text.parse().map(|Ratio(percent)| Self(percent)) }
+    }
+}
+
+impl Serialize for VcpuRatio {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.0 == 0 { serializer.serialize_str("off") } else { Ratio(self.0).serialize(serializer) }
+    }
+}
+
+/// A time, or zero for `off`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TimeOrOff(pub machine::Millis);
+
+schema!(TimeOrOff, { "anyOf": [{ "type": "string" }, { "const": false }] });
+from_text!(TimeOrOff);
+
+impl FromStr for TimeOrOff {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        if is_off(text) { Ok(Self(machine::Millis::ZERO)) } else { duration::millis(text).map(Self) }
+    }
+}
+
+impl Serialize for TimeOrOff {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.0.0 == 0 {
+            serializer.serialize_str("off")
+        } else {
+            serializer.serialize_str(&duration::written(self.0.0))
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use quorumfence_drivers::fencing::agent;
-use quorumfence_machine::{Level, Reserve};
+use quorumfence_machine::{HostLabel, Level, Reserve};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::REASON_BYTES_MAX;
 use quorumfence_node_client::operation::fence::Vouch;
@@ -153,6 +153,14 @@ impl Planner<'_> {
         if host.reserved.is_some_and(|wanted| wanted != is_reserved) {
             calls.push(Call::Host(HostOperation::Reserve(!is_reserved)));
             changes.push(if is_reserved { "is no longer reserved" } else { "is reserved" }.into());
+        }
+        match self.changed_labels(host) {
+            Ok(None) => {}
+            Ok(Some(labels)) => {
+                changes.push(format!("labels [{}]", HostLabel::written(&labels).join(", ")));
+                calls.push(Call::Labels(labels));
+            }
+            Err(why) => return self.mistake("host", &host.name, &why),
         }
         let is_enrolled = known.is_some_and(|known| known.enrolment.is_some());
         if !is_enrolled && known.is_none_or(|known| !known.agent_joined) {
