@@ -27,6 +27,7 @@ mod notify;
 mod openstack;
 mod operator;
 mod policy;
+mod rule;
 mod segment;
 mod settings;
 mod site;
@@ -89,6 +90,9 @@ pub enum Command {
     /// Inspect, protect, start or stop instances (guests).
     #[command(subcommand)]
     Instance(instance::Verb),
+    /// Keep guests apart, together or on certain hosts, and order their starts.
+    #[command(subcommand)]
+    Rule(rule::Verb),
     /// Show the cluster's event history.
     #[command(subcommand)]
     Event(event::Verb),
@@ -169,6 +173,7 @@ impl Command {
             Self::Segment(verb) => verb.run(globals).await,
             Self::Location(verb) => verb.run(globals).await,
             Self::Instance(verb) => verb.run(globals).await,
+            Self::Rule(verb) => verb.run(globals).await,
             Self::Event(verb) => verb.run(globals).await,
             Self::Audit(verb) => verb.run(globals).await,
             Self::Explain(verb) => verb.run(globals).await,

@@ -7,12 +7,14 @@ mod drain;
 mod edit;
 mod enrol;
 mod fence;
+mod label;
 mod maintenance;
 pub(super) mod order;
 mod power;
 mod release;
 mod remove;
 mod reserve;
+mod restore;
 mod set;
 mod show;
 
@@ -53,6 +55,10 @@ pub enum Verb {
     Maintenance(maintenance::Args),
     /// Live-migrate a host's protected guests away, copying local disks, then put it into maintenance.
     Drain(drain::Args),
+    /// Live-migrate back the guests that a drain or a recovery took from a host.
+    Restore(restore::Args),
+    /// Set or remove a host's labels, to which placement rules refer.
+    Label(label::Args),
     /// Reserve a host as a spare for recoveries, or end the reservation.
     Reserve(reserve::Args),
     /// Power a host off now, prove it, and recover its instances.
@@ -78,6 +84,8 @@ impl Verb {
             Self::List(args) => args.print::<HostView>(globals).await,
             Self::Show(args) => show::run(args, globals).await,
             Self::Drain(args) => drain::run(args, globals).await,
+            Self::Restore(args) => restore::run(args, globals).await,
+            Self::Label(args) => label::run(args, globals).await,
             Self::Maintenance(args) => maintenance::run(args, globals).await,
             Self::ConfirmDead(args) => confirm_dead::run(args, globals).await,
             Self::Set(args) => set::run(args, globals).await,

@@ -1,9 +1,8 @@
 //! `quorumfence whatif`
 
-use quorumfence_machine::HostId;
-use quorumfence_node_client::view::what_if::{LossView, text};
+use quorumfence_machine::{HostId, ParseError};
+use quorumfence_node_client::view::what_if::{LossView, request, text};
 use quorumfence_node_client::{Exit, Failure, output, rpc};
-use quorumfence_proto::pb;
 
 use crate::cli::Globals;
 
@@ -12,12 +11,12 @@ use crate::cli::Globals;
 #[command(
     after_help = "The recovery planner answers from the present state. It assumes that the hosts' fencing devices read off, \
     that the controllers keep their quorum, and that every start works.\n\n\
-    Example:\n  quorumfence whatif host2 host3"
+    Examples:\n  quorumfence whatif host2 host3\n  quorumfence whatif rack=a"
 )]
 pub struct Args {
-    /// The hosts that die at once.
-    #[arg(required = true, value_name = "HOST", value_delimiter = ',')]
-    hosts: Vec<HostId>,
+    /// The hosts that die at once. A label such as rack=a stands for all hosts that have it.
+    #[arg(required = true, value_name = "HOST", value_delimiter = ',', value_parser = host_or_label)]
+    hosts: Vec<String>,
     /// Exit with 4 unless every host would be fenced and every protected guest recovered.
     #[arg(long)]
     check: bool,
@@ -26,9 +25,13 @@ pub struct Args {
     local: bool,
 }
 
+fn host_or_label(text: &str) -> Result<String, ParseError> {
+    if text.contains('=') { Ok(text.into()) } else { text.parse::<HostId>().map(Into::into) }
+}
+
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
-    let request = pb::WhatIfRequest { hosts: args.hosts.into_iter().map(Into::into).collect(), local: args.local };
+    let request = request(args.hosts, args.local)?;
     let losses = LossView::list(rpc!(client.read, what_if, request)?)?;
     output::print(globals.output, &losses, text)?;
     if args.check && !losses.iter().all(LossView::recovers) {

@@ -3,6 +3,7 @@
 use quorumfence_machine::HostId;
 use quorumfence_node_client::operation::drain::plan::Row;
 use quorumfence_node_client::operation::drain::{self, Drain, names};
+use quorumfence_node_client::operation::relocation;
 use quorumfence_node_client::view::print_step;
 use quorumfence_node_client::{Exit, Failure, output};
 
@@ -22,12 +23,18 @@ pub struct Args {
     /// The reason for the maintenance, recorded in the audit trail.
     #[arg(long, value_name = "TEXT", default_value = "drained", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     reason: String,
+    /// Stop the drain of a libvirt host, after its present migration. It goes on if this command is only interrupted.
+    #[arg(long)]
+    cancel: bool,
     #[command(flatten)]
     change: ChangeArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
+    if args.cancel {
+        return relocation::cancel(&mut args.change.context(globals, "")?, host).await?.print(globals.output);
+    }
     let mut context = args.change.context(globals, &args.reason)?.identified_by(format!("host drain {host}"));
     let parameters = Drain::new(host.clone(), args.to, args.live.into(), args.reason);
     if args.change.is_dry_run() {

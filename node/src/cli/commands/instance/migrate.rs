@@ -15,7 +15,7 @@ use crate::cli::Globals;
 pub struct Args {
     #[command(flatten)]
     request: Request,
-    /// The target. The default is the host with the most free memory that can run the guest.
+    /// The target. The default is the host with the most free memory that can run the guest and keeps its rules.
     #[arg(long, value_name = "HOST")]
     to: Option<HostId>,
     #[command(flatten)]
