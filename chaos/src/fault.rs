@@ -10,11 +10,13 @@ use quorumfence_raft::Failpoint;
 pub use gear::{Gear, Levels};
 pub use lifecycle::{HostAction, HostDeed, PolicyDeed};
 pub use parse::{Error, duration};
+pub use placement::{PlacementDeed, Wish};
 pub(crate) use text::Time;
 
 mod gear;
 mod lifecycle;
 mod parse;
+mod placement;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -338,6 +340,8 @@ pub enum Deed {
     Host(HostId, HostDeed),
     /// Changes the segment or its location.
     Policy(PolicyDeed),
+    /// Sets a rule or a label, or moves the guests of a host.
+    Placement(PlacementDeed),
 }
 
 /// What is done to a defined guest.

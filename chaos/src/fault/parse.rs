@@ -7,7 +7,7 @@ use quorumfence_raft::Failpoint;
 
 use super::{
     Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, HostAction, HostBlow, HostDeed, HypervisorTrouble,
-    Impairment, Kept, Levels, Member, NovaTrouble, OperatorAction, Place, PolicyDeed, Which,
+    Impairment, Kept, Levels, Member, NovaTrouble, OperatorAction, Place, PlacementDeed, PolicyDeed, Which,
 };
 
 /// A text that is no fault.
@@ -306,6 +306,9 @@ fn operator_action(words: &mut Words<'_>) -> Result<OperatorAction, String> {
 fn deed(words: &mut Words<'_>) -> Result<Deed, String> {
     if let Some(deed) = words.take_all(PolicyDeed::read) {
         return Ok(Deed::Policy(deed));
+    }
+    if let Some(deed) = words.take_all(PlacementDeed::read) {
+        return Ok(Deed::Placement(deed));
     }
     match words.next("what the operator does")? {
         "arm" => Ok(Deed::Arm),

@@ -1,7 +1,15 @@
 use super::*;
 
 /// One of each kind, as scripts write it.
-const ALL: [&str; 112] = [
+const ALL: [&str; 120] = [
+    "operator rule pair vm1,vm2 apart",
+    "operator hard-rule pair vm1,vm2 apart by rack",
+    "operator rule pair vm1,vm2 together",
+    "operator rule stack vm1 after vm2 answers delay 5s timeout 60s",
+    "operator label host2 rack=a",
+    "operator drain host2",
+    "operator restore host2",
+    "operator segment restores-after 20s",
     "host host2 boot-time 5s",
     "host host2 stop-agent",
     "host host2 kill-agent",

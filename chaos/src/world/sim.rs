@@ -17,6 +17,7 @@ pub mod network;
 mod nova;
 mod operator_actions;
 mod order;
+mod placement;
 mod play;
 mod record;
 pub mod runtime;

@@ -187,6 +187,7 @@ impl World {
             | Deed::Overcommit(_)
             | Deed::Host(..)
             | Deed::Policy(_)
+            | Deed::Placement(_)
             | Deed::Report(_)
             | Deed::Regroup(_) => {
                 return Err(anyhow!("this world cannot do it"));

@@ -26,7 +26,7 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         | Fault::SwitchReboot(..)
         | Fault::Probes { .. }
         | Fault::LateListener(_)
-        | Fault::Operator(Deed::Host(..) | Deed::Policy(_)) => Err("only the simulation has it"),
+        | Fault::Operator(Deed::Host(..) | Deed::Policy(_) | Deed::Placement(_)) => Err("only the simulation has it"),
         Fault::Nova(_) => Err("the instances of this world are libvirt's"),
         Fault::Operator(Deed::Enrol(_, levels)) => drives(levels),
         Fault::Operator(Deed::RevokeToken(_)) => Err("the product draws the names of its join tokens"),
@@ -257,6 +257,7 @@ impl Processes {
             | Deed::Overcommit(_)
             | Deed::Host(..)
             | Deed::Policy(_)
+            | Deed::Placement(_)
             | Deed::Report(_)
             | Deed::Regroup(_) => {
                 bail!("this world cannot do it")

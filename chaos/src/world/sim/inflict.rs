@@ -209,6 +209,10 @@ impl Sim {
             Deed::LetIn(name) => return self.ask(by, admission(name)),
             Deed::Host(host, deed) => Change::Host { host: host.clone(), step: self.host_step(host, *deed, reason) },
             Deed::Policy(deed) => return self.ask(by, policy_changes(*deed)),
+            Deed::Placement(deed) => match self.placement_change(deed, reason) {
+                Ok(change) => change,
+                Err(why) => return self.tell(Aside::Refused(why)),
+            },
             Deed::Rotate => return self.ask(by, rotation()),
             Deed::ShowOut(name) => return self.ask(by, dismissal(name)),
             Deed::Report(host) => {
