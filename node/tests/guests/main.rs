@@ -10,6 +10,7 @@ mod guard;
 mod leftovers;
 mod lifecycle;
 mod moves;
+mod placement;
 mod site;
 mod stalls;
 mod state;
