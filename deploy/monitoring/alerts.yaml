@@ -447,7 +447,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehardrulebroken
           summary: "Running guests break {{ $value }} hard placement rule(s)."
-          action: "See 'quorumfence rule list', and move a guest with 'quorumfence instance move'."
+          action: "See 'quorumfence rule list', and move a guest with 'quorumfence instance move GUEST'."
 
       - alert: QuorumfenceNotificationsFail
         expr: max by (job, target) (quorumfence_notify_target_failing) == 1

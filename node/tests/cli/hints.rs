@@ -8,7 +8,9 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 use quorumfence_node::cli::Cli;
 
-const SOURCES: [&str; 14] = [
+const SOURCES: [&str; 16] = [
+    "client/src/operation/rule.rs",
+    "server/src/service/placement.rs",
     "../deploy/monitoring/alerts.yaml",
     "server/src/service/problems.rs",
     "server/src/api/console/pages",
@@ -45,7 +47,7 @@ pub(crate) fn hints(text: &str) -> Vec<String> {
 fn error(hint: &str) -> Option<String> {
     let filled = hint.split_whitespace().map(|word| match word {
         "ADDRESS" => "192.0.2.1",
-        "LEVEL" => "2",
+        "LEVEL" | "COUNT" => "2",
         "PERCENT" => "30",
         "KINDS" => "tpm",
         "PATH" => "/srv",

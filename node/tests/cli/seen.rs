@@ -22,7 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 25] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 26] = [
     (
         "site schema",
         "it is for an editor to read",
@@ -45,6 +45,7 @@ const ELSEWHERE: [(&str, &str, &str, &str); 25] = [
         "a_guest_reads_its_uefi_variable_and_its_tpm_on_another_host",
     ),
     ("instance move", LIBVIRT, "guests/moves", "a_running_guest_moves_live_and_a_stopped_one_with_its_state"),
+    ("host restore", LIBVIRT, "guests/placement", "guests_go_back_on_request_and_by_themselves"),
     ("host fence", POWER, "cli/powering", "a_working_host_is_fenced_only_by_force_while_armed"),
     ("host power off", POWER, "cli/powering", "an_empty_host_is_powered_off_and_on_and_rejoins"),
     ("fence cancel", POWER, "cli/powering", "orders_that_the_bmc_does_not_answer_say_so_and_a_fence_can_be_cancelled"),

@@ -11,7 +11,7 @@ use super::open_metrics;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A controller's metrics. Users' alerts and dashboards depend on these names.
-pub(crate) const CONTROLLER: [&str; 55] = [
+pub(crate) const CONTROLLER: [&str; 57] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -58,6 +58,8 @@ pub(crate) const CONTROLLER: [&str; 55] = [
     "quorumfence_boot_id_known",
     "quorumfence_vms_unprotected",
     "quorumfence_capacity_host_failures_tolerated",
+    "quorumfence_capacity_host_failures_wanted",
+    "quorumfence_placement_rules_broken",
     "quorumfence_hosts_blocked",
     "quorumfence_decision_blocked_total",
     "quorumfence_cloud_api_requests_total",

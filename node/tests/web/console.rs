@@ -20,7 +20,7 @@ impl Form {
         let page = session.get(path);
         assert_eq!(page.status, 200, "{page:?}");
         let attribute =
-            |tag: &str, name: &str| Some(tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0.to_string());
+            |tag: &str, name: &str| Some(unescaped(tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0));
         let (mut fields, mut select) = (BTreeMap::new(), String::new());
         for tag in page.text.split('<').filter_map(|rest| Some(rest.split_once('>')?.0)) {
             if tag.starts_with("select") {
@@ -44,6 +44,12 @@ impl Form {
             &form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish(),
         )
     }
+}
+
+fn unescaped(html: &str) -> String {
+    ['<', '>', '"', '\'', '&']
+        .iter()
+        .fold(html.into(), |text, c| text.replace(&format!("&#{};", u32::from(*c)), &c.to_string()))
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
         findings.extend(without_room(segment, tolerance));
         findings.extend(losses.below_wanted(segment).map(|what| {
             let advice =
-                format!("Add a host, or ask for less with 'quorumfence segment set {} --tolerate N'.", segment.id);
+                format!("Add a host, or ask for less with 'quorumfence segment set {} --tolerate COUNT'.", segment.id);
             let finding = Finding::warning(what, "More losses than that may leave guests down.", advice);
             finding.grouped_as("segments tolerate fewer losses than they should", &segment.id)
         }));

@@ -1,13 +1,14 @@
 //! Changes a host's labels.
 
 use quorumfence_machine::{Change, HostId, HostLabel, LabelText, Labels, PlacementChange};
+use serde::Serialize;
 
 use super::rule::require_version;
 use super::{Context, Outcome, canonical_text, read};
 use crate::{Exit, Failure};
 
 /// A change of a host's labels.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize)]
 pub enum LabelOperation {
     /// These are all of them.
     Replace(Labels),
@@ -30,7 +31,7 @@ pub fn parse(texts: &[String]) -> Result<Labels, Failure> {
 
 impl LabelOperation {
     pub async fn run(self, context: &mut Context, host: &HostId) -> Result<Outcome, Failure> {
-        context.identity.get_or_insert_with(|| canonical_text(&format!("host label {host}"), &self.words()).into());
+        context.identity.get_or_insert_with(|| canonical_text(&format!("host label {host}"), &self).into());
         context.refuse_repetition().await?;
         require_version(&mut context.client).await?;
         let labels = match self {
@@ -49,12 +50,5 @@ impl LabelOperation {
         };
         context.commit(Change::Placement(PlacementChange::Labels { host: host.clone(), labels })).await?;
         context.done(format!("host {host} has {written}"))
-    }
-
-    fn words(&self) -> (&Labels, Option<&[LabelText]>) {
-        match self {
-            Self::Replace(labels) => (labels, None),
-            Self::Edit { set, remove } => (set, Some(remove)),
-        }
     }
 }

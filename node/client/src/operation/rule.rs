@@ -144,8 +144,9 @@ async fn set(context: &mut Context, id: &RuleId, values: &RuleValues) -> Result<
     context.commit(Change::Placement(PlacementChange::RuleSet(rule))).await?;
     // The change is made, so a failure to read it back is not the operation's.
     if let Some(why) = find(&mut context.client, id).await.ok().flatten().and_then(|rule| rule.broken) {
-        message +=
-            &format!("; it is broken now, because {why}. No guest moves by itself; use 'quorumfence instance move'");
+        message += &format!(
+            "; it is broken now, because {why}. No guest moves by itself; use 'quorumfence instance move GUEST'"
+        );
     }
     context.done(message)
 }
