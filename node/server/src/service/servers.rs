@@ -31,6 +31,8 @@ pub(crate) struct Server<'a> {
     pub(crate) state: ServerState,
     /// Why it would stay down if its host died.
     pub(crate) stays: Option<Hindrance>,
+    /// Whether Nova or its host's agent sees it run. A failed rebuild clears the power state that Nova has.
+    has_power: bool,
     listed: Option<&'a ListedServer>,
     down: Option<(&'a Host, &'a DownServer)>,
 }
@@ -55,7 +57,7 @@ impl Server<'_> {
     /// Returns whether it has a process that would end with its host.
     pub(crate) fn is_live(&self) -> bool {
         [ServerState::Running, ServerState::Paused, ServerState::Moving].contains(&self.state)
-            || (self.state == ServerState::Error && self.listed.is_some_and(|row| row.has_power))
+            || (self.state == ServerState::Error && self.has_power)
     }
 
     pub(crate) fn is_unprotected(&self) -> bool {
@@ -94,6 +96,7 @@ pub(crate) fn all<'a>(state: &'a State, listing: &'a Listing) -> Vec<Server<'a>>
         host: &host.id,
         state: ServerState::Down,
         stays: None,
+        has_power: false,
         listed: None,
         down: Some((host, server)),
     }));
@@ -134,6 +137,8 @@ fn of<'a>(
         state: shown,
         // The ERROR of a failed evacuation does not keep it from being tried again.
         stays: hindrance(state, listed, host).filter(|_| down.is_none()),
+        has_power: listed.has_power
+            || host.and_then(|host| host.agent.as_ref()).is_some_and(|agent| agent.running.contains(&id)),
         listed: Some(listed),
         down,
     }
