@@ -103,15 +103,21 @@ pub(crate) fn segment(segment: &machine::Segment) -> Segment {
     }
 }
 
-/// Placement is for libvirt, and the rules are for Nova. The planner's settings are left out while they are off.
+/// Placement is for libvirt, and the rules are for Nova. How restores migrate is left out while they are off.
 fn without_unused(mut segment: Segment) -> Segment {
-    segment.vcpu_ratio.take_if(|ratio| ratio.0 == 0);
-    segment.tolerate.take_if(|losses| *losses == 0);
-    segment.restore_after.take_if(|time| time.0.0 == 0);
-    segment.restore_uri.take_if(|uri| uri == machine::DEFAULT_URI);
-    segment.restore_tls.take_if(|is_on| !*is_on);
+    if segment.restore_after.as_ref().is_some_and(|time| time.0.0 == 0) {
+        segment.restore_uri.take_if(|uri| uri == machine::DEFAULT_URI);
+        segment.restore_tls.take_if(|is_on| !*is_on);
+    }
     if segment.instances.is_some_and(|platform| machine::Platform::from(platform).is_nova()) {
-        Segment { overcommit: None, shared_storage: None, ..segment }
+        Segment {
+            overcommit: None,
+            shared_storage: None,
+            vcpu_ratio: None,
+            tolerate: None,
+            restore_after: None,
+            ..segment
+        }
     } else {
         Segment { rules: None, ..segment }
     }
@@ -149,7 +155,7 @@ fn rule(view: &RuleView) -> Rule {
         after: Some(List(view.after.clone())).filter(|list| !list.0.is_empty()),
         wait_for_agent: view.wait_for_agent.then_some(true),
         delay: time(view.delay_ms),
-        timeout: time(view.timeout_ms),
+        wait_timeout: time(view.timeout_ms),
     }
 }
 

@@ -180,7 +180,7 @@ mapping! {
         wait_for_agent: bool,
         delay: Time,
         /// Default: 5m.
-        timeout: Time,
+        wait_timeout: Time,
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use quorumfence_drivers::fencing::agent;
-use quorumfence_machine::{HostLabel, Level, Reserve};
+use quorumfence_machine::{Level, Reserve};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::REASON_BYTES_MAX;
 use quorumfence_node_client::operation::fence::Vouch;
@@ -157,7 +157,7 @@ impl Planner<'_> {
         match self.changed_labels(host) {
             Ok(None) => {}
             Ok(Some(labels)) => {
-                changes.push(format!("labels [{}]", HostLabel::written(&labels).join(", ")));
+                changes.push(self.label_change(host, &labels));
                 calls.push(Call::Labels(labels));
             }
             Err(why) => return self.mistake("host", &host.name, &why),

@@ -2,8 +2,8 @@
 //! a contradiction or an unknown name is found before anything changes.
 
 use quorumfence_machine::{
-    Actor, Change, Command, HostStep, InstanceId, LABELS_MAX, Labels, LogIndex, PlacementChange, Record, Rejected,
-    RuleRecord, State, Version, check_feasible,
+    Actor, Change, Command, HostLabel, HostStep, InstanceId, LABELS_MAX, Labels, LogIndex, PlacementChange, Record,
+    Rejected, RuleRecord, State, Version, check_feasible,
 };
 use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::operation::guest::Guest;
@@ -30,6 +30,15 @@ impl Planner<'_> {
             return Err(format!("labels: {}", Rejected::NeedsVersion(Version::PLANS_PLACEMENT)));
         }
         Ok((labels != known).then_some(labels))
+    }
+
+    /// Describes new labels for the plan, with those that they replace.
+    pub(super) fn label_change(&self, host: &Host, labels: &Labels) -> String {
+        let new = format!("labels [{}]", HostLabel::written(labels).join(", "));
+        match self.current.hosts.get(host.name.as_str()).filter(|known| !known.life.labels.is_empty()) {
+            Some(known) => format!("{new} in place of [{}]", HostLabel::written(&known.life.labels).join(", ")),
+            None => new,
+        }
     }
 
     pub(super) async fn rules(&mut self, client: &mut Client) -> Result<(), Failure> {
@@ -98,7 +107,7 @@ fn plan_rule(state: &mut State, declared: &Rule, has_all_hosts: bool) -> Result<
         after: declared.after.clone().map(|list| list.0).unwrap_or_default(),
         waits_for_agent: declared.wait_for_agent.unwrap_or(false),
         delay: declared.delay.map(Into::into),
-        timeout: declared.timeout.map(Into::into),
+        timeout: declared.wait_timeout.map(Into::into),
     };
     let rule = values.rule(declared.name.id(), |text| find(state, text)).map_err(|failure| failure.message)?;
     let known = state.rules().find(|known| known.id == rule.id);
