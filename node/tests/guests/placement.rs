@@ -23,6 +23,11 @@ fn a_pair_stays_apart_and_a_broken_rule_is_shown() {
     site.boot(1);
     site.wait_for_admission(1);
     site.run("host maintenance on host1 --reason test");
+    site.says("whatif host3", "would start on host2, breaking rule pair");
+    site.says("instance move db1 --dry-run", "breaking rule pair");
+    site.run("rule set pair apart db1 db2 --hard");
+    site.says("instance show db1", "host2 would break rule pair");
+    site.run("rule set pair apart db1 db2");
     site.kill(3);
     site.runs_on("db1", &[2]);
     site.says("status", "pair");

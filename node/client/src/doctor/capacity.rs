@@ -1,6 +1,6 @@
 //! Capacity: how many hosts may be lost before a guest finds no place, or the minimum healthy share holds a fence back.
 
-use quorumfence_machine::{BrokenRule, Record, Segment, State, Tolerance, tolerances};
+use quorumfence_machine::{BrokenRule, Host, Record, Segment, State, Tolerance, tolerances};
 
 use super::{Check, ClusterView, Finding};
 use crate::view::tolerance::Losses;
@@ -19,6 +19,7 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
         if allowed == 0 && up > 1 && (tolerance.is_some() || segment.platform.is_nova()) {
             findings.push(at_minimum_share(segment));
         }
+        findings.extend(without_cpu_count(segment, &cluster.hosts));
         let Some(tolerance) = tolerance else { continue };
         let losses = Losses::of(segment, tolerance, allowed);
         let summary =
@@ -43,6 +44,23 @@ fn state(cluster: &ClusterView) -> State {
     let hosts = cluster.hosts.iter().cloned().map(Record::Host);
     let instances = cluster.instances.iter().cloned().map(Record::Instance);
     State::from_records(segments.chain(hosts).chain(instances).chain(cluster.other_records.iter().cloned()))
+}
+
+fn without_cpu_count(segment: &Segment, hosts: &[Host]) -> Vec<Finding> {
+    let has_ratio = segment.policy.planning.vcpu_percent > 0;
+    let members = hosts.iter().filter(|host| has_ratio && host.segment() == Some(&segment.id));
+    let uncounted = members.filter(|host| {
+        host.agent.as_ref().is_some_and(|agent| agent.details.as_ref().is_none_or(|details| details.hardware.cpus == 0))
+    });
+    let findings = uncounted.map(|host| {
+        let finding = Finding::warning(
+            format!("host {} does not report its CPUs", host.id),
+            format!("The vCPU ratio of segment {} does not limit it.", segment.id),
+            "Upgrade its agent, and check that 'virsh capabilities' lists its CPUs.",
+        );
+        finding.grouped_as("hosts do not report their CPUs", &host.id)
+    });
+    findings.collect()
 }
 
 fn at_minimum_share(segment: &Segment) -> Finding {
@@ -117,6 +135,13 @@ mod tests {
     }
 
     #[test]
+    fn a_vcpu_ratio_that_cannot_count_the_cpus_of_a_host_is_a_finding() {
+        let mut cluster = cluster();
+        cluster.segments[0].policy.planning.vcpu_percent = 400;
+        assert_eq!(check(&cluster).findings[0].what, "host a does not report its CPUs");
+    }
+
+    #[test]
     fn a_segment_that_tolerates_fewer_losses_than_it_wants_is_a_finding() {
         let mut cluster = cluster();
         cluster.segments[0].policy.planning.losses_wanted = 1;
@@ -125,7 +150,7 @@ mod tests {
         assert!(
             check(&cluster).findings[0]
                 .what
-                .starts_with("only 1 of the 2 wanted host(s) may be lost in segment default")
+                .starts_with("the loss of 2 host(s) should be tolerated, but only 1 may be lost in segment default")
         );
     }
 }

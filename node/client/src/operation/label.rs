@@ -49,6 +49,13 @@ impl LabelOperation {
             format!("the labels {}", HostLabel::written(&labels).join(", "))
         };
         context.commit(Change::Placement(PlacementChange::Labels { host: host.clone(), labels })).await?;
-        context.done(format!("host {host} has {written}"))
+        let mut message = format!("host {host} has {written}");
+        // The change is made, so a failure to read its effect is not the operation's.
+        for rule in read::rules(&mut context.client, false).await.unwrap_or_default() {
+            if let Some(why) = rule.broken.filter(|_| rule.label.is_some() || rule.domain.is_some()) {
+                message += &format!("; rule {} is broken: {why}", rule.name);
+            }
+        }
+        context.done(message)
     }
 }

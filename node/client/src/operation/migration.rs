@@ -58,7 +58,13 @@ impl Move {
             is_offline: *migration.is_offline,
         };
         let action = GuestAction::Migrate(Box::new(migration));
-        Ok((GuestRequest { guest: &guest, action }.run(context).await?, Some(requested)))
+        let mut outcome = GuestRequest { guest: &guest, action }.run(context).await?;
+        if let Outcome::DryRun(report) = &mut outcome
+            && !row.broken_rules.is_empty()
+        {
+            report.events.push(row.line().trim_end().into());
+        }
+        Ok((outcome, Some(requested)))
     }
 }
 

@@ -207,6 +207,7 @@ pub fn instance_facts(instance: &InstanceView) -> String {
     lines.extend(instance.problem.clone().map(|problem| ("problem", problem)));
     lines.extend(instance.last_failure.clone().map(|failure| ("last failure", failure)));
     if let Some(targets) = &instance.targets {
+        lines.extend(targets.waits.clone().map(|what| ("start order", what)));
         lines.push(("could run on", targets.summary()));
         lines.extend(targets.obstacles().filter(|_| !targets.hosts.is_empty()).map(|why| ("not on", why)));
     }

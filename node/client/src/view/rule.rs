@@ -80,6 +80,11 @@ impl RuleView {
     }
 }
 
+/// Returns the end of a sentence about a planned place that breaks these rules.
+pub fn breaking(rules: &[String]) -> String {
+    if rules.is_empty() { String::new() } else { format!(", breaking rule {}", rules.join(" and ")) }
+}
+
 impl Printed for RuleView {
     const KIND: &'static str = "Rule";
 }

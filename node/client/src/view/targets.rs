@@ -24,6 +24,9 @@ pub struct TargetsView {
     pub obstacles: BTreeMap<String, String>,
     /// The segment has further hosts, which `instance show` lists.
     pub has_more: bool,
+    /// What its start waits for under a start order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits: Option<String>,
 }
 
 impl TargetsView {
@@ -48,6 +51,7 @@ impl TargetsView {
                 hosts: row.targets,
                 obstacles: row.obstacles.into_iter().map(|obstacle| (obstacle.host, obstacle.why)).collect(),
                 has_more: row.has_more,
+                waits: Some(row.waits).filter(|what| !what.is_empty()),
             });
         }
         all.sort_by(|a, b| a.name.cmp(&b.name));

@@ -37,7 +37,10 @@ impl Losses {
         let wanted = segment.policy.planning.losses_wanted;
         let verb = if self.is_exact { "may be lost" } else { "are proven to be safe to lose" };
         (self.count < usize::from(wanted)).then(|| {
-            format!("only {} of the {wanted} wanted host(s) {verb} in segment {}{}", self.count, segment.id, self.limit)
+            format!(
+                "the loss of {wanted} host(s) should be tolerated, but only {} {verb} in segment {}{}",
+                self.count, segment.id, self.limit
+            )
         })
     }
 }

@@ -7,6 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::instance::InstanceView;
+use super::rule::breaking;
 use super::server::{ServerView, stale_list};
 use crate::output::{Printed, table};
 use crate::{Exit, Failure};
@@ -38,6 +39,9 @@ pub struct FateView {
     pub target: Option<String>,
     /// Why it would stay down.
     pub why: Option<String>,
+    /// The soft rules that it would break on its target.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub broken_rules: Vec<String>,
 }
 
 impl Printed for LossView {
@@ -60,6 +64,7 @@ pub fn message(state: &State, loss: Loss<'_>) -> pb::what_if_reply::Loss {
     let guests = loss.guests.into_iter().map(|(row, to)| pb::what_if_reply::Guest {
         instance: row.id.0.into(),
         name: row.name.clone(),
+        broken_rules: Vec::new(),
         fate: to.map(|to| match to {
             Destination::Host { host, .. } => Fate::MovesTo(host.into()),
             Destination::Parked(why) => Fate::Parked(why.explained(loss.lacks.get(&row.id))),
@@ -119,9 +124,10 @@ impl LossView {
 
     /// Returns what would become of one of its guests.
     pub fn outcome(&self, guest: &FateView) -> String {
+        let breaking = breaking(&guest.broken_rules);
         match &guest.target {
-            Some(target) if self.held.is_some() => format!("would wait, then start on {target}"),
-            Some(target) => format!("would start on {target}"),
+            Some(target) if self.held.is_some() => format!("would wait, then start on {target}{breaking}"),
+            Some(target) => format!("would start on {target}{breaking}"),
             None => format!("would stay down: {}", guest.why.as_deref().unwrap_or_default()),
         }
     }
@@ -134,7 +140,14 @@ fn fate(guest: pb::what_if_reply::Guest) -> Result<FateView, Failure> {
         Some(Fate::Parked(why)) => (true, None, Some(why)),
         None => (false, None, Some("it is not protected".into())),
     };
-    Ok(FateView { instance: InstanceId(id), name: guest.name, protected, target, why })
+    Ok(FateView {
+        instance: InstanceId(id),
+        name: guest.name,
+        protected,
+        target,
+        why,
+        broken_rules: guest.broken_rules,
+    })
 }
 
 /// Returns the answer for people.

@@ -1,6 +1,6 @@
 //! Instances (libvirt guests): listing, actions, recovery targets and drain plans.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::stream;
@@ -15,6 +15,7 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use super::mutation::propose_with_reason;
+use super::placement::broken_rules;
 use super::servers::Listing;
 use super::{Caller, Error, Node};
 
@@ -190,6 +191,7 @@ pub(super) fn targets_of(
 ) -> pb::InstanceTargetsReply {
     let mut reply =
         pb::InstanceTargetsReply { instance: guest.id.0.into(), name: guest.name.clone(), ..Default::default() };
+    reply.waits = state.why_held(guest).unwrap_or_default();
     let segment = state.host(&guest.owner).and_then(|owner| state.segment(owner.segment()?));
     reply.pinned = match segment {
         _ if !guest.ha_enabled => "it is not protected".into(),
@@ -206,15 +208,23 @@ pub(super) fn targets_of(
         let silent = down
             .contains(&host.id)
             .then_some(quorumfence_machine::Obstacle::Unavailable("has a hypervisor that does not answer"));
-        match silent.or_else(|| obstacle(state, segment, guest, host)) {
+        let why = silent.or_else(|| obstacle(state, segment, guest, host)).map(|why| why.to_string());
+        match why.or_else(|| forbidding_rule(state, guest, &host.id)) {
             None => reply.targets.push(host.id.to_string()),
             Some(_) if reply.obstacles.len() >= most => reply.has_more = true,
-            Some(why) => reply
-                .obstacles
-                .push(pb::instance_targets_reply::Obstacle { host: host.id.to_string(), why: why.to_string() }),
+            Some(why) => reply.obstacles.push(pb::instance_targets_reply::Obstacle { host: host.id.to_string(), why }),
         }
     }
     reply
+}
+
+/// Says so if a hard rule would keep a guest from a host after the death of its own.
+fn forbidding_rule(state: &State, guest: &Instance, host: &HostId) -> Option<String> {
+    state.rules_of(guest.id).find(|rule| rule.is_hard)?;
+    let mut places = BTreeMap::from_iter(state.instances_of(&guest.owner).map(|row| (row.id, None)));
+    places.insert(guest.id, Some(host.clone()));
+    let rule = state.rules_broken_by(guest.id, &places).into_iter().find(|rule| rule.is_hard)?;
+    Some(format!("would break rule {}", rule.id))
 }
 
 /// Plans the drain of a host or the move of one of its guests, among the targets whose agents are connected to this controller.
@@ -251,7 +261,7 @@ pub async fn drain_plan<E: Environment>(
         };
         match trouble(&host) {
             Some(why) => Err(Rejected::Conflict(format!("{host} {why}; see 'quorumfence host show {host}'"))),
-            None => Ok(plan.into_iter().map(|(guest, step)| planned_guest(guest, step)).collect()),
+            None => Ok(planned_guests(state, plan)),
         }
     });
     Ok(pb::HostDrainPlanReply { guests: planned? })
@@ -266,7 +276,25 @@ pub(super) fn agent_troubles<E: Environment>(node: &Node<E>) -> impl Fn(&HostId)
     }
 }
 
-pub(super) fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain_plan_reply::Guest {
+/// Converts the plan of a drain, a move or a restore.
+pub(super) fn planned_guests(
+    state: &State,
+    plan: Vec<(&Instance, DrainStep)>,
+) -> Vec<pb::host_drain_plan_reply::Guest> {
+    let mut places = BTreeMap::new();
+    for (guest, step) in &plan {
+        if let DrainStep::Move { to, .. } = step {
+            places.insert(guest.id, Some(to.clone()));
+        }
+    }
+    let guests = plan.into_iter().map(|(guest, step)| pb::host_drain_plan_reply::Guest {
+        broken_rules: broken_rules(state, guest.id, &places),
+        ..planned_guest(guest, step)
+    });
+    guests.collect()
+}
+
+fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain_plan_reply::Guest {
     use pb::host_drain_plan_reply::guest::Step;
     let (step, copy_files) = match step {
         DrainStep::Move { to, copy_files } => (Step::MoveTo(to.to_string()), copy_files),
@@ -279,6 +307,6 @@ pub(super) fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain
         name: guest.name.clone(),
         step: Some(step),
         copy_files,
-        last_failure: String::new(),
+        ..Default::default()
     }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use futures_util::stream;
 use futures_util::stream::BoxStream;
 use quorumfence_machine::{
-    BrokenRule, Change, HostId, InstanceId, PlacementChange, RelocationKind, State, check_feasible, plan_restore,
+    BrokenRule, Change, Host, HostId, InstanceId, PlacementChange, RelocationEnd, RelocationKind, State,
+    check_feasible, plan_restore,
 };
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
@@ -51,6 +52,26 @@ pub(super) async fn check<E: Environment>(node: &Node<E>, change: &PlacementChan
     Ok(())
 }
 
+/// Returns the names of the rules that a guest would break, if the plan moves it.
+pub(super) fn broken_rules(
+    state: &State,
+    guest: InstanceId,
+    plan: &BTreeMap<InstanceId, Option<HostId>>,
+) -> Vec<String> {
+    if !plan.contains_key(&guest) {
+        return Vec::new();
+    }
+    state.rules_broken_by(guest, plan).iter().map(|rule| rule.id.to_string()).collect()
+}
+
+/// Says so if the automatic restore of a host has left guests behind, since it is not repeated.
+fn failed_restore(state: &State, host: &Host) -> Option<String> {
+    let last = host.life.relocation.as_deref().filter(|last| last.kind == RelocationKind::AutomaticRestore)?;
+    let has_failed = matches!(last.end, Some(RelocationEnd::Incomplete(_)))
+        && state.instances_away().any(|guest| guest.tracking.home.as_ref() == Some(&host.id));
+    has_failed.then(|| format!("{0}: {1}; 'quorumfence host restore {0}' tries again", host.id, last.describe()))
+}
+
 /// Lists the rules.
 pub async fn list_rules<E: Environment>(
     node: &Node<E>,
@@ -94,7 +115,7 @@ pub async fn restore_plan<E: Environment>(
     let trouble = instances::agent_troubles(node);
     let guests = node.controller.replica().read(|state| {
         let plan = plan_restore(state, &host, trouble)?;
-        Ok::<_, Error>(plan.into_iter().map(|(guest, step)| instances::planned_guest(guest, step)).collect())
+        Ok::<_, Error>(instances::planned_guests(state, plan))
     });
     Ok(pb::HostDrainPlanReply { guests: guests? })
 }
@@ -111,6 +132,7 @@ pub(crate) fn findings(state: &State, tolerances: &Tolerances) -> Vec<pb::Placem
         findings.push(finding("broken_rule", text, is_hard));
     }
     let open = state.hosts().filter_map(|host| Some(format!("{}: {}", host.id, host.open_relocation()?.describe())));
-    findings.extend(open.map(|text| finding("relocation", text, false)));
+    let failed = state.hosts().filter_map(|host| failed_restore(state, host));
+    findings.extend(open.chain(failed).map(|text| finding("relocation", text, false)));
     findings
 }

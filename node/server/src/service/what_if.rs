@@ -1,11 +1,12 @@
 //! What would follow if some hosts died now.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{HostId, HostLabel, State, what_if_without};
+use quorumfence_machine::{Destination, HostId, HostLabel, State, what_if_without};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
+use super::placement::broken_rules;
 use super::servers::Listing;
 use super::{Caller, Error, Node, hosts, servers, view};
 
@@ -49,9 +50,19 @@ pub(crate) fn of(
     }
     lost.iter().try_for_each(|id| hosts::known(state, id).map(drop))?;
     let servers = servers::all(state, listing);
-    let losses = what_if_without(state, &lost, hypervisors_down).into_iter().map(|loss| {
+    let losses = what_if_without(state, &lost, hypervisors_down);
+    let mut places = BTreeMap::new();
+    for (guest, to) in losses.iter().flat_map(|loss| &loss.guests) {
+        let target = if let Some(Destination::Host { host, .. }) = to { Some(host.clone()) } else { None };
+        places.insert(guest.id, target);
+    }
+    let losses = losses.into_iter().map(|loss| {
         let host = loss.host;
+        let guests = Vec::from_iter(loss.guests.iter().map(|(guest, _)| guest.id));
         let mut message = view::what_if::message(state, loss);
+        for (row, guest) in message.guests.iter_mut().zip(guests) {
+            row.broken_rules = broken_rules(state, guest, &places);
+        }
         if message.is_nova {
             let there = servers.iter().filter(|server| *server.host == host.id && server.is_live());
             message.servers = there.map(|server| server.message(state, listing)).collect();

@@ -12,11 +12,13 @@ use crate::cli::{ChangeArgs, Globals, ListArgs, ReasonArgs};
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Create or replace a rule.
-    #[command(after_help = "Recoveries, drains and moves keep rules. Setting one moves no guest.\n\n\
+    #[command(
+        after_help = "Recoveries, drains and moves keep a soft rule where they can, and a hard one always. Setting one moves no guest.\n\n\
                             Examples:\n  quorumfence rule set db-pair apart db1 db2 --domain rack\n  \
                             quorumfence rule set shop together web cache\n  \
                             quorumfence rule set licence hosts erp --label licence=oracle --hard\n  \
-                            quorumfence rule set db-first order app1 app2 --after db1 --wait-for-agent --delay 20s")]
+                            quorumfence rule set db-first order app1 app2 --after db1 --wait-for-agent --delay 20s"
+    )]
     Set(Box<SetArgs>),
     /// List the rules, and whether they are kept.
     List(ListArgs),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::planner::{Goal, Planner, Request};
 use super::recovery::loss;
-use crate::{PlacementRule, Rejected, State};
+use crate::{PlacementRule, Rejected, RuleKind, State};
 
 /// Refuses a hard rule whose guests could not all run beside the other hard rules about them, even if every host of
 /// their segment were up and had nothing else to run.
@@ -38,10 +38,23 @@ pub fn check_feasible(state: &State, rule: &PlacementRule) -> Result<(), Rejecte
     let mut layout = planner.layout.clone();
     layout.lift(&all);
     let Some(guest) = planner.plan(&mut layout, &all, Goal::Fit).pop() else { return Ok(()) };
+    let why = too_few_domains(&planner, rule).unwrap_or_else(|| planner.explain(&layout, guest));
     Err(Rejected::Conflict(format!(
-        "rule {} cannot be met, because {} would have no host: {}. Add hosts or labels, or make it a soft rule",
-        rule.id,
-        requests[guest].row.name,
-        planner.explain(&layout, guest)
+        "rule {} cannot be met, because {} would have no host: {why}. Add hosts or labels, or make it a soft rule",
+        rule.id, requests[guest].row.name,
     )))
+}
+
+/// Says so if a rule keeps more guests apart than there are hosts, or values of its label.
+fn too_few_domains(planner: &Planner<'_>, rule: &PlacementRule) -> Option<String> {
+    let RuleKind::Apart(key) = &rule.kind else { return None };
+    let hosts = planner.targets.iter().map(|host| planner.hosts[*host].row);
+    let (count, what) = match key {
+        None => (hosts.count(), "hosts".into()),
+        Some(key) => {
+            (BTreeSet::from_iter(hosts.map(|host| host.life.labels.get(key))).len(), format!("values of {key}"))
+        }
+    };
+    let guests = rule.guests.len();
+    (count < guests).then(|| format!("{guests} guests need {guests} {what}, and the segment has {count}"))
 }

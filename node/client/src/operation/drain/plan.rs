@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::output::Printed;
 use crate::view::required_field;
+use crate::view::rule::breaking;
 use crate::{Exit, Failure, rpc};
 use quorumfence_machine::{HostId, Instance, InstanceId, MoveState, RelocatedGuest};
 use quorumfence_proto::pb::host_drain_plan_reply::guest::Step;
@@ -21,6 +22,9 @@ pub struct Row {
     #[serde(flatten)]
     pub status: Status,
     pub copy_files: Vec<String>,
+    /// The soft rules that it would break on its target.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub broken_rules: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, ToSchema)]
@@ -68,7 +72,13 @@ impl From<&RelocatedGuest> for Row {
             MoveState::Moved => Status::Moved { to },
             MoveState::Failed(reason) => Status::Failed { to, reason: reason.clone() },
         };
-        Self { instance: guest.instance, name: guest.name.clone(), status, copy_files: guest.copy_files.clone() }
+        Self {
+            instance: guest.instance,
+            name: guest.name.clone(),
+            status,
+            copy_files: guest.copy_files.clone(),
+            broken_rules: Vec::new(),
+        }
     }
 }
 
@@ -92,7 +102,7 @@ impl Row {
     }
 
     pub fn line(&self) -> String {
-        self.status.sentence(&self.name, &self.copy_files) + "\n"
+        self.status.sentence(&self.name, &self.copy_files) + &breaking(&self.broken_rules) + "\n"
     }
 }
 
@@ -145,5 +155,5 @@ pub(crate) fn row(guest: pb::host_drain_plan_reply::Guest) -> Result<Row, Failur
         Step::Stays(reason) => Status::Stays { reason },
     };
     let instance = InstanceId(convert::uuid(guest.instance, "instance").map_err(malformed)?);
-    Ok(Row { instance, name: guest.name, status, copy_files: guest.copy_files })
+    Ok(Row { instance, name: guest.name, status, copy_files: guest.copy_files, broken_rules: guest.broken_rules })
 }

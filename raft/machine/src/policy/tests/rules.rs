@@ -86,6 +86,7 @@ fn a_hard_rule_that_no_arrangement_meets_is_refused() {
     assert_eq!(check_feasible(&fleet.rig.state, &across(&[11, 12, 13], false)), Ok(()));
     let why = check_feasible(&fleet.rig.state, &across(&[11, 12, 13], true)).unwrap_err().to_string();
     assert!(why.contains("rule new cannot be met, because vm13 would have no host"), "{why}");
+    assert!(why.contains("3 guests need 3 values of rack, and the segment has 2"), "{why}");
     fleet.rig.ok(set(rule("left", &[11, 13], RuleKind::On(rack(1)), true)));
     assert!(check_feasible(&fleet.rig.state, &across(&[11, 13], true)).is_err());
 }

@@ -1,7 +1,9 @@
 //! Where guests run as rules see it, and which rules that breaks.
 
+use std::collections::BTreeMap;
+
 use crate::state::{Host, Instance, Presence, State};
-use crate::{PlacementRule, RuleId, RuleKind};
+use crate::{HostId, InstanceId, PlacementRule, RuleId, RuleKind};
 
 /// A rule that running guests do not keep.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +51,25 @@ impl State {
         let rules = self.rules().filter(|rule| rule.start_order().is_none());
         let broken = rules.filter_map(|rule| Some((rule, self.why_broken(rule)?)));
         broken.map(|(rule, text)| BrokenRule { rule: rule.id.clone(), is_hard: rule.is_hard, text }).collect()
+    }
+
+    /// Returns the rules that a guest breaks at its planned place. `plan` has the host of each guest that moves, and
+    /// `None` for one that will run nowhere. The others stay where they are.
+    pub fn rules_broken_by(
+        &self,
+        guest: InstanceId,
+        plan: &BTreeMap<InstanceId, Option<HostId>>,
+    ) -> Vec<&PlacementRule> {
+        let place_of = |id: &InstanceId| match plan.get(id) {
+            Some(planned) => self.host(planned.as_ref()?),
+            None => self.running_place(self.instance(id)?),
+        };
+        let Some(host) = place_of(&guest) else { return Vec::new() };
+        let broken = self.rules_of(guest).filter(|rule| {
+            let mut others = rule.guests.iter().filter(|other| **other != guest).filter_map(place_of);
+            rule.kind.excludes(host) || others.any(|other| rule.kind.excludes_pair(host, other))
+        });
+        broken.collect()
     }
 
     fn why_broken(&self, rule: &PlacementRule) -> Option<String> {

@@ -106,7 +106,10 @@ fn check_form(state: &State, rule: &PlacementRule) -> Result<(), String> {
         return Err("a start order cannot be hard: its wait always ends at its timeout".into());
     }
     if !(Millis(1000)..=START_WAIT_MAX).contains(&order.timeout) || order.delay >= order.timeout {
-        return Err("the timeout of its wait is a time from 1 s to 1 h, and longer than its delay".into());
+        let seconds = order.timeout.0 / 1000;
+        return Err(format!(
+            "its wait would time out after {seconds} s; give a timeout from 1 s to 1 h, and longer than its delay"
+        ));
     }
     Ok(())
 }

@@ -41,7 +41,7 @@ impl State {
     }
 
     /// Says what a guest that is held back waits for.
-    pub(in crate::state) fn why_held(&self, row: &Instance) -> Option<String> {
+    pub fn why_held(&self, row: &Instance) -> Option<String> {
         let rule = self.holding_rule(row)?;
         let order = rule.start_order()?;
         let what = match self.unready(order).next() {

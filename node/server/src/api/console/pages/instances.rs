@@ -164,6 +164,7 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
     facts.extend(view.pending.iter().map(|request| ("Pending", Tone::Idle.cell(request))));
     facts.extend(view.last_failure.iter().map(|failure| ("Last failure", Tone::Warn.cell(failure))));
     let targets = snapshot.targets(row, ROWS_MAX / 2);
+    facts.extend((!targets.waits.is_empty()).then(|| ("Start order", Tone::Idle.cell(&targets.waits))));
     let places = targets.targets.iter().map(|host| vec![link("hosts", host), Tone::Ok.cell("can take it")]);
     let places =
         places.chain(targets.obstacles.iter().map(|no| vec![link("hosts", &no.host), Tone::Warn.cell(&no.why)]));
