@@ -92,6 +92,15 @@ impl Guests {
     }
 }
 
+/// Returns a guest's state for the record of arrivals. The hypervisor lists a start that has not finished like an incoming
+/// migration, but only the migration outdates what an earlier arrival left on this host.
+fn arrival_state(custody: &Custody, instance: &InstanceId, guest: &LocalGuest) -> InstanceState {
+    let location = custody.guests.get(instance).map(|ownership| &ownership.location);
+    let is_starting =
+        guest.state == InstanceState::Moving && matches!(location, Some(Location::Here | Location::Undecided));
+    if is_starting { InstanceState::Stopped } else { guest.state }
+}
+
 /// Applies changes of custody and inventory. Failures are retried after the next inventory. Never returns.
 pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
     let (mut custody_updates, mut listed) = (shared.guests.custody.subscribe(), shared.guests.local.subscribe());
@@ -104,7 +113,9 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
         {
             shared.hypervisor.store_guard_table(table).await;
         }
-        let states = local.as_ref().map(|local| local.iter().map(|(id, guest)| (*id, guest.state, guest.was_booted)));
+        let states = local
+            .as_ref()
+            .map(|local| local.iter().map(|(id, guest)| (*id, arrival_state(&custody, id, guest), guest.was_booted)));
         if let Some(table) = states.and_then(|states| shared.hypervisor.guard_table().after_inventory(as_of, states)) {
             shared.hypervisor.store_guard_table(table).await;
         }
