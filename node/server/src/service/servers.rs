@@ -137,8 +137,7 @@ fn of<'a>(
         state: shown,
         // The ERROR of a failed evacuation does not keep it from being tried again.
         stays: hindrance(state, listed, host).filter(|_| down.is_none()),
-        has_power: listed.has_power
-            || host.and_then(|host| host.agent.as_ref()).is_some_and(|agent| agent.running.contains(&id)),
+        has_power: listed.has_power || (shown == ServerState::Error && state.hosts_running(id).next().is_some()),
         listed: Some(listed),
         down,
     }
