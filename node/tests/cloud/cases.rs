@@ -180,7 +180,7 @@ fn an_evacuation_is_tried_again_when_its_cause_has_passed(cloud: &Cloud) {
     std::fs::remove_file(mistyped).unwrap();
     cloud.is_recovered(&db);
     eventually(|| cloud.console(&allowed), |printed| printed.ends_with('2'));
-    cloud.says("event list", "its evacuation to this host failed: Key manager error: Forbidden");
+    cloud.says("event list", "its evacuation to this host failed: KeyManagerError");
     cloud.bring_back(&[3]);
     cloud.says("status --check", "1 guest(s) are down: locked");
     has(&cloud.site.run("instance forget locked"), "locked is dismissed");
