@@ -11,7 +11,7 @@ use super::apply::Effect;
 use super::host::Group;
 use super::openstack::service;
 use super::{EvacuationStage, State};
-use crate::{Availability, Event, HostId, LogIndex, Reason, Rejected, Reply, Reserve, ServiceChange};
+use crate::{Event, HostId, LogIndex, Reason, Rejected, Reply, Reserve, ServiceChange};
 
 /// Applies an operator's choice, which overrides a monitor's report. Repeating it updates Nova again.
 pub(super) fn set(state: &mut State, at: LogIndex, name: &HostId, reserve: Reserve) -> Effect {
@@ -48,10 +48,14 @@ pub(super) fn give_back(state: &mut State, at: LogIndex, name: &HostId) -> Vec<E
     events
 }
 
-/// Resets the availability of a host that left its segment, except the wait for late calls. Nova is not updated.
+/// Resets the availability of a host that left its segment, except what guards against late calls and against the
+/// orders in its queue. Nova is not updated.
 pub(super) fn released(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
     if let Some(host) = state.hosts.get_mut(name) {
-        host.service = Availability { quiet_from: host.service.quiet_from, ..Availability::default() };
+        let before = std::mem::take(&mut host.service);
+        host.service.quiet_from = before.quiet_from;
+        host.service.servers.serves_since = before.servers.serves_since;
+        host.service.servers.departed = before.servers.0.departed;
     }
     give_back(state, at, name)
 }
