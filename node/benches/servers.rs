@@ -31,7 +31,7 @@ async fn main() {
     controllers.operate(&["segment", "create", "north", "--instances", "nova"]).await.unwrap();
     let began = Instant::now();
     while status(&controllers).await["instances"] != SERVERS {
-        assert!(began.elapsed() < IDLE * 5, "the servers are not listed");
+        assert!(began.elapsed() < IDLE * 2, "the servers are not listed: {}", status(&controllers).await["servers"]);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     println!("known after {:.1?}", began.elapsed());
@@ -117,8 +117,10 @@ fn answer(path: &str, address: SocketAddr) -> Value {
         let end = if path.contains("changes-since") { 0 } else { SERVERS.min(first + PAGE) };
         ROWS.fetch_add(end - first, Ordering::SeqCst);
         json!({"servers": Vec::from_iter((first..end).map(server)), "servers_links": vec![0; usize::from((1..SERVERS).contains(&end))]})
+    } else if path.contains("/images/") {
+        json!({"image": {}})
     } else {
-        json!({"version": {"version": "2.100"}, "image": {}})
+        json!({"version": {"version": "2.100"}})
     }
 }
 
