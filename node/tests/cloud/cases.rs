@@ -138,12 +138,15 @@ fn boots_when_writing(cloud: &Cloud, server: &Server) -> u8 {
     cloud.boots(server)
 }
 
-/// The override lets a start through, as a libvirt without the hook does. The refused start has left a definition behind.
+/// The override lets a start through, as a libvirt without the hook does.
 fn a_second_copy_is_stopped_without_the_guard(cloud: &Cloud, server: &Server) {
     let before = cloud.qemus(server);
-    cloud.site.sh(1, &format!("{} agent guard allow {1}; virsh start {1}", crate::site::PROGRAM, server.id));
+    let id = &server.id;
+    cloud.site.define(1, &cloud.site.sh(before[0], &format!("virsh dumpxml --inactive {id}")));
+    cloud.site.sh(1, &format!("{} agent guard allow {id}; virsh start {id}", crate::site::PROGRAM));
     cloud.says("event list", "on host1: a second copy was stopped");
     assert_eq!(cloud.qemus(server), before);
+    cloud.site.sh(1, &format!("virsh undefine {id}"));
 }
 
 fn servers_run_again_after_a_reset(cloud: &Cloud) {
