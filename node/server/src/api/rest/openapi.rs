@@ -101,7 +101,7 @@ impl Description {
         let problem = Content::new(Some(register::<Problem>(&mut self.schemas)));
         OperationBuilder::new()
             .summary(Some(summary))
-            .operation_id(Some(summary.to_lowercase().replace('\'', "").replace(' ', "_")))
+            .operation_id(Some(operation_id(summary)))
             .tags(path.split('/').nth(1).map(|tag| [tag]))
             .parameters(Some(named.chain(others)))
             .response(
@@ -124,5 +124,13 @@ impl Description {
             .paths(self.paths)
             .components(Some(components.build()));
         document.build().to_pretty_json().expect("it has text keys")
+    }
+}
+
+/// Generated clients name their functions after it, so a released one stays when its summary changes.
+fn operation_id(summary: &str) -> String {
+    match summary {
+        "Show a host's last drain" => "show_the_drain_that_this_controller_runs".into(),
+        _ => summary.to_lowercase().replace('\'', "").replace(' ', "_"),
     }
 }
