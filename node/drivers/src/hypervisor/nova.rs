@@ -279,6 +279,11 @@ impl Nova {
         Ok(arriving)
     }
 
+    /// Returns whether Nova has accepted a live migration of the server and has not chosen its target.
+    async fn is_migration_pending(&self, server: &Server) -> Result<bool, Error> {
+        Ok(server.task_state.as_deref() == Some("migrating") && never_left(&self.migrations_of(&server.id).await?))
+    }
+
     /// Returns an instance's state, using its migration history if it is in ERROR or was about to be migrated.
     async fn with_migration_history(
         &self,
@@ -286,7 +291,7 @@ impl Nova {
         server: &Server,
         rules: &Rules,
     ) -> Result<NovaInstance, Error> {
-        if server.task_state.as_deref() == Some("migrating") && never_left(&self.migrations_of(&server.id).await?) {
+        if self.is_migration_pending(server).await? {
             let idle = Server { task_state: None, ..server.clone() };
             let Some(idle) = self::instance(&idle, rules, None, std::iter::empty()) else { return Ok(instance) };
             return Ok(NovaInstance { state: idle.state, restore: idle.restore, ..instance });
@@ -332,7 +337,12 @@ impl Nova {
         if !work.takes_disk {
             self.read_root_disks(std::slice::from_mut(&mut server)).await?;
         }
-        Ok(judge(work, &server, &migrations))
+        match judge(work, &server, &migrations) {
+            EvacuationStatus::Untouched(disks) if self.is_migration_pending(&server).await? => {
+                Ok(EvacuationStatus::MigrationPending(disks))
+            }
+            status => Ok(status),
+        }
     }
 }
 

@@ -148,6 +148,9 @@ pub enum Condition {
 pub enum EvacuationStatus {
     /// Nothing was done for it since the host was fenced.
     Untouched(Disks),
+    /// The same, but Nova is still looking for the target of a live migration that cannot succeed. An evacuation would
+    /// take over that migration's record, and fail if the migration failed meanwhile.
+    MigrationPending(Disks),
     /// It is being moved.
     Moving,
     /// It is being moved, and this target has taken the order.

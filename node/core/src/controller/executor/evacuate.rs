@@ -43,6 +43,10 @@ const SERVICE_REPORT_WAIT: Duration = Duration::from_secs(25);
 /// An evacuation still in progress this long after its call's latest possible arrival is stuck.
 const STUCK_AFTER: Millis = Millis(900_000);
 
+/// How long after a fence's decision an evacuation waits for Nova to give up a live migration from the dead host. That
+/// takes Nova a minute for each target that it tries, and it never does if its conductor was restarted meanwhile.
+const PENDING_MIGRATION_WAIT: Millis = Millis(300_000);
+
 /// After this long without access to Nova the outcome counts as unclear. The host's readmission waits until then.
 const LOST_AFTER: Millis = Millis(24 * 3_600_000);
 
@@ -238,10 +242,14 @@ async fn call<E: Environment>(
 ) -> CallOutcome {
     let disks = loop {
         match nova.poll(work).await {
-            Outcome::Observed(EvacuationStatus::Untouched(Disks::WantedBack)) => {
-                return CallOutcome::Refused(Refusal::PermitEnded);
+            // The instance goes back into the queue, so that it holds up no other.
+            Outcome::Observed(EvacuationStatus::MigrationPending(_)) if waits_for_migration(shared, work) => {
+                tracing::info!(host = %work.host, instance = %work.instance, "waiting for Nova to give up a live migration");
+                return CallOutcome::NotSent;
             }
-            Outcome::Observed(EvacuationStatus::Untouched(disks @ (Disks::Kept | Disks::GivenUp))) => break disks,
+            Outcome::Observed(EvacuationStatus::Untouched(disks) | EvacuationStatus::MigrationPending(disks)) => {
+                break disks;
+            }
             Outcome::Observed(
                 EvacuationStatus::Moving | EvacuationStatus::Arriving(_) | EvacuationStatus::Ended(_),
             ) => return CallOutcome::Taken,
@@ -250,6 +258,9 @@ async fn call<E: Environment>(
             Outcome::Refused(_) | Outcome::Unknown(_) => E::Runtime::sleep(POLL_INTERVAL).await,
         }
     };
+    if disks == Disks::WantedBack {
+        return CallOutcome::Refused(Refusal::PermitEnded);
+    }
     if shared.clock.now() >= intent.until || shared.replica.read(|state| state.is_back(&work.host)) {
         return CallOutcome::NotSent;
     }
@@ -264,6 +275,12 @@ async fn call<E: Environment>(
         tracing::warn!(%host, %instance, %token, "Nova is asked to move this instance also without its disks, as its owner allowed");
     }
     nova.evacuate(work, to.as_ref(), &intent.send_deadline(shared), intent.deadline.into()).await
+}
+
+fn waits_for_migration<E: Environment>(shared: &Shared<E>, work: &EvacuateWork) -> bool {
+    let decided = shared.replica.read(|state| state.fence(&work.token).map(|fence| fence.decided));
+    let now = shared.replica.cluster_time();
+    decided.zip(now).is_some_and(|(decided, now)| now < decided.after(PENDING_MIGRATION_WAIT))
 }
 
 /// Polls until the evacuation's outcome is known or a timeout passes; `None` if it is no longer in the state.
@@ -282,33 +299,39 @@ async fn follow<E: Environment>(
             Some(nova) => nova.poll(work).await,
             None => Outcome::Refused(Refusal::Unsupported),
         };
-        let pause = match for_log(shared, seen) {
-            Outcome::Observed(EvacuationStatus::Arriving(attempt))
-                if shared.replica.read(|state| state.is_proven_dead(&attempt.target)) =>
-            {
-                return Some(Ending::Stranded(attempt.into()));
-            }
-            Outcome::Observed(EvacuationStatus::Ended(Ending::Failed(_) | Ending::Unclear | Ending::Stranded(_)))
-                if now < failed_at.get_or_insert(now).after(FAILED_FOR) =>
-            {
-                POLL_INTERVAL
-            }
-            Outcome::Observed(EvacuationStatus::Ended(ending)) => return Some(ending),
-            Outcome::Observed(EvacuationStatus::Untouched(_)) if now >= quiet_from => return Some(Ending::NeverBegan),
-            Outcome::Observed(EvacuationStatus::Moving | EvacuationStatus::Arriving(_))
-                if now >= quiet_from.after(STUCK_AFTER) =>
-            {
-                return Some(Ending::Unclear);
-            }
-            Outcome::Refused(_) | Outcome::Unknown(_) if now >= quiet_from.after(LOST_AFTER) => {
-                return Some(Ending::Unclear);
-            }
-            Outcome::Observed(
-                EvacuationStatus::Untouched(_) | EvacuationStatus::Moving | EvacuationStatus::Arriving(_),
-            )
-            | Outcome::Unknown(_) => POLL_INTERVAL,
-            Outcome::Refused(_) => REFUSED_PAUSE,
-        };
+        let pause =
+            match for_log(shared, seen) {
+                Outcome::Observed(EvacuationStatus::Arriving(attempt))
+                    if shared.replica.read(|state| state.is_proven_dead(&attempt.target)) =>
+                {
+                    return Some(Ending::Stranded(attempt.into()));
+                }
+                Outcome::Observed(EvacuationStatus::Ended(
+                    Ending::Failed(_) | Ending::Unclear | Ending::Stranded(_),
+                )) if now < failed_at.get_or_insert(now).after(FAILED_FOR) => POLL_INTERVAL,
+                Outcome::Observed(EvacuationStatus::Ended(ending)) => return Some(ending),
+                Outcome::Observed(EvacuationStatus::Untouched(_) | EvacuationStatus::MigrationPending(_))
+                    if now >= quiet_from =>
+                {
+                    return Some(Ending::NeverBegan);
+                }
+                Outcome::Observed(EvacuationStatus::Moving | EvacuationStatus::Arriving(_))
+                    if now >= quiet_from.after(STUCK_AFTER) =>
+                {
+                    return Some(Ending::Unclear);
+                }
+                Outcome::Refused(_) | Outcome::Unknown(_) if now >= quiet_from.after(LOST_AFTER) => {
+                    return Some(Ending::Unclear);
+                }
+                Outcome::Observed(
+                    EvacuationStatus::Untouched(_)
+                    | EvacuationStatus::MigrationPending(_)
+                    | EvacuationStatus::Moving
+                    | EvacuationStatus::Arriving(_),
+                )
+                | Outcome::Unknown(_) => POLL_INTERVAL,
+                Outcome::Refused(_) => REFUSED_PAUSE,
+            };
         E::Runtime::sleep(pause).await;
     }
 }
