@@ -337,12 +337,13 @@ impl Nova {
         if !work.takes_disk {
             self.read_root_disks(std::slice::from_mut(&mut server)).await?;
         }
-        match judge(work, &server, &migrations) {
-            EvacuationStatus::Untouched(disks) if self.is_migration_pending(&server).await? => {
-                Ok(EvacuationStatus::MigrationPending(disks))
-            }
-            status => Ok(status),
+        let status = judge(work, &server, &migrations);
+        if let EvacuationStatus::Untouched(disks) = status
+            && self.is_migration_pending(&server).await?
+        {
+            return Ok(EvacuationStatus::MigrationPending(disks));
         }
+        Ok(status)
     }
 }
 
