@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use quorumfence_drivers::order::{CallOutcome, Disks, EvacuationStatus, Evacuator, SendDeadline};
 use quorumfence_machine::{
-    Actor, Change, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, Refusal, Reply, SurveyWork,
-    TagsWork, Version,
+    Actor, Change, Doubt, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, Refusal, Reply, State,
+    SurveyWork, TagsWork, Version,
 };
 use quorumfence_raft::{Clock, Runtime};
 
@@ -39,6 +39,9 @@ const FAILED_FOR: Millis = Millis(60_000);
 
 /// A live compute service reports to Nova within this time.
 const SERVICE_REPORT_WAIT: Duration = Duration::from_secs(25);
+
+/// No host boots and takes a server from Nova sooner.
+const BOOT_TIME_MIN: Millis = Millis(15_000);
 
 /// An evacuation still in progress this long after its call's latest possible arrival is stuck.
 const STUCK_AFTER: Millis = Millis(900_000);
@@ -75,7 +78,7 @@ pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyW
         Some(nova) if work.takes_down => {
             let Some((intent, taken)) = take_down(&shared, &nova, &work).await else { return };
             match taken {
-                Outcome::Observed(()) => (Some(intent), nova.survey(&work).await),
+                Outcome::Observed(()) => (Some(intent), survey_unless_booted(&shared, &nova, &work).await),
                 Outcome::Refused(refusal) => (Some(intent), Outcome::Refused(refusal)),
                 Outcome::Unknown(doubt) => (None, Outcome::Unknown(doubt)),
             }
@@ -85,6 +88,35 @@ pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyW
     };
     let instances = for_version(shared.replica.version(), instances);
     log::report_result(&shared, Change::EvacuationPlan { token: work.token, instances, settled }).await;
+}
+
+/// A host that has booted between its proof and the force-down may have got servers from Nova, which the proof does not
+/// cover. The log need not know of that boot yet, so after a late force-down Nova is asked.
+async fn survey_unless_booted<E: Environment>(
+    shared: &Shared<E>,
+    nova: &Cloud<'_, E>,
+    work: &SurveyWork,
+) -> Outcome<Vec<NovaInstance>> {
+    if age_of_proof(shared, work).is_some_and(|age| age <= BOOT_TIME_MIN) {
+        return nova.survey(work).await;
+    }
+    match service_is_reporting::<E>(nova, &work.host).await {
+        Outcome::Observed(false) => nova.survey(work).await,
+        Outcome::Observed(true) => {
+            tracing::warn!(host = %work.host, "nova-compute reports from this fenced host, so its servers are not evacuated now");
+            Outcome::Unknown(Doubt::Ambiguous)
+        }
+        Outcome::Refused(refusal) => Outcome::Refused(refusal),
+        Outcome::Unknown(doubt) => Outcome::Unknown(doubt),
+    }
+}
+
+/// Returns `None` for a proof from before this leadership: the cluster's clock stands still without a leader.
+fn age_of_proof<E: Environment>(shared: &Shared<E>, work: &SurveyWork) -> Option<Millis> {
+    let fence_times = |state: &State| state.fence(&work.token).map(|fence| fence.control.proven.max(fence.decided));
+    let proven = shared.replica.read(fence_times)?;
+    let (_, leads_since) = shared.local().view.leading?;
+    (proven > leads_since).then_some(shared.replica.cluster_time()?.since(proven))
 }
 
 /// Adapts a survey to the cluster version. An older release may lead next, and it moves instances with unread tags.
