@@ -31,7 +31,9 @@
 //! | 5 | guests: copies of TPM state and UEFI variables, their disks, forgotten UUIDs, moves of stopped guests |
 //! | 5 | Nova: agents list servers; the start guard; retries after a target failed; restarts after a reset; servers that are down; drains |
 //! | 5 | placement: vCPUs and huge pages, labels, rules, start orders, drains and restores that the leader drives |
+//! | 5 | accepted and announced findings; recovery drills; progress of notifications by recipient; heartbeat targets |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
+//! | 5 | a read-only fence passes to a voter that has read Off |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -39,9 +41,9 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Ending, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep, Joiner,
-    Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, PolicyEvent, RecoveryMethod, Role, Segment, ServiceStep,
-    Stay, Uncertainty, Verdict, Vote,
+    Change, Destination, Device, Driver, Ending, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep,
+    IntegrationChange, Joiner, Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, PolicyEvent, RecoveryMethod,
+    Role, Segment, ServiceStep, Stay, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -91,6 +93,10 @@ impl Version {
     pub const FOLLOWS_SERVERS: Self = Self(5);
     /// From this one on the log has labels, rules, guests' homes, drains and restores.
     pub const PLANS_PLACEMENT: Self = Self(5);
+    /// From this one on the log has findings, recovery drills, and the progress of each recipient of notifications.
+    pub const RECORDS_FINDINGS: Self = Self(5);
+    /// From this one on a read-only fence whose executor cannot read the device passes to a voter that has read Off.
+    pub const PASSES_TO_READERS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -145,6 +151,9 @@ impl Event {
         {
             return version >= Version::PLANS_PLACEMENT;
         }
+        if let Self::FindingChanged(_) | Self::HostChanged { what: HostEvent::RecoveryDrill(_), .. } = self {
+            return version >= Version::RECORDS_FINDINGS;
+        }
         let is_new = matches!(
             self,
             Self::InstanceChanged { .. }
@@ -193,6 +202,17 @@ impl Change {
             Self::EvacuationResult { outcome: Outcome::Observed(Ending::Stranded(_)), .. } => Version::FOLLOWS_SERVERS,
             Self::HostService { step: ServiceStep::Migrate(_) | ServiceStep::Drained, .. } => Version::FOLLOWS_SERVERS,
             Self::AgentReport { report, .. } if report.servers().is_some() => Version::FOLLOWS_SERVERS,
+            Self::Finding(_)
+            | Self::Integration(IntegrationChange::Progress { .. })
+            | Self::Host { step: HostStep::RecoveryDrill { .. } | HostStep::RecoveryDrillAdvance, .. } => {
+                Version::RECORDS_FINDINGS
+            }
+            Self::Integration(IntegrationChange::TargetSet(target)) if target.has_version_5_parts() => {
+                Version::RECORDS_FINDINGS
+            }
+            Self::AgentReport { report, .. } if report.details.iter().any(|details| !details.writing.is_unset()) => {
+                Version::RECORDS_FINDINGS
+            }
             Self::Placement(_) => Version::PLANS_PLACEMENT,
             Self::SegmentCreate { segment } if !segment.policy.planning.is_unset() => Version::PLANS_PLACEMENT,
             Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.planning.is_unset() => Version::PLANS_PLACEMENT,

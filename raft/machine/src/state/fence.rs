@@ -264,6 +264,7 @@ pub(super) fn result(
     let refusal = locked_out.or(bad.iter().find(|outcome| matches!(outcome, Outcome::Refused(_))));
     let doubt = refusal.or(bad.first()).cloned();
     let levels = state.hosts.get(&host).and_then(|row| row.enrolment.as_ref()).map_or(0, |row| row.levels.len());
+    let readers = attempt::readers_of_off(state.host(&host), &cluster);
 
     let fence = open_fence(state, token)?;
     fence.end_permit(permit, cluster.clock);
@@ -285,10 +286,14 @@ pub(super) fn result(
     let failed = FailedAttempt { why: &why, in_doubt: bad.iter().any(is_doubtful), executor };
     let mut events = vec![Event::FenceAttemptFailed { host: host.clone(), token, level, why: why.clone() }];
     let reads_on = read_only && bad.contains(&Outcome::Observed(()));
+    let unable = failed.in_doubt.then(|| fence.executor.unwrap_or(executor));
     if reads_on || (is_paused && failed.in_doubt && !failed.is_refusal()) {
         fence.try_later(levels, &cluster);
     } else if fence.level == level && fence.attempt_failed(failed, levels, &cluster) {
         events.push(Event::FenceNeedsHuman { host: host.clone(), token });
+    }
+    if let Some(unable) = unable.filter(|_| cluster.version >= Version::PASSES_TO_READERS) {
+        fence.pass_to_reader(unable, &readers);
     }
     if why == Outcome::Refused(Refusal::StillRuns) && !used.names_its_machine() {
         // Otherwise it would be found off, and prove the host off, once the sign of life is out of reach.

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::{Fence, Stage, saturating_u8};
-use crate::state::Cluster;
-use crate::{ClusterTime, ControllerId, Doubt, Level, OffSeen, Outcome, PasswordRetry, Refusal, Version};
+use crate::state::{Cluster, Host};
+use crate::{ClusterTime, ControllerId, Doubt, Level, OffSeen, Outcome, PasswordRetry, Refusal, Verdict, Version};
 
 /// An attempt that did not prove its host off.
 pub(super) struct FailedAttempt<'a> {
@@ -86,6 +86,14 @@ impl Fence {
         is_working
     }
 
+    /// Gives a read-only fence to a voter that has read Off. Such a fence goes round its levels, and each of them would
+    /// otherwise begin with a leader that cannot reach the device.
+    pub(super) fn pass_to_reader(&mut self, unable: ControllerId, readers: &BTreeSet<ControllerId>) {
+        if self.control.read_only {
+            self.executor = voter_after(readers, unable).or(self.executor);
+        }
+    }
+
     /// The count outlasts other failures, which do not show that the password works.
     fn note_password(&mut self, is_refused: bool, clock: ClusterTime) {
         if !is_refused {
@@ -143,6 +151,13 @@ impl Fence {
         }
         was_working && levels == 0
     }
+}
+
+/// Returns the voters whose vote says that a host reads Off.
+pub(super) fn readers_of_off(host: Option<&Host>, cluster: &Cluster) -> BTreeSet<ControllerId> {
+    let votes = host.into_iter().flat_map(|host| &host.votes);
+    let readers = votes.filter(|(voter, vote)| vote.verdict == Verdict::PoweredOff && cluster.voters.contains(voter));
+    readers.map(|(voter, _)| *voter).collect()
 }
 
 /// Returns the voter that comes after this one, in a circle; `None` when there is no other.
