@@ -4,6 +4,7 @@
 
 pub(crate) mod access;
 mod admission;
+pub(crate) mod assessment;
 mod capacity;
 mod drain;
 mod eligibility;

@@ -79,7 +79,12 @@ pub(super) fn holds_if_dead(state: &State, host: &Host, lost: &BTreeSet<HostId>)
         .err()
         .or_else(|| host.maintenance.as_ref().map(|_| Reason::Maintenance))
         .or_else(|| (!enrolment.levels.iter().any(Level::is_usable)).then_some(Reason::NoFencingLevel))
-        .or_else(|| limits(state, &enrolment.segment, ClusterTime::default(), lost).minimum_healthy)
+        .or_else(|| minimum_healthy(state, &enrolment.segment, lost))
+}
+
+/// Returns how a segment's minimum healthy share would hold fences back if these hosts were lost too.
+pub(super) fn minimum_healthy(state: &State, segment: &SegmentId, lost: &BTreeSet<HostId>) -> Option<Reason> {
+    limits(state, segment, ClusterTime::default(), lost).minimum_healthy
 }
 
 /// Returns whether the fence of a lost host has to cut its power: its agent reports no later boot, or that is no proof.
@@ -106,12 +111,15 @@ fn in_flight(state: &State) -> Option<Reason> {
 }
 
 fn storm(state: &State) -> Option<Reason> {
-    let cluster = state.cluster()?;
+    (power_offs_left(state, state.clock()) == 0).then_some(Reason::StormBrake)
+}
+
+/// Returns how many more power-offs the storm limit allows at this time.
+pub(super) fn power_offs_left(state: &State, clock: ClusterTime) -> usize {
+    let Some(cluster) = state.cluster() else { return usize::MAX };
     let settings = &cluster.settings;
-    let recent =
-        cluster.decided.iter().filter(|decided| cluster.clock.since(**decided) < settings.storm_window).count();
-    let too_many = recent >= settings.storm_fences_max as usize;
-    (cluster.storm.is_some() || too_many).then_some(Reason::StormBrake)
+    let recent = cluster.decided.iter().filter(|decided| clock.since(**decided) < settings.storm_window).count();
+    if cluster.storm.is_some() { 0 } else { (settings.storm_fences_max as usize).saturating_sub(recent) }
 }
 
 /// Counts admitted hosts out of maintenance as healthy. The host in question is lost, so it is not among them.

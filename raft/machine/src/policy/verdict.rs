@@ -52,6 +52,29 @@ pub(super) fn judge_host(
     Some(Vote { host: host.id.clone(), verdict, evidence })
 }
 
+/// Returns how long a host may be silent. A stopped storage heartbeat shortens the default threshold, and a shorter
+/// threshold waits for the witnesses.
+pub(super) fn silence_needed(
+    state: &State,
+    host: &Host,
+    threshold: Millis,
+    has_stopped: bool,
+    hears_dumps: bool,
+) -> Millis {
+    let is_default = || {
+        let settings = state.settings();
+        state.segment_of(&host.id).map(|segment| segment.silence_limit(&settings))
+            == Some(Segment::default().silence_limit(&settings))
+    };
+    match (has_stopped, host.working_directories().next()) {
+        // A crash kernel writes no storage heartbeats either.
+        (true, _) if is_default() && hears_dumps => threshold.min(FIRST_DUMP_MESSAGE),
+        (true, _) if is_default() => threshold.min(STORAGE_SILENCE),
+        (false, Some(_)) => threshold.max(STORAGE_SILENCE),
+        (true, _) | (false, None) => threshold,
+    }
+}
+
 /// Everything that a verdict depends on.
 struct VerdictInput<'a> {
     state: &'a State,
@@ -135,27 +158,12 @@ impl VerdictInput<'_> {
         } else if is_detailed && is_recent(observed.dumping, DUMP_FRESH) && heard.is_some_and(|at| now - at <= DUMP_MAX)
         {
             Some(Uncertainty::Dumping)
-        } else if now - view.last_heard(observed).max(answered.unwrap_or_default()) <= self.wait(threshold, has_stopped)
+        } else if now - view.last_heard(observed).max(answered.unwrap_or_default())
+            <= silence_needed(state, host, threshold, has_stopped, view.hears_dumps)
         {
             Some(Uncertainty::Waiting)
         } else {
             is_recent(observed.probe_failed, threshold.max(ANSWER_FRESH)).then_some(Uncertainty::ProbeFailed)
-        }
-    }
-
-    /// Returns how long a host may be silent. A stopped storage heartbeat shortens the default threshold, and a shorter
-    /// threshold waits for the witnesses.
-    fn wait(&self, threshold: Millis, has_stopped: bool) -> Millis {
-        let is_default = || {
-            self.state.segment_of(&self.host.id).map(|segment| segment.silence_limit(self.settings))
-                == Some(Segment::default().silence_limit(self.settings))
-        };
-        match (has_stopped, self.host.working_directories().next()) {
-            // A crash kernel writes no storage heartbeats either.
-            (true, _) if is_default() && self.view.hears_dumps => threshold.min(FIRST_DUMP_MESSAGE),
-            (true, _) if is_default() => threshold.min(STORAGE_SILENCE),
-            (false, Some(_)) => threshold.max(STORAGE_SILENCE),
-            (true, _) | (false, None) => threshold,
         }
     }
 

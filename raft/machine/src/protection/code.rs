@@ -1,0 +1,195 @@
+//! The codes of findings. Their names are a promise to scripts, and each has a section in `deploy/docs/findings.md`.
+
+use std::fmt;
+
+/// What the subject of a finding is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// It has none.
+    Cluster,
+    /// A controller.
+    Controller,
+    /// A segment.
+    Segment,
+    /// A host.
+    Host,
+    /// A guest, or a server of Nova.
+    Guest,
+    /// A placement rule.
+    Rule,
+    /// A notification target.
+    Target,
+}
+
+macro_rules! codes {
+    ($($variant:ident = $name:literal, $scope:ident, $plural:literal, $meaning:literal;)*) => {
+        /// A kind of finding, worst first.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Code {
+            $(#[doc = $meaning] $variant,)*
+        }
+
+        impl Code {
+            /// All codes, worst first.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// Returns its name in commands, metrics and JSON.
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)* }
+            }
+
+            /// Returns what its subjects are.
+            pub fn scope(self) -> Scope {
+                match self { $(Self::$variant => Scope::$scope,)* }
+            }
+
+            /// Returns the usual [`super::Finding::plural`].
+            pub fn plural(self) -> &'static str {
+                match self { $(Self::$variant => $plural,)* }
+            }
+
+            /// Returns why it matters.
+            pub fn meaning(self) -> &'static str {
+                match self { $(Self::$variant => $meaning,)* }
+            }
+        }
+    };
+}
+
+codes! {
+    RunsTwice = "runs_twice", Guest, "guests are running twice",
+        "Two copies that write to one disk corrupt it.";
+    FencedButAlive = "fenced_but_alive", Host, "",
+        "Two copies of a guest that write to one disk corrupt it.";
+    NoQuorum = "no_quorum", Cluster, "",
+        "Nothing is fenced or recovered until a majority of the controllers is back.";
+    Down = "down", Guest, "guests are down",
+        "It is protected, and its owner did not stop it.";
+    Silent = "silent", Host, "",
+        "An armed cluster cuts the power of a host that stays silent, although it may be running.";
+    Off = "off", Host, "",
+        "Its guests are down until its fence is proven.";
+    Degraded = "degraded", Host, "",
+        "Its guests may be hung, and are not recovered.";
+    StormLimit = "storm_limit", Cluster, "",
+        "A host that does not read off waits for a person, and so do its guests.";
+    NeverArmed = "never_armed", Cluster, "",
+        "It only observes, so the guests of a dead host stay down.";
+    Disarmed = "disarmed", Cluster, "",
+        "The guests of a dead host stay down until it is armed.";
+    ProofNotAccepted = "proof_not_accepted", Cluster, "",
+        "The guests of a dead host wait until it boots again, or until a person confirms it dead.";
+    NoHosts = "no_hosts", Cluster, "",
+        "There is nothing to fence and nothing to recover.";
+    NotEnrolled = "not_enrolled", Host, "hosts joined and are not enrolled",
+        "It is not monitored, and its guests are not recovered.";
+    NotAdmitted = "not_admitted", Host, "hosts were not admitted yet",
+        "It is never fenced, gets no guests, and its own guests are not recovered.";
+    SegmentOff = "segment_off", Segment, "segments have HA switched off",
+        "Its hosts are not fenced, and their guests are not recovered.";
+    EvacuationOff = "evacuation_off", Segment, "segments have protected guests and move none",
+        "They stay down until their host boots again.";
+    Maintenance = "maintenance", Host, "hosts are in maintenance with protected guests on them",
+        "It is not fenced, so its guests are not recovered.";
+    MinimumHealthy = "minimum_healthy", Segment, "segments are at their minimum healthy share",
+        "That fence would wait for a person.";
+    NoFencingDevice = "no_fencing_device", Host, "hosts have no fencing device",
+        "When it dies its guests stay down until it boots again, or an operator confirms that it is dead.";
+    Unfenceable = "unfenceable", Host, "hosts are unfenceable",
+        "If it dies it cannot be proven off, and its guests stay down until an operator confirms that it is dead.";
+    DevicesUnread = "devices_unread", Host, "hosts have fencing devices that were not tested yet",
+        "Whether it could be fenced is not known.";
+    OffInDoubt = "off_in_doubt", Host, "hosts have only devices whose off proves nothing",
+        "If it loses power, its guests stay down until an operator confirms that it is dead.";
+    TooFewVoters = "too_few_voters", Host, "hosts have too few controllers to vote them dead",
+        "Without a majority of votes it is not fenced.";
+    PingMisdirected = "ping_misdirected", Host, "hosts are pinged at an address that may be another machine's",
+        "While another machine answers for it, the host is not fenced.";
+    ProbesNotSent = "probes_not_sent", Host, "hosts have a probe that cannot be sent",
+        "Such a controller never counts the host as silent, so a hung host may not be fenced.";
+    CloudUnusable = "cloud_unusable", Controller, "",
+        "While that controller leads, a dead host is powered off and its servers stay down.";
+    CloudListStale = "cloud_list_stale", Cluster, "",
+        "While Nova does not answer, dead hosts are fenced and their servers wait.";
+    Pinned = "pinned", Guest, "guests cannot leave their host",
+        "If its host dies, it stays down until that host is back.";
+    NoTarget = "no_target", Guest, "guests have no other host that can start them",
+        "If its host dies, it stays down until a host has what it needs.";
+    NoRoom = "no_room", Guest, "guests would find no room",
+        "If its host dies, it stays down until a host has room.";
+    ServerStays = "server_stays", Guest, "servers would not be evacuated",
+        "If its host dies, it stays down until that host is back.";
+    RoomUnknown = "room_unknown", Guest, "servers may find no room",
+        "Nova may overcommit or use other hosts. If it does not, the server stays down.";
+    WeakStorageKey = "weak_storage_key", Host, "hosts have a Ceph key that is too weak",
+        "Every write of a guest that is restarted after a crash may fail.";
+    StorageUnchecked = "storage_unchecked", Guest, "guests would start on storage that is not checked",
+        "The cluster would start it there, even if that is other storage or does not work.";
+    NotPlanned = "not_planned", Guest, "guests have no plan yet",
+        "Whether it would find a place is not known.";
+    DrillFailed = "drill_failed", Host, "hosts failed their last recovery drill",
+        "A real recovery may fail in the same way.";
+    VoterMissing = "voter_missing", Controller, "",
+        "The cluster is closer to losing its quorum, which stops fencing.";
+    Fenced = "fenced", Host, "",
+        "Its segment has one host fewer.";
+    AgentCrashing = "agent_crashing", Host, "",
+        "No guest is recovered there, and changes of its guests are not seen.";
+    HypervisorDown = "hypervisor_down", Host, "",
+        "No guest is recovered there, and changes of its guests are not seen.";
+    StorageLost = "storage_lost", Host, "",
+        "Its guests on that storage may be stalled, and it gets no others that need it.";
+    ServiceFailed = "service_failed", Host, "",
+        "If this lasts, it takes no guests. Its own stay where they are.";
+    MonitorError = "monitor_error", Host, "",
+        "Failures that this monitor would find are not noticed.";
+    DeviceDistrusted = "device_distrusted", Host, "",
+        "No fence uses its level.";
+    LevelUnconfirmed = "level_unconfirmed", Host, "",
+        "Nothing shows that the level stops this host.";
+    OutletsFailing = "outlets_failing", Host, "hosts have outlets that do not answer",
+        "If it goes dark together with its BMC, its guests wait for a person.";
+    LowTolerance = "low_tolerance", Segment, "",
+        "More losses than that may leave guests down.";
+    BrokenRule = "broken_rule", Rule, "",
+        "The cluster moves no running guest for the sake of a rule.";
+    Misconfigured = "misconfigured", Guest, "guests are misconfigured",
+        "It may not be recovered as its owner intends.";
+    NotifyFailing = "notify_failing", Target, "",
+        "Its notifications are kept, and nobody gets them.";
+    NotifyRefused = "notify_refused", Target, "",
+        "What it has refused is not sent again.";
+    Rebooting = "rebooting", Host, "",
+        "It is not powered off during the stop grace of its segment.";
+    AgentStopped = "agent_stopped", Host, "",
+        "It is not powered off during the stop grace of its segment.";
+    Quarantined = "quarantined", Host, "",
+        "It may fail again, and is not powered on automatically.";
+    Relocation = "relocation", Host, "",
+        "Guests are being moved, or were left behind.";
+    NoOutlets = "no_outlets", Host, "hosts have no switched outlets",
+        "If it goes dark together with its BMC, its guests wait for a person.";
+}
+
+impl Code {
+    /// Returns the code of this name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|code| code.name() == name)
+    }
+
+    /// Returns where its runbook is, below the project's root.
+    pub fn runbook(self) -> String {
+        format!("deploy/docs/findings.md#{self}")
+    }
+
+    /// Returns whether an operator may accept it. No reason makes a second copy or a lost quorum harmless.
+    pub fn can_be_accepted(self) -> bool {
+        ![Self::RunsTwice, Self::FencedButAlive, Self::NoQuorum].contains(&self)
+    }
+}
+
+impl fmt::Display for Code {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}

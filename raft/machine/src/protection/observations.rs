@@ -1,0 +1,87 @@
+//! The part of an assessment's input that is not in the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{BootId, ClusterTime, ControllerId, HostId, InstanceId, Millis, Outcome, Power, WallMillis};
+
+/// What the controllers observe at one moment.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Observations {
+    /// The cluster's clock.
+    pub clock: ClusterTime,
+    /// The wall clock.
+    pub wall: WallMillis,
+    /// The leader, if there is one that a quorum answers.
+    pub leader: Option<ControllerId>,
+    /// Those of the controllers that could be asked.
+    pub controllers: BTreeMap<ControllerId, ControllerObservation>,
+    /// Nova's servers that have a process, by their host.
+    pub servers: BTreeMap<HostId, Vec<ServerObservation>>,
+    /// How far the list of servers is out of date, and why.
+    pub stale_servers: Option<String>,
+    /// Whether that is because Nova keeps failing.
+    pub has_nova_failed: bool,
+}
+
+/// What one controller observes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ControllerObservation {
+    /// How old this is.
+    pub age: Millis,
+    /// The boot of its machine. A host with that boot takes the controller with it.
+    pub boot: Option<BootId>,
+    /// The controllers that answer it, and itself. Empty unless it leads.
+    pub answering: BTreeSet<ControllerId>,
+    /// Whether it receives kdump messages.
+    pub hears_dumps: bool,
+    /// The last check of each fencing level that it has checked since the level last changed, by its number from 0.
+    pub levels: BTreeMap<HostId, BTreeMap<u8, LevelCheck>>,
+    /// The hosts to which it cannot send a probe.
+    pub unprobed: BTreeSet<HostId>,
+    /// The hosts from which it has had no heartbeat since its own start. Their silence means nothing to it.
+    pub never_heard: BTreeSet<HostId>,
+    /// The hosts whose hypervisor does not answer.
+    pub hypervisors_down: BTreeSet<HostId>,
+    /// Why it could not have a server evacuated.
+    pub cloud_failure: Option<String>,
+    /// Why its deliveries to a notification target fail, by target. Empty unless it leads.
+    pub delivery_failures: BTreeMap<String, String>,
+}
+
+/// One controller's last check of one fencing level.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LevelCheck {
+    /// The time since the check; if it failed, since the first of the failures in a row.
+    pub age: Millis,
+    /// Why the level could not be used.
+    pub failure: Option<String>,
+    /// Its devices are power outlets, which outlive the host and read On when it is off.
+    pub is_outlets: bool,
+    /// One of its drivers also says Off when it does not know.
+    pub is_off_in_doubt: bool,
+}
+
+/// Describes what a device answered to a check, with its driver's words about a failure.
+pub fn describe_check(name: &str, power: &Outcome<Power>, error: Option<&str>) -> String {
+    let error = error.map(|error| format!(" ({error})")).unwrap_or_default();
+    match power {
+        Outcome::Observed(power) => format!("{name} says {power}"),
+        Outcome::Refused(refusal) => format!("{name} refuses, {}{error}", refusal.in_check()),
+        Outcome::Unknown(doubt) => format!("{name} is unclear, {doubt}{error}"),
+    }
+}
+
+/// One of Nova's servers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServerObservation {
+    /// Its id.
+    pub id: InstanceId,
+    /// Its name, fit for a terminal.
+    pub name: String,
+    /// Its flavor's memory.
+    pub memory_mib: u64,
+    /// Whether its tags and its segment's rules protect it.
+    pub is_opted_in: bool,
+    /// Why Nova would not be asked to move it, or would refuse.
+    pub stays: Option<String>,
+}

@@ -1,0 +1,110 @@
+//! What the log keeps about findings: which are accepted, and which were announced. No decision depends on it.
+//!
+//! Codes are stored by name, so that a release can add one without a new cluster version.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::time::span;
+use crate::{Actor, Millis, WallMillis};
+
+/// Subjects that a message names.
+const NAMES_SHOWN: usize = 5;
+
+/// The record of one code.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct FindingRecord {
+    /// The code's name.
+    pub code: String,
+    /// By subject. The empty one stands for all.
+    pub accepted: BTreeMap<String, Acceptance>,
+    /// The subjects whose finding was announced and has not ended, each with its name.
+    pub announced: BTreeMap<String, String>,
+}
+
+/// An operator's word that a finding needs nobody.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Acceptance {
+    /// Who gave it.
+    pub by: Actor,
+    /// Why.
+    pub reason: String,
+    /// When it ends. This is wall time, because only the leader's cluster clock advances.
+    pub until: Option<WallMillis>,
+}
+
+/// A change of what the log keeps about findings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FindingChange {
+    /// An operator accepts a finding, for good or for some time.
+    Accept { code: String, subject: String, reason: String, lasts: Option<Millis> },
+    /// An operator takes that back, or the leader removes an acceptance that is not needed any more.
+    Reopen { code: String, subject: String },
+    /// The leader announces findings that need a person, each with its subject's name.
+    Began { code: String, subjects: BTreeMap<String, String>, text: String },
+    /// The leader announces that they have ended, or were accepted.
+    Ended { code: String, subjects: BTreeSet<String> },
+    /// A controller reports that the cluster had no leader before this Raft term, and for how long if it knows.
+    QuorumRegained { term: u64, lasted: Option<Millis> },
+}
+
+/// What a [`FindingChange`] did.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum FindingEvent {
+    Accepted { code: String, subject: String, reason: String, lasts: Option<Millis> },
+    Reopened { code: String, subject: String },
+    Began { code: String, subjects: BTreeMap<String, String>, text: String },
+    Ended { code: String, subjects: BTreeMap<String, String> },
+    QuorumRegained { term: u64, lasted: Option<Millis> },
+}
+
+impl FindingChange {
+    /// Returns whether an operator may ask for it.
+    pub fn is_for_operators(&self) -> bool {
+        matches!(self, Self::Accept { .. } | Self::Reopen { .. })
+    }
+}
+
+fn title(code: &str, subject: &str) -> String {
+    if subject.is_empty() { format!("finding {code}") } else { format!("finding {code} of {subject}") }
+}
+
+impl fmt::Display for FindingChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Accept { code, subject, .. } => write!(f, "accept {}", title(code, subject)),
+            Self::Reopen { code, subject } => write!(f, "reopen {}", title(code, subject)),
+            Self::Began { code, .. } => write!(f, "announce finding {code}"),
+            Self::Ended { code, .. } => write!(f, "announce the end of finding {code}"),
+            Self::QuorumRegained { .. } => f.write_str("announce that the quorum is back"),
+        }
+    }
+}
+
+impl fmt::Display for FindingEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Accepted { code, subject, reason, lasts } => {
+                let lasts = lasts.map(|lasts| format!(" for {}", span(lasts))).unwrap_or_default();
+                write!(f, "{} accepted{lasts}: {reason}", title(code, subject))
+            }
+            Self::Reopened { code, subject } => write!(f, "{} is no longer accepted", title(code, subject)),
+            Self::Began { text, .. } => f.write_str(text),
+            Self::Ended { code, subjects } => {
+                let mut names = Vec::from_iter(subjects.values().take(NAMES_SHOWN).map(String::as_str)).join(", ");
+                if let more @ 1.. = subjects.len().saturating_sub(NAMES_SHOWN) {
+                    names += &format!(" and {more} more");
+                }
+                write!(f, "{} no longer needs a person", title(code, &names))
+            }
+            Self::QuorumRegained { lasted: Some(lasted), .. } => {
+                write!(f, "the quorum is back after {}; nothing could be fenced or recovered meanwhile", span(*lasted))
+            }
+            Self::QuorumRegained { lasted: None, .. } => f.write_str(
+                "the quorum is back after a restart of the controllers; nothing was fenced while they were down",
+            ),
+        }
+    }
+}
