@@ -361,6 +361,8 @@ pub enum Change {
     StateCopy { host: HostId, upload: StateUpload },
     /// Changes a rule, a host's labels, a drain or a restore.
     Placement(PlacementChange),
+    /// Accepts or announces findings.
+    Finding(crate::protection::FindingChange),
 }
 
 /// Where a host belongs, how to probe it and how to fence it.

@@ -6,10 +6,13 @@
 //!
 //! The leader drives it, so the host is powered on again also if the operator's command is interrupted.
 
+mod recovery;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::recovery::{RecoveryDrill, RecoveryDrillPhase};
 use crate::{BootId, ClusterTime, LogIndex, Millis};
 
 /// A drill that is under way.

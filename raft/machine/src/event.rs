@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::protection::FindingEvent;
 use crate::{
     Actor, Added, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding,
     GuestEvent, HostEvent, HostId, InstanceId, IntegrationEvent, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome,
@@ -156,6 +157,8 @@ pub enum Event {
     PolicyChanged(PolicyEvent),
     /// An API token or a notification target changed.
     IntegrationChanged(IntegrationEvent),
+    /// A finding was accepted or announced.
+    FindingChanged(FindingEvent),
 }
 
 impl EventRecord {
@@ -215,6 +218,7 @@ impl Event {
             | Self::InstanceChanged { .. }
             | Self::PolicyChanged(_)
             | Self::IntegrationChanged(_)
+            | Self::FindingChanged(_)
             | Self::Rearmed
             | Self::JoinTokenCreated { .. }
             | Self::ReasonGiven { .. }
@@ -286,6 +290,7 @@ impl fmt::Display for Event {
             Self::HostChanged { host, what } => write!(f, "host {host} {what}"),
             Self::PolicyChanged(what) => what.fmt(f),
             Self::IntegrationChanged(what) => what.fmt(f),
+            Self::FindingChanged(what) => what.fmt(f),
             Self::SegmentDeleted { segment } => write!(f, "segment {segment} deleted"),
             Self::HostReleased { host } => write!(f, "host {host} left its segment and is no longer monitored"),
             Self::HostReported { host, kind } => write!(f, "a monitor says of host {host}: {kind}"),

@@ -167,6 +167,9 @@ pub struct HostDetails {
     /// Its CPUs and huge pages.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub hardware: Added<Hardware>,
+    /// The test guests of recovery drills that have written to a disk since they started here.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub writing: Added<BTreeSet<InstanceId>>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.

@@ -1,11 +1,11 @@
 //! Integrations: API tokens, and the targets that notifications are sent to. No decision depends on them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Actor, IntegrationId, WallMillis};
+use crate::{Actor, Added, IntegrationId, Millis, WallMillis};
 
 /// A bearer token for the REST API.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -48,6 +48,36 @@ pub struct NotifyTarget {
     pub sealed: Vec<u8>,
     /// The last event that needs no further delivery.
     pub cursor: u64,
+    /// How far each recipient is, by mail address. A target of another kind has one recipient, whose name is empty.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub recipients: Added<BTreeMap<String, RecipientProgress>>,
+    /// Makes a webhook a dead man's switch, which is called at this interval and gets no events.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub heartbeat: Added<Option<Millis>>,
+}
+
+/// The deliveries to one recipient of a target.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RecipientProgress {
+    /// The last event that needs no further delivery to it.
+    pub cursor: u64,
+    /// The messages that it has refused for good since its target was last set.
+    pub refused: u32,
+    /// Its answer to the last of those.
+    pub answer: String,
+    /// Whether it has accepted nothing since.
+    pub is_refusing: bool,
+}
+
+impl NotifyTarget {
+    /// Returns the name of its protocol in commands and documents.
+    pub fn protocol(&self) -> &'static str {
+        if self.heartbeat.is_some() { "heartbeat" } else { self.kind.name() }
+    }
+
+    pub(crate) fn has_version_5_parts(&self) -> bool {
+        !self.heartbeat.is_unset() || !self.recipients.is_unset()
+    }
 }
 
 /// A change of an API token or a notification target.
@@ -67,6 +97,13 @@ pub enum IntegrationChange {
         target: IntegrationId,
         /// The new cursor.
         through: u64,
+    },
+    /// Replaces the progress of a target's recipients. Its cursor follows the slowest.
+    Progress {
+        /// The target.
+        target: IntegrationId,
+        /// All of its recipients.
+        recipients: BTreeMap<String, RecipientProgress>,
     },
 }
 
@@ -98,6 +135,7 @@ impl fmt::Display for IntegrationChange {
             Self::TargetSet(target) => write!(f, "set notification target {}", target.id),
             Self::TargetRemove(id) => write!(f, "remove notification target {id}"),
             Self::Delivered { target, through } => write!(f, "record that {target} has the events up to {through}"),
+            Self::Progress { target, .. } => write!(f, "record which events the recipients of {target} have"),
         }
     }
 }

@@ -21,6 +21,7 @@ mod openstack;
 mod outcome;
 mod placement;
 mod policy;
+pub mod protection;
 mod reply;
 mod segment;
 mod state;

@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, HostId, Labels, LogIndex, Millis, MonitorEvent,
-    MonitorState, Outcome, Power, Reason, Relocation, RelocationEnd, RelocationKind, Token,
+    Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, HostId, InstanceId, Labels, LogIndex, Millis,
+    MonitorEvent, MonitorState, Outcome, Power, Reason, RecoveryDrill, Relocation, RelocationEnd, RelocationKind,
+    Token,
 };
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
@@ -70,6 +71,9 @@ pub struct HostLife {
     /// Its last drain or restore.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub relocation: Added<Option<Box<Relocation>>>,
+    /// Its last recovery drill.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub recovery_drill: Added<Option<Box<RecoveryDrill>>>,
 }
 
 /// An operator's order to fence a host.
@@ -196,6 +200,10 @@ pub enum HostStep {
     Declare,
     /// An operator says that the level of exactly these devices cuts all power of the host, and of no other.
     Vouch { devices: BTreeSet<String>, reason: String },
+    /// An operator starts a recovery drill with the only guest that the host runs.
+    RecoveryDrill { guest: InstanceId },
+    /// The leader ends the phase of a recovery drill, if that is due.
+    RecoveryDrillAdvance,
 }
 
 impl HostStep {
@@ -203,9 +211,9 @@ impl HostStep {
     pub fn is_for_operators(&self) -> bool {
         match self {
             Self::Fence { .. } | Self::Cancel { .. } | Self::PowerOn | Self::EndQuarantine | Self::Remove => true,
-            Self::Drill { .. } | Self::Declare | Self::Vouch { .. } => true,
+            Self::Drill { .. } | Self::Declare | Self::Vouch { .. } | Self::RecoveryDrill { .. } => true,
             Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
-            Self::DrillAdvance { .. } | Self::DeviceRead { .. } | Self::Monitor => false,
+            Self::DrillAdvance { .. } | Self::DeviceRead { .. } | Self::Monitor | Self::RecoveryDrillAdvance => false,
         }
     }
 }
@@ -263,6 +271,8 @@ pub enum HostEvent {
     RelocationBegan(RelocationKind),
     /// It ended.
     RelocationEnded { is_drain: bool, end: RelocationEnd },
+    /// Its recovery drill entered a phase.
+    RecoveryDrill(Box<RecoveryDrill>),
 }
 
 /// Why a host is not powered off, beside the limits.

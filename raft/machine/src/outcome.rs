@@ -153,6 +153,13 @@ impl Doubt {
     }
 }
 
+impl Refusal {
+    /// Says why a check found a device unfit for a fence. A check has no permit: it foresees that one would end too soon.
+    pub fn in_check(self) -> String {
+        if self == Self::PermitEnded { "the device is too slow to fence".into() } else { self.to_string() }
+    }
+}
+
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {

@@ -12,6 +12,7 @@ mod cluster;
 mod digest;
 mod facts;
 mod fence;
+mod findings;
 mod guest;
 mod host;
 mod indexed;
@@ -58,6 +59,7 @@ use table::Table;
 
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
+use crate::protection::FindingRecord;
 use crate::{
     Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState,
     IntegrationId, JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord,
@@ -91,6 +93,7 @@ pub struct State {
     state_copies: Table<StateFileId, StateCopy>,
     forgotten: Table<InstanceId, ForgottenGuest>,
     rules: Indexed<RuleId, RuleRecord, placement::rules::Group>,
+    findings: Table<String, FindingRecord>,
 }
 
 impl State {

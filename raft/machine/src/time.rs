@@ -73,3 +73,15 @@ impl ClusterTime {
         Millis(self.0.saturating_sub(earlier.0))
     }
 }
+
+/// Returns a duration in its largest units, rounded down.
+pub fn span(Millis(millis): Millis) -> String {
+    let (seconds, minutes, hours) = (millis / 1000, millis / 60_000, millis / 3_600_000);
+    let (large, unit, small, small_unit) = match minutes {
+        ..2 => (seconds, "s", 0, ""),
+        2..60 => (minutes, "min", seconds % 60, "s"),
+        60..1440 => (hours, "h", minutes % 60, "min"),
+        1440.. => (hours / 24, "d", hours % 24, "h"),
+    };
+    if small == 0 { format!("{large} {unit}") } else { format!("{large} {unit} {small} {small_unit}") }
+}

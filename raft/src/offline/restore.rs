@@ -175,13 +175,18 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
             agent: None,
             state: HostState::New,
             votes: BTreeMap::new(),
-            life: Added(HostLife { labels: row.life.0.labels, ..HostLife::default() }),
+            life: Added(HostLife {
+                labels: row.life.0.labels,
+                recovery_drill: Added(row.life.0.recovery_drill.0.filter(|drill| !drill.is_open())),
+                ..HostLife::default()
+            }),
             ..row
         })),
         // Agents register the guests again, under the same UUIDs.
         Record::Rule(row) => Some(Record::Rule(RuleRecord { rule: row.rule, gate: StartGate::default() })),
         Record::Location(_)
         | Record::NotifyTarget(_)
+        | Record::Finding(_)
         | Record::StateCopy(_)
         | Record::Forgotten(_)
         | Record::Segment(_)

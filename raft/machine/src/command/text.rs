@@ -31,6 +31,7 @@ impl fmt::Display for Change {
             Self::Host { host, step } => write!(f, "act on host {host}: {step}"),
             Self::Policy(change) => change.fmt(f),
             Self::Placement(change) => change.fmt(f),
+            Self::Finding(change) => change.fmt(f),
             Self::Integration(change) => change.fmt(f),
             Self::Rearm => f.write_str("arm again"),
             Self::ReasonGive { wish, reason } => write!(f, "note the reason to {wish}: {reason}"),

@@ -49,6 +49,8 @@ pub struct Custody {
     pub stale_locks: BTreeSet<InstanceId>,
     /// The guests whose guest agents a start order waits for.
     pub awaited: BTreeSet<InstanceId>,
+    /// The guests whose first write a recovery drill waits for.
+    pub drilled: BTreeSet<InstanceId>,
 }
 
 /// Where a guest belongs, seen from one host.

@@ -23,7 +23,8 @@ impl fmt::Display for HostStep {
             Self::Drill { level: None, .. } => f.write_str("drill its fencing levels"),
             Self::Drill { level: Some(level), .. } => write!(f, "drill its fencing level {}", u16::from(*level) + 1),
             Self::Monitor => f.write_str("act on its monitors"),
-            Self::DrillAdvance { .. } => f.write_str("go on with its drill"),
+            Self::RecoveryDrill { guest } => write!(f, "drill the recovery of {guest}"),
+            Self::DrillAdvance { .. } | Self::RecoveryDrillAdvance => f.write_str("go on with its drill"),
             Self::DeviceRead { device, power, .. } => write!(f, "device {device} read {power} while it was running"),
         }
     }
@@ -50,6 +51,7 @@ impl fmt::Display for HostEvent {
             Self::Quarantined => f.write_str("was lost three times in an hour, and is quarantined for two hours"),
             Self::QuarantineEnded => f.write_str("is out of quarantine"),
             Self::Monitor(what) => what.fmt(f),
+            Self::RecoveryDrill(drill) => drill.fmt(f),
             Self::Vouched { devices, reason } => {
                 write!(f, "can be fenced by {devices}, as an operator vouches: {reason}")
             }

@@ -2,7 +2,7 @@
 
 use super::quorum::SurvivingVoters;
 use super::report::Decision;
-use crate::state::lifecycle::{drill, order, power};
+use crate::state::lifecycle::{drill, order, power, recovery_drill};
 use crate::{Change, ClusterTime, DrillPhase, Host, HostStep, LogIndex, State};
 
 pub(super) fn decide(
@@ -16,6 +16,8 @@ pub(super) fn decide(
         HostStep::DrillAdvance { after }
     } else if order::withdrawal(state, host, clock).is_some() {
         HostStep::Withdraw
+    } else if recovery_drill::next(state, host, clock).is_some() {
+        HostStep::RecoveryDrillAdvance
     } else if host.life.quarantined_until.is_some_and(|until| until <= clock) {
         HostStep::EndQuarantine
     } else if power::is_due_on(state, host, clock) {

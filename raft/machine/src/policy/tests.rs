@@ -1,5 +1,6 @@
 //! Policy tests: a controller's verdicts, and the leader's proposals.
 
+mod assessment;
 mod capacity;
 mod evidence;
 mod fleet;
@@ -8,6 +9,7 @@ mod moves;
 mod planner;
 mod properties;
 mod quorum;
+mod recovery_drill;
 mod relocation;
 mod rules;
 mod site;

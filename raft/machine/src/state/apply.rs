@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::openstack::{evacuation, notification, restart, service};
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
-    certificates, cluster, fence, guest, host, integration, lifecycle, location, placement, recovery, segment, vote,
+    certificates, cluster, fence, findings, guest, host, integration, lifecycle, location, placement, recovery,
+    segment, vote,
 };
 use crate::{
     Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Enrolment, Event, EventRecord, LogIndex, Reason,
@@ -68,6 +69,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         return Err(Rejected::NeedsVersion(needs));
     }
     lifecycle::drill::check_undisturbed(state, &command.change)?;
+    lifecycle::recovery_drill::check_undisturbed(state, &command.change)?;
     match &command.change {
         Change::ClusterCreate { cluster, name, address, settings, version } => {
             if state.cluster().is_some() {
@@ -192,6 +194,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::Host { host, step } => lifecycle::step(state, at, command, host, step),
         Change::Policy(change) => location::change(state, change),
         Change::Integration(change) => integration::change(state, change),
+        Change::Finding(change) => findings::change(state, command, change),
         Change::StateCopy { host, upload } => guest::state_copy::store(state, at, command.wall, host, upload),
         Change::Placement(change) => placement::change(state, at, change),
         Change::InstanceForget { instance } => guest::forget(state, at, *instance),

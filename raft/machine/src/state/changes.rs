@@ -4,6 +4,7 @@ use super::{
     AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, ForgottenGuest, Host, Instance, JoinToken,
     Notification, State, StoredReply,
 };
+use crate::protection::FindingRecord;
 use crate::{
     Actor, ApiToken, ControllerId, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId, LocationId,
     LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId, StateCopy, StateFileId,
@@ -52,6 +53,8 @@ pub enum Record {
     Forgotten(ForgottenGuest),
     /// A placement rule or a start order.
     Rule(RuleRecord),
+    /// The accepted and the announced findings of one code.
+    Finding(FindingRecord),
 }
 
 /// The name of a row.
@@ -95,6 +98,8 @@ pub enum RecordKey {
     Forgotten(InstanceId),
     /// A rule.
     Rule(RuleId),
+    /// The findings of a code.
+    Finding(String),
 }
 
 impl Record {
@@ -120,6 +125,7 @@ impl Record {
             Self::StateCopy(row) => RecordKey::StateCopy(row.file()),
             Self::Forgotten(row) => RecordKey::Forgotten(row.id),
             Self::Rule(row) => RecordKey::Rule(row.rule.id.clone()),
+            Self::Finding(row) => RecordKey::Finding(row.code.clone()),
         }
     }
 }
@@ -147,6 +153,7 @@ impl State {
         records.extend(self.state_copies.values().cloned().map(Record::StateCopy));
         records.extend(self.forgotten.values().cloned().map(Record::Forgotten));
         records.extend(self.rules.values().cloned().map(Record::Rule));
+        records.extend(self.findings.values().cloned().map(Record::Finding));
         records
     }
 
@@ -177,6 +184,7 @@ impl State {
                 Record::StateCopy(row) => state.state_copies.load(row.file(), row),
                 Record::Forgotten(row) => state.forgotten.load(row.id, row),
                 Record::Rule(row) => state.rules.load(row.rule.id.clone(), row),
+                Record::Finding(row) => state.findings.load(row.code.clone(), row),
             }
         }
         state
@@ -211,6 +219,7 @@ impl State {
         take!(state_copies, StateCopy, RecordKey::StateCopy);
         take!(forgotten, Forgotten, RecordKey::Forgotten);
         take!(rules, Rule, RecordKey::Rule);
+        take!(findings, Finding, RecordKey::Finding);
         changes
     }
 }

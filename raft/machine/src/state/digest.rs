@@ -53,6 +53,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.rules.len() > 0 {
         feed!(rules);
     }
+    if state.findings.len() > 0 {
+        feed!(findings);
+    }
     Digest(fnv.0)
 }
 

@@ -1,8 +1,13 @@
 //! API tokens and notification targets in the state.
 
+use std::collections::BTreeMap;
+
 use super::State;
 use super::apply::Effect;
-use crate::{ApiToken, Event, IntegrationChange, IntegrationEvent, IntegrationId, NotifyTarget, Rejected, Reply};
+use crate::{
+    ApiToken, Event, IntegrationChange, IntegrationEvent, IntegrationId, NotifyTarget, RecipientProgress, Rejected,
+    Reply,
+};
 
 /// Most API tokens, expired ones included.
 const TOKENS_MAX: usize = 256;
@@ -46,8 +51,29 @@ pub(super) fn change(state: &mut State, change: &IntegrationChange) -> Effect {
             row.cursor = row.cursor.max(through);
             return Ok((Reply::Done, Vec::new()));
         }
+        IntegrationChange::Progress { target, recipients } => {
+            record_progress(state, target, recipients.clone())?;
+            return Ok((Reply::Done, Vec::new()));
+        }
     };
     Ok((Reply::Done, vec![Event::IntegrationChanged(event)]))
+}
+
+fn record_progress(
+    state: &mut State,
+    target: &IntegrationId,
+    mut recipients: BTreeMap<String, RecipientProgress>,
+) -> Result<(), Rejected> {
+    let last = state.last_event();
+    let row = state.notify_targets.get_mut(target).ok_or_else(|| unknown("notification target", target))?;
+    for (recipient, progress) in &mut recipients {
+        // A deposed leader's entry may come late.
+        let known = row.recipients.get(recipient).map_or(0, |known| known.cursor);
+        progress.cursor = progress.cursor.min(last).max(known).max(row.cursor);
+    }
+    row.cursor = recipients.values().map(|progress| progress.cursor).min().unwrap_or(row.cursor);
+    *row.recipients = recipients;
+    Ok(())
 }
 
 fn unknown(what: &str, id: &IntegrationId) -> Rejected {
@@ -66,11 +92,17 @@ fn create_token(state: &mut State, token: &ApiToken) -> Result<IntegrationEvent,
 }
 
 fn set_target(state: &mut State, target: &NotifyTarget) -> Result<IntegrationEvent, Rejected> {
-    let known = state.notify_targets.get(&target.id).map(|known| known.cursor);
+    let known = state.notify_targets.get(&target.id);
     if known.is_none() && state.notify_targets.len() >= TARGETS_MAX {
         return Err(Rejected::Conflict(format!("there are {TARGETS_MAX} notification targets; remove one first")));
     }
-    let cursor = known.unwrap_or(state.last_event());
-    state.notify_targets.insert(target.id.clone(), NotifyTarget { cursor, ..target.clone() });
+    // A dead man's switch has had no events, and gets no old ones when it becomes something else.
+    let known = known.filter(|known| known.heartbeat.is_none());
+    let cursor = known.map_or(state.last_event(), |known| known.cursor);
+    let mut recipients = known.map(|known| known.recipients.clone()).unwrap_or_default();
+    for progress in recipients.values_mut() {
+        *progress = RecipientProgress { cursor: progress.cursor, ..RecipientProgress::default() };
+    }
+    state.notify_targets.insert(target.id.clone(), NotifyTarget { cursor, recipients, ..target.clone() });
     Ok(IntegrationEvent::TargetSet { target: target.id.clone(), destination: target.destination.clone() })
 }

@@ -4,6 +4,7 @@ mod condition;
 pub(crate) mod drill;
 pub(crate) mod order;
 pub(crate) mod power;
+pub(crate) mod recovery_drill;
 pub(super) mod wiring;
 
 use super::apply::Effect;
@@ -99,6 +100,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         | HostStep::Cancel { .. }
         | HostStep::Remove
         | HostStep::Drill { .. }
+        | HostStep::RecoveryDrill { .. }
         | HostStep::Declare
         | HostStep::Vouch { .. }
             if !by_operator =>
@@ -106,7 +108,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
             return Err(Rejected::Invalid("only an operator can ask for this".into()));
         }
         HostStep::Fence { reason, boot, force } => order::fence(state, at, host, reason, *boot, *force)?,
-        HostStep::Cancel { reason } => order::cancel(state, at, host, reason)?,
+        HostStep::Cancel { reason } => recovery_drill::cancel(state, at, host, reason)?,
         HostStep::Vouch { devices, reason } => wiring::vouch(state, at, host, devices, reason)?,
         HostStep::Withdraw => order::withdraw(state, at, host),
         HostStep::PowerOn => power::request_on(state, at, &host, by_operator)?,
@@ -114,6 +116,8 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         HostStep::PowerResult { permit, outcome } => power::result(state, at, host, *permit, outcome)?,
         HostStep::Drill { level, assume_empty } => drill::start(state, at, host, *level, *assume_empty)?,
         HostStep::DrillAdvance { after } => drill::advance(state, at, command.wall, host, *after),
+        HostStep::RecoveryDrill { guest } => recovery_drill::start(state, at, command.wall, host, *guest)?,
+        HostStep::RecoveryDrillAdvance => recovery_drill::advance(state, at, host),
         HostStep::DeviceRead { device, power, as_of } => device_read(state, at, host, device, *power, *as_of),
         HostStep::EndQuarantine => end_quarantine(state, host, by_operator),
         HostStep::Monitor => monitor::advance(state, at, command.wall, name),

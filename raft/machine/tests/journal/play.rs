@@ -242,6 +242,7 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::StateCopy((id, kind)) => format!("copy of the {} of {id}", kind.noun()),
         RecordKey::Forgotten(id) => format!("forgotten guest {id}"),
         RecordKey::Rule(id) => format!("rule {id}"),
+        RecordKey::Finding(code) => format!("finding {code}"),
         RecordKey::Authority => "authority".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

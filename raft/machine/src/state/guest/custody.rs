@@ -24,6 +24,7 @@ impl State {
                 let servers = listed.iter().chain(self.departed(host));
                 custody.guests = servers.map(|id| (*id, self.server_ownership(host, boot, *id))).collect();
                 custody.stale_locks = self.stale_locks_for(host);
+                custody.drilled = self.drilled_guests(name);
                 custody.mode = CustodyMode::Guard;
             }
             return custody;
@@ -54,6 +55,7 @@ impl State {
             watched_state: self.watched_state(host, boot),
             stale_locks: BTreeSet::new(),
             awaited: listed.iter().copied().filter(|id| self.is_agent_awaited(*id)).collect(),
+            drilled: self.drilled_guests(name),
         }
     }
 

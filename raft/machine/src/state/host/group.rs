@@ -13,6 +13,8 @@ pub(in crate::state) enum Group {
     LostOrFencing,
     /// In a fence drill.
     InDrill,
+    /// In a recovery drill.
+    InRecoveryDrill,
     /// Proven unable to run.
     Fenced,
     /// Its compute service has a pending update.
@@ -31,8 +33,9 @@ impl Grouped<Group> for Host {
         let is_busy =
             self.announced_stop().is_some() || self.life.power.is_some() || self.life.quarantined_until.is_some();
         let in_drill = self.life.drill.map(|_| Group::InDrill);
-        let in_question =
-            (self.up_boot().is_none() || !is_heard || is_busy || in_drill.is_some()).then_some(Group::InQuestion);
+        let in_recovery_drill = self.open_recovery_drill().map(|_| Group::InRecoveryDrill);
+        let is_drilled = in_drill.is_some() || in_recovery_drill.is_some();
+        let in_question = (self.up_boot().is_none() || !is_heard || is_busy || is_drilled).then_some(Group::InQuestion);
         let down = match self.state {
             HostState::New | HostState::Up { .. } => None,
             HostState::Lost { .. } | HostState::Fencing { .. } => Some(Group::LostOrFencing),
@@ -46,6 +49,7 @@ impl Grouped<Group> for Host {
             .into_iter()
             .flatten()
             .chain(self.has_monitor_work().then_some(Group::WithMonitorWork))
+            .chain(in_recovery_drill)
             .chain(self.open_relocation().map(|_| Group::Relocating))
     }
 }
@@ -65,6 +69,11 @@ impl State {
     pub(crate) fn hosts_going_off(&self) -> impl Iterator<Item = &Host> {
         let drilled = self.hosts.group(&Group::InDrill).filter(|host| host.ordered_off_at().is_some());
         self.lost_or_fencing_hosts().chain(drilled)
+    }
+
+    /// Returns the hosts whose recovery drill is under way, by name.
+    pub(crate) fn hosts_in_recovery_drill(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::InRecoveryDrill)
     }
 
     /// Returns the hosts that have an open drain or restore, by name.

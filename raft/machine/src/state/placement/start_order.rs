@@ -22,6 +22,12 @@ impl State {
         self.rules.group(&Group::StartOrder)
     }
 
+    /// Returns the start orders that can hold a guest back, each with whether its gate is open.
+    pub(crate) fn start_orders_of(&self, guest: InstanceId) -> impl Iterator<Item = (&StartOrder, bool)> {
+        let records = self.rules.group(&Group::About(guest));
+        records.filter_map(|record| Some((record.rule.start_order()?, record.gate.is_open)))
+    }
+
     /// Returns whether a start order waits for the answer of a guest's agent.
     pub(in crate::state) fn is_agent_awaited(&self, guest: InstanceId) -> bool {
         let mut orders = self.rules.group(&Group::Awaits(guest)).filter_map(|record| record.rule.start_order());
