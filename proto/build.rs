@@ -5,7 +5,7 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 14] = [
     "fencing/v1/store.proto",
     "fencing/v1/server.proto",
     "fencing/v1/monitor.proto",
@@ -13,6 +13,8 @@ const FILES: [&str; 12] = [
     "fencing/v1/state_copy.proto",
     "fencing/v1/placement.proto",
     "fencing/v1/integration.proto",
+    "fencing/v1/finding.proto",
+    "fencing/v1/protection.proto",
     "fencing/v1/lifecycle.proto",
     "fencing/v1/log.proto",
     "fencing/v1/raft.proto",

@@ -12,6 +12,7 @@ mod device;
 mod evacuation;
 mod event;
 mod fence;
+mod finding;
 mod guest;
 mod guest_event;
 mod host;
@@ -23,9 +24,11 @@ mod monitor;
 mod notification;
 mod outcome;
 mod placement;
+mod protection;
 mod reason;
 mod record;
 mod recovery;
+mod recovery_drill;
 mod relocation;
 mod reply;
 mod restart;
@@ -37,6 +40,7 @@ mod state_copy;
 mod store;
 mod vote;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -179,6 +183,12 @@ fn each<P, M>(values: Vec<P>, field: &str, convert: impl Fn(P) -> Result<M, Erro
 /// Refuses what cannot have been written from a set: the bytes of equal values are equal.
 fn sorted<T: Ord>(values: Vec<T>, field: &str) -> Result<Vec<T>, Error> {
     if values.is_sorted_by(|left, right| left < right) { Ok(values) } else { Err(Error::new(field, Problem::Unsorted)) }
+}
+
+/// Returns a map from its entries, which must be sorted by key.
+fn sorted_map<K: Ord, V>(entries: Vec<(K, V)>, field: &str) -> Result<BTreeMap<K, V>, Error> {
+    sorted(entries.iter().map(|(key, _)| key).collect(), field)?;
+    Ok(entries.into_iter().collect())
 }
 
 fn missing(field: &str) -> Error {

@@ -125,6 +125,7 @@ impl From<Change> for pb::Change {
             Change::Host { host, step } => Kind::Host(pb::HostChange { host: host.into(), step: Some(step.into()) }),
             Change::Placement(change) => Kind::Placement(change.into()),
             Change::Policy(change) => Kind::Policy(change.into()),
+            Change::Finding(change) => Kind::Finding(change.into()),
             Change::Integration(change) => Kind::Integration(change.into()),
             Change::Rearm => Kind::Rearm(pb::Unit {}),
             Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
@@ -296,6 +297,7 @@ impl TryFrom<pb::Change> for Change {
             }
             Kind::Placement(change) => Self::Placement(required(Some(change), "placement")?),
             Kind::Policy(change) => Self::Policy(required(Some(change), "policy")?),
+            Kind::Finding(change) => Self::Finding(required(Some(change), "finding")?),
             Kind::Integration(change) => Self::Integration(required(Some(change), "integration")?),
             Kind::Rearm(pb::Unit {}) => Self::Rearm,
             Kind::ReasonGive(pb::GivenReason { wish, reason }) => Self::ReasonGive { wish, reason },

@@ -71,6 +71,7 @@ impl From<Event> for pb::Event {
                 Kind::HostChanged(pb::HostChanged { host: host.into(), what: Some(what.into()) })
             }
             Event::PolicyChanged(what) => Kind::PolicyChanged(what.into()),
+            Event::FindingChanged(what) => Kind::FindingChanged(what.into()),
             Event::IntegrationChanged(what) => Kind::IntegrationChanged(what.into()),
             Event::Rearmed => Kind::Rearmed(pb::Unit {}),
             Event::JoinTokenCreated { id } => Kind::JoinTokenCreated(id.into()),
@@ -245,6 +246,7 @@ fn parse(kind: Kind) -> Result<Event, Error> {
             Event::HostChanged { host: name(host, "host")?, what: required(what, "what")? }
         }
         Kind::PolicyChanged(what) => Event::PolicyChanged(what.try_into()?),
+        Kind::FindingChanged(what) => Event::FindingChanged(what.try_into()?),
         Kind::IntegrationChanged(what) => Event::IntegrationChanged(what.try_into()?),
         Kind::Rearmed(pb::Unit {}) => Event::Rearmed,
         Kind::JoinTokenCreated(id) => Event::JoinTokenCreated { id: name(id, "")? },
@@ -420,6 +422,7 @@ const fn variant(kind: &Kind) -> &'static str {
         Kind::PlacementChanged(_) => "placement_changed",
         Kind::HostChanged(_) => "host_changed",
         Kind::PolicyChanged(_) => "policy_changed",
+        Kind::FindingChanged(_) => "finding_changed",
         Kind::IntegrationChanged(_) => "integration_changed",
         Kind::Rearmed(_) => "rearmed",
         Kind::JoinTokenCreated(_) => "join_token_created",

@@ -1,8 +1,12 @@
 //! Conversions of API tokens and notification targets.
 
-use quorumfence_machine::{ApiToken, IntegrationChange, IntegrationEvent, NotifyTarget, WallMillis};
+use std::collections::BTreeMap;
 
-use super::{Error, fixed, missing, name, number, plain_enum, required, sorted};
+use quorumfence_machine::{
+    Added, ApiToken, IntegrationChange, IntegrationEvent, Millis, NotifyTarget, RecipientProgress, WallMillis,
+};
+
+use super::{Error, fixed, missing, name, number, plain_enum, required, sorted, sorted_map};
 use crate::pb;
 use crate::pb::{integration_change as change, integration_event as event};
 
@@ -28,10 +32,36 @@ impl TryFrom<pb::ApiToken> for ApiToken {
     }
 }
 
+fn progress_messages(recipients: BTreeMap<String, RecipientProgress>) -> Vec<pb::RecipientProgress> {
+    let messages =
+        recipients.into_iter().map(|(recipient, RecipientProgress { cursor, refused, answer, is_refusing })| {
+            pb::RecipientProgress { recipient, cursor, refused, answer, is_refusing }
+        });
+    messages.collect()
+}
+
+fn progress(messages: Vec<pb::RecipientProgress>, field: &str) -> Result<BTreeMap<String, RecipientProgress>, Error> {
+    let entries =
+        messages.into_iter().map(|pb::RecipientProgress { recipient, cursor, refused, answer, is_refusing }| {
+            (recipient, RecipientProgress { cursor, refused, answer, is_refusing })
+        });
+    sorted_map(entries.collect(), field)
+}
+
 impl From<NotifyTarget> for pb::NotifyTarget {
-    fn from(NotifyTarget { id, kind, destination, topics, sealed, cursor }: NotifyTarget) -> Self {
-        let kind = pb::TargetKind::from(kind).into();
-        Self { id: id.into(), kind, destination, topics: Vec::from_iter(topics), sealed, cursor }
+    fn from(
+        NotifyTarget { id, kind, destination, topics, sealed, cursor, recipients, heartbeat }: NotifyTarget,
+    ) -> Self {
+        Self {
+            id: id.into(),
+            kind: pb::TargetKind::from(kind).into(),
+            destination,
+            topics: Vec::from_iter(topics),
+            sealed,
+            cursor,
+            recipients: progress_messages(recipients.0),
+            heartbeat_ms: heartbeat.map(|interval| interval.0),
+        }
     }
 }
 
@@ -39,7 +69,7 @@ impl TryFrom<pb::NotifyTarget> for NotifyTarget {
     type Error = Error;
 
     fn try_from(message: pb::NotifyTarget) -> Result<Self, Error> {
-        let pb::NotifyTarget { id, kind, destination, topics, sealed, cursor } = message;
+        let pb::NotifyTarget { id, kind, destination, topics, sealed, cursor, recipients, heartbeat_ms } = message;
         Ok(Self {
             id: name(id, "id")?,
             kind: number::<pb::TargetKind, _>(kind, "kind")?,
@@ -47,6 +77,8 @@ impl TryFrom<pb::NotifyTarget> for NotifyTarget {
             topics: sorted(topics, "topics")?.into_iter().collect(),
             sealed,
             cursor,
+            recipients: Added(progress(recipients, "recipients")?),
+            heartbeat: Added(heartbeat_ms.map(Millis)),
         })
     }
 }
@@ -61,6 +93,10 @@ impl From<IntegrationChange> for pb::IntegrationChange {
             IntegrationChange::Delivered { target, through } => {
                 change::Kind::Delivered(change::Delivered { target: target.into(), through })
             }
+            IntegrationChange::Progress { target, recipients } => change::Kind::Progress(change::Progress {
+                target: target.into(),
+                recipients: progress_messages(recipients),
+            }),
         };
         Self { kind: Some(kind) }
     }
@@ -78,6 +114,10 @@ impl TryFrom<pb::IntegrationChange> for IntegrationChange {
             change::Kind::Delivered(change::Delivered { target, through }) => {
                 Self::Delivered { target: name(target, "delivered.target")?, through }
             }
+            change::Kind::Progress(change::Progress { target, recipients }) => Self::Progress {
+                target: name(target, "progress.target")?,
+                recipients: progress(recipients, "progress.recipients")?,
+            },
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use quorumfence_machine::{
     Added, Announcement, BootId, ClusterTime, ControllerId, FenceControl, FenceOrder, HostEvent, HostLife, HostStep,
-    LogIndex, Millis, PowerJob, Token,
+    InstanceId, LogIndex, Millis, PowerJob, Token,
 };
 
 use super::monitor::unless_empty;
@@ -45,6 +45,7 @@ impl From<HostLife> for pb::HostLife {
             monitors: unless_empty(life.monitors),
             labels: life.labels.into_set().map(Into::into),
             relocation: life.relocation.0.map(|relocation| (*relocation).into()),
+            recovery_drill: life.recovery_drill.0.map(|drill| (*drill).into()),
         }
     }
 }
@@ -73,6 +74,7 @@ impl TryFrom<pb::HostLife> for HostLife {
             monitors: optional(life.monitors, "monitors")?.unwrap_or_default(),
             labels: Added(optional(life.labels, "labels")?.unwrap_or_default()),
             relocation: Added(optional(life.relocation, "relocation")?.map(Box::new)),
+            recovery_drill: Added(optional(life.recovery_drill, "recovery_drill")?.map(Box::new)),
         })
     }
 }
@@ -139,6 +141,8 @@ impl From<HostStep> for pb::HostStep {
             HostStep::Vouch { devices, reason } => {
                 Kind::Vouch(Vouch { devices: devices.into_iter().collect(), reason })
             }
+            HostStep::RecoveryDrill { guest } => Kind::RecoveryDrill(guest.0.into()),
+            HostStep::RecoveryDrillAdvance => Kind::RecoveryDrillAdvance(pb::Unit {}),
             HostStep::Declare => Kind::Declare(pb::Unit {}),
             HostStep::Remove => Kind::Remove(pb::Unit {}),
             HostStep::Drill { level, assume_empty } => {
@@ -176,6 +180,8 @@ impl TryFrom<pb::HostStep> for HostStep {
             Kind::Vouch(Vouch { devices, reason }) => {
                 Self::Vouch { devices: sorted(devices, "vouch.devices")?.into_iter().collect(), reason }
             }
+            Kind::RecoveryDrill(guest) => Self::RecoveryDrill { guest: InstanceId(uuid(guest, "recovery_drill")?) },
+            Kind::RecoveryDrillAdvance(pb::Unit {}) => Self::RecoveryDrillAdvance,
             Kind::Declare(pb::Unit {}) => Self::Declare,
             Kind::Remove(pb::Unit {}) => Self::Remove,
             Kind::Drill(Drill { level, assume_empty }) => {
@@ -227,6 +233,7 @@ impl From<HostEvent> for pb::HostEvent {
             HostEvent::RelocationEnded { is_drain, end } => {
                 Kind::RelocationEnded(pb::host_event::RelocationEnded { is_drain, end: Some(end.into()) })
             }
+            HostEvent::RecoveryDrill(drill) => Kind::RecoveryDrill((*drill).into()),
             HostEvent::Removed => Kind::Removed(pb::Unit {}),
             HostEvent::Monitor(what) => Kind::Monitor(what.into()),
             HostEvent::DeviceTrusted { device } => Kind::DeviceTrusted(device),
@@ -276,6 +283,7 @@ impl TryFrom<pb::HostEvent> for HostEvent {
             Kind::QuarantineEnded(pb::Unit {}) => Self::QuarantineEnded,
             Kind::Vouched(Vouched { devices, reason }) => Self::Vouched { devices, reason },
             Kind::DrillSilenced(other) => Self::DrillSilenced { other: name(other, "drill_silenced")? },
+            Kind::RecoveryDrill(drill) => Self::RecoveryDrill(Box::new(required(Some(drill), "recovery_drill")?)),
             Kind::Removed(pb::Unit {}) => Self::Removed,
             Kind::Monitor(what) => Self::Monitor(required(Some(what), "monitor")?),
             Kind::DeviceTrusted(device) => Self::DeviceTrusted { device },

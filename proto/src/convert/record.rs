@@ -41,6 +41,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::NotifyTarget(id) => (63, id.as_str().into()),
         RecordKey::Forgotten(id) => (65, id.0.into()),
         RecordKey::Rule(id) => (66, id.as_str().into()),
+        RecordKey::Finding(code) => (67, code.as_bytes().into()),
         RecordKey::StateCopy((id, kind)) => (64, [&id.0[..], &[pb::StateKind::from(*kind) as u8]].concat()),
     }
 }
@@ -77,6 +78,7 @@ impl From<Record> for pb::Record {
             Record::NotifyTarget(row) => Kind::NotifyTarget(row.into()),
             Record::StateCopy(row) => Kind::StateCopy(row.into()),
             Record::Rule(row) => Kind::Rule(row.into()),
+            Record::Finding(row) => Kind::Finding(row.into()),
             Record::Forgotten(row) => Kind::Forgotten(row.into()),
         };
         Self { kind: Some(kind) }
@@ -105,6 +107,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::NotifyTarget(row) => Self::NotifyTarget(required(Some(row), "notify_target")?),
             Kind::StateCopy(row) => Self::StateCopy(required(Some(row), "state_copy")?),
             Kind::Rule(row) => Self::Rule(required(Some(row), "rule")?),
+            Kind::Finding(row) => Self::Finding(required(Some(row), "finding")?),
             Kind::Forgotten(row) => Self::Forgotten(required(Some(row), "forgotten")?),
         })
     }

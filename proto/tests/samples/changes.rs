@@ -22,6 +22,7 @@ names!(Change, CHANGE_NAMES, change_name, {
     Host => "host",
     Policy => "policy",
     Integration => "integration",
+    Finding => "finding",
     ClusterCreate => "cluster_create",
     ClusterUpgrade => "cluster_upgrade",
     ControllerRetire => "controller_retire",
@@ -132,6 +133,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::state_copies::changes());
     changes.extend(super::servers::changes());
     changes.extend(super::placement::changes());
+    changes.extend(super::findings::changes());
     named(changes, change_name)
 }
 

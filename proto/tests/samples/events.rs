@@ -17,6 +17,7 @@ names!(Event, EVENT_NAMES, event_name, {
     HostChanged => "host_changed",
     PolicyChanged => "policy_changed",
     IntegrationChanged => "integration_changed",
+    FindingChanged => "finding_changed",
     ClusterCreated => "cluster_created",
     ClusterUpgraded => "cluster_upgraded",
     ControllerRetired => "controller_retired",
@@ -105,6 +106,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::crashes::events());
     events.extend(super::stores::events());
     events.extend(super::wiring::events());
+    events.extend(super::findings::events());
     named(events, event_name)
 }
 

@@ -13,9 +13,18 @@ fn token() -> ApiToken {
     ApiToken { id: id(), secret_hash: [7; 32], read_only: true, by: Actor::Operator("ada".into()), ends: WallMillis(9) }
 }
 
-fn target(kind: TargetKind) -> NotifyTarget {
+pub(super) fn target(kind: TargetKind) -> NotifyTarget {
     let topics = ["host.down".into(), "host.up".into()].into();
-    NotifyTarget { id: id(), kind, destination: "https://pager.example".into(), topics, sealed: vec![1, 2], cursor: 3 }
+    NotifyTarget {
+        id: id(),
+        kind,
+        destination: "https://pager.example".into(),
+        topics,
+        sealed: vec![1, 2],
+        cursor: 3,
+        recipients: Default::default(),
+        heartbeat: Default::default(),
+    }
 }
 
 pub(super) fn changes() -> Vec<Change> {

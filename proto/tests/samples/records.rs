@@ -31,6 +31,7 @@ names!(Record, RECORD_NAMES, record_name, {
     Location => "location",
     ApiToken => "api_token",
     NotifyTarget => "notify_target",
+    Finding => "finding",
     StateCopy => "state_copy",
     Rule => "rule",
     Forgotten => "forgotten",
@@ -106,6 +107,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::state_copies::records(&records));
     records.extend(super::servers::records(&records));
     records.extend(super::placement::records(&records));
+    records.extend(super::findings::records(&records));
     named(records, record_name)
 }
 
