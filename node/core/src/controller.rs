@@ -20,6 +20,7 @@ mod follower_tasks;
 mod kdump;
 mod leader;
 mod local_state;
+mod observation;
 mod phases;
 mod probes;
 mod segment_storage;

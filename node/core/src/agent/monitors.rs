@@ -8,14 +8,15 @@ mod services;
 pub(super) mod state_copies;
 pub(super) mod storage;
 pub(super) mod stores;
+mod writes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorumfence_drivers::order::{GuestProbe, HeartbeatDirectory, StateReader, StorageAccess, UnitControl, UnitGroup};
-use quorumfence_machine::{AgentReport, Millis, MonitorReport, StorageReport, UnitFault};
+use quorumfence_machine::{AgentReport, InstanceId, Millis, MonitorReport, StorageReport, UnitFault};
 
 use super::Shared;
 use crate::environment::AgentEnvironment;
@@ -61,6 +62,8 @@ pub(super) struct Findings {
     stores: stores::Findings,
     units: BTreeMap<String, UnitFault>,
     unit_errors: Vec<String>,
+    /// The test guests of recovery drills that have written.
+    writing: BTreeSet<InstanceId>,
 }
 
 impl Monitors {
@@ -76,6 +79,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     let mut loops = Vec::from_iter(directories.iter().map(|directory| storage::run(&shared, &**directory).boxed()));
     loops.extend(guests.iter().map(|checks| guests::run(&shared, checks).boxed()));
     loops.extend(guests.iter().map(|checks| guests::ask_awaited(&shared, checks).boxed()));
+    loops.extend(guests.iter().map(|checks| writes::run(&shared, &*checks.probe).boxed()));
     loops.extend(services.iter().map(|(control, groups)| services::run(&shared, &**control, groups).boxed()));
     loops.extend(shared.monitors.state.iter().map(|reader| state_copies::run(&shared, &**reader).boxed()));
     if let Some(access) = &shared.monitors.storage {
@@ -106,6 +110,10 @@ impl<E: AgentEnvironment> Shared<E> {
             directories: found.storage.directories.clone(),
             errors: errors.chain(&found.stores.error).cloned().collect(),
         }
+    }
+
+    pub(super) fn writing_guests(&self) -> BTreeSet<InstanceId> {
+        self.findings().writing.clone()
     }
 
     /// Completes what the hypervisor has said about storage; `None` if this agent checks none.

@@ -54,6 +54,10 @@ const BACKOFF_FACTOR: u64 = 3;
 /// a judgement. Verdicts are not delayed, only recoveries that wait for an inventory.
 const HOSTS_PER_MILLISECOND: u64 = 10;
 
+/// The same after a check that has scanned every instance: 0.8 s at twenty thousand. Each vote makes a scan due, so
+/// an overloaded controller would otherwise add to its own load.
+const INSTANCES_PER_MILLISECOND: u64 = 25;
+
 /// Bounds of the interval between judgements.
 const TICK_MIN: Millis = Millis(20);
 const TICK_MAX: Millis = Millis(250);
@@ -215,7 +219,7 @@ impl<E: Environment> FailureDetector<E> {
         let applied = *shared.replica.applied().borrow();
         // This scans every instance, so it runs once per change and outside the local state's lock.
         let has_changed = self.unlisted_at.replace(applied) != Some(applied);
-        shared.replica.read(|state| {
+        let scanned = shared.replica.read(|state| {
             let unlisted = has_changed.then(|| state.unlisted());
             let mut local = shared.local();
             if let Some(unlisted) = unlisted {
@@ -227,8 +231,11 @@ impl<E: Environment> FailureDetector<E> {
                 |host, report| listed_in(state, host, report.boot),
                 |report| share_definitions(state, report),
             );
+            if has_changed { state.instances().count() as u64 } else { 0 }
         });
-        self.next_inventory_check = now + Millis(shared.local().sessions.len() as u64 / HOSTS_PER_MILLISECOND);
+        let hosts = shared.local().sessions.len() as u64;
+        self.next_inventory_check =
+            now + Millis((hosts / HOSTS_PER_MILLISECOND).max(scanned / INSTANCES_PER_MILLISECOND));
     }
 
     fn judge(&mut self, now: Millis) -> Judgement {
@@ -347,6 +354,7 @@ impl<E: Environment> FailureDetector<E> {
             if let Some(reading) = result.reading() {
                 local.view.read_power(host, reading);
             }
+            result.level_results().for_each(|level| local.level_checks.record(host, level, now));
             let was_unfenceable = local.readiness.get(host).is_some_and(|last| last.unfenceable_since.is_some());
             if result.is_complete() || (was_unfenceable && result.is_fenceable()) {
                 let readiness = result.readiness(wall, local.readiness.get(host));

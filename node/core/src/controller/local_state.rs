@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::observation::LevelChecks;
 use super::probes::bmc::Pace;
 use super::segment_storage::SegmentStorageCache;
 use quorumfence_machine::{
@@ -42,6 +43,7 @@ pub struct LocalState {
     pub(crate) unlisted: BTreeMap<HostId, LogIndex>,
     /// Result of the periodic check of each host's fencing devices.
     pub readiness: BTreeMap<HostId, Readiness>,
+    pub(crate) level_checks: LevelChecks,
     /// How fast each host's fencing devices are, by name.
     pub(crate) paces: BTreeMap<HostId, BTreeMap<String, Pace>>,
     /// Hosts whose devices are to be checked at once.
@@ -272,6 +274,7 @@ impl LocalState {
             self.hypervisor_down_since.remove(host);
             self.crash_looping.remove(host);
             self.readiness.remove(host);
+            self.level_checks.forget(host);
             self.paces.remove(host);
             self.addresses.remove(host);
             self.probes.remove(host);

@@ -9,6 +9,9 @@ use quorumfence_machine::{HostId, LogIndex, Millis, SegmentId, SegmentStorage, S
 /// Shortest time between two passes.
 const REFRESH: Millis = Millis(1000);
 
+/// A large fleet waits longer: five seconds at twenty thousand guests.
+const GUESTS_PER_MILLISECOND: u64 = 4;
+
 #[derive(Debug, Default)]
 pub(crate) struct SegmentStorageCache {
     as_of: LogIndex,
@@ -30,7 +33,8 @@ impl SegmentStorageCache {
         }
         if self.as_of < applied && now >= self.next_pass {
             let segments = state.segment_storage().into_iter().map(|(id, storage)| (id, Arc::new(storage))).collect();
-            *self = Self { as_of: applied, next_pass: now + REFRESH, segments };
+            let pause = REFRESH.max(Millis(state.instances().count() as u64 / GUESTS_PER_MILLISECOND));
+            *self = Self { as_of: applied, next_pass: now + pause, segments };
         }
         let storage = state.host(host).and_then(|host| self.segments.get(host.segment()?));
         (Some(storage.cloned().unwrap_or_default()), self.as_of.min(applied))

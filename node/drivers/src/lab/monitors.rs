@@ -55,6 +55,10 @@ impl GuestProbe for LaboratoryMonitors {
     async fn pulse(&self, instance: InstanceId) -> Pulse {
         self.laboratory.world().pulse(&self.host, instance)
     }
+
+    async fn has_written(&self, instance: InstanceId) -> bool {
+        self.laboratory.world().pulse(&self.host, instance) == Pulse::Answers
+    }
 }
 
 #[async_trait]

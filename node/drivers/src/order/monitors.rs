@@ -17,6 +17,11 @@ use quorumfence_machine::{
 pub trait GuestProbe: Debug + Send + Sync {
     /// Checks one guest. MUST return in bounded time, and a guest that does not answer MUST NOT delay those that do.
     async fn pulse(&self, instance: InstanceId) -> Pulse;
+
+    /// Returns whether a guest has written to a disk since its process started. MUST return in bounded time.
+    async fn has_written(&self, _instance: InstanceId) -> bool {
+        false
+    }
 }
 
 /// The host's service manager. Both methods MUST return in bounded time.

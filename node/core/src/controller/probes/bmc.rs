@@ -11,12 +11,14 @@ use futures_util::future::join_all;
 use quorumfence_drivers::fencing::agent::too_slow;
 use quorumfence_drivers::fencing::sequence::{Latency, OffOrder, read_timed};
 use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT};
+use quorumfence_machine::protection::describe_check;
 use quorumfence_machine::{
     BootId, Device, Doubt, HostId, Level, Millis, Outcome, Power, PowerReading, Refusal, Settings, SystemUuid, Version,
     WallMillis, Wiring,
 };
 
 pub(crate) use self::schedule::Scheduler;
+use crate::controller::observation::LevelResult;
 use crate::controller::{DeviceCheck, Readiness};
 use crate::environment::Devices;
 
@@ -236,6 +238,19 @@ impl ProbeResult {
                 .zip(readings)
                 .map(|(device, reading)| reading.check(device, self.request.trigger).power);
             level.is_usable() && checks.all(|check| matches!(check, Outcome::Observed(_)))
+        })
+    }
+
+    /// Returns the result of each level that was read.
+    pub(crate) fn level_results(&self) -> impl Iterator<Item = LevelResult<'_>> {
+        (0..).zip(&self.request.levels).zip(&self.levels).map(|((number, level), readings)| {
+            let failures = level.devices.iter().zip(readings).filter_map(|(device, reading)| {
+                let DeviceCheck { power, notes, .. } = reading.check(device, self.request.trigger);
+                (!matches!(power, Outcome::Observed(_)))
+                    .then(|| describe_check(&device.name(), &power, notes.error.as_deref()))
+            });
+            let is_off_in_doubt = readings.iter().any(|reading| reading.off_can_mean_unknown);
+            LevelResult { number, level, failures: failures.collect(), is_off_in_doubt }
         })
     }
 

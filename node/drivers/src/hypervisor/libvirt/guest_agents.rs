@@ -66,7 +66,8 @@ impl GuestProbe for GuestAgents {
         let Ok(Ok(slot)) = timeout(DEADLINE * 2, slots.acquire_owned()).await else { return Pulse::Skipped };
         let (uri, checks, (sender, receiver)) = (self.uri.clone(), Arc::clone(&self.checks), oneshot::channel());
         let started = thread::Builder::new().name("guest-check".into()).spawn(move || {
-            let pulse = check_pooled(&uri, &checks, instance).unwrap_or_else(|error| {
+            let found = with_guest(&uri, &checks, instance, check).map(|pulse| pulse.unwrap_or(Pulse::Disconnected));
+            let pulse = found.unwrap_or_else(|error| {
                 tracing::debug!(%instance, %error, "a guest check says nothing");
                 Pulse::Skipped
             });
@@ -82,15 +83,35 @@ impl GuestProbe for GuestAgents {
         }
         timeout(DEADLINE, receiver).await.ok().and_then(Result::ok).unwrap_or(Pulse::Skipped)
     }
+
+    async fn has_written(&self, instance: InstanceId) -> bool {
+        let Ok(Ok(slot)) = timeout(DEADLINE, Arc::clone(&self.slots[0]).acquire_owned()).await else { return false };
+        let (uri, checks, (sender, receiver)) = (self.uri.clone(), Arc::clone(&self.checks), oneshot::channel());
+        let started = thread::Builder::new().name("guest-writes".into()).spawn(move || {
+            // QEMU counts only the requests that have succeeded. An empty name stands for all disks.
+            let writes = with_guest(&uri, &checks, instance, |guest| Ok(guest.block_stats("")?.wr_req));
+            if let Err(error) = &writes {
+                tracing::debug!(%instance, %error, "a guest's writes cannot be counted");
+            }
+            drop((slot, sender.send(matches!(writes, Ok(Some(1..))))));
+        });
+        started.is_ok() && matches!(timeout(DEADLINE, receiver).await, Ok(Ok(true)))
+    }
 }
 
-fn check_pooled(uri: &str, checks: &Mutex<Checks>, instance: InstanceId) -> Result<Pulse, Failure> {
+/// Asks about a guest on a pooled connection; `None` if there is no such guest.
+fn with_guest<T>(
+    uri: &str,
+    checks: &Mutex<Checks>,
+    instance: InstanceId,
+    ask: impl FnOnce(&Guest) -> Result<T, Failure>,
+) -> Result<Option<T>, Failure> {
     let idle = lock(checks).idle.pop();
     let connect =
         idle.filter(|connect| connect.is_alive().unwrap_or(false)).map_or_else(|| session::connect(uri), Ok)?;
-    let pulse = state::find(&connect, instance).and_then(|guest| guest.as_ref().map_or(Ok(Pulse::Disconnected), check));
+    let answer = state::find(&connect, instance).and_then(|guest| guest.as_ref().map(ask).transpose());
     lock(checks).idle.push(connect);
-    pulse
+    answer
 }
 
 fn check(guest: &Guest) -> Result<Pulse, Failure> {
