@@ -6,13 +6,14 @@ use std::path::Path;
 
 use quorumfence_drivers::fencing::Registration;
 use quorumfence_drivers::fencing::agent::{AGENT_OPTION, is_outlet};
-use quorumfence_machine::{self as machine, TargetKind};
+use quorumfence_machine as machine;
+use quorumfence_node_client::operation::access::heartbeat_interval;
 use quorumfence_node_client::view::enrolment::OUTLET_NEEDS_LEVEL;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::site_host::{Addresses, Levels};
 
 use crate::Secrets;
-use crate::file::{Defaults, Device, Driver, Host, Name, SecretRef, Target, Time};
+use crate::file::{Defaults, Device, Driver, Host, Name, Protocol, SecretRef, Target, Time};
 
 /// Why a host has no request.
 #[derive(Debug, PartialEq, Eq)]
@@ -252,9 +253,16 @@ pub(crate) fn target(target: &Target, secrets: &Secrets) -> Result<pb::NotifySet
     if matches!(target.secret, Some(SecretRef::Stored(_))) {
         return Err("its secret is stored together with its URL; give both, or only secret_url: {stored: true}".into());
     }
-    let kind = TargetKind::from(target.protocol.ok_or("it needs a protocol: webhook, slack or mail")?);
+    let protocol = target.protocol.ok_or("it needs a protocol: webhook, slack, mail or heartbeat")?;
+    let kind = match protocol {
+        Protocol::Webhook | Protocol::Heartbeat => pb::TargetKind::Webhook,
+        Protocol::Slack => pb::TargetKind::Slack,
+        Protocol::Mail => pb::TargetKind::Mail,
+    };
+    let every = target.every.map(|every| every.0);
     let clear = pb::ClearTarget {
-        kind: pb::TargetKind::from(kind).into(),
+        kind: kind.into(),
+        heartbeat_ms: heartbeat_interval(protocol == Protocol::Heartbeat, every).map_err(|failure| failure.message)?,
         url,
         secret: secrets.resolve(target.secret.as_ref())?,
         user: target.user.clone().map(|user| user.0).unwrap_or_default(),

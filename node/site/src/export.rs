@@ -186,7 +186,7 @@ fn device(level: u32, device: &machine::Device) -> Device {
 fn target(target: &NotifyTarget) -> Target {
     Target {
         name: Name::of(&target.id),
-        protocol: Some(target.kind.into()),
+        protocol: target.protocol().parse().ok(),
         secret_url: Some(SecretRef::Stored(true)),
         topics: Some(List(Vec::from_iter(target.topics.clone()))).filter(|list| !list.0.is_empty()),
         ..Target::default()

@@ -239,6 +239,8 @@ mapping! {
         ca_file: PathBuf,
         /// Default: all.
         topics: List,
+        /// For a heartbeat: the time between two calls. Default: 1m.
+        every: Time,
     }
 }
 

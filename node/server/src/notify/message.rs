@@ -3,9 +3,10 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorumfence_machine::protection::{Code, FindingEvent, Scope};
 use quorumfence_machine::{
-    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, MonitorEvent, NotifyTarget, RestartEnding, State,
-    Stay, WallMillis,
+    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, MonitorEvent, NotifyTarget, PolicyEvent,
+    RestartEnding, State, Stay, WallMillis,
 };
 use serde::Serialize;
 
@@ -18,11 +19,31 @@ const EVACUATED: &str = "instance.evacuated";
 const RESTARTED: &str = "instance.restarted";
 const PARKED: &str = "instance.parked";
 const DOUBLE_RUN: &str = "instance.double_run";
-pub(super) const PERSON_NEEDED: &str = "person.needed";
+const PERSON_NEEDED: &str = "person.needed";
+const RESOLVED: &str = "person.resolved";
+const DISARMED: &str = "cluster.disarmed";
+const ARMED: &str = "cluster.armed";
+const HA_OFF: &str = "ha.off";
+const HA_ON: &str = "ha.on";
+const QUORUM_REGAINED: &str = "quorum.regained";
 
 /// What a target can subscribe to, most urgent first.
-pub(crate) const TOPICS: [&str; 8] =
-    [DOUBLE_RUN, PERSON_NEEDED, PARKED, HOST_DOWN, HOST_FENCED, RESTARTED, EVACUATED, HOST_UP];
+pub(crate) const TOPICS: [&str; 14] = [
+    DOUBLE_RUN,
+    PERSON_NEEDED,
+    PARKED,
+    HOST_DOWN,
+    HOST_FENCED,
+    QUORUM_REGAINED,
+    DISARMED,
+    HA_OFF,
+    RESTARTED,
+    EVACUATED,
+    HOST_UP,
+    RESOLVED,
+    ARMED,
+    HA_ON,
+];
 
 /// One notification. The serialized fields are a CloudEvent's `data`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -35,16 +56,53 @@ pub(crate) struct Message {
     pub(super) id: String,
     #[serde(skip)]
     pub(super) time: WallMillis,
+    /// The last event that it covers; `None` if it is about none.
+    #[serde(skip)]
+    pub(super) sequence: Option<u64>,
     #[serde(rename = "message")]
     pub(super) text: String,
     pub(super) host: Option<String>,
     pub(super) instance: Option<String>,
     pub(super) instance_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    finding: Option<About>,
+}
+
+/// The findings that have begun or ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+struct About {
+    code: String,
+    subjects: Vec<String>,
+    runbook: Option<String>,
 }
 
 impl Message {
     pub(crate) fn new(topic: &'static str, id: String, time: WallMillis, text: String) -> Self {
-        Self { topic, id, time, text, host: None, instance: None, instance_name: None }
+        Self { topic, id, time, sequence: None, text, host: None, instance: None, instance_name: None, finding: None }
+    }
+
+    /// Returns an announcement that is not in the log.
+    pub(super) fn unlogged(event: &FindingEvent, number: u64, time: WallMillis) -> Option<Self> {
+        Some(
+            Self::new(finding_topic(event)?, format!("finding-{}-{number}", time.0), time, event.to_string())
+                .about(event),
+        )
+    }
+
+    fn about(mut self, event: &FindingEvent) -> Self {
+        let (FindingEvent::Began { code, subjects, .. } | FindingEvent::Ended { code, subjects }) = event else {
+            return self;
+        };
+        let known = Code::named(code);
+        match (known.map(Code::scope), subjects.first_key_value()) {
+            (Some(Scope::Host), Some((host, _))) => self.host = Some(host.clone()),
+            (Some(Scope::Guest), Some((id, name))) => {
+                (self.instance, self.instance_name) = (Some(id.clone()), Some(name.clone()))
+            }
+            _ => {}
+        }
+        let subjects = subjects.keys().filter(|subject| !subject.is_empty()).cloned().collect();
+        Self { finding: Some(About { code: code.clone(), subjects, runbook: known.map(Code::runbook) }), ..self }
     }
 
     fn of(topic: &'static str, record: &EventRecord) -> Self {
@@ -55,17 +113,21 @@ impl Message {
         };
         // The log index is there because a restored cluster uses event numbers again.
         let id = format!("{}-{}", record.at.0, record.sequence);
-        Self {
+        let message = Self {
+            sequence: Some(record.sequence),
             instance: instance_of(&record.event).map(|id| id.to_string()),
             instance_name: record.instance_name.clone().into_set(),
             host,
             ..Self::new(topic, id, record.wall, record.message() + &advice)
-        }
+        };
+        if let Event::FindingChanged(event) = &record.event { message.about(event) } else { message }
     }
 }
 
+/// Whoever hears that a person is needed also hears when that has ended.
 pub(super) fn is_wanted(target: &NotifyTarget, topic: &str) -> bool {
-    target.topics.is_empty() || target.topics.contains(topic)
+    let is_chosen = target.topics.contains(topic) || (topic == RESOLVED && target.topics.contains(PERSON_NEEDED));
+    target.heartbeat.is_none() && (target.topics.is_empty() || is_chosen)
 }
 
 /// Returns whether a Nova server that stays on a dead host should have moved.
@@ -73,21 +135,25 @@ pub(crate) fn is_unwanted(why: Stay) -> bool {
     !matches!(why, Stay::OptedOut | Stay::NotOptedIn | Stay::Deleted | Stay::HostIsBack)
 }
 
-/// Returns at most `most` messages that follow a target's cursor, and the last event that they cover.
-pub(crate) fn pending(state: &State, target: &NotifyTarget, most: usize) -> (Vec<Message>, u64) {
-    let (mut messages, mut through) = (Vec::new(), target.cursor);
-    let outages = LazyCell::new(|| outages(state.events_from(0).map(|record| (record.sequence, &record.event))));
-    for record in state.events_from(target.cursor + 1) {
+/// Returns at most `most` messages that follow a cursor, and the last event that they cover.
+pub(crate) fn pending(state: &State, target: &NotifyTarget, cursor: u64, most: usize) -> (Vec<Message>, u64) {
+    let (mut messages, mut through) = (Vec::new(), cursor);
+    let kept = || state.events_from(0).map(|record| (record.sequence, &record.event));
+    let changes = LazyCell::new(|| BTreeMap::from_iter(outages(kept()).into_iter().chain(switches(kept()))));
+    for record in state.events_from(cursor + 1) {
         if messages.len() >= most {
             break;
         }
-        if record.sequence > through + 1 {
+        if record.sequence > through + 1 && target.heartbeat.is_none() {
             let (first, last) = (through + 1, record.sequence - 1);
             let text =
                 format!("events {first} to {last} were pruned before they could be sent; see 'quorumfence status'");
-            messages.push(Message::new(PERSON_NEEDED, format!("pruned-{first}"), record.wall, text));
+            messages.push(Message {
+                sequence: Some(last),
+                ..Message::new(PERSON_NEEDED, format!("pruned-{first}"), record.wall, text)
+            });
         }
-        let topic = topic(state, &record.event, || outages.get(&record.sequence).copied())
+        let topic = topic(state, &record.event, || changes.get(&record.sequence).copied())
             .filter(|topic| is_wanted(target, topic));
         messages.extend(topic.map(|topic| Message::of(topic, record)));
         through = record.sequence;
@@ -96,9 +162,13 @@ pub(crate) fn pending(state: &State, target: &NotifyTarget, most: usize) -> (Vec
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "most events are not sent")]
-fn topic(state: &State, event: &Event, of_outage: impl Fn() -> Option<&'static str>) -> Option<&'static str> {
+fn topic(state: &State, event: &Event, by_history: impl Fn() -> Option<&'static str>) -> Option<&'static str> {
     Some(match event {
-        Event::HostLost { .. } | Event::HostRegained { .. } | Event::HostAdmitted { .. } => of_outage()?,
+        Event::HostLost { .. } | Event::HostRegained { .. } | Event::HostAdmitted { .. } => by_history()?,
+        Event::SegmentChanged { .. } | Event::PolicyChanged(_) => by_history()?,
+        Event::Disarmed { .. } => DISARMED,
+        Event::Armed { .. } | Event::Rearmed => ARMED,
+        Event::FindingChanged(event) => finding_topic(event)?,
         Event::HostFenced { .. } => HOST_FENCED,
         Event::HostChanged { what: HostEvent::Monitor(MonitorEvent::IoErrors { .. }), .. } => PERSON_NEEDED,
         Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. } => EVACUATED,
@@ -113,13 +183,50 @@ fn topic(state: &State, event: &Event, of_outage: impl Fn() -> Option<&'static s
         }
         Event::InstanceStray { .. }
         | Event::InstanceChanged { what: GuestEvent::CopyStopped { was_only: false }, .. } => DOUBLE_RUN,
-        Event::FenceNeedsHuman { .. }
-        | Event::InstanceChanged { what: GuestEvent::ProtectionLost, .. }
-        | Event::StormBrakeClosed { .. }
+        Event::InstanceChanged { what: GuestEvent::ProtectionLost, .. }
         | Event::EvacuationUnknown { .. }
         | Event::HostChanged { what: HostEvent::FencedBootHeard | HostEvent::PowerFailed { .. }, .. } => PERSON_NEEDED,
         _ => return None,
     })
+}
+
+fn finding_topic(event: &FindingEvent) -> Option<&'static str> {
+    match event {
+        FindingEvent::Began { .. } => Some(PERSON_NEEDED),
+        FindingEvent::Ended { .. } => Some(RESOLVED),
+        FindingEvent::QuorumRegained { .. } => Some(QUORUM_REGAINED),
+        FindingEvent::Accepted { .. } | FindingEvent::Reopened { .. } => None,
+    }
+}
+
+/// Returns the topics of the events that switch HA or evacuation off or on, by event number. Both are on until an event
+/// says otherwise.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most events switch nothing")]
+fn switches<'a>(events: impl Iterator<Item = (u64, &'a Event)>) -> BTreeMap<u64, &'static str> {
+    let (mut segments, mut locations) = (BTreeMap::new(), BTreeMap::new());
+    let mut topics = BTreeMap::new();
+    for (number, event) in events {
+        let (switches, next) = match event {
+            Event::PolicyChanged(PolicyEvent::Segment(segment)) => (
+                segments.entry(&segment.id).or_insert([true; 2]),
+                [Some(segment.policy.enabled), Some(segment.evacuation_enabled)],
+            ),
+            Event::SegmentChanged { segment, evacuation_enabled } => {
+                (segments.entry(segment).or_insert([true; 2]), [None, Some(*evacuation_enabled)])
+            }
+            Event::PolicyChanged(PolicyEvent::Location(location)) => (
+                locations.entry(&location.id).or_insert([true; 2]),
+                [Some(location.enabled), Some(location.evacuation_enabled)],
+            ),
+            _ => continue,
+        };
+        let was_on = *switches == [true; 2];
+        *switches = [0, 1].map(|place| next[place].unwrap_or(switches[place]));
+        if was_on != (*switches == [true; 2]) {
+            topics.insert(number, if was_on { HA_OFF } else { HA_ON });
+        }
+    }
+    topics
 }
 
 /// A libvirt guest has events of its own for the same.

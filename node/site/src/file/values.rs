@@ -281,5 +281,5 @@ words! {
 
 words! {
     /// How notifications are sent.
-    Protocol is machine::TargetKind { Webhook = "webhook", Slack = "slack", Mail = "mail" }
+    Protocol { Webhook = "webhook", Slack = "slack", Mail = "mail", Heartbeat = "heartbeat" }
 }

@@ -1,0 +1,135 @@
+//! Notifications by mail. Each recipient gets a transaction of its own, so that a refused address affects no other.
+
+use std::time::Duration;
+
+use lettre::address::Envelope;
+use lettre::message::Mailbox;
+use lettre::message::header::ContentType;
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use quorumfence_node_pki::directory::ControllerDescription;
+use quorumfence_proto::pb::ClearTarget;
+use reqwest::Url;
+use rustls::pki_types::CertificateDer;
+use sha2::{Digest, Sha256};
+use tokio::time::timeout;
+
+use super::channel::{Failure, FailureKind, line, one_line};
+use super::message::{Message, TOPICS};
+use crate::service::view::instant;
+
+/// A server may take ten minutes to accept a mail (RFC 5321, 4.5.3.2). A client that gives up earlier sends copies.
+const TIMEOUT: Duration = Duration::from_secs(660);
+
+pub(super) struct Relay {
+    server: AsyncSmtpTransport<Tokio1Executor>,
+    from: Mailbox,
+    to: Vec<Mailbox>,
+}
+
+/// Returns this machine's name for the greeting.
+fn own_name() -> ClientId {
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let is_valid = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+    if is_valid { ClientId::Domain(name) } else { ClientId::default() }
+}
+
+impl Relay {
+    pub(super) fn open(url: &Url, authorities: &[CertificateDer<'_>], target: &ClearTarget) -> Result<Self, String> {
+        let host = url.host_str().filter(|_| url.username().is_empty() && url.password().is_none());
+        let host = host.ok_or("the URL needs a server, and takes no user or password")?.trim_matches(['[', ']']);
+        let tls = || {
+            let add = |builder: lettre::transport::smtp::client::TlsParametersBuilder, der: &CertificateDer<'_>| {
+                Certificate::from_der(der.to_vec()).map(|certificate| builder.add_root_certificate(certificate))
+            };
+            let builder = authorities.iter().try_fold(TlsParameters::builder(host.into()), add);
+            builder.and_then(|builder| builder.build_rustls()).map_err(|error| error.to_string())
+        };
+        let (tls, port) = match url.scheme() {
+            "smtps" => (Tls::Wrapper(tls()?), 465),
+            "smtp+starttls" => (Tls::Required(tls()?), 587),
+            "smtp" if target.secret.is_empty() => (Tls::None, 25),
+            "smtp" => return Err("smtp:// would send the password in clear; use smtp+starttls:// or smtps://".into()),
+            _ => return Err("the URL must begin with smtp+starttls://, smtps:// or smtp://".into()),
+        };
+        let mut server = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host)
+            .port(url.port().unwrap_or(port))
+            .tls(tls)
+            .hello_name(own_name());
+        if target.user.is_empty() != target.secret.is_empty() {
+            return Err("an SMTP login needs both a user and a password".into());
+        } else if !target.user.is_empty() {
+            server = server.credentials(Credentials::new(target.user.clone(), target.secret.clone()));
+        }
+        let mailbox = |text: &String| text.parse::<Mailbox>().map_err(|_| format!("{text:?} is no mail address"));
+        let to = target.to.iter().map(mailbox).collect::<Result<Vec<_>, _>>()?;
+        if to.is_empty() {
+            return Err("mail needs a recipient".into());
+        }
+        Ok(Self { server: server.build(), from: mailbox(&target.from)?, to })
+    }
+
+    /// Returns each address once, in the order in which they were given.
+    pub(super) fn recipients(&self) -> Vec<String> {
+        let mut seen = std::collections::BTreeSet::new();
+        self.to.iter().map(|to| to.email.to_string()).filter(|address| seen.insert(address.clone())).collect()
+    }
+
+    pub(super) async fn send(
+        &self,
+        from: &ControllerDescription,
+        recipient: &str,
+        messages: &[Message],
+    ) -> Result<(), Failure> {
+        let mail = self.digest(from, recipient, messages).map_err(|error| Failure::later(error.to_string()))?;
+        let sent = timeout(TIMEOUT, self.server.send(mail)).await.map_err(|_| Failure::later("no answer in time"))?;
+        sent.map(drop).map_err(|error| match error.status() {
+            Some(code) => {
+                let words = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
+                Failure::answered(kind(code.into(), &words), &format!("{code} {words}"))
+            }
+            None => Failure::later(error.to_string()),
+        })
+    }
+
+    /// Returns one mail for all messages. The most urgent one is its subject.
+    fn digest(
+        &self,
+        from: &ControllerDescription,
+        recipient: &str,
+        all: &[Message],
+    ) -> Result<lettre::Message, lettre::error::Error> {
+        let cluster = &from.cluster_name;
+        let urgent = all.iter().min_by_key(|message| TOPICS.iter().position(|topic| *topic == message.topic));
+        let about = urgent.map(|message| {
+            let subject =
+                [&message.instance_name, &message.instance, &message.host].into_iter().find_map(Option::as_deref);
+            one_line(format!("{} {}", message.topic, subject.unwrap_or_default()).trim_end())
+        });
+        let more = if all.len() > 1 { format!(" and {} more", all.len() - 1) } else { String::new() };
+        let mail =
+            self.to.iter().fold(lettre::Message::builder().from(self.from.clone()), |mail, to| mail.to(to.clone()));
+        let body: String = all.iter().map(|message| format!("{} {}\n", instant(message.time), line(message))).collect();
+        let subject = format!("[quorumfence {cluster}] {}{more}", about.unwrap_or_default());
+        // A mail that a new leader repeats has the same id, and mail stores drop it.
+        let hash = all
+            .iter()
+            .fold(Sha256::new().chain_update(from.cluster.to_string()), |hash, message| hash.chain_update(&message.id));
+        let id = format!("<{}@{}>", hex::encode(&hash.finalize()[..16]), self.from.email.domain());
+        let addresses = self.to.iter().map(|to| to.email.clone()).filter(|address| address.to_string() == recipient);
+        let envelope = Envelope::new(Some(self.from.email.clone()), addresses.take(1).collect())?;
+        mail.envelope(envelope).subject(subject).message_id(Some(id)).header(ContentType::TEXT_PLAIN).body(body)
+    }
+}
+
+/// A refused login or relay is no reason to give a mail up: it is sent once the target or the server is corrected.
+fn kind(code: u16, words: &str) -> FailureKind {
+    match code {
+        _ if words.starts_with("5.7.") => FailureKind::Error,
+        552 => FailureKind::TooLarge,
+        550 | 551 | 553 | 554 | 556 => FailureKind::Refused,
+        _ => FailureKind::Later(Duration::ZERO),
+    }
+}
