@@ -15,7 +15,6 @@ mod caller;
 pub mod certificates;
 pub mod cloud_access;
 mod compute_names;
-pub(crate) mod coverage;
 pub mod diagnostics;
 pub mod dry_run;
 pub mod enrolment;
@@ -38,6 +37,7 @@ pub mod notify_targets;
 mod own_guest;
 pub mod placement;
 pub(crate) mod problems;
+pub mod protection;
 pub(crate) mod read_batcher;
 pub mod renewal;
 pub mod segments;
@@ -55,6 +55,6 @@ pub use quorumfence_node_client::view;
 
 pub use self::caller::{Caller, User};
 pub use self::error::Error;
-pub use self::node::{AgentNode, Node};
+pub use self::node::{AgentNode, DeliveryFailure, Node};
 #[doc(hidden)]
 pub use self::read_batcher::ReadBatcher;

@@ -167,6 +167,7 @@ mod tests {
             custody: Some(Arc::new(Custody {
                 stale_locks: [InstanceId([3; 16])].into(),
                 awaited: [InstanceId([4; 16])].into(),
+                drilled: [InstanceId([5; 16])].into(),
                 storage: Some(Arc::new(quorumfence_machine::SegmentStorage {
                     stores: [quorumfence_machine::Store::Device("/dev/a".into())].into(),
                     heartbeat: Some(quorumfence_machine::HeartbeatStore::Directory("/s".into())),

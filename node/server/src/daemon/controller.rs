@@ -183,6 +183,13 @@ pub fn start_release(config: &config::Controller, speaks: Version) -> LocalBoxFu
     Box::pin(start_with(config, speaks, |key| SealedDevices::new(key, config.driver_settings())))
 }
 
+fn enable_laboratory(config: &config::Controller) {
+    failpoints::enable(&config.data_dir);
+    let warning = "laboratory = true: anyone who can write to 'stalls' in its directory can pause this controller at any step, \
+                   and agents of simulated hosts are let in; take it out where real hosts are fenced";
+    tracing::warn!(directory = %config.data_dir.display(), "{warning}");
+}
+
 /// Starts a controller with the driver factory that `devices` builds from the cluster key.
 pub async fn start_with<E: DaemonEnvironment>(
     config: &config::Controller,
@@ -205,10 +212,7 @@ pub async fn start_with<E: DaemonEnvironment>(
     });
     let observer = observer.transpose()?;
     if config.laboratory {
-        failpoints::enable(&config.data_dir);
-        let warning = "laboratory = true: anyone who can write to 'stalls' in its directory can pause this controller at any step, \
-                       and agents of simulated hosts are let in; take it out where real hosts are fenced";
-        tracing::warn!(directory = %config.data_dir.display(), "{warning}");
+        enable_laboratory(config);
     }
     let apply_observer = observer.clone().map(|observer| observer as Arc<dyn ApplyObserver>);
     let transport = Grpc::new(&renewal::credentials(&identity.get()))?;
@@ -230,6 +234,7 @@ pub async fn start_with<E: DaemonEnvironment>(
         servers: watch::Sender::default(),
         cloud_access: CloudAccess::default(),
         tolerances: Default::default(),
+        assessor: Default::default(),
         clock: SystemClock,
         signer: Signer { found: Arc::new(authority), as_of: identity.get().as_of(), life: config.certificate_life() },
         identity,
@@ -265,7 +270,7 @@ async fn bind_kdump(config: &config::Controller) -> Result<Option<UdpSocket>, Er
     UdpSocket::bind(address).await.map(Some).map_err(|error| Error::Kdump(address.clone(), error))
 }
 
-/// Starts the notifier and, where they are configured, the watchers of Nova, the receiver of kdump messages and the
+/// Starts the notifier, the assessment and, where they are configured, the watchers of Nova, the receiver of kdump messages and the
 /// reports to the test harness.
 fn start_tasks<E: DaemonEnvironment>(
     node: &Arc<Node<E>>,
@@ -276,6 +281,7 @@ fn start_tasks<E: DaemonEnvironment>(
     let mut tasks = JoinSet::new();
     tasks.spawn(crate::notify::run(Arc::clone(node)));
     tasks.spawn(crate::service::tolerance::follow(Arc::clone(node)));
+    tasks.spawn(crate::service::protection::follow(Arc::clone(node)));
     if let Some(openstack) = &config.openstack {
         // A driver of their own, so that their logins and slow answers delay no recovery.
         let nova = Arc::new(openstack.nova().for_background());

@@ -1,6 +1,5 @@
 //! Diagnostics: one controller's local view, which `doctor` compares with those of the others.
 
-use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -30,14 +29,17 @@ pub async fn collect<E: Environment>(
         raft.voters.into_iter().chain(raft.learners).filter(|peer| peer.id != raft.id).collect();
     others.sort();
     let (members, cloud) = join(join_all(others.iter().map(|peer| contact(node, peer))), cloud(node)).await;
-    let addresses = own_guest::card_addresses(Path::new("/sys/class/net"));
+    let addresses = own_guest::own_addresses();
+    let inside_guest = node.controller.replica().read(|state| {
+        own_guest::find(state, &addresses).filter(|guest| guest.ha_enabled).map(|guest| guest.name.clone())
+    });
     Ok(pb::ExamineReply {
         controller: raft.id.0,
         received_ms: received.0,
         members,
         cloud,
         knows_boot: Some(node.controller.knows_boot()),
-        inside_guest: node.controller.replica().read(|state| own_guest::find(state, &addresses)),
+        inside_guest,
         hosts: hosts::reports(node),
         answered_ms: node.clock.wall().0,
     })

@@ -69,6 +69,9 @@ async fn dispatch<E: Environment>(
     if let Change::Placement(change) = &change {
         super::placement::check(node, change).await?;
     }
+    if let Change::Finding(change) = &change {
+        super::protection::check(change)?;
+    }
     if let Change::Host { step, .. } = &change {
         lifecycle::check_step(step)?;
     }

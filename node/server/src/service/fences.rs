@@ -4,7 +4,10 @@ use futures_util::future::join_all;
 use quorumfence_drivers::fencing::agent::too_slow;
 use quorumfence_drivers::fencing::sequence::{OffOrder, Reading, read_once};
 use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT};
-use quorumfence_machine::{Device, Doubt, Fence, Host, HostId, HostState, Millis, Outcome, Power, Refusal, Wiring};
+use quorumfence_machine::protection::describe_check;
+use quorumfence_machine::{
+    Device, Doubt, Fence, Host, HostId, HostState, Millis, Outcome, Power, Refusal, State, Trust, Wiring,
+};
 use quorumfence_node_core::environment::{Devices, Environment};
 use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Clock;
@@ -56,7 +59,34 @@ pub async fn test<E: Environment>(
     node.read_barrier(request.local).await?;
     let reply = read_devices(node, &host).await?;
     update_readiness(node, &host, &reply).await;
+    update_trust(node, &host, &reply).await;
     Ok(reply)
+}
+
+/// Has a device that is not trusted yet checked at once if it reads On, and waits a while for the result.
+async fn update_trust<E: Environment>(node: &Node<E>, host: &HostId, tested: &pb::FenceTestReply) {
+    let waits = |state: &State| {
+        let tests = tested.levels.iter().flat_map(|level| &level.devices);
+        state.host(host).into_iter().flat_map(Host::devices).zip(tests).any(|(device, test)| {
+            state.protects_hosts()
+                && device.trust() == Trust::Unverified
+                && test.power == Some(Outcome::Observed(Power::On).into())
+        })
+    };
+    if is_heard(node, host) && node.controller.replica().read(waits) {
+        node.controller.recheck_devices(host);
+        let until = node.clock.now() + RECHECK_WAIT_MAX;
+        while node.clock.now() < until && node.controller.replica().read(waits) {
+            tokio::time::sleep(RECHECK_POLL.into()).await;
+        }
+    }
+}
+
+/// Says why a tested device cannot be used.
+fn failure(device: &Device, test: &pb::DeviceTest) -> Option<String> {
+    let objection = Refusal::try_from(test.objection()).ok().map(Outcome::Refused);
+    let power = objection.or_else(|| test.power?.try_into().ok())?;
+    (!matches!(power, Outcome::Observed(_))).then(|| describe_check(&device.name(), &power, test.error.as_deref()))
 }
 
 /// Has the periodic check repeated if the test found an account repaired or broken, and waits a while for that.
@@ -82,11 +112,13 @@ async fn update_readiness<E: Environment>(node: &Node<E>, host: &HostId, tested:
 /// Reads all devices at once, so that a dead one does not use up the caller's time.
 pub(super) async fn read_devices<E: Environment>(node: &Node<E>, host: &HostId) -> Result<pb::FenceTestReply, Error> {
     let row = node.controller.replica().read(|state| hosts::known(state, host).cloned())?;
-    let levels = row.enrolment.iter().flat_map(|enrolment| &enrolment.levels).map(|level| async {
-        pb::LevelTest {
-            unconfirmed: level.wiring() == Some(Wiring::Unconfirmed),
-            devices: join_all(level.devices.iter().map(|device| read_device(node, &row, device))).await,
-        }
+    let row = &row;
+    let levels = (0..).zip(row.levels()).map(|(number, level)| async move {
+        let devices = join_all(level.devices.iter().map(|device| read_device(node, row, device))).await;
+        let failures =
+            Vec::from_iter(level.devices.iter().zip(&devices).filter_map(|(device, test)| failure(device, test)));
+        node.controller.note_level_test(host, (number, level), failures);
+        pb::LevelTest { unconfirmed: level.wiring() == Some(Wiring::Unconfirmed), devices }
     });
     Ok(pb::FenceTestReply { levels: join_all(levels).await })
 }

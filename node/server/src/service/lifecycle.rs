@@ -29,6 +29,9 @@ pub async fn act<E: Environment>(
     if is_new && let HostStep::Drill { level, .. } = step {
         check_drill(node, &by, &host, level, &step).await?;
     }
+    if is_new && matches!(step, HostStep::RecoveryDrill { .. }) {
+        check_recovery_drill(node, &by, &host, &step).await?;
+    }
     let at = propose_with_reason(node, by, mutation.as_ref(), Change::Host { host: host.clone(), step }).await?.at;
     Ok(pb::HostActReply { at, delay_ms: power_delay(node, &host).0 })
 }
@@ -54,9 +57,7 @@ async fn check_drill<E: Environment>(
     level: Option<u8>,
     step: &HostStep,
 ) -> Result<(), Error> {
-    let (by, change) = (by.clone(), Change::Host { host: host.clone(), step: step.clone() });
-    dry_run::evaluate(node, Vec::new(), move |controller| controller.dry_run(by, change)).await?;
-    let levels = (0..).zip(fences::read_devices(node, host).await?.levels);
+    let levels = (0..).zip(read_before_drill(node, by, host, step).await?);
     let mut devices =
         levels.filter(|(number, _)| level.is_none_or(|level| level == *number)).flat_map(|(_, level)| level.devices);
     let on = Some(Outcome::Observed(Power::On).into());
@@ -66,6 +67,36 @@ async fn check_drill<E: Environment>(
             format!("{} {}", device.address, device.target).trim()
         )))
     })
+}
+
+/// Refuses a recovery drill unless the devices of some level read On.
+async fn check_recovery_drill<E: Environment>(
+    node: &Node<E>,
+    by: &Actor,
+    host: &HostId,
+    step: &HostStep,
+) -> Result<(), Error> {
+    let reads_on = |device: &pb::DeviceTest| {
+        device.power == Some(Outcome::Observed(Power::On).into()) && device.objection.is_none()
+    };
+    let levels = read_before_drill(node, by, host, step).await?;
+    if levels.iter().any(|level| !level.unconfirmed && level.devices.iter().all(reads_on)) {
+        return Ok(());
+    }
+    let why = format!("no usable fencing level reads on, so nothing was switched; see 'quorumfence fence test {host}'");
+    Err(Error::FailedPrecondition(why))
+}
+
+/// Reads a host's devices, unless the log would refuse its drill.
+async fn read_before_drill<E: Environment>(
+    node: &Node<E>,
+    by: &Actor,
+    host: &HostId,
+    step: &HostStep,
+) -> Result<Vec<pb::LevelTest>, Error> {
+    let (by, change) = (by.clone(), Change::Host { host: host.clone(), step: step.clone() });
+    dry_run::evaluate(node, Vec::new(), move |controller| controller.dry_run(by, change)).await?;
+    Ok(fences::read_devices(node, host).await?.levels)
 }
 
 /// Starts or ends a host's maintenance.

@@ -9,12 +9,13 @@ use futures_util::FutureExt;
 use quorumfence_drivers::fencing::LocalSettings;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::{IntegrationId, LogIndex};
+use quorumfence_machine::{IntegrationId, LogIndex, Millis};
 use quorumfence_node_core::agent::Agent;
 use quorumfence_node_core::controller::Controller;
 use quorumfence_node_core::environment::{AgentEnvironment, Environment};
 use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::directory::ControllerDescription;
+use quorumfence_node_pki::operator::Context;
 use quorumfence_node_pki::revocation::RevocationCache;
 use quorumfence_node_pki::signer::Signer;
 use quorumfence_raft::ReadError;
@@ -38,6 +39,8 @@ pub struct Node<E: Environment> {
     pub cloud_access: CloudAccess,
     /// How many hosts each libvirt segment may lose, as it was found last.
     pub tolerances: tokio::sync::watch::Sender<super::tolerance::Tolerances>,
+    /// Keeps the assessment.
+    pub assessor: super::protection::Assessor,
     /// The clock of the loops.
     pub clock: E::Clock,
     /// Signs certificates for joins and renewals.
@@ -60,13 +63,33 @@ pub struct Node<E: Environment> {
     pub read_batcher: ReadBatcher,
     /// The logins of the console, while one is served.
     pub console: tokio::sync::watch::Sender<Option<Arc<Logins>>>,
-    /// Why this controller's last delivery to a notification target failed.
-    pub delivery_failures: tokio::sync::watch::Sender<BTreeMap<IntegrationId, String>>,
+    /// The notification targets to which this controller's deliveries fail.
+    pub delivery_failures: tokio::sync::watch::Sender<BTreeMap<IntegrationId, DeliveryFailure>>,
+}
+
+/// Why a notification target gets nothing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeliveryFailure {
+    /// When the first of the failures in a row happened.
+    pub since: Millis,
+    /// The cause of the last one.
+    pub why: String,
 }
 
 impl<E: Environment> Node<E> {
+    /// Returns this controller's certificate with the members' addresses, for calls to them.
+    pub(crate) fn context(&self) -> Context {
+        let raft = self.controller.replica().status();
+        Context {
+            cluster_name: self.description.cluster_name.clone(),
+            cluster: self.description.cluster,
+            identity: Clone::clone(&self.identity.get()),
+            controllers: raft.voters.iter().chain(&raft.learners).map(|peer| (peer.id, peer.address.clone())).collect(),
+        }
+    }
+
     /// Waits until the state holds every change acknowledged before this call. Concurrent calls share a round.
-    pub(super) async fn linearizable(&self) -> Result<LogIndex, ReadError> {
+    pub(crate) async fn linearizable(&self) -> Result<LogIndex, ReadError> {
         let read_index = || {
             let replica = self.controller.replica().clone();
             async move { replica.linearizable().await }.boxed()

@@ -1,13 +1,16 @@
 //! Notification targets: setting, listing, removing and testing them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use prost::Message as _;
 use quorumfence_drivers::secret::Secret;
-use quorumfence_machine::{Change, IntegrationChange, IntegrationId, NotifyTarget, State};
+use quorumfence_machine::{Added, Change, IntegrationChange, IntegrationId, Millis, NotifyTarget, State};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Clock;
+use tokio::time::timeout;
 
 use super::mutation::propose_with_reason;
 use super::{Caller, Error, Node};
@@ -16,6 +19,9 @@ use crate::notify::message::{self, Message, TOPICS};
 
 /// Size limit of a target with its CA certificates.
 const TARGET_BYTES_MAX: usize = 16 * 1024;
+
+/// A test must end before its call does.
+const TEST_TIMEOUT: Duration = Duration::from_secs(18);
 
 /// Adds a target, or replaces the one of that name.
 pub async fn set<E: Environment>(
@@ -68,12 +74,19 @@ fn checked<E: Environment>(
     if let Some(unknown) = topics.iter().find(|topic| !TOPICS.contains(&topic.as_str())) {
         return Err(Error::InvalidArgument(format!("{unknown:?} is no topic; choose from {}", TOPICS.join(", "))));
     }
+    if clear.heartbeat_ms.is_some() && !topics.is_empty() {
+        return Err(Error::InvalidArgument("a heartbeat gets no events, so it has no topics".into()));
+    }
     let kind = convert::number::<pb::TargetKind, _>(clear.kind, "kind")?;
     let destination = Channel::open(&clear).map_err(Error::InvalidArgument)?.destination();
     let nonce = quorumfence_node_core::environment::nonce::<E>();
     let sealed = node.cluster_key.seal_target(id.as_str(), &Secret::new(clear.encode_to_vec()), nonce);
     let sealed = sealed.map_err(|error| Error::Internal(error.to_string()))?.0;
-    Ok((NotifyTarget { id, kind, destination, topics, sealed, cursor: 0 }, clear))
+    let heartbeat = Added(clear.heartbeat_ms.map(Millis));
+    Ok((
+        NotifyTarget { id, kind, destination, topics, sealed, cursor: 0, recipients: Added::default(), heartbeat },
+        clear,
+    ))
 }
 
 /// Lists the targets, with the state of their deliveries.
@@ -88,7 +101,8 @@ pub async fn list<E: Environment>(
     let mut targets = node.controller.replica().read(reports);
     for row in &mut targets {
         let id = row.target.as_ref().map(|target| target.id.as_str());
-        row.failure = failures.iter().find(|(name, _)| Some(name.as_str()) == id).map(|(_, why)| why.clone());
+        row.failure =
+            failures.iter().find(|(name, _)| Some(name.as_str()) == id).map(|(_, failure)| failure.why.clone());
     }
     Ok(pb::NotifyListReply { targets })
 }
@@ -96,7 +110,7 @@ pub async fn list<E: Environment>(
 /// Returns the targets without their secrets.
 pub(crate) fn reports(state: &State) -> Vec<pb::notify_list_reply::Target> {
     let report = |target: &NotifyTarget| pb::notify_list_reply::Target {
-        pending: u32::try_from(message::pending(state, target, usize::MAX).0.len()).unwrap_or(u32::MAX),
+        pending: u32::try_from(message::pending(state, target, target.cursor, usize::MAX).0.len()).unwrap_or(u32::MAX),
         target: Some(NotifyTarget { sealed: Vec::new(), ..target.clone() }.into()),
         failure: None,
     };
@@ -127,6 +141,21 @@ pub async fn test<E: Environment>(
     let (now, from) = (node.clock.wall(), node.description.controller);
     let message =
         Message::new("test", format!("test-{from}-{}", now.0), now, format!("{by} sent this test from {from}"));
-    let sent = async { Channel::of(&node.cluster_key, &target)?.send(&node.description, &[message], now).await };
-    sent.await.map(|()| pb::Unit {}).map_err(Error::FailedPrecondition)
+    let (channel, messages) =
+        (&Channel::of(&node.cluster_key, &target).map_err(Error::FailedPrecondition)?, &[message]);
+    let sent = channel.recipients().into_iter().map(async |recipient| {
+        match timeout(TEST_TIMEOUT, channel.send(&node.description, &recipient, messages, now)).await {
+            Ok(sent) => sent.err().map(|failure| channel.describe(&recipient, &failure)),
+            Err(_) => Some(format!("{} did not answer in time; a real message waits longer", channel.destination())),
+        }
+    });
+    let mut failures = Vec::from_iter(join_all(sent).await.into_iter().flatten());
+    // A receiver may take a test, and yet fail on what waits for it.
+    let stuck = node.delivery_failures.borrow().get(&id).cloned().filter(|_| failures.is_empty());
+    failures.extend(
+        stuck.map(|failure| {
+            format!("{id} accepted the test, but its last real message is still waiting: {}", failure.why)
+        }),
+    );
+    if failures.is_empty() { Ok(pb::Unit {}) } else { Err(Error::FailedPrecondition(failures.join("; "))) }
 }

@@ -1,24 +1,28 @@
-//! Finds the protected guest that this controller runs in, by the MAC addresses of its machine. The machine's UUID would
+//! Finds the guest that this controller runs in, by the MAC addresses of its machine. The machine's UUID would
 //! do as well, but only root may read it.
 
 use std::path::Path;
 
 use quorumfence_drivers::hypervisor::definition::mac_addresses;
-use quorumfence_machine::State;
+use quorumfence_machine::{Instance, InstanceState, State};
+
+/// Returns the addresses of this machine's network cards.
+pub(super) fn own_addresses() -> Vec<String> {
+    card_addresses(Path::new("/sys/class/net"))
+}
 
 /// Returns the addresses of the network cards in a directory such as `/sys/class/net`.
 ///
 /// Interfaces without a device are left out: on a hypervisor, a macvtap has the address of its guest.
-pub(super) fn card_addresses(interfaces: &Path) -> Vec<String> {
+fn card_addresses(interfaces: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(interfaces).into_iter().flatten().flatten();
     let cards = entries.map(|entry| entry.path()).filter(|path| path.join("device").exists());
     cards.filter_map(|card| Some(std::fs::read_to_string(card.join("address")).ok()?.trim().into())).collect()
 }
 
-/// Returns the name of the protected guest that has one of these addresses.
-pub(super) fn find(state: &State, addresses: &[String]) -> Option<String> {
-    let guest = state.instances().find(|guest| guest.ha_enabled && has_one_of(&guest.definition, addresses))?;
-    Some(guest.name.clone())
+/// Returns the guest that has one of these addresses.
+pub(super) fn find<'a>(state: &'a State, addresses: &[String]) -> Option<&'a Instance> {
+    state.instances().find(|guest| guest.state == InstanceState::Running && has_one_of(&guest.definition, addresses))
 }
 
 fn has_one_of(definition: &str, addresses: &[String]) -> bool {

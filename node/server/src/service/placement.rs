@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::stream;
 use futures_util::stream::BoxStream;
+use quorumfence_machine::protection::{Code, Finding};
 use quorumfence_machine::{
     BrokenRule, Change, Host, HostId, InstanceId, PlacementChange, RelocationEnd, RelocationKind, State,
     check_feasible, plan_restore,
@@ -120,19 +121,24 @@ pub async fn restore_plan<E: Environment>(
     Ok(pb::HostDrainPlanReply { guests: guests? })
 }
 
-/// Returns what `status` and the overview say about placement.
-pub(crate) fn findings(state: &State, tolerances: &Tolerances) -> Vec<pb::PlacementFinding> {
-    let finding = |kind: &str, text, needs_person| pb::PlacementFinding { kind: kind.into(), text, needs_person };
-    let low =
-        tolerance::losses(state, tolerances).into_iter().filter_map(|(segment, losses)| losses.below_wanted(segment));
-    let mut findings = Vec::from_iter(low.map(|text| finding("low_tolerance", text, true)));
-    for BrokenRule { rule, is_hard, text } in state.broken_rules() {
-        let strength = if is_hard { "hard" } else { "soft" };
-        let text = format!("{strength} rule {rule} is broken: {text}; 'quorumfence instance move GUEST' moves a guest");
-        findings.push(finding("broken_rule", text, is_hard));
+/// Returns the findings about placement.
+pub(super) fn findings(state: &State, tolerances: &Tolerances) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (segment, losses) in tolerance::losses(state, tolerances) {
+        let id = &segment.id;
+        let advice = format!("Add a host, or ask for less with 'quorumfence segment set {id} --tolerate COUNT'.");
+        findings.extend(losses.below_wanted(segment).map(|text| Finding::new(Code::LowTolerance, id, text, advice)));
     }
-    let open = state.hosts().filter_map(|host| Some(format!("{}: {}", host.id, host.open_relocation()?.describe())));
-    let failed = state.hosts().filter_map(|host| failed_restore(state, host));
-    findings.extend(open.chain(failed).map(|text| finding("relocation", text, false)));
+    for BrokenRule { rule, is_hard, text } in state.broken_rules() {
+        let text = format!("{} rule {rule} is broken: {text}", if is_hard { "hard" } else { "soft" });
+        let finding =
+            Finding::new(Code::BrokenRule, rule, text, "Move a guest with 'quorumfence instance move GUEST'.");
+        findings.push(Finding { plural: "rules are broken".into(), ..finding.needs_person_if(is_hard) });
+    }
+    for host in state.hosts() {
+        let open = host.open_relocation().map(|relocation| format!("{}: {}", host.id, relocation.describe()));
+        let text = open.or_else(|| failed_restore(state, host));
+        findings.extend(text.map(|text| Finding::new(Code::Relocation, &host.id, text, "").needs_person_if(false)));
+    }
     findings
 }

@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use quorumfence_machine::protection::Observations;
 use quorumfence_machine::{
     ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Level, Millis, Outcome, Stage, State, Trust,
     Verdict, WallMillis,
@@ -138,13 +139,9 @@ impl Now {
         Self { cluster: cluster.unwrap_or_default(), wall: node.clock.wall() }
     }
 
-    /// Like [`Self::at`], but a follower adds the wall time since the last event. For display only.
-    pub(crate) fn estimated<E: Environment>(node: &Node<E>, state: &State) -> Self {
-        let now = Self::at(node);
-        let last = state.events_from(state.last_event()).next().filter(|last| last.wall.0 > 0);
-        let last = last.filter(|_| node.controller.replica().cluster_time().is_none());
-        let estimate = last.map(|last| ClusterTime(last.clock.0 + now.wall.0.saturating_sub(last.wall.0)));
-        Self { cluster: now.cluster.max(estimate.unwrap_or_default()), ..now }
+    /// Takes the clocks of an assessment, which has asked the leader.
+    pub(crate) fn of(observations: &Observations) -> Self {
+        Self { cluster: observations.clock, wall: observations.wall }
     }
 }
 

@@ -17,7 +17,8 @@ use quorumfence_proto::{convert, pb};
 pub use self::copy::ServerCopy;
 pub(crate) use self::copy::{Listing, follow, has_nova, wait_for_nova_segment};
 pub use self::drain::migrate;
-use super::{Caller, Error, Node, coverage};
+use super::protection::Protection;
+use super::{Caller, Error, Node};
 
 /// Servers in one part of the list.
 const PART: usize = 500;
@@ -29,7 +30,7 @@ pub(crate) struct Server<'a> {
     pub(crate) name: &'a str,
     pub(crate) host: &'a HostId,
     pub(crate) state: ServerState,
-    /// Why it would stay down if its host died.
+    /// Why Nova would not be asked to move it, or would refuse.
     pub(crate) stays: Option<Hindrance>,
     /// Whether Nova or its host's agent sees it run. A failed rebuild clears the power state that Nova has.
     has_power: bool,
@@ -60,22 +61,36 @@ impl Server<'_> {
             || (self.state == ServerState::Error && self.has_power)
     }
 
-    pub(crate) fn is_unprotected(&self) -> bool {
-        self.is_live() && self.stays.is_some()
+    /// Returns why it may stay down if its host died, if it runs.
+    pub(crate) fn why_unprotected(&self, protection: &Protection) -> Option<String> {
+        let assessed = || Some(protection.obstacle(self.id)?.text.clone());
+        self.stays.map(Hindrance::text).or_else(assessed).filter(|_| self.is_live())
+    }
+
+    /// Returns whether its tags and its segment's rules protect it.
+    pub(crate) fn takes_part(&self) -> bool {
+        self.listed.is_none_or(|row| ![NovaState::OptedOut, NovaState::NotOptedIn].contains(&row.instance.state))
+    }
+
+    pub(crate) fn memory_mib(&self) -> u64 {
+        self.listed.map_or(0, |row| row.memory_mib)
+    }
+
+    /// Its name is a tenant's choice, and may hold any character.
+    pub(crate) fn printable_name(&self) -> String {
+        if self.name.is_empty() { self.id.to_string() } else { self.name.escape_debug().to_string() }
     }
 
     pub(crate) fn message(&self, state: &State, listing: &Listing) -> pb::Server {
-        let is_excluded =
-            |row: &ListedServer| [NovaState::OptedOut, NovaState::NotOptedIn].contains(&row.instance.state);
         pb::Server {
             id: self.id.0.into(),
             name: if self.name.is_empty() { self.id.to_string() } else { self.name.into() },
             host: self.host.to_string(),
             state: self.state.into(),
-            takes_part: !self.listed.is_some_and(is_excluded),
+            takes_part: self.takes_part(),
             stays: self.stays.map(Hindrance::text),
             priority: self.listed.map_or(0, |row| row.instance.priority.into()),
-            memory_mib: self.listed.map_or(0, |row| row.memory_mib),
+            memory_mib: self.memory_mib(),
             fault: self.listed.map(|row| row.fault.clone()).unwrap_or_default(),
             problem: self.down.map(|(host, down)| state.why_server_is_down(host, self.id, down)).unwrap_or_default(),
             is_stale: listing.stale.is_some(),
@@ -145,19 +160,20 @@ fn of<'a>(
 
 fn hindrance(state: &State, listed: &ListedServer, host: Option<&Host>) -> Option<Hindrance> {
     let segment = host.and_then(|host| state.segment_of(&host.id)).filter(|segment| segment.platform.is_nova());
-    let Some((host, segment)) = host.zip(segment) else {
+    let Some(segment) = segment else {
         return Some(Hindrance::Other("its host is in no segment of Nova"));
     };
-    let other = listed.obstacle.map(Obstacle::text).or_else(|| coverage::unprotected_host(host, segment));
+    let other = listed.obstacle.map(Obstacle::text);
     Evacuee::would_stay(&listed.instance, segment.platform).map(Hindrance::Stay).or(other.map(Hindrance::Other))
 }
 
-pub(crate) fn summary(servers: &[Server<'_>], listing: &Listing) -> pb::ServerSummary {
-    let count = |is_meant: fn(&Server<'_>) -> bool| super::status::count(servers.iter().filter(|row| is_meant(row)));
+pub(crate) fn summary(servers: &[Server<'_>], listing: &Listing, protection: &Protection) -> pb::ServerSummary {
+    let count =
+        |is_meant: &dyn Fn(&Server<'_>) -> bool| super::status::count(servers.iter().filter(|row| is_meant(row)));
     pb::ServerSummary {
-        count: count(|_| true),
-        unprotected: count(|server| server.is_unprotected()),
-        in_error: count(|server| server.listed.is_some_and(|row| row.status == ServerStatus::Error)),
+        count: count(&|_| true),
+        unprotected: count(&|server| server.why_unprotected(protection).is_some()),
+        in_error: count(&|server| server.listed.is_some_and(|row| row.status == ServerStatus::Error)),
         stale: listing.stale.clone(),
         has_failed: listing.has_failed,
     }
@@ -176,7 +192,7 @@ pub async fn list<E: Environment>(
     let listing = Listing::of(node);
     let parts = node.controller.replica().read(|state| {
         let mut servers = all(state, &listing);
-        let summary = summary(&servers, &listing);
+        let summary = summary(&servers, &listing, &node.assessor.latest());
         servers.retain(|server| only.is_none_or(|id| server.id.0 == id) && (name.is_empty() || server.name == name));
         let part = |servers: &[Server<'_>]| pb::ServersReply {
             summary: Some(summary.clone()),

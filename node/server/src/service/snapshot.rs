@@ -15,7 +15,8 @@ use quorumfence_proto::pb;
 use quorumfence_raft::Clock;
 use tokio::time::timeout;
 
-use super::problems::{self, Now, Problems};
+use super::problems::Problems;
+use super::protection::Protection;
 use super::servers::{Listing, Server};
 use super::{Node, hosts, incidents, instances, members, servers};
 
@@ -29,8 +30,7 @@ pub struct Snapshot {
     pub(crate) guest_problems: Arc<Vec<GuestProblem>>,
     pub(crate) listing: Listing,
     pub(crate) tolerances: super::tolerance::Tolerances,
-    /// Why a service behind Nova would make evacuations fail.
-    pub(crate) cloud_refusal: Option<String>,
+    pub(crate) protection: Arc<Protection>,
     pub(crate) controller: ControllerId,
     pub(crate) leader: Option<ControllerId>,
     /// No quorum has confirmed the state.
@@ -47,42 +47,38 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Takes a snapshot. The state of `earlier` is used again if no entry was applied since.
-    pub(crate) async fn take<E: Environment>(node: Arc<Node<E>>, earlier: Option<Arc<Self>>) -> Self {
+    /// Takes a snapshot.
+    pub(crate) async fn take<E: Environment>(node: Arc<Node<E>>) -> Self {
         let has_leader = node.controller.replica().status().leader.is_some();
         let is_stale = !has_leader || !matches!(timeout(CONFIRM_TIMEOUT, node.linearizable()).await, Ok(Ok(_)));
-        let taken = tokio::task::spawn_blocking(move || Self::of(&node, earlier, is_stale)).await;
+        let protection = if is_stale { Protection::without_quorum(&node).await } else { Protection::now(&node).await };
+        let protection = protection.expect("the assessment does not panic");
+        let taken = tokio::task::spawn_blocking(move || Self::of(&node, protection, is_stale)).await;
         taken.expect("copying does not panic")
     }
 
-    fn of<E: Environment>(node: &Node<E>, earlier: Option<Arc<Self>>, is_stale: bool) -> Self {
-        let (replica, applied) = (node.controller.replica(), |state: &State| state.cluster().map(|row| row.applied));
-        let (state, guest_problems) = match earlier.filter(|old| applied(&old.state) == replica.read(applied)) {
-            Some(old) => (Arc::clone(&old.state), Arc::clone(&old.guest_problems)),
-            None => {
-                let state = replica.read(State::clone);
-                let problems = state.guest_problems();
-                (Arc::new(state), Arc::new(problems))
-            }
-        };
-        let health = node.controller.health_by_host();
+    fn of<E: Environment>(node: &Node<E>, protection: Arc<Protection>, is_stale: bool) -> Self {
+        let replica = node.controller.replica();
+        // A borrow inside the struct would last while the later fields take other locks.
+        let tolerances = node.tolerances.borrow().clone();
+        let report = Arc::clone(&node.controller.report().borrow());
         Self {
-            problems: problems::of_all(&state, &health, Now::estimated(node, &state)),
-            listing: Listing::of(node),
-            tolerances: node.tolerances.borrow().clone(),
-            cloud_refusal: node.cloud_access.refusal().filter(|_| servers::has_nova(&state)),
+            problems: protection.host_problems.clone(),
+            listing: protection.listing.clone(),
+            tolerances,
             controller: node.description.controller,
             leader: replica.status().leader.map(|leader| leader.id).filter(|_| !is_stale),
             taken: node.clock.wall(),
             members: members::reports(node),
             silences: incidents::silences(&node.controller.timeline_from(0)),
-            report: Arc::clone(&node.controller.report().borrow()),
+            report,
             hypervisors_down: node.controller.hypervisors_down(),
             key: node.cluster_key.clone(),
-            state,
-            guest_problems,
+            state: Arc::clone(&protection.state),
+            guest_problems: Arc::clone(&protection.guest_problems),
+            health: node.controller.health_by_host(),
+            protection,
             is_stale,
-            health,
         }
     }
 
@@ -96,6 +92,15 @@ impl Snapshot {
     /// Returns an instance as `instance show` reports it.
     pub(crate) fn instance(&self, row: &Instance) -> pb::Instance {
         instances::redacted(&self.key, row.clone(), instances::presence(&self.state, &self.hypervisors_down, row))
+    }
+
+    /// Returns why a guest that runs may stay down if its host died.
+    pub(crate) fn why_unprotected(&self, row: &Instance) -> Option<String> {
+        if row.ha_enabled {
+            return Some(self.protection.obstacle(row.id)?.text.clone());
+        }
+        let runs = row.state.dies_with_its_owner() && !self.state.platform(&row.owner).is_nova();
+        runs.then(|| "its protection is off".into())
     }
 
     /// Returns Nova's servers.

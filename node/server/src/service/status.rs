@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{Fence, Host, HostState, RecoveryStage, Stage, State};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 
-use super::problems::{self, Now};
-use super::servers::Listing;
-use super::{Caller, Error, Node, members, placement, servers};
+use super::protection::Protection;
+use super::{Caller, Error, Node, members, problems, servers};
 
 /// Returns a summary of the cluster.
 pub async fn show<E: Environment>(
@@ -18,10 +18,10 @@ pub async fn show<E: Environment>(
 ) -> Result<pb::StatusReply, Error> {
     caller.authorize_read()?;
     node.read_barrier(request.local).await?;
-    Ok(summary(node))
+    Ok(summary(node, &*Protection::now(node).await?))
 }
 
-fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
+fn summary<E: Environment>(node: &Node<E>, protection: &Protection) -> pb::StatusReply {
     let replica = node.controller.replica();
     let raft = replica.status();
     let members = members::reports(node);
@@ -32,13 +32,10 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     // The index that linearizable reads wait for. Raft's status lags it, and the state omits a leader's blank entry.
     let applied = *replica.applied().borrow();
     let hypervisors_down = node.controller.hypervisors_down().into_iter().map(Into::into).collect();
-    let (health_by_host, clocks) = (node.controller.health_by_host(), Now::at(node));
-    let found = replica.read(|state| problems::of_all(state, &health_by_host, clocks));
-    let host_problems = problems::grouped(&found);
-    let listing = Listing::of(node);
-    let tolerances = node.tolerances.borrow().clone();
-    let servers = replica
-        .read(|state| servers::has_nova(state).then(|| servers::summary(&servers::all(state, &listing), &listing)));
+    let assessed = protection.summary();
+    let servers = servers::has_nova(&protection.state).then(|| {
+        servers::summary(&servers::all(&protection.state, &protection.listing), &protection.listing, protection)
+    });
     replica.read(|state| pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
@@ -64,16 +61,23 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
         version: env!("CARGO_PKG_VERSION").into(),
         digest: state.digest().to_string(),
         hypervisors_down,
-        host_problems,
+        host_problems: problems::grouped(&protection.host_problems),
         segments_off: state.segments().filter(|row| !row.policy.enabled).map(|row| row.id.to_string()).collect(),
         paused_fences: state.fences().filter_map(|fence| paused(state, fence)).collect(),
-        guest_problems: state.guest_problems().into_iter().map(Into::into).collect(),
-        placement_findings: placement::findings(state, &tolerances),
+        guest_problems: protection.guest_problems.iter().cloned().map(Into::into).collect(),
+        placement_findings: protection.findings.iter().filter_map(about_placement).collect(),
+        protection: Some(assessed),
         members_changing: raft.changing,
         never_armed: state.cluster().is_none_or(|cluster| !cluster.was_armed()),
         rearm_in_ms: state.cluster().and_then(|cluster| Some(cluster.rearm.0?.since(now.unwrap_or(cluster.clock)).0)),
         lease_left_ms: lease_left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
     })
+}
+
+fn about_placement(finding: &pb::ProtectionFinding) -> Option<pb::PlacementFinding> {
+    let pb::ProtectionFinding { code, text, needs_person, .. } = finding;
+    let is_meant = matches!(Code::named(code), Some(Code::LowTolerance | Code::BrokenRule | Code::Relocation));
+    is_meant.then(|| pb::PlacementFinding { kind: code.clone(), text: text.clone(), needs_person: *needs_person })
 }
 
 /// Returns which of these fences are paused, and why.

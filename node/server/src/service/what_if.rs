@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{Destination, HostId, HostLabel, State, what_if_without};
+use quorumfence_machine::protection::{Outlook, assess_loss};
+use quorumfence_machine::{Destination, HostId, HostLabel, what_if_without};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use super::placement::broken_rules;
-use super::servers::Listing;
+use super::protection::Protection;
 use super::{Caller, Error, Node, hosts, servers, view};
 
 /// The planner's work grows with the guests of these hosts times the size of their segments.
@@ -21,19 +22,13 @@ pub async fn show<E: Environment>(
 ) -> Result<pb::WhatIfReply, Error> {
     caller.authorize_read()?;
     node.read_barrier(request.local).await?;
-    let state = node.controller.replica().read(State::clone);
-    let listing = Listing::of(node);
-    let down = node.controller.hypervisors_down();
-    let planned = tokio::task::spawn_blocking(move || of(&state, &listing, &down, request)).await;
+    let protection = Protection::now(node).await?;
+    let planned = tokio::task::spawn_blocking(move || of(&protection, request)).await;
     planned.map_err(|error| Error::Internal(error.to_string()))?
 }
 
-pub(crate) fn of(
-    state: &State,
-    listing: &Listing,
-    hypervisors_down: &BTreeSet<HostId>,
-    request: pb::WhatIfRequest,
-) -> Result<pb::WhatIfReply, Error> {
+pub(crate) fn of(protection: &Protection, request: pb::WhatIfRequest) -> Result<pb::WhatIfReply, Error> {
+    let Protection { state, listing, observations, .. } = protection;
     let named = request.hosts.into_iter().map(|name| convert::name(name, "hosts"));
     let mut lost = named.collect::<Result<BTreeSet<HostId>, _>>()?;
     if let Some(label) = convert::optional::<_, HostLabel>(request.label, "label")? {
@@ -50,7 +45,8 @@ pub(crate) fn of(
     }
     lost.iter().try_for_each(|id| hosts::known(state, id).map(drop))?;
     let servers = servers::all(state, listing);
-    let losses = what_if_without(state, &lost, hypervisors_down);
+    let losses = what_if_without(state, &lost, &observations.hypervisors_down());
+    let assessment = assess_loss(state, observations, &lost);
     let mut places = BTreeMap::new();
     for (guest, to) in losses.iter().flat_map(|loss| &loss.guests) {
         let target = if let Some(Destination::Host { host, .. }) = to { Some(host.clone()) } else { None };
@@ -63,6 +59,12 @@ pub(crate) fn of(
         for (row, guest) in message.guests.iter_mut().zip(guests) {
             row.broken_rules = broken_rules(state, guest, &places);
         }
+        if let Some(fence) = assessment.hosts.get(&host.id) {
+            message.held = if let Outlook::Blocked(why) = fence.overall() { Some(why.text.clone()) } else { None };
+            message.fence = Some(fence.into());
+        }
+        message.forecasts =
+            assessment.guests.iter().filter(|(_, guest)| guest.host == host.id).map(Into::into).collect();
         if message.is_nova {
             let there = servers.iter().filter(|server| *server.host == host.id && server.is_live());
             message.servers = there.map(|server| server.message(state, listing)).collect();

@@ -9,8 +9,8 @@ use tonic::Request;
 use super::{Reply, ReplyStream, auth, respond, respond_stream};
 use crate::service::{
     Node, api_tokens, arming, audit, authority, backup, certificates, diagnostics, dry_run, enrolment, events, explain,
-    fences, hosts, instances, lifecycle, logins, members, notify_targets, placement, segments, servers, settings,
-    status, tokens, upgrade, what_if,
+    fences, hosts, instances, lifecycle, logins, members, notify_targets, placement, protection, segments, servers,
+    settings, status, tokens, upgrade, what_if,
 };
 
 #[derive(Debug)]
@@ -103,6 +103,8 @@ rpcs! {
         examine(ExamineRequest) -> ExamineReply = diagnostics::collect;
         foresee(ForeseeRequest) -> ForeseeReply = dry_run::run;
         what_if(WhatIfRequest) -> WhatIfReply = what_if::show;
+        finding_set(FindingSetRequest) -> MutationReply = protection::set_finding;
+        observe(Unit) -> ObserveReply = protection::observe;
         api_token_create(ApiTokenCreateRequest) -> MutationReply = api_tokens::create;
         api_token_list(ReadRequest) -> ApiTokenListReply = api_tokens::list;
         api_token_revoke(IntegrationRequest) -> MutationReply = api_tokens::revoke;
@@ -116,6 +118,8 @@ rpcs! {
     streaming {
         instance_list(ReadRequest) -> InstanceListStream<Instance> = instances::list;
         instance_targets(InstanceTargetsRequest) -> InstanceTargetsStream<InstanceTargetsReply> = instances::targets;
+        forecasts(ForecastRequest) -> ForecastsStream<GuestForecast> = protection::forecasts;
+        finding_list(ReadRequest) -> FindingListStream<ProtectionFinding> = protection::list_findings;
         rule_list(ReadRequest) -> RuleListStream<RuleReport> = placement::list_rules;
         servers(ServersRequest) -> ServersStream<ServersReply> = servers::list;
         event_list(EventListRequest) -> EventListStream<EventRecord> = events::list;

@@ -1,0 +1,260 @@
+//! Protection: keeps this controller's assessment current, and answers from it.
+//!
+//! An assessment works on a copy of the state and off the runtime's threads, so it delays no entry and no fence.
+
+mod findings;
+pub(crate) mod observe;
+mod plans;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join3;
+use futures_util::stream::{self, BoxStream};
+use quorumfence_machine::protection::{
+    Assessment, Code, Finding, FindingChange, HostFailure, Observations, Scope, assess,
+};
+use quorumfence_machine::{Change, GuestProblem, HostId, InstanceId, LogIndex, Millis, State};
+use quorumfence_node_client::view::finding::grouped;
+use quorumfence_node_core::controller::HostHealth;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::{convert, pb};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep};
+
+pub use self::observe::observe;
+use super::mutation::{checked_reason, propose};
+use super::problems::{self, Now, Problems};
+use super::servers::Listing;
+use super::{Caller, Error, Node};
+
+/// The assessment is repeated this often, and takes at most a twentieth of the time.
+const INTERVAL: Duration = Duration::from_millis(500);
+const DUTY: u32 = 20;
+
+/// Groups of findings in a summary.
+const GROUPS_MAX: usize = 30;
+
+/// Longest acceptance that has an end.
+const ACCEPTANCE_MAX: Millis = Millis(10 * 365 * 86_400_000);
+
+/// Size limit of a finding's subject.
+const SUBJECT_BYTES_MAX: usize = 320;
+
+/// One assessment, with what it was made from.
+#[derive(Debug, Default)]
+pub struct Protection {
+    pub(crate) state: Arc<State>,
+    pub(crate) observations: Observations,
+    pub(crate) listing: Listing,
+    pub(crate) assessment: Assessment,
+    pub(crate) guest_problems: Arc<Vec<GuestProblem>>,
+    pub(crate) host_problems: Problems,
+    /// All that an operator should know, worst first.
+    pub(crate) findings: Vec<pb::ProtectionFinding>,
+    /// When its reading of the state and the observations began; `None` before the first assessment.
+    pub(crate) began: Option<Instant>,
+}
+
+/// What a controller keeps between assessments.
+#[derive(Debug, Default)]
+pub struct Assessor {
+    latest: watch::Sender<Arc<Protection>>,
+    /// Held during an assessment.
+    turn: Mutex<()>,
+    plans: plans::Planner,
+    pub(crate) observer: observe::Observer,
+}
+
+impl Assessor {
+    /// Returns the last assessment, which may be a few seconds old.
+    pub(crate) fn latest(&self) -> Arc<Protection> {
+        Arc::clone(&self.latest.borrow())
+    }
+}
+
+fn applied(state: &State) -> Option<LogIndex> {
+    state.cluster().map(|cluster| cluster.applied)
+}
+
+/// What an assessment reads from a controller, beside the state.
+struct Reading {
+    observations: Observations,
+    listing: Listing,
+    health: BTreeMap<HostId, HostHealth>,
+    tolerances: super::tolerance::Tolerances,
+}
+
+impl Protection {
+    /// Returns an assessment that knows all that this controller knew at the call, and asks the other controllers first.
+    pub(crate) async fn now<E: Environment>(node: &Node<E>) -> Result<Arc<Self>, Error> {
+        observe::ask_answering(node).await;
+        Self::next(node, true).await
+    }
+
+    /// The same for a caller whom no quorum has answered, whoever this controller still takes for the leader.
+    pub(crate) async fn without_quorum<E: Environment>(node: &Node<E>) -> Result<Arc<Self>, Error> {
+        Self::next(node, false).await
+    }
+
+    /// Callers that wait together share one assessment.
+    async fn next<E: Environment>(node: &Node<E>, may_have_quorum: bool) -> Result<Arc<Self>, Error> {
+        let (assessor, called) = (&node.assessor, Instant::now());
+        let _turn = assessor.turn.lock().await;
+        let earlier = assessor.latest();
+        if may_have_quorum && earlier.began.is_some_and(|began| began > called) {
+            return Ok(earlier);
+        }
+        let began = Instant::now();
+        let mut observations = observe::gather(node);
+        observations.leader.take_if(|_| !may_have_quorum);
+        let reading = Reading {
+            observations,
+            listing: Listing::of(node),
+            health: node.controller.health_by_host(),
+            tolerances: node.tolerances.borrow().clone(),
+        };
+        let (replica, planner) = (node.controller.replica().clone(), assessor.plans.clone());
+        let made = tokio::task::spawn_blocking(move || {
+            let copy = replica.read(|state| (applied(state) != applied(&earlier.state)).then(|| state.clone()));
+            let (state, guest_problems) = match copy {
+                Some(state) => {
+                    let problems = state.guest_problems();
+                    (Arc::new(state), Arc::new(problems))
+                }
+                None => (Arc::clone(&earlier.state), Arc::clone(&earlier.guest_problems)),
+            };
+            Arc::new(Self { began: Some(began), ..Self::of(state, guest_problems, reading, &planner) })
+        });
+        let protection = made.await.map_err(|error| Error::Internal(format!("the assessment failed: {error}")))?;
+        assessor.latest.send_replace(Arc::clone(&protection));
+        Ok(protection)
+    }
+
+    fn of(
+        state: Arc<State>,
+        guest_problems: Arc<Vec<GuestProblem>>,
+        reading: Reading,
+        planner: &plans::Planner,
+    ) -> Self {
+        let Reading { mut observations, listing, health, tolerances } = reading;
+        observe::add_servers(&mut observations, &state, &listing);
+        let plans = planner.plans(&state, observations.hypervisors_down());
+        let mut protection = Self {
+            assessment: assess(&state, &observations, &plans),
+            host_problems: problems::of_all(&state, &health, Now::of(&observations)),
+            state,
+            observations,
+            listing,
+            guest_problems,
+            ..Self::default()
+        };
+        protection.findings = findings::all(&protection, &tolerances);
+        findings::correct(&mut protection.host_problems, &protection.findings);
+        protection
+    }
+
+    /// Returns the numbers and the worst findings. Its size does not depend on the fleet's.
+    pub(crate) fn summary(&self) -> pb::ProtectionSummary {
+        let mut findings = grouped(&self.findings);
+        let more = findings.drain(GROUPS_MAX.min(findings.len())..).map(|group| group.count).sum();
+        pb::ProtectionSummary {
+            overall: Some(self.assessment.tally(None).into()),
+            dark: Some(self.assessment.tally(Some(HostFailure::Dark)).into()),
+            not_opted_in: self.assessment.not_opted_in,
+            findings,
+            more,
+        }
+    }
+
+    /// Returns why a protected guest that runs would not be recovered, or why that is unknown.
+    pub(crate) fn obstacle(&self, guest: InstanceId) -> Option<&Finding> {
+        self.assessment.guests.get(&guest)?.forecast.overall().obstacle().filter(|finding| finding.code != Code::Down)
+    }
+}
+
+/// Keeps the assessment current. Never returns.
+pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>) {
+    let assessing = async {
+        loop {
+            let began = Instant::now();
+            if let Err(error) = Protection::next(&node, true).await {
+                tracing::error!(%error, "metrics and notifications show an old assessment");
+            }
+            sleep(INTERVAL.max(began.elapsed() * DUTY).min(plans::PAUSE_MAX)).await;
+        }
+    };
+    join3(assessing, observe::follow(&node), plans::follow(&node)).await;
+}
+
+async fn read<E: Environment>(node: &Node<E>, caller: &Caller, local: bool) -> Result<Arc<Protection>, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(local).await?;
+    Protection::now(node).await
+}
+
+/// Lists the forecast of one protected guest, or of all.
+pub async fn forecasts<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ForecastRequest,
+) -> Result<BoxStream<'static, pb::GuestForecast>, Error> {
+    let only = request.instance.map(|id| convert::uuid(id, "instance").map(InstanceId)).transpose()?;
+    let protection = read(node, caller, request.local).await?;
+    let guests = protection.assessment.guests.keys().copied().filter(|id| only.is_none_or(|only| only == *id));
+    let forecasts = Vec::from_iter(guests).into_iter().map(move |id| (&id, &protection.assessment.guests[&id]).into());
+    Ok(Box::pin(stream::iter(forecasts)))
+}
+
+/// Lists the findings, and then the acceptances that cover none at present.
+pub async fn list_findings<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ReadRequest,
+) -> Result<BoxStream<'static, pb::ProtectionFinding>, Error> {
+    Ok(Box::pin(stream::iter(read(node, caller, request.local).await?.with_unused_acceptances())))
+}
+
+/// Accepts a finding, or reopens it.
+pub async fn set_finding<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::FindingSetRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let change: FindingChange = convert::required(request.change, "change")?;
+    check(&change)?;
+    let mutation = request.mutation.as_ref();
+    if matches!(change, FindingChange::Accept { .. }) {
+        propose(node, by, mutation, Change::Finding(change)).await
+    } else {
+        super::mutation::propose_with_reason(node, by, mutation, Change::Finding(change)).await
+    }
+}
+
+/// Refuses what the log itself does not, since it knows no codes.
+pub(super) fn check(change: &FindingChange) -> Result<(), Error> {
+    let invalid = |field, why: String| Err(Error::InvalidArgument(why).at(field));
+    if !change.is_for_operators() {
+        return invalid("change", format!("only the cluster itself can {change}"));
+    }
+    let FindingChange::Accept { code, subject, reason, lasts } = change else { return Ok(()) };
+    checked_reason(reason)?;
+    match Code::named(code) {
+        None => invalid("code", "there is no such code; 'quorumfence finding list' shows those of the findings".into()),
+        Some(code) if !code.can_be_accepted() => {
+            invalid("code", format!("{code} cannot be accepted. {}", code.meaning()))
+        }
+        Some(code) if code.scope() == Scope::Cluster && !subject.is_empty() => {
+            invalid("subject", format!("{code} is about the whole cluster, and has no subject"))
+        }
+        Some(_) if subject.len() > SUBJECT_BYTES_MAX || subject.contains(char::is_control) => {
+            invalid("subject", format!("a subject is one line of at most {SUBJECT_BYTES_MAX} bytes"))
+        }
+        Some(_) if lasts.is_some_and(|lasts| !(Millis(1000)..=ACCEPTANCE_MAX).contains(&lasts)) => {
+            invalid("lastsMs", "an acceptance lasts from a second to ten years; leave the time out for no end".into())
+        }
+        Some(_) => Ok(()),
+    }
+}

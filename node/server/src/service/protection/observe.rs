@@ -1,0 +1,233 @@
+//! Gathers what all controllers observe, so that each of them gives the same assessment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use quorumfence_machine::protection::{ControllerObservation, Observations, ServerObservation};
+use quorumfence_machine::{BootId, ClusterTime, ControllerId, InstanceId, Millis, State};
+use quorumfence_node_client::client::{Client, Stub};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_proto::pb;
+use quorumfence_raft::Clock;
+use tokio::time::{sleep, timeout};
+
+use crate::service::servers::{self, Listing};
+use crate::service::{Caller, Error, Node, own_guest};
+
+/// Time between two questions to each other controller, and how long it may take to answer.
+const INTERVAL: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a request waits for newer answers.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// An older answer does not count.
+const ANSWER_LIFE: Millis = Millis(10_000);
+
+/// A notification target that fails for a shorter time may only be busy.
+const DELIVERY_GRACE: Millis = Millis(10_000);
+
+/// The search for the guest that this controller runs in reads every definition, so it is made only this often.
+const OWN_GUEST_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Another controller's last answer.
+#[derive(Debug)]
+struct Answer {
+    at: Millis,
+    observation: ControllerObservation,
+    clock: Option<ClusterTime>,
+    leadership: Leadership,
+}
+
+/// What a controller has seen of leaders since its start.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Leadership {
+    /// The first term in which it knew one.
+    pub(crate) first_term: Option<u64>,
+    /// Since when it leads, on this controller's clock.
+    pub(crate) leads_since: Option<Millis>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Observer(Mutex<Kept>);
+
+#[derive(Debug, Default)]
+struct Kept {
+    /// With the certificate and the addresses that it was made for.
+    client: Option<(String, Client)>,
+    answers: BTreeMap<ControllerId, Answer>,
+    /// Those that did not answer the last question.
+    silent: BTreeSet<ControllerId>,
+    own: Leadership,
+    /// The guest that this controller runs in.
+    own_guest: Option<InstanceId>,
+}
+
+impl Observer {
+    fn kept(&self) -> MutexGuard<'_, Kept> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes whether this controller leads, in a term that has a leader.
+    pub(crate) fn note_leader(&self, term: u64, leads: bool, now: Millis) {
+        let own = &mut self.kept().own;
+        own.first_term.get_or_insert(term);
+        own.leads_since = own.leads_since.or(Some(now)).filter(|_| leads);
+    }
+
+    pub(crate) fn note_no_leader(&self) {
+        self.kept().own.leads_since = None;
+    }
+
+    /// Returns what this controller and those that answer it have seen of leaders.
+    pub(crate) fn leaderships(&self) -> Vec<Leadership> {
+        let kept = self.kept();
+        kept.answers
+            .iter()
+            .filter(|(id, _)| !kept.silent.contains(id))
+            .map(|(_, answer)| answer.leadership)
+            .chain([kept.own])
+            .collect()
+    }
+}
+
+fn own<E: Environment>(node: &Node<E>) -> ControllerObservation {
+    let now = node.clock.now();
+    let failures = node.delivery_failures.borrow().clone().into_iter();
+    let lasting = failures.filter(|(_, failure)| now - failure.since >= DELIVERY_GRACE);
+    let unconfigured = || node.nova.is_none().then(|| "its configuration has no [openstack] section".into());
+    let has_nova = node.controller.replica().read(servers::has_nova);
+    let observation = node.controller.observation();
+    ControllerObservation {
+        boot: boot_of_hypervisor(node).or(observation.boot),
+        cloud_failure: node.cloud_access.refusal().or_else(unconfigured).filter(|_| has_nova),
+        delivery_failures: lasting.map(|(target, failure)| (target.into(), failure.why)).collect(),
+        ..observation
+    }
+}
+
+/// A controller in a guest goes down with that guest's host.
+fn boot_of_hypervisor<E: Environment>(node: &Node<E>) -> Option<BootId> {
+    let guest = node.assessor.observer.kept().own_guest?;
+    node.controller.replica().read(|state| state.host(&state.instance(&guest)?.owner)?.up_boot())
+}
+
+/// Tells another controller what this one observes.
+pub async fn observe<E: Environment>(node: &Node<E>, caller: &Caller, _: pb::Unit) -> Result<pb::ObserveReply, Error> {
+    if !matches!(caller, Caller::Peer(Peer::Controller(_))) {
+        return Err(Error::PermissionDenied(
+            "this is for controllers; 'quorumfence doctor' shows what each observes".into(),
+        ));
+    }
+    let Leadership { first_term, leads_since } = node.assessor.observer.kept().own;
+    Ok(pb::ObserveReply {
+        observation: Some(own(node).into()),
+        clock_ms: node.controller.replica().cluster_time().map(|clock| clock.0),
+        first_term,
+        leading_for_ms: leads_since.map(|since| (node.clock.now() - since).0),
+    })
+}
+
+/// Returns the observations, without Nova's servers.
+pub(super) fn gather<E: Environment>(node: &Node<E>) -> Observations {
+    let (replica, now) = (node.controller.replica(), node.clock.now());
+    let leader = replica.leadership().borrow().clone();
+    // A leader that no quorum answers keeps its role for a while.
+    let leader = leader.leader.map(|peer| peer.id).filter(|id| *id != replica.id() || leader.lead_term.is_some());
+    let mut controllers = BTreeMap::from([(replica.id(), own(node))]);
+    let mut clock =
+        replica.cluster_time().or_else(|| replica.read(|state| Some(state.cluster()?.clock))).unwrap_or_default();
+    for (id, answer) in
+        node.assessor.observer.kept().answers.iter().filter(|(_, answer)| now - answer.at <= ANSWER_LIFE)
+    {
+        let age = now - answer.at;
+        // An answer from before its election does not say who answers it.
+        if Some(*id) != leader || !answer.observation.answering.is_empty() {
+            controllers.insert(*id, ControllerObservation { age, ..answer.observation.clone() });
+        }
+        if let Some(then) = answer.clock.filter(|_| Some(*id) == leader) {
+            clock = clock.max(ClusterTime(then.0 + age.0));
+        }
+    }
+    Observations { clock, wall: node.clock.wall(), leader, controllers, ..Observations::default() }
+}
+
+pub(super) fn add_servers(observations: &mut Observations, state: &State, listing: &Listing) {
+    for server in servers::all(state, listing).into_iter().filter(servers::Server::is_live) {
+        observations.servers.entry(server.host.clone()).or_default().push(ServerObservation {
+            id: server.id,
+            name: server.printable_name(),
+            memory_mib: server.memory_mib(),
+            is_opted_in: server.takes_part(),
+            stays: server.stays.map(servers::Hindrance::text),
+        });
+    }
+    observations.stale_servers.clone_from(&listing.stale);
+    observations.has_nova_failed = listing.has_failed;
+}
+
+/// Returns a client for the other members, and their ids.
+fn others<E: Environment>(node: &Node<E>) -> (Client, Vec<ControllerId>) {
+    let context = node.context();
+    let ids = context.controllers.keys().copied().filter(|id| *id != node.description.controller).collect();
+    let key = format!("{}{:?}", context.identity.certificate_pem(), context.controllers);
+    let mut kept = node.assessor.observer.kept();
+    kept.answers.retain(|id, _| context.controllers.contains_key(id));
+    kept.client.take_if(|(known, _)| *known != key);
+    let (_, client) =
+        kept.client.get_or_insert_with(|| (key, Client::new(context, Default::default(), ANSWER_TIMEOUT)));
+    (client.clone(), ids)
+}
+
+async fn ask<E: Environment>(node: &Node<E>, mut client: Client, id: ControllerId, limit: Duration) {
+    let reply = timeout(limit, client.ask(id, async |mut stub: Stub| stub.observe(pb::Unit {}).await)).await;
+    let at = node.clock.now();
+    let answer = reply.ok().and_then(Result::ok).and_then(|reply| {
+        let leads_since = reply.leading_for_ms.map(|lasted| at - Millis(lasted));
+        Some(Answer {
+            at,
+            observation: reply.observation?.try_into().ok()?,
+            clock: reply.clock_ms.map(ClusterTime),
+            leadership: Leadership { first_term: reply.first_term, leads_since },
+        })
+    });
+    let mut kept = node.assessor.observer.kept();
+    if let Some(answer) = answer {
+        kept.silent.remove(&id);
+        kept.answers.insert(id, answer);
+    } else {
+        kept.silent.insert(id);
+    }
+}
+
+/// Asks again for a request, but not those that have stopped answering.
+pub(crate) async fn ask_answering<E: Environment>(node: &Node<E>) {
+    let (client, mut ids) = others(node);
+    ids.retain(|id| !node.assessor.observer.kept().silent.contains(id));
+    join_all(ids.into_iter().map(|id| ask(node, client.clone(), id, REQUEST_TIMEOUT))).await;
+}
+
+/// Never returns.
+pub(super) async fn follow<E: Environment>(node: &Node<E>) {
+    join(follow_others(node), follow_own_guest(node)).await;
+}
+
+async fn follow_own_guest<E: Environment>(node: &Node<E>) {
+    loop {
+        let addresses = own_guest::own_addresses();
+        let guest = node.controller.replica().read(|state| Some(own_guest::find(state, &addresses)?.id));
+        node.assessor.observer.kept().own_guest = guest;
+        sleep(OWN_GUEST_INTERVAL).await;
+    }
+}
+
+async fn follow_others<E: Environment>(node: &Node<E>) {
+    loop {
+        let (client, ids) = others(node);
+        join_all(ids.into_iter().map(|id| ask(node, client.clone(), id, ANSWER_TIMEOUT))).await;
+        sleep(INTERVAL).await;
+    }
+}

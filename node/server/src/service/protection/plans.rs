@@ -1,0 +1,74 @@
+//! Keeps the plans for the loss of each host. A small fleet's are made with each assessment. A large one's take up to
+//! seconds, so they are made in the background, and an assessment uses the last ones.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_machine::protection::{LossPlans, plan_losses};
+use quorumfence_machine::{HostId, LogIndex, State};
+use quorumfence_node_core::environment::Environment;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::applied;
+use crate::service::Node;
+
+/// Plans that take no longer are made at once.
+const QUICK: Duration = Duration::from_millis(100);
+
+/// The background looks for changes this often, and works for at most a tenth of the time.
+const INTERVAL: Duration = Duration::from_millis(200);
+const DUTY: u32 = 10;
+
+/// No pause is longer, however slow the last round was.
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// What plans depend on: the last entry, and the hosts whose hypervisor does not answer.
+type Basis = (Option<LogIndex>, BTreeSet<HostId>);
+
+#[derive(Debug, Clone, Default)]
+struct Made {
+    plans: Arc<LossPlans>,
+    basis: Basis,
+    took: Duration,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Planner(watch::Sender<Made>);
+
+impl Planner {
+    /// It may block for [`QUICK`], and for longer the first time that a large fleet is planned.
+    pub(super) fn plans(&self, state: &State, hypervisors_down: BTreeSet<HostId>) -> Arc<LossPlans> {
+        if self.0.borrow().took <= QUICK {
+            self.update(state, hypervisors_down);
+        }
+        Arc::clone(&self.0.borrow().plans)
+    }
+
+    fn update(&self, state: &State, hypervisors_down: BTreeSet<HostId>) {
+        let (basis, began) = ((applied(state), hypervisors_down), Instant::now());
+        if self.0.borrow().basis != basis {
+            let plans = Arc::new(plan_losses(state, &basis.1));
+            self.0.send_replace(Made { plans, basis, took: began.elapsed() });
+        }
+    }
+}
+
+/// Never returns.
+pub(super) async fn follow<E: Environment>(node: &Node<E>) {
+    loop {
+        let (planner, began) = (node.assessor.plans.clone(), Instant::now());
+        if planner.0.borrow().took > QUICK {
+            let latest = node.assessor.latest();
+            let made = tokio::task::spawn_blocking(move || {
+                planner.update(&latest.state, latest.observations.hypervisors_down())
+            });
+            if let Err(error) = made.await {
+                tracing::error!(%error, "cannot plan the loss of each host");
+                node.assessor.plans.0.send_modify(|made| made.plans = Arc::default());
+            }
+        }
+        sleep(INTERVAL.max(began.elapsed() * DUTY).min(PAUSE_MAX)).await;
+    }
+}
