@@ -13,6 +13,7 @@ mod grouping;
 mod guests;
 mod hosts;
 mod probes;
+mod protection;
 #[cfg(test)]
 mod sample;
 mod storage;
@@ -26,11 +27,9 @@ use crate::Failure;
 use crate::client::Client;
 use crate::output::{Format, Printed, table};
 use crate::view::age;
-use crate::view::problem::{HostProblemView, named};
+use crate::view::problem::named;
 use crate::view::targets::TargetsView;
-use quorumfence_machine::{
-    ControllerId, GuestProblem, Host, HostId, Instance, Millis, Outcome, Power, Segment, Settings, Version,
-};
+use quorumfence_machine::{ControllerId, Host, HostId, Instance, Millis, Outcome, Power, Segment, Settings, Version};
 use quorumfence_proto::pb;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -63,11 +62,13 @@ struct ClusterView {
     /// What else the planner reads: the cluster's record and the rules.
     other_records: Vec<quorumfence_machine::Record>,
     hypervisors_down: std::collections::BTreeSet<HostId>,
-    guest_problems: Vec<GuestProblem>,
+    /// The assessment's headline; `None` if the controller has none.
+    protection: Option<String>,
+    /// Every protected guest would be recovered.
+    is_all_recovered: bool,
+    findings: Vec<pb::ProtectionFinding>,
     /// Of each protected guest.
     targets: Vec<TargetsView>,
-    /// As the leader reports them.
-    host_problems: BTreeMap<HostId, Vec<HostProblemView>>,
     /// What each controller sees, or why it cannot be asked.
     observations: BTreeMap<ControllerId, Result<ControllerObservation, String>>,
     /// Fresh readings from the fencing devices of doubtful hosts.
@@ -149,6 +150,9 @@ pub struct Finding {
     pub meaning: String,
     /// What to do.
     pub advice: String,
+    /// Present if it is one of `quorumfence finding list`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
     #[serde(skip)]
     group_key: Option<GroupKey>,
 }
@@ -230,6 +234,7 @@ impl Finding {
             what: what.into(),
             meaning: meaning.into(),
             advice: advice.into(),
+            code: None,
             group_key: None,
         }
     }
@@ -265,6 +270,8 @@ impl Diagnosis {
         ];
         checks.extend(cloud::check(cluster));
         checks.extend(storage::check(cluster));
+        let protection = protection::check(cluster, &mut checks);
+        checks.push(protection);
         let is_safe = checks.iter().flat_map(|check| &check.findings).all(|finding| finding.grade < Severity::Stop);
         let ids: Vec<ControllerId> = cluster.members.iter().map(|member| member.id).collect();
         let controllers = ids.iter().map(|from| {
@@ -320,8 +327,9 @@ impl Diagnosis {
         let mut text = table(&["CHECK", "RESULT", "SEEN"], self.checks.iter().map(row).collect(), "");
         let all = || self.findings(Severity::Stop).chain(self.findings(Severity::Warning));
         let findings = if format == Format::Wide { all().cloned().collect() } else { self.grouped_findings() };
-        for Finding { grade, what, meaning, advice, .. } in &findings {
+        for Finding { grade, what, meaning, advice, code, .. } in &findings {
             let grade = severity_label(Some(*grade));
+            let advice = code.as_ref().map_or_else(|| advice.clone(), |code| format!("{advice} [{code}]"));
             write!(text, "\n{grade:<9}{what}.\n{:9}{meaning}\n{:9}{advice}\n", "", "").expect("a text grows as needed");
         }
         if findings.len() < all().count() {

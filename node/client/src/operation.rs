@@ -9,6 +9,7 @@ mod context;
 pub mod drain;
 pub mod enrolment;
 pub mod fence;
+pub mod finding;
 pub mod guest;
 pub mod host;
 pub mod label;

@@ -17,6 +17,7 @@ mod doctor;
 mod event;
 mod explain;
 mod fence;
+mod finding;
 mod host;
 mod instance;
 mod leader;
@@ -93,6 +94,9 @@ pub enum Command {
     /// Keep guests apart, together or on certain hosts, and order their starts.
     #[command(subcommand)]
     Rule(rule::Verb),
+    /// List what stands in the way of a recovery, or accept it.
+    #[command(subcommand)]
+    Finding(finding::Verb),
     /// Show the cluster's event history.
     #[command(subcommand)]
     Event(event::Verb),
@@ -173,6 +177,7 @@ impl Command {
             Self::Segment(verb) => verb.run(globals).await,
             Self::Location(verb) => verb.run(globals).await,
             Self::Instance(verb) => verb.run(globals).await,
+            Self::Finding(verb) => verb.run(globals).await,
             Self::Rule(verb) => verb.run(globals).await,
             Self::Event(verb) => verb.run(globals).await,
             Self::Audit(verb) => verb.run(globals).await,

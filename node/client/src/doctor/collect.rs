@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::client::{Client, Stub, from_proto};
+use crate::view::protection::ProtectionView;
+use crate::view::status::earlier_findings;
 use crate::view::targets::TargetsView;
 use crate::view::{device, required_field};
 use crate::{Exit, Failure, rpc};
@@ -30,15 +32,9 @@ struct TimedReply {
 
 pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<ClusterView, Failure> {
     let status = read::status_with_members(client, false).await?;
-    let cluster: Cluster = from_proto(required_field(status.cluster)?)?;
-    let members: Vec<Member> = status.members.into_iter().filter_map(member).collect();
-    let reply = rpc!(client.read, host_list, pb::ReadRequest { local: false })?;
-    let (mut hosts, mut host_problems) = (Vec::new(), BTreeMap::new());
-    for report in reply.hosts {
-        let host: Host = from_proto(required_field(report.host)?)?;
-        host_problems.insert(host.id.clone(), report.problems.into_iter().map(Into::into).collect());
-        hosts.push(host);
-    }
+    let cluster: Cluster = from_proto(required_field(status.cluster.clone())?)?;
+    let members: Vec<Member> = status.members.iter().cloned().filter_map(member).collect();
+    let hosts = read::hosts(client).await?;
     let mut observations = BTreeMap::new();
     for (id, asked) in client.each(examine).await {
         if members.iter().any(|member| member.id == id) {
@@ -60,6 +56,12 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
     let doubtful = hosts.iter().filter(|host| devices == Devices::TestDoubtful && is_doubtful(host, &observations));
     let tests = Vec::from_iter(doubtful.map(|host| test(client.clone().patient(), host.id.clone())));
     let tests = stream::iter(tests).buffer_unordered(TESTS_MAX).try_collect().await?;
+    // After the tests, whose results the assessment has now.
+    let (protection, findings) = match read::findings(client, false).await? {
+        Some(findings) => (read::status(client, false).await?.protection, findings),
+        None => (None, earlier_findings(&status)?),
+    };
+    let protection = protection.as_ref().map(ProtectionView::from);
     let rules = read::rules(client, false).await?.into_iter();
     let rules = rules.map(|view| Record::Rule(RuleRecord { rule: view.rule, gate: Default::default() }));
     Ok(ClusterView {
@@ -73,9 +75,10 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
         members,
         segments: read::segments(client, false).await?,
         instances: read::instances(client, false, from_proto).await?,
-        guest_problems: status.guest_problems.into_iter().map(from_proto).collect::<Result<_, _>>()?,
+        is_all_recovered: protection.as_ref().is_none_or(|view| view.overall.recovered == view.guests()),
+        protection: protection.map(|view| view.headline()),
+        findings,
         targets: TargetsView::read(client, None, false).await?,
-        host_problems,
         hosts,
         observations,
         tests,

@@ -1,11 +1,11 @@
 //! Fencing check: whether every host could be fenced now, and whether its BMC is its own.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use quorumfence_machine::{Host, HostState, Outcome, Power, Refusal, Wiring};
+use quorumfence_machine::protection::describe_check;
+use quorumfence_machine::{Host, HostState, Outcome, Power, Refusal};
 
 use super::{Check, ClusterView, Finding, Readings};
-use crate::view::device::objection;
 
 pub(super) fn check(cluster: &ClusterView) -> Check {
     let watched = cluster.hosts.iter().filter(|host| host.enrolment.is_some() && host.maintenance.is_none());
@@ -36,41 +36,12 @@ pub(super) fn readings<'a>(cluster: &'a ClusterView, host: &Host) -> Option<&'a 
 
 fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
     let id = &host.id;
-    let levels = host.enrolment.iter().flat_map(|enrolment| &enrolment.levels);
-    let devices: Vec<_> = levels.flat_map(|level| &level.devices).collect();
     let enrol = format!("'quorumfence host enrol {id} --bmc ADDRESS --user USER --password-file FILE'");
-    if devices.is_empty() {
-        return vec![
-            Finding::warning(
-                format!("host {id} has no fencing device"),
-                "When it dies its guests stay down until it boots again, or an operator confirms that it is dead.",
-                format!("Give it one with {enrol}."),
-            )
-            .grouped_as("hosts have no fencing device", id),
-        ];
-    }
-    if host.levels().iter().all(|level| level.wiring() == Some(Wiring::Unconfirmed) && !level.is_distrusted()) {
-        // The check of the devices says so, with the remedy.
-        return Vec::new();
-    }
     let test = format!("'quorumfence fence test {id}' tests it now.");
-    let Some(seen @ Readings { fenceable, devices: reading, .. }) = readings(cluster, host) else {
-        let meaning = "Whether it could be fenced is not known.";
-        let what = format!("the fencing devices of host {id} were not tested yet");
-        return vec![
-            Finding::stop(what, meaning, test).grouped_as("hosts have fencing devices that were not tested yet", id),
-        ];
+    // The assessment reports the hosts that cannot be fenced.
+    let Some(seen @ Readings { fenceable: true, devices: reading, .. }) = readings(cluster, host) else {
+        return Vec::new();
     };
-    if !fenceable {
-        return vec![
-            Finding::stop(
-                format!("host {id} cannot be fenced: {}", descriptions(seen)),
-                "If it dies it cannot be proven off, and its guests stay down until an operator confirms that it is dead.",
-                format!("Repair the device, or correct it with 'quorumfence host device set {id} DEVICE'. {test}"),
-            )
-            .grouped_as(format!("hosts cannot be fenced ({})", causes(reading)), id),
-        ];
-    }
     let mut findings = Vec::new();
     let is_off = reading.iter().any(|(_, reading)| *reading == Outcome::Observed(Power::Off));
     if is_off && host.up_boot().is_some() && host.announced_stop().is_none() {
@@ -107,32 +78,19 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
     findings
 }
 
-/// Returns why devices failed, without their addresses.
-fn causes(devices: &[(String, Outcome<Power>)]) -> String {
-    let causes = devices.iter().filter_map(|(_, reading)| match reading {
-        Outcome::Observed(_) => None,
-        Outcome::Refused(refusal) => Some(objection(*refusal)),
-        Outcome::Unknown(doubt) => Some(doubt.to_string()),
-    });
-    Vec::from_iter(causes.collect::<BTreeSet<_>>()).join("; ")
-}
-
 /// Describes each device's reading, without duplicates.
 fn descriptions(seen: &Readings) -> String {
-    let error = |name: &String| seen.errors.get(name).map(|error| format!(" ({error})")).unwrap_or_default();
     let devices: BTreeMap<&String, &Outcome<Power>> =
         seen.devices.iter().map(|(address, reading)| (address, reading)).collect();
-    let devices = devices.into_iter().map(|(address, reading)| match reading {
-        Outcome::Observed(power) => format!("{address} says {power}"),
-        Outcome::Refused(refusal) => format!("{address} refuses, {}{}", objection(*refusal), error(address)),
-        Outcome::Unknown(doubt) => format!("{address} is unclear, {doubt}{}", error(address)),
-    });
+    let devices = devices
+        .into_iter()
+        .map(|(name, reading)| describe_check(name, reading, seen.errors.get(name).map(String::as_str)));
     devices.collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::{Announcement, Doubt, LogIndex, Millis, StopKind};
+    use quorumfence_machine::{Announcement, Doubt, Millis, StopKind};
 
     use super::super::Severity;
     use super::super::sample::{cluster, observed_host};
@@ -155,31 +113,11 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_no_controller_can_fence_is_found_with_the_reason() {
-        let nobody = found(|cluster| {
-            for by in 1..=3 {
-                observed_host(cluster, by, "a").readings = Some(reading(Outcome::Refused(Refusal::Credentials)));
-            }
-        });
-        let what = "host a cannot be fenced: bmc-a:623 refuses, wrong user name, password or Kg";
-        assert_eq!(nobody, [(Severity::Stop, what.into())]);
+    fn a_host_that_one_controller_cannot_fence_is_found_with_the_reason() {
         let one =
             found(|cluster| observed_host(cluster, 2, "a").readings = Some(reading(Outcome::Unknown(Doubt::Timeout))));
         let what = "controller-2 cannot fence host a: bmc-a:623 is unclear, no answer before the deadline";
         assert_eq!(one, [(Severity::Warning, what.into())]);
-    }
-
-    #[test]
-    fn a_lost_host_that_cannot_be_fenced_fails_the_check() {
-        let findings = found(|cluster| {
-            let boot = cluster.hosts[0].up_boot().expect("it is up");
-            cluster.hosts[0].state = HostState::Lost { boot, at: LogIndex(9) };
-            for by in 1..=3 {
-                observed_host(cluster, by, "a").readings = Some(reading(Outcome::Unknown(Doubt::Timeout)));
-            }
-        });
-        let what = "host a cannot be fenced: bmc-a:623 is unclear, no answer before the deadline";
-        assert_eq!(findings, [(Severity::Stop, what.into())]);
     }
 
     #[test]
@@ -213,11 +151,5 @@ mod tests {
             }
         });
         assert_eq!(findings, []);
-    }
-
-    #[test]
-    fn a_host_without_a_device_is_told() {
-        let warnings = found(|cluster| cluster.hosts[0].enrolment.as_mut().expect("it is enrolled").levels.clear());
-        assert_eq!(warnings, [(Severity::Warning, "host a has no fencing device".into())]);
     }
 }

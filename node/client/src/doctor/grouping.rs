@@ -56,9 +56,16 @@ mod tests {
 
     fn unheard_and_without_devices(hosts: usize) -> Diagnosis {
         let mut cluster = cluster();
-        let mut first = cluster.hosts[0].clone();
-        first.enrolment.as_mut().expect("it is enrolled").levels.clear();
+        let first = cluster.hosts[0].clone();
         cluster.hosts = (0..hosts).map(|at| Host { id: host(&format!("h{at}")), ..first.clone() }).collect();
+        let findings = cluster.hosts.iter().map(|host| quorumfence_proto::pb::ProtectionFinding {
+            code: "no_fencing_device".into(),
+            name: host.id.to_string(),
+            text: format!("host {} has no fencing device", host.id),
+            plural: "hosts have no fencing device".into(),
+            ..Default::default()
+        });
+        cluster.findings = findings.collect();
         Diagnosis::of(&cluster)
     }
 

@@ -1,19 +1,16 @@
 //! Guest check: which guests are protected, and what keeps them from starting elsewhere.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::output::Format;
 use crate::view::targets::TargetsView;
 use quorumfence_drivers::hypervisor::host_dependencies::{HostDependency, dependencies};
-use quorumfence_machine::{GuestProblem, Host, HostId, Instance, Obstacle, ProblemKind, pinned};
+use quorumfence_machine::{Host, Instance};
 
 use super::{Check, ClusterView, Finding, named, short_table};
 
 /// With more protected guests the table shows only those without a target, unless it is wide.
 const GUESTS_SHOWN: usize = 20;
-
-/// Problems of one kind that are listed one by one, because each has its own cause. More are grouped.
-const PROBLEMS_SHOWN: usize = 5;
 
 /// Where libvirt keeps images unless told otherwise: on the host's own disk.
 const OWN_DISK: &str = "/var/lib/libvirt/";
@@ -21,12 +18,9 @@ const OWN_DISK: &str = "/var/lib/libvirt/";
 pub(super) fn check(cluster: &ClusterView) -> Check {
     let protected: Vec<&Instance> = cluster.instances.iter().filter(|row| row.ha_enabled).collect();
     let mut findings = self_starting(cluster);
-    findings.extend(ProblemKind::ALL.into_iter().flat_map(|kind| problems(cluster, kind, &protected)));
     findings.extend(unguarded(cluster));
-    findings.extend(without_target(cluster));
     findings.extend(transient(&protected));
     findings.extend(dependency_findings(&protected));
-    findings.extend(evacuation_off(cluster, &protected));
     if protected.is_empty() && !cluster.instances.is_empty() {
         findings.push(Finding::warning(
             "no guest is protected",
@@ -102,112 +96,6 @@ fn dependency_findings(protected: &[&Instance]) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
-/// Finds segments that have protected guests but evacuation off.
-fn evacuation_off(cluster: &ClusterView, protected: &[&Instance]) -> Vec<Finding> {
-    let hosts: BTreeMap<&HostId, &Host> = cluster.hosts.iter().map(|host| (&host.id, host)).collect();
-    let off = cluster.segments.iter().filter(|segment| !segment.evacuation_enabled);
-    let finding = off.filter_map(|segment| {
-        let there = |row: &&&Instance| hosts.get(&row.owner).is_some_and(|host| host.segment() == Some(&segment.id));
-        let count = protected.iter().filter(there).count();
-        (count > 0).then(|| {
-            Finding::warning(
-                format!("segment {} moves no guest, and {count} of its guests are protected", segment.id),
-                "They stay down until their host boots again.",
-                format!("Run 'quorumfence segment set {} --evacuation on'.", segment.id),
-            )
-            .grouped_as("segments have protected guests and move none", &segment.id)
-        })
-    });
-    finding.collect()
-}
-
-fn problems(cluster: &ClusterView, kind: ProblemKind, protected: &[&Instance]) -> Vec<Finding> {
-    let plural = match kind {
-        ProblemKind::RunsTwice => "guests are running twice",
-        ProblemKind::Down => "guests are down",
-        ProblemKind::Misconfigured => "guests are misconfigured",
-        ProblemKind::Pinned => "guests cannot leave their host",
-    };
-    let found: Vec<&GuestProblem> = cluster.guest_problems.iter().filter(|found| found.kind == kind).collect();
-    let findings = found.iter().map(|guest| {
-        let finding = problem(cluster, guest, protected);
-        if found.len() > PROBLEMS_SHOWN { finding.grouped_as(plural, &guest.name) } else { finding }
-    });
-    findings.collect()
-}
-
-/// Returns whether nothing but the hosts' readings of its storage keeps a guest from moving.
-fn is_declared_shared(cluster: &ClusterView, problem: &GuestProblem) -> bool {
-    cluster.targets.iter().any(|guest| guest.name == problem.name && guest.pinned.is_none())
-}
-
-fn lacks_only_a_copy(cluster: &ClusterView, problem: &GuestProblem) -> bool {
-    let obstacle = || {
-        let guest = cluster.instances.iter().find(|guest| guest.id == problem.instance)?;
-        let segment = cluster.hosts.iter().find(|host| host.id == guest.owner)?.segment()?;
-        pinned(guest, &cluster.segments.iter().find(|known| known.id == *segment)?.placement)
-    };
-    matches!(obstacle(), Some(Obstacle::NoStateCopy(..)))
-}
-
-fn problem(cluster: &ClusterView, problem: &GuestProblem, protected: &[&Instance]) -> Finding {
-    let what = format!("{} {}", problem.name, problem.text);
-    let is_novas = cluster.instances.iter().all(|row| row.id != problem.instance);
-    match problem.kind {
-        ProblemKind::RunsTwice if is_novas => Finding::stop(
-            what,
-            "Two copies that write to one disk corrupt it. If a live migration has just ended, look again.",
-            "Stop the one that Nova does not know of with 'virsh destroy', then check the file systems.",
-        ),
-        ProblemKind::Down if is_novas => Finding::warning(
-            what,
-            "It is protected, and ran when its host failed.",
-            format!(
-                "'openstack server event list {0}' says more. To leave it down, run 'quorumfence instance forget {0}'.",
-                problem.instance
-            ),
-        ),
-        ProblemKind::RunsTwice if protected.iter().all(|row| row.id != problem.instance) => Finding::warning(
-            what,
-            "It is not protected, so the cluster leaves both alone. Two copies that write to one disk corrupt it.",
-            "Stop one copy with 'virsh destroy'. If they are separate guests, give one of them a new UUID.",
-        ),
-        ProblemKind::RunsTwice => Finding::stop(
-            what,
-            "Two copies that write to one disk corrupt it. If a live migration has just ended, look again.",
-            "Stop the one that does not belong there with 'virsh destroy', then check the file systems. A disk that is meant to \
-             be shared needs <shareable/>.",
-        ),
-        ProblemKind::Down => Finding::warning(
-            what,
-            "It is protected, and its owner did not stop it.",
-            "'quorumfence instance show GUEST' says more, and 'quorumfence instance start GUEST' tries again.",
-        ),
-        ProblemKind::Misconfigured => Finding::warning(
-            what,
-            "It may not be recovered as its owner intends.",
-            "Correct its definition; 'quorumfence instance set GUEST --protection on' (or off) rewrites both of its tags.",
-        ),
-        ProblemKind::Pinned if lacks_only_a_copy(cluster, problem) => Finding::warning(
-            what,
-            "If its host dies, it stays down until that host is back.",
-            "A copy arrives within seconds of a guest's first start. If none does, see 'systemctl status quorumfence-state' \
-             on its host.",
-        ),
-        ProblemKind::Pinned if is_declared_shared(cluster, problem) => Finding::warning(
-            what,
-            "If its host dies, it stays down until a host can use its storage.",
-            "The findings about storage say what to do on each host.",
-        ),
-        ProblemKind::Pinned => Finding::warning(
-            what,
-            "If its host dies, it stays down until that host is back.",
-            "If all hosts share the path, say so with 'quorumfence segment set SEGMENT --shared-storage PATH'. To recover it \
-             without that state, use 'quorumfence instance set GUEST --may-lose KINDS'.",
-        ),
-    }
-}
-
 /// Finds hosts without the start guard. One that still has the definition of another host's guest is one command from a
 /// second copy.
 fn unguarded(cluster: &ClusterView) -> Vec<Finding> {
@@ -239,18 +127,6 @@ fn unguarded(cluster: &ClusterView) -> Vec<Finding> {
         ));
     }
     findings
-}
-
-fn without_target(cluster: &ClusterView) -> Option<Finding> {
-    let stuck = cluster.targets.iter().filter(|guest| guest.pinned.is_none() && guest.hosts.is_empty());
-    let names: Vec<String> = stuck.map(|guest| guest.name.clone()).collect();
-    (!names.is_empty()).then(|| {
-        Finding::warning(
-            format!("no other host can start {}", named(&names)),
-            "Such a guest stays down if its host dies.",
-            "'quorumfence instance show GUEST' says what each host lacks.",
-        )
-    })
 }
 
 fn transient(protected: &[&Instance]) -> Option<Finding> {
@@ -325,24 +201,7 @@ mod tests {
 
     #[test]
     fn guests_that_nobody_moves_are_told() {
-        let evacuation_off = found(|cluster| cluster.segments[0].evacuation_enabled = false);
-        assert_eq!(evacuation_off, ["segment default moves no guest, and 2 of its guests are protected"]);
         let nobody = found(|cluster| cluster.instances.iter_mut().for_each(|row| row.ha_enabled = false));
         assert_eq!(nobody, ["no guest is protected"]);
-    }
-
-    #[test]
-    fn a_guest_that_runs_twice_stands_against_arming_only_if_it_is_protected() {
-        let guest = cluster().instances.remove(0);
-        let twice = GuestProblem {
-            instance: guest.id,
-            name: guest.name.clone(),
-            kind: ProblemKind::RunsTwice,
-            text: String::new(),
-        };
-        assert_eq!(
-            [problem(&cluster(), &twice, &[&guest]).grade, problem(&cluster(), &twice, &[]).grade],
-            [super::super::Severity::Stop, super::super::Severity::Warning]
-        );
     }
 }

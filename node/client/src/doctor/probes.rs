@@ -1,7 +1,6 @@
 //! Probe check: whether a host with a silent agent can be distinguished from a dead one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use quorumfence_machine::{Enrolment, Host};
 use quorumfence_proto::pb;
@@ -24,7 +23,6 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
         findings.extend(not_sent(cluster, host));
         findings.extend(unanswered(cluster, host, enrolment));
     }
-    findings.extend(misdirected(cluster));
     Check { name: "probes", seen: format!("{probed} of {watched} hosts have a probe"), findings }
 }
 
@@ -53,32 +51,6 @@ fn not_sent(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
              show {id}' lists the addresses."
         );
         Finding::warning(what, meaning, advice).grouped_as(format!("hosts have a probe that {by} cannot send ({why})"), id)
-    });
-    findings.collect()
-}
-
-/// Finds ping addresses at which another machine answers: the controller itself, or a second host that lists it.
-fn misdirected(cluster: &ClusterView) -> Vec<Finding> {
-    let pings = || {
-        cluster.hosts.iter().flat_map(|host| host.enrolment.iter().flat_map(Enrolment::pings).map(|to| (&host.id, to)))
-    };
-    let mut listed: BTreeMap<_, usize> = BTreeMap::new();
-    for (_, address) in pings() {
-        *listed.entry(address).or_default() += 1;
-    }
-    let findings = pings().filter_map(|(id, address)| {
-        let is_loopback = address == "localhost" || address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-        let whose = match (is_loopback, listed[&address]) {
-            (true, _) => "each controller's own address",
-            (false, 2..) => "also another host's ping address",
-            (false, _) => return None,
-        };
-        let finding = Finding::warning(
-            format!("host {id} is pinged at {address}, which is {whose}"),
-            "While another machine answers for it, the host is not fenced when it hangs or is cut off.",
-            format!("If it is not the host's own, drop it with 'quorumfence host set {id} --remove-ping {address}'."),
-        );
-        Some(finding.grouped_as("hosts are pinged at an address that may be another machine's", id))
     });
     findings.collect()
 }
@@ -137,23 +109,6 @@ mod tests {
         assert_eq!(
             found(false, Some("denied"), true),
             ["controller-2 cannot send the probe of host a to a.example: denied"]
-        );
-    }
-
-    #[test]
-    fn a_ping_address_that_is_loopback_or_shared_is_reported() {
-        let found = |addresses: [&str; 2]| -> Vec<String> {
-            let mut cluster = cluster();
-            for (host, address) in cluster.hosts.iter_mut().zip(addresses) {
-                host.enrolment.as_mut().expect("it is enrolled").ping = Some(address.into());
-            }
-            check(&cluster).findings.into_iter().map(|finding| finding.what).collect()
-        };
-        assert_eq!(found(["192.0.2.1", "::1"]), ["host b is pinged at ::1, which is each controller's own address"]);
-        assert_eq!(
-            found(["192.0.2.1", "192.0.2.1"]),
-            ["a", "b"]
-                .map(|host| format!("host {host} is pinged at 192.0.2.1, which is also another host's ping address"))
         );
     }
 

@@ -34,8 +34,9 @@ pub(super) fn cluster() -> ClusterView {
         tests: BTreeMap::new(),
         other_records: Vec::new(),
         hypervisors_down: Default::default(),
-        guest_problems: Default::default(),
-        host_problems: Default::default(),
+        protection: Some("2 of 2 guests would be recovered".into()),
+        is_all_recovered: true,
+        findings: Vec::new(),
         targets: Default::default(),
     }
 }

@@ -1,7 +1,7 @@
 //! Findings about levels that name no machine (rule 50 in deploy/docs/safety.md).
 
-use quorumfence_drivers::fencing::agent::{AGENT_OPTION, is_outlet, off_can_mean_unknown};
-use quorumfence_machine::{Device, Host, Level, Version, Wiring};
+use quorumfence_drivers::fencing::agent::is_outlet;
+use quorumfence_machine::{Host, Level, Version, Wiring};
 
 use super::{ClusterView, Finding, Severity, fencing};
 use crate::view::device::how_to_confirm;
@@ -9,7 +9,6 @@ use crate::view::device::how_to_confirm;
 pub(super) fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
     let supplies = fencing::readings(cluster, host).and_then(|readings| readings.power_supplies).unwrap_or(0);
     let mut findings = Vec::from_iter(scattered(host));
-    findings.extend(only_doubtful(host));
     for (number, level) in (1..).zip(host.levels()) {
         findings.extend(unconfirmed(cluster, host, number, level));
         findings.extend(too_few(host, number, level, supplies as usize));
@@ -91,21 +90,6 @@ fn scattered(host: &Host) -> Option<Finding> {
     )
 }
 
-fn only_doubtful(host: &Host) -> Option<Finding> {
-    let is_doubtful =
-        |device: &Device| device.details.options.get(AGENT_OPTION).is_some_and(|name| off_can_mean_unknown(name));
-    let usable = Vec::from_iter(host.levels().iter().filter(|level| level.is_usable()));
-    if usable.is_empty() || !usable.iter().all(|level| level.devices.iter().any(is_doubtful)) {
-        return None;
-    }
-    let finding = Finding::warning(
-        format!("the fence agents of host {} also say off when they do not know", host.id),
-        "If one reads off before a fence has switched it, the guests stay down until an operator confirms the host dead.",
-        "Add its BMC with the driver ipmi or redfish.",
-    );
-    Some(finding.grouped_as("hosts have only fence agents whose off can mean unknown", &host.id))
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::Severity::{Stop, Warning};
@@ -145,15 +129,5 @@ mod tests {
         assert_eq!(grades(true, &[Wiring::Drilled], 2), [Warning]);
         assert_eq!(grades(true, &[Wiring::Vouched; 2], 0), [Stop]);
         assert_eq!(grades(true, &[Wiring::Drilled; 2], 0), []);
-    }
-
-    #[test]
-    fn a_host_whose_only_off_can_mean_unknown_is_named() {
-        let found = ["fence_ipmilan", "fence_virsh", "fence_own"].map(|name| {
-            let mut host = cluster().hosts.remove(0);
-            host.enrolment.as_mut().unwrap().levels[0].devices[0].details.options.insert("agent".into(), name.into());
-            only_doubtful(&host).is_some()
-        });
-        assert_eq!(found, [false, true, true]);
     }
 }

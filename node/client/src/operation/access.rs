@@ -183,3 +183,13 @@ impl RotateAuthority {
             .done("the new authority is in use; take a backup. 'quorumfence authority show' lists who has yet to renew")
     }
 }
+
+/// Returns the interval of a notification target that is a heartbeat: the given one, or a minute.
+pub fn heartbeat_interval(is_heartbeat: bool, every: Option<Millis>) -> Result<Option<u64>, Failure> {
+    if every.is_some() && !is_heartbeat {
+        return Err(
+            Failure::new(crate::Exit::Usage, "only a target with the protocol heartbeat has an interval").at("everyMs")
+        );
+    }
+    Ok(is_heartbeat.then(|| every.map_or(60_000, |every| every.0)))
+}

@@ -47,6 +47,9 @@ pub async fn change(client: &mut Client, change: Change, mutation: pb::Mutation)
         Change::Placement(change) => {
             send!(placement_set, PlacementSetRequest { mutation: given, change: Some(change.into()) })
         }
+        Change::Finding(change) => {
+            send!(finding_set, FindingSetRequest { mutation: given, change: Some(change.into()) })
+        }
         Change::InstanceRequest { instance, action } => {
             let (instance, action) = (instance.0.into(), Some(action.into()));
             send!(instance_act, InstanceActRequest { mutation: given, instance, action })

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU8;
 
-use quorumfence_machine::{Change, HostId, HostStep, ServiceStep};
+use quorumfence_machine::{Change, HostId, HostStep, InstanceId, ServiceStep};
 
 use super::{Context, Outcome, read};
 use crate::Failure;
@@ -23,9 +23,16 @@ pub enum HostOperation {
         level: Option<NonZeroU8>,
         assume_empty: bool,
     },
+    /// Fences it, waits until this guest writes on another host, and powers it on.
+    RecoveryDrill(InstanceId),
     /// Takes it out of its segment.
     Release,
     Remove,
+}
+
+async fn is_drilled(client: &mut Client, name: &HostId) -> Result<bool, Failure> {
+    let host = read::host_record(&read::host(client, name).await?)?;
+    Ok(host.life.drill.is_some() || host.open_recovery_drill().is_some())
 }
 
 impl HostOperation {
@@ -53,6 +60,7 @@ impl HostOperation {
             Self::Drill { level, assume_empty } => {
                 Change::Host { host, step: HostStep::Drill { level: level.map(|level| level.get() - 1), assume_empty } }
             }
+            Self::RecoveryDrill(guest) => Change::Host { host, step: HostStep::RecoveryDrill { guest } },
             Self::Release => Change::HostRelease { host },
             Self::Remove => Change::Host { host, step: HostStep::Remove },
         }
@@ -63,6 +71,9 @@ impl HostOperation {
             Self::Drill { .. } => Some(format!(
                 "The power of host {host} will be cut without a shutdown. A device that belongs to another machine \
                  cuts that one's instead."
+            )),
+            Self::RecoveryDrill(_) => Some(format!(
+                "The power of host {host} will be cut without a shutdown. Its test guest crashes, and starts on another host."
             )),
             Self::Release => Some(format!(
                 "When host {host} dies, it will not be fenced and its instances will not be recovered. Its fencing \
@@ -85,13 +96,14 @@ impl HostOperation {
             Self::Reserve(true) => format!("host {host} is reserved"),
             Self::Reserve(false) => format!("host {host} is not reserved"),
             Self::EndQuarantine => format!("host {host} is not quarantined"),
-            Self::Cancel if read::host_record(&read::host(client, host).await?)?.life.drill.is_some() => format!(
+            Self::Cancel if is_drilled(client, host).await? => format!(
                 "drill of host {host} cancelled; if a power-off was sent, the power returns once none can arrive any more"
             ),
             Self::Cancel => format!(
                 "fence of host {host} cancelled: no new attempt starts, but one that has begun may still power it off"
             ),
             Self::Drill { .. } => format!("drill of host {host} begun"),
+            Self::RecoveryDrill(_) => format!("recovery drill of host {host} begun"),
             Self::Release => format!("host {host} is in no segment, and is no longer monitored"),
             Self::Remove => format!("host {host} removed; stop and disable its agent"),
         })

@@ -1,12 +1,16 @@
 //! Reads that several operations need.
 
+use std::collections::BTreeMap;
+
+use futures_util::{FutureExt, TryStreamExt};
 use quorumfence_machine::{Cluster, Host, HostId, LocationPolicy, Rejected, Segment, SegmentId, Version};
 use quorumfence_proto::pb::explain_request::Subject;
 use quorumfence_proto::pb::foresee_request::Wish;
 use quorumfence_proto::{convert, pb};
+use tonic::{Response, Status, Streaming};
 
 use super::guest::Guest;
-use crate::client::{Client, from_proto};
+use crate::client::{Client, Stub, from_proto};
 use crate::view::device::DeviceView;
 use crate::view::dry_run::DryRunReport;
 use crate::view::explanation::Explained;
@@ -63,20 +67,49 @@ pub async fn locations(client: &mut Client, local: bool) -> Result<Vec<LocationP
     rpc!(client.read, location_list, pb::ReadRequest { local })?.locations.into_iter().map(from_proto).collect()
 }
 
+/// Reads a whole stream; `None` if the controller is of a release that has no such call.
+pub async fn stream<Q: Clone, T, F>(
+    client: &mut Client,
+    request: Q,
+    send: impl Fn(Stub, Q) -> F,
+) -> Result<Option<Vec<T>>, Failure>
+where
+    F: Future<Output = Result<Response<Streaming<T>>, Status>>,
+{
+    let asked = client.read(request, |stub, request| {
+        send(stub, request).map(|answered| match answered {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Response::new(None)),
+            answered => answered.map(|rows| rows.map(Some)),
+        })
+    });
+    let Some(rows) = asked.await? else { return Ok(None) };
+    Ok(Some(rows.try_collect().await?))
+}
+
 /// Returns every rule. A controller of release 0.2.0 has none.
 pub async fn rules(client: &mut Client, local: bool) -> Result<Vec<RuleView>, Failure> {
-    let asked = client.read(pb::ReadRequest { local }, |mut client, request| async move {
-        match client.rule_list(request).await {
-            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(tonic::Response::new(None)),
-            answered => answered.map(|rows| rows.map(Some)),
-        }
-    });
-    let mut rules = Vec::new();
-    let Some(mut rows) = asked.await? else { return Ok(rules) };
-    while let Some(row) = rows.message().await? {
-        rules.push(RuleView::of(row)?);
+    let rows =
+        stream(client, pb::ReadRequest { local }, async |mut stub, request| stub.rule_list(request).await).await?;
+    rows.unwrap_or_default().into_iter().map(RuleView::of).collect()
+}
+
+/// Returns every finding; `None` from a controller of release 0.2.0.
+pub async fn findings(client: &mut Client, local: bool) -> Result<Option<Vec<pb::ProtectionFinding>>, Failure> {
+    stream(client, pb::ReadRequest { local }, async |mut stub, request| stub.finding_list(request).await).await
+}
+
+/// Adds their forecasts to instances. A controller of release 0.2.0 has none.
+pub async fn add_forecasts(client: &mut Client, instances: &mut [InstanceView], local: bool) -> Result<(), Failure> {
+    let instance = if let [only] = instances { Some(only.id.0.into()) } else { None };
+    let rows = stream(client, pb::ForecastRequest { local, instance }, async |mut stub, request| {
+        stub.forecasts(request).await
+    })
+    .await?;
+    let mut forecasts = BTreeMap::from_iter(rows.into_iter().flatten().map(|row| (row.instance.clone(), row)));
+    for instance in instances {
+        instance.forecast = forecasts.remove(&instance.id.0[..]).map(Into::into);
     }
-    Ok(rules)
+    Ok(())
 }
 
 /// Returns every host's record.
@@ -124,20 +157,23 @@ async fn server(client: &mut Client, guest: &Guest, local: bool) -> Result<Optio
 
 /// Returns a server of Nova, or a libvirt guest with the hosts that could run it.
 pub async fn instance_view(client: &mut Client, guest: &Guest, local: bool) -> Result<InstanceView, Failure> {
-    let row = match guest.row(client, local).await {
-        Err(failure) if failure.exit == Exit::NotFound => return server(client, guest, local).await?.ok_or(failure),
-        row => row?,
+    let mut view = match guest.row(client, local).await {
+        Err(failure) if failure.exit == Exit::NotFound => server(client, guest, local).await?.ok_or(failure)?,
+        row => InstanceView::of(row?)?,
     };
-    let mut view = InstanceView::of(row)?;
-    view.targets = TargetsView::read(client, Some(view.id), local).await?.pop();
+    if view.server.is_none() {
+        view.targets = TargetsView::read(client, Some(view.id), local).await?.pop();
+    }
+    add_forecasts(client, std::slice::from_mut(&mut view), local).await?;
     Ok(view)
 }
 
 /// Returns the status as `quorumfence status` shows it.
 pub async fn status_view(client: &mut Client, local: bool) -> Result<StatusView, Failure> {
     let mut reply = status_with_members(client, local).await?;
-    if !local && reply.leader.as_ref().is_none_or(|leader| leader.id != reply.controller) {
-        // A follower's cluster clock stands still between entries. By now the client has found the leader.
+    if !local && reply.protection.is_none() && reply.leader.as_ref().is_none_or(|leader| leader.id != reply.controller)
+    {
+        // In release 0.2.0 a follower's cluster clock stands still between entries. By now the client has found the leader.
         reply.host_problems = status(client, false).await?.host_problems;
     }
     StatusView::of(reply)

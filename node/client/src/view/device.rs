@@ -159,9 +159,9 @@ pub fn answer(power: &Outcome<Power>, error: Option<&str>) -> String {
     error.map_or_else(|| words.clone(), |error| format!("{words} ({error})"))
 }
 
-/// Says why a check found a device unfit for a fence. A check has no permit: it foresees that one would end too soon.
+/// Says why a check found a device unfit for a fence.
 pub fn objection(refusal: Refusal) -> String {
-    if refusal == Refusal::PermitEnded { "the device is too slow to fence".into() } else { refusal.to_string() }
+    refusal.in_check()
 }
 
 /// Returns what an operator should know about a device that was just stored, as sentences without their full stops.

@@ -1,6 +1,7 @@
 //! Event filters, and the classification of events that they use.
 
 use quorumfence_drivers::calendar::parse_time;
+use quorumfence_machine::protection::FindingEvent;
 use quorumfence_machine::{
     Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent, RelocationEnd,
     Verdict, WallMillis,
@@ -182,10 +183,15 @@ pub fn status_of(event: &Event) -> EventStatus {
         | Event::HostChanged {
             what: HostEvent::FencedBootHeard | HostEvent::PowerFailed { .. } | HostEvent::DrillFailed { .. },
             ..
-        } => EventStatus::Failed,
+        }
+        | Event::FindingChanged(FindingEvent::Began { .. }) => EventStatus::Failed,
+        Event::HostChanged { what: HostEvent::RecoveryDrill(drill), .. } if drill.failure.is_some() => {
+            EventStatus::Failed
+        }
         Event::HostLost { .. }
         | Event::HostFenced { .. }
         | Event::Disarmed { .. }
+        | Event::FindingChanged(FindingEvent::Accepted { .. } | FindingEvent::QuorumRegained { .. })
         | Event::FenceAttemptFailed { .. }
         | Event::StartRefused { .. }
         | Event::InstanceStays { .. }

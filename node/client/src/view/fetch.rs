@@ -56,10 +56,21 @@ impl Fetch for super::rule::RuleView {
     }
 }
 
+impl Fetch for super::finding::FindingView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        let findings = match read::findings(client, local).await? {
+            Some(findings) => findings,
+            None => status::earlier_findings(&read::status_with_members(client, local).await?)?,
+        };
+        Ok(findings.into_iter().map(Into::into).collect())
+    }
+}
+
 impl Fetch for instance::InstanceView {
     async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
         let mut all = read::instances(client, local, Self::of).await?;
         all.extend(server::read(client, ServersRequest { local, ..ServersRequest::default() }).await?);
+        read::add_forecasts(client, &mut all, local).await?;
         Ok(all)
     }
 }

@@ -12,6 +12,7 @@ use super::super::Failure;
 use super::super::client::from_proto;
 use super::super::output::{Printed, facts};
 use super::problem::{HostProblemView, span};
+use super::recovery_drill::RecoveryDrillView;
 use super::{age, dash, device, instant, required_field};
 use crate::output::columns::{Column, Listed};
 
@@ -43,6 +44,9 @@ pub struct HostView {
     /// How far its last drain or restore is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relocation: Option<String>,
+    /// Its last recovery drill.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_drill: Option<RecoveryDrillView>,
     /// Whether a monitor last reported its nova-compute as stopped.
     pub compute_stopped: bool,
     pub agent_joined: bool,
@@ -169,6 +173,7 @@ impl HostView {
             },
             labels: quorumfence_machine::HostLabel::written(&host.life.labels),
             relocation: host.life.relocation.as_ref().map(|relocation| relocation.describe()),
+            recovery_drill: host.life.recovery_drill.as_deref().map(Into::into),
             compute_stopped: host.service.is_stopped,
             reported_bmc,
             agent_joined: host.agent_joined,
@@ -356,6 +361,7 @@ pub fn host_facts(host: &HostView) -> String {
     }
     lines.extend((!host.labels.is_empty()).then(|| ("labels", host.labels.join(", "))));
     lines.extend(host.relocation.clone().map(|state| ("moves", state)));
+    lines.extend(host.recovery_drill.as_ref().map(|drill| ("recovery drill", drill.description())));
     lines.extend(host.compute_name.clone().map(|name| ("compute service", name)));
     lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
     lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));

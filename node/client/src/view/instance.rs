@@ -10,6 +10,7 @@ use super::super::Failure;
 use super::super::client::from_proto;
 use super::super::output::{Printed, facts};
 use super::dash;
+use super::protection::ForecastView;
 use super::server::ServerView;
 use super::state_copy::StateCopyView;
 use super::targets::TargetsView;
@@ -48,6 +49,9 @@ pub struct InstanceView {
     pub last_failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub targets: Option<TargetsView>,
+    /// What would become of it if its host failed now. Present if it is protected, and runs or should.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<ForecastView>,
     /// Present if it is a server of Nova.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<ServerView>,
@@ -99,6 +103,7 @@ impl InstanceView {
             problem: details.and_then(|details| text(&details.problem)),
             last_failure: text(&instance.tracking.failure),
             targets: None,
+            forecast: None,
             server: None,
         })
     }
@@ -172,6 +177,7 @@ impl Listed for InstanceView {
         Column::new("PRIORITY", |instance| instance.priority.to_string()),
         Column::new("MEMORY MIB", |instance| instance.memory_mib.to_string()),
         Column::new("RECOVERY", |instance| dash(instance.remark())),
+        Column::new("IF ITS HOST DIED", |instance| dash(instance.forecast.as_ref().map(ForecastView::cell))),
     ];
     const NONE: &'static str = "No instance is known: agents report them.";
 }
@@ -206,6 +212,7 @@ pub fn instance_facts(instance: &InstanceView) -> String {
     lines.extend(instance.pending.iter().map(|request| ("pending", request.clone())));
     lines.extend(instance.problem.clone().map(|problem| ("problem", problem)));
     lines.extend(instance.last_failure.clone().map(|failure| ("last failure", failure)));
+    lines.extend(instance.forecast.iter().flat_map(ForecastView::facts));
     if let Some(targets) = &instance.targets {
         lines.extend(targets.waits.clone().map(|what| ("start order", what)));
         lines.push(("could run on", targets.summary()));

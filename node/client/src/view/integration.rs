@@ -54,7 +54,7 @@ impl Listed for ApiTokenView {
 #[serde(rename_all = "camelCase")]
 pub struct NotifyTargetView {
     pub name: String,
-    /// webhook, slack or mail.
+    /// webhook, slack, mail or heartbeat.
     pub protocol: &'static str,
     pub destination: String,
     /// Empty for all.
@@ -63,14 +63,65 @@ pub struct NotifyTargetView {
     pub pending: u32,
     /// Why the leader's last attempt failed.
     pub failure: Option<String>,
+    /// The recipients that have refused messages for good, since the target was last set.
+    pub refusals: Vec<RefusalView>,
+    /// The interval of a heartbeat.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub every_ms: Option<u64>,
+}
+
+/// What one recipient has refused.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RefusalView {
+    /// Null unless the target is mail.
+    pub recipient: Option<String>,
+    pub messages: u32,
+    /// Its last answer.
+    pub answer: String,
 }
 
 impl NotifyTargetView {
     /// Converts a row of a controller's reply.
     pub fn of(row: pb::notify_list_reply::Target) -> Result<Self, Failure> {
-        let NotifyTarget { id, kind, destination, topics, .. } = from_proto(required_field(row.target)?)?;
-        let (topics, pending, failure) = (Vec::from_iter(topics), row.pending, row.failure);
-        Ok(Self { name: id.into(), protocol: kind.name(), destination, topics, pending, failure })
+        let target: NotifyTarget = from_proto(required_field(row.target)?)?;
+        let refusals =
+            target.recipients.iter().filter(|(_, progress)| progress.refused > 0).map(|(recipient, progress)| {
+                RefusalView {
+                    recipient: Some(recipient.clone()).filter(|address| !address.is_empty()),
+                    messages: progress.refused,
+                    answer: progress.answer.clone(),
+                }
+            });
+        Ok(Self {
+            protocol: target.protocol(),
+            refusals: refusals.collect(),
+            every_ms: target.heartbeat.map(|interval| interval.0),
+            name: target.id.into(),
+            destination: target.destination,
+            topics: Vec::from_iter(target.topics),
+            pending: row.pending,
+            failure: row.failure,
+        })
+    }
+
+    /// Returns what it gets.
+    pub fn subscription(&self) -> String {
+        match self.every_ms {
+            Some(interval) => format!("a call every {}", crate::duration::written(interval)),
+            None if self.topics.is_empty() => "all".into(),
+            None => self.topics.join(","),
+        }
+    }
+
+    /// Returns why deliveries fail, and what was refused.
+    pub fn trouble(&self) -> Option<String> {
+        let refusals = self.refusals.iter().map(|RefusalView { recipient, messages, answer }| {
+            let whose = recipient.as_ref().map(|recipient| format!(" for {recipient}")).unwrap_or_default();
+            format!("{messages} refused{whose}: {answer}")
+        });
+        Some(Vec::from_iter(self.failure.clone().into_iter().chain(refusals)).join("; "))
+            .filter(|text| !text.is_empty())
     }
 }
 
@@ -83,9 +134,9 @@ impl Listed for NotifyTargetView {
         Column::new("NAME", |target| target.name.clone()),
         Column::new("PROTOCOL", |target| target.protocol.into()),
         Column::new("DESTINATION", |target| target.destination.clone()),
-        Column::new("TOPICS", |target| if target.topics.is_empty() { "all".into() } else { target.topics.join(",") }),
+        Column::new("TOPICS", Self::subscription),
         Column::new("PENDING", |target| target.pending.to_string()),
-        Column::new("FAILURE", |target| dash(target.failure.as_ref())),
+        Column::new("FAILURE", |target| dash(target.trouble())),
     ];
     const NONE: &'static str = "Nobody is notified; 'quorumfence notify set --help' shows how to add a target.";
 }

@@ -83,14 +83,7 @@ impl HostProblemGroupView {
 
 /// Returns a duration in its largest units, rounded down.
 pub fn span(millis: u64) -> String {
-    let (seconds, minutes, hours) = (millis / 1000, millis / 60_000, millis / 3_600_000);
-    let (large, unit, small, small_unit) = match minutes {
-        ..2 => (seconds, "s", 0, ""),
-        2..60 => (minutes, "min", seconds % 60, "s"),
-        60..1440 => (hours, "h", minutes % 60, "min"),
-        1440.. => (hours / 24, "d", hours % 24, "h"),
-    };
-    if small == 0 { format!("{large} {unit}") } else { format!("{large} {unit} {small} {small_unit}") }
+    quorumfence_machine::span(quorumfence_machine::Millis(millis))
 }
 
 /// Returns a few names, and how many more there are.
@@ -98,7 +91,7 @@ pub fn named(names: &[String]) -> String {
     named_of(names, names.len())
 }
 
-fn named_of(names: &[String], count: usize) -> String {
+pub(super) fn named_of(names: &[String], count: usize) -> String {
     let shown = &names[..names.len().min(NAMES_SHOWN)];
     match count.saturating_sub(shown.len()) {
         0 => shown.join(", "),

@@ -4,11 +4,11 @@ use quorumfence_machine::InstanceId;
 use quorumfence_proto::pb::ServerState;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
-use tonic::{Code, Response};
 use utoipa::ToSchema;
 
 use super::instance::InstanceView;
 use crate::client::Client;
+use crate::operation::read;
 use crate::{Exit, Failure};
 
 /// Every state of a server.
@@ -26,7 +26,7 @@ pub const STATES: [ServerState; 7] = [
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerView {
-    /// Why it would stay down if its host died; null if it would be evacuated.
+    /// Why Nova would not be asked to move it, or would refuse. The forecast has the other obstacles.
     pub stays: Option<String>,
     /// Nova's message, if it is in ERROR.
     pub fault: Option<String>,
@@ -100,6 +100,7 @@ impl InstanceView {
             problem: text(row.problem),
             last_failure: None,
             targets: None,
+            forecast: None,
             server: Some(ServerView { stays: row.stays, fault: text(row.fault), stale: row.is_stale }),
         })
     }
@@ -126,10 +127,13 @@ impl ServerView {
             ("priority", instance.priority.to_string()),
             ("memory", format!("{} MiB", instance.memory_mib)),
         ];
-        lines.push(match &instance.problem {
-            Some(problem) => ("problem", format!("it {problem}")),
-            None => ("if its host died", format!("it {}", self.outlook())),
-        });
+        match (&instance.problem, &instance.forecast) {
+            (Some(problem), _) => lines.push(("problem", format!("it {problem}"))),
+            (None, Some(forecast)) => lines.extend(forecast.facts()),
+            (None, None) => {
+                lines.extend(self.stays.as_ref().map(|_| ("if its host died", format!("it {}", self.outlook()))))
+            }
+        }
         lines.extend(self.fault.clone().map(|fault| ("Nova's fault", fault)));
         lines
     }
@@ -137,15 +141,9 @@ impl ServerView {
 
 /// Reads servers, and warns if their list is stale. A controller of release 0.2.0 has none.
 pub async fn read(client: &mut Client, request: pb::ServersRequest) -> Result<Vec<InstanceView>, Failure> {
-    let asked = client.read(request, |mut client, request| async move {
-        match client.servers(request).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-            answered => answered.map(|parts| parts.map(Some)),
-        }
-    });
+    let asked = read::stream(client, request, async |mut stub, request| stub.servers(request).await);
     let (mut all, mut stale) = (Vec::new(), None);
-    let Some(mut parts) = asked.await? else { return Ok(all) };
-    while let Some(part) = parts.message().await? {
+    for part in asked.await?.unwrap_or_default() {
         stale = part.summary.and_then(|summary| summary.stale);
         for row in part.servers {
             all.push(InstanceView::of_server(row)?);
@@ -181,6 +179,6 @@ mod tests {
         assert_eq!(serde_json::to_value(&view).unwrap()["name"], "db\n\u{1b}[2J");
         let table = listing(Format::Table, &[view]);
         let words = Vec::from_iter(table.lines().nth(1).unwrap().split_whitespace().skip(1)).join(" ");
-        assert_eq!(words, r"db\n\u{1b}[2J cmp-1 running (stale) no 0 0 would stay down: it has a vTPM");
+        assert_eq!(words, r"db\n\u{1b}[2J cmp-1 running (stale) no 0 0 would stay down: it has a vTPM -");
     }
 }

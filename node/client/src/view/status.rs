@@ -1,28 +1,36 @@
 //! The cluster's status as the command line shows it.
 
-use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, ProblemKind, Version};
+mod earlier;
+
+use quorumfence_machine::protection::Code;
+use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Version};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use self::earlier::earlier_findings;
 use super::dash;
 use super::fence::FenceView;
+use super::finding::{AcceptanceView, FindingGroupView, grouped};
 use super::member::MemberView;
-use super::problem::{HostProblemGroupView, named};
-use super::server::{ServersView, stale_list};
+use super::problem::HostProblemGroupView;
+use super::protection::ProtectionView;
+use super::server::ServersView;
 use super::settings::SettingsView;
 use crate::client::from_proto;
 use crate::output::columns::listing;
 use crate::output::{Format, Printed, facts};
 use crate::{Exit, Failure};
 
-/// Guests and fences that the table names; `-o wide` names all.
-const PROBLEMS_SHOWN: usize = 10;
+/// Fences that the table names; `-o wide` names all.
+const FENCES_SHOWN: usize = 10;
 
 /// The cluster's status.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusView {
+    /// Null from a controller of release 0.2.0.
+    pub protection: Option<ProtectionView>,
     pub cluster: String,
     pub cluster_id: String,
     pub armed: bool,
@@ -58,6 +66,10 @@ pub struct StatusView {
     /// Broken rules, segments that tolerate fewer losses than they should, and open drains and restores.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub placement: Vec<PlacementFindingView>,
+    /// Worst first, and like ones as one.
+    pub findings: Vec<FindingGroupView>,
+    /// The findings that are left out of those.
+    pub more_findings: u32,
     /// What `--check` fails for.
     pub needs_person: Vec<String>,
     pub fences: Vec<FenceView>,
@@ -112,17 +124,18 @@ impl Printed for StatusView {
 impl StatusView {
     /// Converts a controller's reply.
     pub fn of(reply: pb::StatusReply) -> Result<StatusView, Failure> {
+        let groups = match &reply.protection {
+            Some(summary) => summary.findings.clone(),
+            None => grouped(&earlier_findings(&reply)?),
+        };
+        let findings = Vec::from_iter(groups.into_iter().map(FindingGroupView::from));
         let cluster = record(reply.cluster)?;
         let fences: Vec<Fence> =
             convert::list(reply.fences, "fences").map_err(|error| Failure::of(Exit::Failed, &error))?;
         let hosts = reply.hosts.unwrap_or_default();
-        let absent = reply
-            .members
-            .iter()
-            .filter(|member| member.role() == pb::MemberRole::Voter && member.answers == Some(false));
-        let absent: Vec<ControllerId> =
-            absent.filter_map(|member| Some(ControllerId(member.peer.as_ref()?.id))).collect();
-        let status = StatusView {
+        Ok(StatusView {
+            protection: reply.protection.as_ref().map(Into::into),
+            more_findings: reply.protection.map_or(0, |summary| summary.more),
             cluster: cluster.name,
             cluster_id: cluster.id.to_string(),
             armed: cluster.armed,
@@ -161,11 +174,15 @@ impl StatusView {
             host_problems: reply.host_problems.into_iter().map(Into::into).collect(),
             segments_off: reply.segments_off,
             placement: reply.placement_findings.into_iter().map(Into::into).collect(),
-            needs_person: Vec::new(),
+            needs_person: findings
+                .iter()
+                .filter(|group| group.needs_person())
+                .map(|group| group.message.clone())
+                .collect(),
+            findings,
             fences: fences.into_iter().map(|fence| FenceView::of(fence, &reply.paused_fences)).collect(),
             settings: cluster.settings.into(),
-        };
-        Ok(StatusView { needs_person: needs_person(&status, &absent), ..status })
+        })
     }
 }
 
@@ -175,50 +192,32 @@ pub fn record(cluster: Option<pb::ClusterRecord>) -> Result<Cluster, Failure> {
     from_proto(cluster.ok_or_else(|| Failure::new(Exit::Failed, none))?)
 }
 
-fn needs_person(status: &StatusView, absent_voters: &[ControllerId]) -> Vec<String> {
-    let hosts = status.host_problems.iter().filter(|group| group.first.needs_person);
-    let mut causes: Vec<String> = hosts.map(HostProblemGroupView::sentence).collect();
-    // A controller of release 0.1.0 reports no problems, only counts.
-    let lost = status.hosts.lost + status.hosts.fencing;
-    causes.extend((lost > 0 && status.host_problems.is_empty()).then(|| format!("{lost} host(s) are lost")));
-    for (kind, what) in [(ProblemKind::RunsTwice, "are running twice"), (ProblemKind::Down, "are down")] {
-        let guests = status.guest_problems.iter().filter(|guest| guest.problem == kind.name());
-        let guests: Vec<String> = guests.map(|guest| guest.name.clone()).collect();
-        causes.extend((!guests.is_empty()).then(|| format!("{} guest(s) {what}: {}", guests.len(), named(&guests))));
-    }
-    let failing = status.servers.as_ref().filter(|servers| servers.failing).and_then(|servers| servers.stale.as_ref());
-    causes.extend(failing.map(|why| stale_list(why)));
-    causes.extend(status.cloud_refusal.clone());
-    causes
-        .extend(status.placement.iter().filter(|finding| finding.needs_person).map(|finding| finding.message.clone()));
-    causes.extend(status.storm_brake_closed.then(|| "the storm limit has tripped".into()));
-    causes.extend(status.leader.is_none().then(|| "no controller leads".into()));
-    causes.extend(absent_voters.iter().map(|voter| format!("{voter} does not answer the leader")));
-    causes
-}
-
-/// Returns the lines about hosts and segments. Their number does not depend on the size of the cluster.
-fn host_lines(status: &StatusView) -> Vec<(&'static str, String)> {
+/// Returns the lines about findings. Their number does not depend on the size of the cluster.
+fn finding_lines(status: &StatusView) -> Vec<(&'static str, String)> {
+    // The line about fencing says so.
+    let is_said = |group: &FindingGroupView| {
+        group.state == "note" && matches!(Code::named(&group.code), Some(Code::NeverArmed | Code::Disarmed))
+    };
     let mut lines = Vec::new();
-    for group in &status.host_problems {
-        lines.extend([(group.first.label(), group.sentence()), ("", group.advice())]);
+    for group in status.findings.iter().filter(|group| !is_said(group)) {
+        let label = if group.needs_person() { "attention" } else { group.state };
+        let advice = group.accepted.as_ref().map_or_else(|| group.advice.clone(), AcceptanceView::description);
+        lines.extend([(label, group.message.clone()), ("", format!("{advice} [{}]", group.code).trim_start().into())]);
     }
-    if !status.host_problems.iter().all(HostProblemGroupView::names_all) {
-        lines.push(("note", "'quorumfence host list --columns host,problems' lists every host".into()));
-    }
-    if let Some(first) = status.segments_off.first() {
-        lines.push(("note", format!("HA is OFF for segment {}: no host is fenced there", named(&status.segments_off))));
-        lines.push(("", format!("'quorumfence segment set {first} --ha on --evacuation on' switches it on.")));
+    if status.more_findings > 0 {
+        lines.push((
+            "note",
+            format!("there are {} more findings; 'quorumfence finding list' lists them", status.more_findings),
+        ));
+    } else if !status.findings.iter().all(FindingGroupView::names_all) {
+        lines.push(("note", "'quorumfence finding list' names every host and guest".into()));
     }
     lines
 }
 
-fn server_lines(servers: &ServersView) -> Vec<(&'static str, String)> {
-    let ServersView { count, unprotected, in_error, stale, .. } = servers;
+fn server_line(ServersView { count, unprotected, in_error, .. }: &ServersView) -> (&'static str, String) {
     let hint = if unprotected + in_error > 0 { "; 'quorumfence instance list' says why" } else { "" };
-    let mut lines = vec![("servers", format!("{count} in Nova, {unprotected} unprotected, {in_error} in ERROR{hint}"))];
-    lines.extend(stale.as_ref().map(|why| ("attention", stale_list(why))));
-    lines
+    ("servers", format!("{count} in Nova, {unprotected} unprotected, {in_error} in ERROR{hint}"))
 }
 
 /// Returns the status for people.
@@ -247,19 +246,9 @@ pub fn text(status: &StatusView, format: Format) -> String {
         let what = "pending: run 'quorumfence cluster upgrade' once every controller runs this release";
         lines.push(("upgrade", what.into()));
     }
-    lines.extend(status.servers.iter().flat_map(server_lines));
-    lines.extend(status.cloud_refusal.clone().map(|why| ("attention", why)));
-    lines.extend(host_lines(status));
-    let shown = if format == Format::Wide { usize::MAX } else { PROBLEMS_SHOWN };
-    let guests = status.guest_problems.iter().map(|problem| ("attention", problem.message.clone()));
-    let placement = status
-        .placement
-        .iter()
-        .map(|finding| (if finding.kind == "relocation" { "note" } else { "attention" }, finding.message.clone()));
-    lines.extend(guests.chain(placement).take(shown));
-    if let more @ 1.. = (status.guest_problems.len() + status.placement.len()).saturating_sub(shown) {
-        lines.push(("attention", format!("{more} more; '-o wide' lists them")));
-    }
+    lines.extend(status.servers.iter().map(server_line));
+    lines.extend(finding_lines(status));
+    let shown = if format == Format::Wide { usize::MAX } else { FENCES_SHOWN };
     if status.storm_brake_closed {
         lines.insert(2, ("storm limit", "TRIPPED: too many fences; 'quorumfence arm --reason TEXT' resets it".into()));
     }
@@ -267,6 +256,8 @@ pub fn text(status: &StatusView, format: Format) -> String {
         let what = "CHANGING: until that ends, decisions need a majority of both the old and the new voters";
         lines.push(("members", what.into()));
     }
+    let unassessed = || "unknown: the controller that answered is of an earlier release".into();
+    lines.insert(0, ("protection", status.protection.as_ref().map_or_else(unassessed, ProtectionView::headline)));
     if status.laboratory {
         lines.insert(
             0,

@@ -1,5 +1,7 @@
 //! The answer of `whatif`.
 
+use std::collections::BTreeMap;
+
 use quorumfence_machine::{Destination, HostLabel, InstanceId, Loss, State};
 use quorumfence_proto::pb::what_if_reply::guest::Fate;
 use quorumfence_proto::{convert, pb};
@@ -7,6 +9,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::instance::InstanceView;
+use super::protection::{ForecastView, OutlookView};
 use super::rule::breaking;
 use super::server::{ServerView, stale_list};
 use crate::output::{Printed, table};
@@ -19,6 +22,8 @@ pub struct LossView {
     pub host: String,
     /// What would hold its fence back; null if nothing.
     pub held: Option<String>,
+    /// Whether it would be proven off. Null if it is fenced already, and from a controller of release 0.2.0.
+    pub fence: Option<ForecastView>,
     /// Nova places its instances, so they are in `servers` and `guests` is empty.
     pub nova: bool,
     pub guests: Vec<FateView>,
@@ -42,6 +47,9 @@ pub struct FateView {
     /// The soft rules that it would break on its target.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub broken_rules: Vec<String>,
+    /// Present if it is protected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<ForecastView>,
 }
 
 impl Printed for LossView {
@@ -77,60 +85,122 @@ pub fn message(state: &State, loss: Loss<'_>) -> pb::what_if_reply::Loss {
         guests: guests.collect(),
         servers: Vec::new(),
         stale: None,
+        fence: None,
+        forecasts: Vec::new(),
     }
 }
 
 impl LossView {
     /// Converts a controller's reply.
     pub fn list(reply: pb::WhatIfReply) -> Result<Vec<Self>, Failure> {
-        let loss = |pb::what_if_reply::Loss { host, held, is_nova, guests, servers, stale }| {
-            Ok(Self {
-                host,
-                held,
-                nova: is_nova,
-                servers: servers.into_iter().map(InstanceView::of_server).collect::<Result<_, Failure>>()?,
-                stale,
-                guests: guests.into_iter().map(fate).collect::<Result<_, Failure>>()?,
-            })
-        };
-        reply.losses.into_iter().map(loss).collect()
+        reply.losses.into_iter().map(Self::of).collect()
+    }
+
+    fn of(loss: pb::what_if_reply::Loss) -> Result<Self, Failure> {
+        let pb::what_if_reply::Loss { host, held, is_nova, guests, servers, stale, fence, forecasts } = loss;
+        let mut forecasts = BTreeMap::from_iter(forecasts.into_iter().map(|row| (row.instance.clone(), row)));
+        let mut forecast = |id: InstanceId| forecasts.remove(&id.0[..]).map(ForecastView::from);
+        let servers = servers
+            .into_iter()
+            .map(|row| InstanceView::of_server(row).map(|view| InstanceView { forecast: forecast(view.id), ..view }));
+        let servers = servers.collect::<Result<_, _>>()?;
+        let guests =
+            guests.into_iter().map(|row| fate(row).map(|view| FateView { forecast: forecast(view.instance), ..view }));
+        Ok(Self {
+            guests: guests.collect::<Result<_, _>>()?,
+            host,
+            held,
+            fence: fence.map(Into::into),
+            nova: is_nova,
+            servers,
+            stale,
+        })
     }
 
     /// Returns whether the host would be fenced and all its protected guests recovered, without a person.
     pub fn recovers(&self) -> bool {
-        self.held.is_none()
+        self.is_fenced()
             && self.stale.is_none()
-            && self.guests.iter().all(|guest| !guest.protected || guest.target.is_some())
-            && self.servers.iter().all(|server| !server.ha_enabled || server.is_protected())
+            && self.guests.iter().all(|guest| !guest.protected || self.is_recovered(guest))
+            && self.servers.iter().all(|server| !server.ha_enabled || self.is_evacuated(server))
+    }
+
+    fn is_fenced(&self) -> bool {
+        self.held.is_none() && obstacle(self.fence.as_ref()).is_none()
+    }
+
+    /// Returns whether one of its guests would be recovered.
+    pub fn is_recovered(&self, guest: &FateView) -> bool {
+        self.is_fenced() && guest.target.is_some() && obstacle(guest.forecast.as_ref()).is_none()
+    }
+
+    /// The same for one of its servers.
+    pub fn is_evacuated(&self, server: &InstanceView) -> bool {
+        self.is_fenced() && server.is_protected() && obstacle(server.forecast.as_ref()).is_none()
     }
 
     /// Returns the outcome in one sentence.
     pub fn summary(&self) -> String {
         let (host, all) = (&self.host, self.guests.len());
-        let moved = self.guests.iter().filter(|guest| guest.target.is_some()).count();
-        match &self.held {
-            Some(why) => format!("{host} would NOT be fenced, so nothing would be recovered: {why}."),
-            None if self.nova => {
+        let moved = self.guests.iter().filter(|guest| self.is_recovered(guest)).count();
+        let doubt = obstacle(self.fence.as_ref()).and_then(|outlook| outlook.why.as_ref());
+        match (&self.held, doubt) {
+            (Some(why), _) if self.fence.as_ref().is_some_and(|fence| fence.power_loss.is_ok()) => {
+                format!("{host} would be fenced if it lost power, but NOT if it hung: {why}.")
+            }
+            (Some(why), _) if self.fence.as_ref().is_some_and(|fence| fence.hang.is_ok()) => {
+                format!("{host} would be fenced if it hung, but NOT if it lost power: {why}.")
+            }
+            (Some(why), _) => format!("{host} would NOT be fenced, so nothing would be recovered: {why}."),
+            (None, Some(why)) => format!("Whether {host} would be fenced is UNKNOWN: {why}."),
+            (None, None) if self.nova => {
                 let (all, moved) = (self.servers.len(), self.servers.iter().filter(|row| row.is_protected()).count());
                 let stale = self.stale.as_ref().map(|why| format!("; but {}", stale_list(why))).unwrap_or_default();
                 format!(
                     "{host} would be fenced, and Nova would be asked to place {moved} of its {all} server(s){stale}."
                 )
             }
-            None if all == 0 => format!("{host} would be fenced; it runs no guest."),
-            None => format!("{host} would be fenced, and {moved} of its {all} guest(s) would run elsewhere."),
+            (None, None) if all == 0 => format!("{host} would be fenced; it runs no guest."),
+            (None, None) => format!("{host} would be fenced, and {moved} of its {all} guest(s) would run elsewhere."),
         }
+    }
+
+    /// Returns what follows the summary: what to do, or else the outlook for each failure.
+    pub fn details(&self) -> Vec<String> {
+        let Some(fence) = &self.fence else { return Vec::new() };
+        if let Some(advice) = &fence.overall.advice {
+            return vec![advice.clone()];
+        }
+        fence
+            .failures()
+            .iter()
+            .map(|(failure, outlook)| format!("If it {failure}: {}.", outlook.description("fenced")))
+            .collect()
     }
 
     /// Returns what would become of one of its guests.
     pub fn outcome(&self, guest: &FateView) -> String {
         let breaking = breaking(&guest.broken_rules);
-        match &guest.target {
-            Some(target) if self.held.is_some() => format!("would wait, then start on {target}{breaking}"),
-            Some(target) => format!("would start on {target}{breaking}"),
-            None => format!("would stay down: {}", guest.why.as_deref().unwrap_or_default()),
+        match (&guest.target, obstacle(guest.forecast.as_ref())) {
+            (Some(target), _) if self.held.is_some() => format!("would wait, then start on {target}{breaking}"),
+            (Some(_), Some(outlook)) if self.is_fenced() => outlook.description("recovered"),
+            (Some(target), _) => format!("would start on {target}{breaking}"),
+            (None, _) => format!("would stay down: {}", guest.why.as_deref().unwrap_or_default()),
         }
     }
+
+    /// The same for one of its servers.
+    pub fn server_outcome(&self, server: &InstanceView) -> String {
+        match obstacle(server.forecast.as_ref()).filter(|_| server.is_protected()) {
+            Some(_) if self.held.is_some() => "would wait, then be evacuated".into(),
+            Some(outlook) => outlook.description("evacuated"),
+            None => server.server.as_ref().map(ServerView::outlook).unwrap_or_default(),
+        }
+    }
+}
+
+fn obstacle(forecast: Option<&ForecastView>) -> Option<&OutlookView> {
+    Some(&forecast?.overall).filter(|outlook| !outlook.is_ok())
 }
 
 fn fate(guest: pb::what_if_reply::Guest) -> Result<FateView, Failure> {
@@ -147,16 +217,22 @@ fn fate(guest: pb::what_if_reply::Guest) -> Result<FateView, Failure> {
         target,
         why,
         broken_rules: guest.broken_rules,
+        forecast: None,
     })
 }
 
 /// Returns the answer for people.
 pub fn text(losses: &[LossView]) -> String {
-    let summaries: String = losses.iter().map(|loss| loss.summary() + "\n").collect();
+    let lines = losses.iter().flat_map(|loss| {
+        let details = loss.details().into_iter().filter(|_| losses.len() == 1 || !loss.is_fenced());
+        [loss.summary()].into_iter().chain(details.map(|line| format!("  {line}")))
+    });
+    let summaries: String = lines.map(|line| line + "\n").collect();
     let rows = losses.iter().flat_map(|loss| {
         let guests = loss.guests.iter().map(|guest| vec![guest.name.clone(), loss.host.clone(), loss.outcome(guest)]);
-        let outlook = |row: &InstanceView| row.server.as_ref().map(ServerView::outlook).unwrap_or_default();
-        guests.chain(loss.servers.iter().map(move |row| vec![row.printable_name(), loss.host.clone(), outlook(row)]))
+        guests.chain(
+            loss.servers.iter().map(move |row| vec![row.printable_name(), loss.host.clone(), loss.server_outcome(row)]),
+        )
     });
     summaries + "\n" + &table(&["GUEST", "HOST", "OUTCOME"], rows.collect(), "No guest is affected.")
 }

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use quorumfence_drivers::input;
-use quorumfence_machine::IntegrationId;
-use quorumfence_node_client::operation::access::{Revoke, SetNotifyTarget};
+use quorumfence_machine::{IntegrationId, Millis};
+use quorumfence_node_client::operation::access::{Revoke, SetNotifyTarget, heartbeat_interval};
 use quorumfence_node_client::operation::{Context, RequestIds, read};
 use quorumfence_node_client::output::{self, Printed};
 use quorumfence_node_client::view::fetch::Fetch;
 use quorumfence_node_client::view::integration::NotifyTargetView;
-use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_client::{Exit, Failure, duration};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
@@ -40,9 +40,11 @@ pub enum Verb {
 #[command(group = clap::ArgGroup::new("address").required(true))]
 #[command(
     after_help = "Topics: host.down, host.fenced, host.up, instance.evacuated, instance.restarted, instance.parked, \
-    instance.double_run and person.needed.\n\n\
+    instance.double_run, person.needed (which includes person.resolved), cluster.disarmed, cluster.armed, ha.off, ha.on and \
+    quorum.regained.\n\n\
     Examples:\n  quorumfence notify set pager --protocol webhook --url https://pager.example.org/hook --secret-file signing.key\n  \
     quorumfence notify set chat --protocol slack --url-file slack.url\n  \
+    quorumfence notify set watchdog --protocol heartbeat --url-file ping.url --every 1m\n  \
     quorumfence notify set ops --protocol mail --url smtp+starttls://mail.example.org --from ha@example.org --to ops@example.org"
 )]
 pub struct SetArgs {
@@ -75,6 +77,9 @@ pub struct SetArgs {
     /// Send only these topics [default: all].
     #[arg(long, value_delimiter = ',')]
     topic: Vec<String>,
+    /// For a heartbeat: the time between two calls [default: 1m].
+    #[arg(long, value_name = "TIME", value_parser = duration::millis)]
+    every: Option<Millis>,
     #[command(flatten)]
     why: ReasonArgs,
 }
@@ -87,6 +92,8 @@ enum Protocol {
     Slack,
     /// SMTP.
     Mail,
+    /// A regular call to a dead man's switch, for as long as the cluster has a quorum.
+    Heartbeat,
 }
 
 #[derive(Serialize)]
@@ -120,7 +127,7 @@ fn read(file: Option<&PathBuf>) -> Result<String, Failure> {
 
 async fn set(args: SetArgs, globals: &Globals) -> Result<(), Failure> {
     let kind = match args.protocol {
-        Protocol::Webhook => pb::TargetKind::Webhook,
+        Protocol::Webhook | Protocol::Heartbeat => pb::TargetKind::Webhook,
         Protocol::Slack => pb::TargetKind::Slack,
         Protocol::Mail => pb::TargetKind::Mail,
     };
@@ -132,6 +139,7 @@ async fn set(args: SetArgs, globals: &Globals) -> Result<(), Failure> {
         from: args.from.unwrap_or_default(),
         to: args.to,
         ca_pem: read(args.ca_file.as_ref())?,
+        heartbeat_ms: heartbeat_interval(matches!(args.protocol, Protocol::Heartbeat), args.every)?,
     };
     let request =
         pb::NotifySetRequest { mutation: None, id: args.name.to_string(), target: Some(target), topics: args.topic };
@@ -142,8 +150,12 @@ async fn set(args: SetArgs, globals: &Globals) -> Result<(), Failure> {
 
 async fn send_test(name: &IntegrationId, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
-    if NotifyTargetView::fetch(&mut client, false).await?.iter().all(|target| target.name != name.as_str()) {
-        return Err(Failure::new(Exit::NotFound, format!("there is no notification target {name}")));
+    let target =
+        NotifyTargetView::fetch(&mut client, false).await?.into_iter().find(|target| target.name == name.as_str());
+    let target =
+        target.ok_or_else(|| Failure::new(Exit::NotFound, format!("there is no notification target {name}")))?;
+    if let Some(trouble) = target.trouble() {
+        output::remark(globals.output, &format!("so far, {name}: {trouble}\n"))?;
     }
     let members = read::members(&mut client, false).await?;
     let members = members.iter().filter(|member| member.role() != pb::MemberRole::Outside);

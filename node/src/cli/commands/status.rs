@@ -16,8 +16,8 @@ pub struct Args {
     /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
-    /// Exit with code 4 if something needs a person. Planned stops, maintenance, a disarmed cluster and segments that
-    /// are off do not count by themselves.
+    /// Exit with code 4 if something needs a person. Planned stops and accepted findings do not count, nor for four
+    /// hours maintenance, a disarm or HA switched off.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
     #[command(flatten)]

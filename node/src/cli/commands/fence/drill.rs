@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use quorumfence_machine::{Event, HostEvent, HostId};
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::operation::guest::Guest;
 use quorumfence_node_client::operation::host::HostOperation;
+use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure, output};
@@ -24,7 +26,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
         checks that this host fell silent, restores the power, and waits until the host is admitted again. That takes about a \
         minute and a boot for each level, whatever --timeout says. The drill goes on if this command is interrupted; \
         'quorumfence fence cancel' stops it and restores the power.\n\n\
-        Example:\n  quorumfence host drain host2 --reason drill\n  quorumfence fence drill host2"
+        With --recover the host runs one protected test guest and nothing else. It is fenced as after a failure, and is \
+        powered on once that guest has written to a disk on another host. 'quorumfence host show' keeps the date and the \
+        times.\n\n\
+        Examples:\n  quorumfence host drain host2 --reason drill\n  quorumfence fence drill host2\n  \
+        quorumfence fence drill host2 --recover canary"
 )]
 pub struct Args {
     /// The host.
@@ -35,6 +41,9 @@ pub struct Args {
     /// For a host of OpenStack: you have checked in Nova that it has no instances.
     #[arg(long)]
     assume_empty: bool,
+    /// Drill the whole recovery with this test guest or server of Nova, which crashes.
+    #[arg(long, value_name = "GUEST", conflicts_with_all = ["level", "assume_empty"])]
+    recover: Option<Guest>,
     /// Return once the drill has begun.
     #[arg(long)]
     no_wait: bool,
@@ -50,25 +59,56 @@ pub struct Args {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
     let mut context = args.change.context(globals, args.why.as_str())?.patient();
-    let drill = HostOperation::Drill { level: args.level.and_then(NonZeroU8::new), assume_empty: args.assume_empty };
+    let drill = match &args.recover {
+        Some(guest) => HostOperation::RecoveryDrill(read::instance_view(&mut context.client, guest, false).await?.id),
+        None => HostOperation::Drill { level: args.level.and_then(NonZeroU8::new), assume_empty: args.assume_empty },
+    };
     let outcome = drill.run(&mut context, host).await?;
     let Some(at) = outcome.log_index().filter(|_| !args.no_wait) else {
         return outcome.and("'quorumfence event list --follow' shows it").print(globals.output);
     };
-    follow(&mut context.client, globals, host, at).await?;
+    if args.recover.is_some() {
+        follow_recovery(&mut context.client, globals, host, at).await?;
+    } else {
+        follow(&mut context.client, globals, host, at).await?;
+    }
     let end = format!("'quorumfence host maintenance off {host} --reason TEXT' ends its maintenance");
     print_change(globals.output, at, format!("host {host} passed the drill; {end}"))
 }
 
+/// The client's own message would say that nothing was done.
+fn unreadable(at: u64, failure: Failure) -> Failure {
+    let message =
+        format!("the drill goes on (log #{at}), but its progress cannot be read; see 'quorumfence event list'");
+    Failure { message, ..failure }
+}
+
+/// Prints the phases of a recovery drill until it ends, which the leader bounds.
+async fn follow_recovery(client: &mut Client, globals: &Globals, name: &HostId, at: u64) -> Result<(), Failure> {
+    let mut printed = 0;
+    loop {
+        let events = events_from(client, at).await.map_err(|failure| unreadable(at, failure))?;
+        let phases = events.iter().filter_map(|event| {
+            let Event::HostChanged { host, what: HostEvent::RecoveryDrill(drill) } = event else { return None };
+            (host == name).then_some((event, drill))
+        });
+        for (event, drill) in phases.skip(printed) {
+            if !drill.is_open() && drill.failure.is_some() {
+                return Err(Failure::new(Exit::Failed, format!("{event}; see 'quorumfence explain host {name}'")));
+            }
+            output::remark(globals.output, &format!("{event}\n"))?;
+            if !drill.is_open() {
+                return Ok(());
+            }
+            printed += 1;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Prints the drill's events until it ends, which the leader bounds.
 async fn follow(client: &mut Client, globals: &Globals, name: &HostId, at: u64) -> Result<(), Failure> {
-    // The client's own message would say that nothing was done.
-    let unknown = |failure: Failure| Failure {
-        message: format!(
-            "the drill goes on (log #{at}), but its progress cannot be read; see 'quorumfence event list'"
-        ),
-        ..failure
-    };
+    let unknown = |failure| unreadable(at, failure);
     let (mut printed, mut last) = (0, None);
     loop {
         let progress = waiting("waiting for the drill's next step");
