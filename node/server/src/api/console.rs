@@ -18,7 +18,7 @@ use axum::routing::{MethodRouter, get, post};
 use quorumfence_node_client::{Exit, Failure};
 
 use self::page::Page;
-use self::pages::{PageRequest, cluster, events, hosts, incidents, instances, overview, readiness, rules};
+use self::pages::{PageRequest, cluster, events, findings, hosts, incidents, instances, overview, readiness, rules};
 use super::web::Web;
 
 /// htmx is release 4.0.2 of htmx.org, unchanged, under the Zero-Clause BSD licence.
@@ -35,10 +35,13 @@ pub(super) fn routes() -> Router<Arc<Web>> {
     };
     Router::new()
         .route("/", page(overview::show))
+        .route("/findings", page(findings::list))
+        .route("/findings/{code}/{action}", form(forms::findings::of as forms::Build))
+        .route("/findings/{code}/{action}/{subject}", form(forms::findings::of))
         .route("/hosts", page(hosts::list))
         .route("/hosts/{host}", get(async |request: PageRequest| request.respond(hosts::show(&request).await)))
         .route("/hosts/{host}/test", post(submit::read_devices))
-        .route("/hosts/{host}/{action}", form(forms::hosts::of as forms::Build))
+        .route("/hosts/{host}/{action}", form(forms::hosts::of))
         .route("/hosts/{host}/devices/{device}/{action}", form(forms::devices::of))
         .route("/hosts/{host}/levels/{level}/vouch", form(forms::devices::vouch))
         .route("/segments", page(cluster::segments))

@@ -13,7 +13,7 @@ use quorumfence_node_client::view;
 
 use self::endpoint::Api;
 use super::web::Web;
-use super::web::actions::{cluster, devices, hosts, instances, placement, segments};
+use super::web::actions::{cluster, devices, findings, hosts, instances, placement, segments};
 
 pub(super) const PREFIX: &str = "/api/v1";
 
@@ -36,6 +36,9 @@ fn of_cluster(api: &mut Api) {
     api.read("/status", "Show the cluster's status", reads::all::<view::status::StatusView>);
     api.read("/doctor", "Check whether it is safe to arm", reads::doctor);
     api.read("/whatif", "Show what would follow if hosts died", reads::what_if);
+    api.read("/findings", "List findings", reads::all::<view::finding::FindingView>);
+    api.change(PUT, "/findings/{code}/acceptance", "Accept a finding", findings::accept);
+    api.change(DELETE, "/findings/{code}/acceptance", "Reopen a finding", findings::reopen);
     api.change(POST, "/arm", "Arm the cluster", cluster::arm);
     api.change(POST, "/disarm", "Disarm the cluster", cluster::disarm);
     api.change(POST, "/upgrade", "Raise the cluster version", cluster::upgrade);

@@ -2,6 +2,7 @@
 
 pub(super) mod cluster;
 pub(super) mod devices;
+pub(super) mod findings;
 pub(super) mod hosts;
 pub(super) mod instances;
 pub(super) mod rules;

@@ -2,6 +2,7 @@
 
 pub(super) mod cluster;
 pub(super) mod events;
+pub(super) mod findings;
 pub(super) mod hosts;
 pub(super) mod incidents;
 pub(super) mod instances;
@@ -31,8 +32,9 @@ use crate::service::snapshot::Snapshot;
 /// Rows of a table on one page.
 const ROWS_MAX: usize = 100;
 
-const NAVIGATION: [(&str, &str); 13] = [
+const NAVIGATION: [(&str, &str); 14] = [
     ("Overview", "/"),
+    ("Findings", "/findings"),
     ("Hosts", "/hosts"),
     ("Segments", "/segments"),
     ("Instances", "/instances"),

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod devices;
+pub(crate) mod findings;
 pub(crate) mod hosts;
 pub(crate) mod instances;
 pub(crate) mod placement;

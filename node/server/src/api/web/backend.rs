@@ -44,19 +44,12 @@ pub enum Credential<'a> {
 }
 
 impl<E: Environment> Backend for Node<E> {
-    fn snapshot(self: Arc<Self>, earlier: Option<Arc<Snapshot>>) -> BoxFuture<'static, Snapshot> {
-        Snapshot::take(self, earlier).boxed()
+    fn snapshot(self: Arc<Self>, _earlier: Option<Arc<Snapshot>>) -> BoxFuture<'static, Snapshot> {
+        Snapshot::take(self).boxed()
     }
 
     fn context(&self) -> (Context, Option<ControllerId>) {
-        let raft = self.controller.replica().status();
-        let context = Context {
-            cluster_name: self.description.cluster_name.clone(),
-            cluster: self.description.cluster,
-            identity: Clone::clone(&self.identity.get()),
-            controllers: raft.voters.iter().chain(&raft.learners).map(|peer| (peer.id, peer.address.clone())).collect(),
-        };
-        (context, raft.leader.map(|leader| leader.id))
+        (Self::context(self), self.controller.replica().status().leader.map(|leader| leader.id))
     }
 
     fn authenticate(&self, credential: Credential<'_>) -> Option<User> {

@@ -69,6 +69,10 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
             .says(cut + " Each level switches it off and on. It must be empty and in maintenance.")
             .says("A device that belongs to another machine cuts that one's power instead.")
             .fields([Field::new("assumeEmpty", "Nova has no instance on it", Kind::Checkbox)]),
+        "recovery-drill" => Form::new(format!("Drill a recovery from {name}"), back, hosts::drill)
+            .says(cut + " It must be in maintenance, and run one protected test guest and nothing else.")
+            .says("It is powered on once that guest has written to a disk on another host.")
+            .fields([Field::new("recover", "Test guest", Kind::Text).required().help("Its name or UUID. It crashes.")]),
         "cancel" => Form::new(format!("Cancel the fence of {name}"), back, hosts::cancel)
             .says("No new attempt starts. If the host stays silent, its guests stay down until you fence it or confirm it dead."),
         "confirm-dead" => Form::new(format!("Confirm {name} dead"), back, hosts::confirm_dead)

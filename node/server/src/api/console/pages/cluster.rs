@@ -113,8 +113,8 @@ pub(in crate::api::console) async fn settings(request: &PageRequest) -> Result<P
         .map_or_else(|| notify_targets::reports(&snapshot.state), |reply| reply.targets);
     let targets = targets.into_iter().map(NotifyTargetView::of).collect::<Result<Vec<_>, _>>()?;
     let rows = targets.into_iter().map(|target| {
-        let state = target.failure.map_or_else(|| Tone::Ok.cell("no failure known"), |why| Tone::Bad.cell(why));
-        let topics = if target.topics.is_empty() { "all".into() } else { target.topics.join(", ") };
+        let state = target.trouble().map_or_else(|| Tone::Ok.cell("no failure known"), |why| Tone::Bad.cell(why));
+        let topics = target.subscription().replace(',', ", ");
         let test = Cell::buttons(vec![ActionKind::Post.to("Send test", format!("/targets/{}/test", target.name))]);
         vec![
             text(target.name),

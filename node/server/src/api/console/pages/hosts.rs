@@ -12,10 +12,11 @@ use quorumfence_node_client::view::problem::span;
 use quorumfence_node_client::view::{age, dash};
 use tokio::time::timeout;
 
-use super::{PageRequest, ROWS_MAX, events, instances};
+use super::{PageRequest, ROWS_MAX, events, findings, instances};
 use crate::api::console::page::{Action, ActionKind, Block, Body, Cell, Note, Page, Tone, link, sentence, text, time};
 use crate::api::web::LEADER_TIMEOUT;
 use crate::service::snapshot::Snapshot;
+use quorumfence_node_client::view::protection::ForecastView;
 
 const EVENTS_SHOWN: usize = 15;
 
@@ -135,9 +136,15 @@ fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
         (host.life.quarantined_until.is_some(), Form, "End quarantine", "end-quarantine"),
         (has_device && !is_up, Form, "Power on", "power-on"),
         (has_device && is_up && rests, Danger, "Drill", "drill"),
+        (has_device && is_up && rests, Danger, "Recovery drill", "recovery-drill"),
         (has_device && is_up, Danger, "Power off", "power-off"),
         (has_device && host.fence().is_none(), Danger, "Fence", "fence"),
-        (is_open || host.life.drill.is_some(), Danger, "Cancel fence", "cancel"),
+        (
+            is_open || host.life.drill.is_some() || host.open_recovery_drill().is_some(),
+            Danger,
+            "Cancel fence",
+            "cancel",
+        ),
         (
             host.state != HostState::New && !matches!(host.state, HostState::Fenced { .. }),
             Danger,
@@ -185,15 +192,37 @@ fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
             .advise(&problem.advice)
     }));
     if let Some(bounds) = view.bounds.as_ref().filter(|_| host.up_boot().is_some()) {
-        let held = quorumfence_machine::what_if(state, &[host.id.clone()].into()).pop().and_then(|loss| loss.held);
         let (off, silent) = (threshold(bounds.suspect_after_ms), threshold(bounds.lost_after_ms));
         let times = format!("It counts as lost after {off} of silence if it reads off, and after {silent} otherwise.");
-        let what = held.map_or_else(
-            || Tone::Ok.cell("If it died now, it would be fenced."),
-            |why| Tone::Warn.cell(format!("If it died now, it would not be fenced: {why}.")),
-        );
-        notes.push(what.to(format!("/whatif?hosts={}", host.id)).advise(times));
+        let forecast = request
+            .snapshot
+            .protection
+            .assessment
+            .hosts
+            .get(&host.id)
+            .map(|forecast| quorumfence_proto::pb::Forecast::from(forecast).into());
+        notes.extend(forecast.map(|ForecastView { overall, .. }| {
+            let why = overall.why.as_deref().unwrap_or_default();
+            let what = match overall.result {
+                "ok" => "If it died now, it would be fenced.".into(),
+                "blocked" => format!("If it died now, it would not be fenced: {why}."),
+                _ => format!("Whether it would be fenced if it died now is unknown: {why}."),
+            };
+            findings::outlook_tone(&overall)
+                .cell(what)
+                .to(format!("/whatif?hosts={}", host.id))
+                .advise(overall.advice.unwrap_or(times))
+        }));
     }
+    notes.extend(view.recovery_drill.iter().map(|drill| {
+        match drill.result {
+            "passed" => Tone::Ok,
+            "failed" => Tone::Bad,
+            _ => Tone::Warn,
+        }
+        .cell(format!("It {}.", drill.message))
+        .advise(format!("It began at {}.", drill.date))
+    }));
     notes
 }
 

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{HostId, Instance, InstanceId, ProblemKind, State};
+use quorumfence_machine::{HostId, Instance, InstanceId, ProblemKind};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::dash;
 use quorumfence_node_client::view::event_filter::instance_of;
 use quorumfence_node_client::view::instance::{InstanceView, RecoveryView};
 
-use super::{PageRequest, ROWS_MAX, events, servers};
+use super::{PageRequest, ROWS_MAX, events, findings, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text};
-use crate::service::coverage::unprotected;
 use crate::service::servers::Server;
 use crate::service::snapshot::Snapshot;
 
@@ -29,7 +28,7 @@ fn condition(view: &InstanceView) -> Cell {
 }
 
 fn protection(snapshot: &Snapshot, row: &Instance) -> Cell {
-    match unprotected(&snapshot.state, row) {
+    match snapshot.why_unprotected(row) {
         Some(why) => Tone::Warn.cell(why),
         None if row.ha_enabled => Tone::Ok.cell("protected"),
         None => Tone::Idle.cell("off"),
@@ -72,17 +71,17 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn is_protected(&self, state: &State) -> bool {
+    fn is_protected(&self, snapshot: &Snapshot) -> bool {
         match self {
-            Self::Guest(row) => row.ha_enabled && unprotected(state, row).is_none(),
-            Self::Server(server) => server.stays.is_none(),
+            Self::Guest(row) => row.ha_enabled && snapshot.why_unprotected(row).is_none(),
+            Self::Server(server) => server.stays.is_none() && !self.is_unprotected(snapshot),
         }
     }
 
-    fn is_unprotected(&self, state: &State) -> bool {
+    fn is_unprotected(&self, snapshot: &Snapshot) -> bool {
         match self {
-            Self::Guest(row) => unprotected(state, row).is_some(),
-            Self::Server(server) => server.is_unprotected(),
+            Self::Guest(row) => snapshot.why_unprotected(row).is_some(),
+            Self::Server(server) => server.why_unprotected(&snapshot.protection).is_some(),
         }
     }
 }
@@ -112,8 +111,8 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
         (name.is_empty() || Some(entry.id()) == id || entry.name().to_lowercase().contains(&name))
             && (host.is_empty() || entry.host().as_str() == host)
             && match request.query("protection") {
-                "protected" => entry.is_protected(&snapshot.state),
-                "unprotected" => entry.is_unprotected(&snapshot.state),
+                "protected" => entry.is_protected(snapshot),
+                "unprotected" => entry.is_unprotected(snapshot),
                 "troubled" => troubled.contains(&entry.id()),
                 _ => true,
             }
@@ -178,6 +177,7 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
     let notes =
         Vec::from_iter(problems.map(|guest| Tone::Bad.cell(sentence(&format!("it {}", guest.text))).advise("")));
     let mut blocks = Vec::from_iter((!notes.is_empty()).then(|| Block::new("Problems", Body::Notes(notes))));
+    blocks.extend(findings::forecast(snapshot, row.id));
     blocks.extend([
         Block::facts("Policy and details", facts).half(),
         places.half().footer(if targets.has_more { "Its segment has further hosts." } else { "" }),

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Cluster, ProblemKind, State};
+use quorumfence_machine::protection::Outlook;
+use quorumfence_machine::{Cluster, State};
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::problem::HostProblemGroupView;
+use quorumfence_node_client::view::protection::{ProtectionView, TallyView};
 use quorumfence_proto::pb;
 
-use super::{PageRequest, events, hosts, incidents, servers};
+use super::{PageRequest, events, findings, hosts, incidents, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
-use crate::service::coverage::unprotected;
 use crate::service::snapshot::Snapshot;
-use crate::service::{placement, problems, tolerance};
+use crate::service::tolerance;
 
 /// Hosts in the grid, troubled ones first.
 const TILES_MAX: usize = 600;
@@ -22,13 +22,17 @@ const SHOWN: usize = 8;
 pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {
     let (snapshot, cluster) = (&*request.snapshot, request.cluster()?);
     let state = &*snapshot.state;
-    let exposed = Vec::from_iter(state.instances().filter_map(|row| Some((row, unprotected(state, row)?))));
+    let exposed = Vec::from_iter(state.instances().filter_map(|row| Some((row, snapshot.why_unprotected(row)?))));
     let live_servers = Vec::from_iter(snapshot.servers().into_iter().filter(|server| server.is_live()));
-    let exposed_servers = Vec::from_iter(live_servers.iter().filter_map(|server| Some((server, server.stays?))));
+    let exposed_servers = Vec::from_iter(
+        live_servers.iter().filter_map(|server| Some((server, server.why_unprotected(&snapshot.protection)?))),
+    );
     let running = state.instances().filter(|row| row.state.dies_with_its_owner()).count() + live_servers.len();
     let up = state.hosts().filter(|host| host.up_boot().is_some()).count();
     let all = state.hosts().count();
+    let summary = snapshot.protection.summary();
     let stats = vec![
+        protection(snapshot, &summary),
         Stat { label: "Fencing", value: armed(snapshot), detail: cluster.armed_reason.clone() },
         quorum(snapshot),
         Stat {
@@ -43,14 +47,15 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
     });
     let server_rows = exposed_servers
         .iter()
-        .map(|(server, why)| vec![servers::name(server), servers::host(snapshot, server), text(why.text())]);
+        .map(|(server, why)| vec![servers::name(server), servers::host(snapshot, server), text(why)]);
     let rows = rows.chain(server_rows).take(SHOWN);
     let unprotected =
         Block::table("Unprotected guests", &["Guest", "Host", "Reason"], rows, "No running guest is unprotected.");
     let recent = Vec::from_iter(state.events_from(state.last_event().saturating_sub(SHOWN as u64 - 1)));
     let mut blocks = vec![
         Block::new("", Body::Stats(stats)),
-        Block::new("Needs a person", Body::Notes(attention(snapshot, cluster))),
+        Block::new("Needs a person", Body::Notes(attention(snapshot, summary)))
+            .with(ActionKind::Look.to("All", "/findings")),
     ];
     blocks.extend(request.web.playground.as_ref().map(|_| playground(state)));
     blocks.extend([
@@ -93,11 +98,19 @@ fn quorum(snapshot: &Snapshot) -> Stat {
 }
 
 fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
+    let mut guests = snapshot.protection.assessment.guests.iter();
+    let blocked = guests.find_map(|(id, guest)| {
+        let is_blocked = cluster.armed && matches!(guest.forecast.overall(), Outlook::Blocked(_));
+        Some((guest, snapshot.protection.obstacle(*id).filter(|_| is_blocked)?))
+    });
     let (value, detail) = match tolerance::losses(&snapshot.state, &snapshot.tolerances)
         .into_iter()
         .min_by_key(|(_, losses)| losses.count)
     {
         _ if snapshot.is_stale => (Tone::Bad.cell(0), "until the quorum is back".into()),
+        _ if let Some((guest, why)) = blocked => {
+            (Tone::Warn.cell(0), format!("the loss of {} would leave {} down: {}", guest.host, guest.name, why.text))
+        }
         None if snapshot.state.hosts().any(|host| host.enrolment.is_some()) => {
             (Tone::Idle.cell("-"), "it is being computed".into())
         }
@@ -111,73 +124,28 @@ fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
     Stat { label: "Hosts that may be lost", value: value.to("/whatif"), detail }
 }
 
-fn attention(snapshot: &Snapshot, cluster: &Cluster) -> Vec<Note> {
-    let mut notes = Vec::new();
-    if snapshot.is_stale {
-        notes.push(
-            Tone::Bad
-                .cell("The quorum is lost")
-                .to("/controllers")
-                .advise("Start the controllers that are down, or repair their network."),
-        );
-    }
-    notes.extend(servers::stale_note(snapshot).filter(|_| snapshot.listing.has_failed));
-    notes.extend(snapshot.cloud_refusal.as_ref().map(|why| Tone::Bad.cell(why).advise("")));
-    let urgent = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
-    for guest in urgent.clone().take(SHOWN) {
-        let cell = Tone::Bad.cell(format!("{} {}", guest.name, guest.text));
-        notes.push(cell.to(format!("/instances/{}", guest.instance)).advise(""));
-    }
-    if let more @ 1.. = urgent.count().saturating_sub(SHOWN) {
-        notes.push(
-            Tone::Bad
-                .cell(format!("{more} more guests are down or run twice"))
-                .to("/instances?protection=troubled")
-                .advise(""),
-        );
-    }
-    notes.extend(placement_notes(snapshot));
-    if cluster.storm.is_some() {
-        notes.push(
-            Tone::Bad
-                .cell("The storm limit has tripped")
-                .advise("Find out why so many hosts failed. Arming resets it."),
-        );
-    }
-    for group in problems::grouped(&snapshot.problems).into_iter().map(HostProblemGroupView::from) {
-        let href = if group.count == 1 { format!("/hosts/{}", group.hosts[0]) } else { "/hosts?state=troubled".into() };
-        let tone = if group.first.needs_person { Tone::Bad } else { Tone::Idle };
-        notes.push(tone.cell(group.sentence()).to(href).advise(group.advice()));
-    }
-    for voter in voters(snapshot).filter(|voter| voter.answers == Some(false) && !snapshot.is_stale) {
-        let id = quorumfence_machine::ControllerId(voter.peer.as_ref().map_or(0, |peer| peer.id));
-        notes.push(
-            Tone::Warn
-                .cell(format!("{id} does not answer the leader"))
-                .to("/controllers")
-                .advise("Start it, or repair its network."),
-        );
-    }
-    if snapshot.state.hosts().all(|host| host.enrolment.is_none()) {
-        let advice = "Create a segment, join a host with a token from 'quorumfence token create --role agent', then enrol it here.";
-        notes.push(Tone::Warn.cell("No host is enrolled yet").to("/hosts").advise(advice));
-    }
-    notes.sort_by_key(|note| note.what.tone);
+fn protection(snapshot: &Snapshot, summary: &pb::ProtectionSummary) -> Stat {
+    let view = ProtectionView::from(summary);
+    let tone = match view.overall {
+        _ if view.guests() == 0 => Tone::Idle,
+        TallyView { blocked: 0, unknown: 0, .. } => Tone::Ok,
+        _ if snapshot.protection.findings.iter().any(|finding| finding.needs_person) => Tone::Bad,
+        _ => Tone::Warn,
+    };
+    let value = tone.cell(format!("{} of {}", view.overall.recovered, view.guests())).to("/findings");
+    Stat { label: "Guests that would be recovered", value, detail: view.details().join("; ") }
+}
+
+fn attention(snapshot: &Snapshot, summary: pb::ProtectionSummary) -> Vec<Note> {
+    let mut notes = Vec::from_iter(summary.findings.into_iter().map(|group| findings::note(snapshot, group.into())));
+    notes.extend(
+        (summary.more > 0)
+            .then(|| Tone::Idle.cell(format!("{} more findings", summary.more)).to("/findings").advise("")),
+    );
     if notes.iter().all(|note| note.what.tone == Tone::Idle) {
         notes.insert(0, Tone::Ok.cell("Nothing needs a person now").advise(""));
     }
     notes
-}
-
-fn placement_notes(snapshot: &Snapshot) -> impl Iterator<Item = Note> {
-    placement::findings(&snapshot.state, &snapshot.tolerances).into_iter().take(SHOWN).map(|finding| {
-        let (tone, href) = match finding.kind.as_str() {
-            "broken_rule" => (if finding.needs_person { Tone::Bad } else { Tone::Warn }, "/rules"),
-            "low_tolerance" => (Tone::Warn, "/segments"),
-            _ => (Tone::Idle, "/hosts"),
-        };
-        tone.cell(finding.text).to(href).advise("")
-    })
 }
 
 fn grid(snapshot: &Snapshot) -> Block {

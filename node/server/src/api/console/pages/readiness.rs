@@ -3,7 +3,6 @@
 use quorumfence_machine::InstanceId;
 use quorumfence_node_client::doctor::{Diagnosis, Severity};
 use quorumfence_node_client::view::device::DeviceView;
-use quorumfence_node_client::view::server::ServerView;
 use quorumfence_node_client::view::what_if::LossView;
 use quorumfence_node_client::{Failure, view};
 
@@ -88,15 +87,15 @@ fn fates(loss: &LossView) -> impl Iterator<Item = Fate<'_>> {
         instance: guest.instance,
         name: &guest.name,
         host: &loss.host,
-        is_recovered: loss.held.is_none() && guest.target.is_some(),
+        is_recovered: loss.is_recovered(guest),
         outcome: loss.outcome(guest),
     });
     guests.chain(loss.servers.iter().map(|row| Fate {
         instance: row.id,
         name: &row.name,
         host: &loss.host,
-        is_recovered: loss.held.is_none() && row.is_protected(),
-        outcome: row.server.as_ref().map(ServerView::outlook).unwrap_or_default(),
+        is_recovered: loss.is_evacuated(row),
+        outcome: loss.server_outcome(row),
     }))
 }
 
@@ -109,18 +108,16 @@ pub(in crate::api::console) fn what_if(request: &PageRequest) -> Result<Page, Fa
         .advise("The recovery planner answers from the present state. Nothing is changed.");
     let mut blocks = vec![Block::new("", Body::Notes(vec![intro]))];
     match Some(names).filter(|names| !names.is_empty()).map(|names| {
-        let snapshot = &request.snapshot;
         let asked = view::what_if::request(names, true).map_err(|failure| failure.message)?;
-        what_if::of(&snapshot.state, &snapshot.listing, &snapshot.hypervisors_down, asked)
-            .map_err(|why| why.to_string())
+        what_if::of(&request.snapshot.protection, asked).map_err(|why| why.to_string())
     }) {
         None => {}
         Some(Err(why)) => field.error = Some(sentence(why.trim_start_matches("field 'hosts': "))),
         Some(Ok(reply)) => {
             let losses = LossView::list(reply)?;
-            let notes = losses
-                .iter()
-                .map(|loss| if loss.recovers() { Tone::Ok } else { Tone::Bad }.cell(loss.summary()).advise(""));
+            let notes = losses.iter().map(|loss| {
+                if loss.recovers() { Tone::Ok } else { Tone::Bad }.cell(loss.summary()).advise(loss.details().join(" "))
+            });
             let rows = Vec::from_iter(losses.iter().flat_map(fates));
             let table = request.paged(&rows, |rows| {
                 let rows = rows.iter().map(|fate| {

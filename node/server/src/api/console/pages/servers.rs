@@ -6,7 +6,7 @@ use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_node_client::view::server::{stale_list, state_name};
 use quorumfence_proto::pb::ServerState;
 
-use super::events;
+use super::{events, findings};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Tone, link, sentence, text};
 use crate::service::servers::Server;
 use crate::service::snapshot::Snapshot;
@@ -24,8 +24,9 @@ fn condition(snapshot: &Snapshot, server: &Server<'_>) -> Cell {
     }
 }
 
-fn protection(server: &Server<'_>) -> Cell {
-    server.stays.map_or_else(|| Tone::Ok.cell("protected"), |why| Tone::Warn.cell(why.text()))
+fn protection(snapshot: &Snapshot, server: &Server<'_>) -> Cell {
+    let why = server.stays.map(|why| why.text()).or_else(|| server.why_unprotected(&snapshot.protection));
+    why.map_or_else(|| Tone::Ok.cell("protected"), |why| Tone::Warn.cell(why))
 }
 
 pub(super) fn name(server: &Server<'_>) -> Cell {
@@ -44,7 +45,7 @@ pub(super) fn row(snapshot: &Snapshot, server: &Server<'_>) -> Vec<Cell> {
         name(server),
         condition(snapshot, server),
         host(snapshot, server),
-        protection(server),
+        protection(snapshot, server),
         text(message.priority),
         text(format!("{} MiB", message.memory_mib)),
     ]
@@ -61,7 +62,7 @@ pub(super) fn show(snapshot: &Snapshot, server: &Server<'_>) -> Result<Page, Fai
     let view = InstanceView::of_server(server.message(&snapshot.state, &snapshot.listing))?;
     let mut facts = vec![
         ("Host", host(snapshot, server)),
-        ("Protection", protection(server)),
+        ("Protection", protection(snapshot, server)),
         ("Priority", text(view.priority)),
         ("Memory", text(format!("{} MiB", view.memory_mib))),
         ("UUID", text(server.id)),
@@ -76,6 +77,7 @@ pub(super) fn show(snapshot: &Snapshot, server: &Server<'_>) -> Result<Page, Fai
     let own =
         Vec::from_iter(snapshot.state.events_from(0).filter(|record| instance_of(&record.event) == Some(server.id)));
     let mut blocks = Vec::from_iter((!notes.is_empty()).then(|| Block::new("Problems", Body::Notes(notes))));
+    blocks.extend(findings::forecast(snapshot, server.id));
     blocks.extend([
         Block::facts("Server of Nova", facts),
         events::table("Latest events", own.into_iter().rev().take(EVENTS_SHOWN))

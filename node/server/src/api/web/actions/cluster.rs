@@ -1,7 +1,9 @@
 //! Actions on the cluster: arming, settings, controllers, credentials and notification targets.
 
 use quorumfence_machine::{ControllerId, Millis, Role};
-use quorumfence_node_client::operation::access::{CreateJoinToken, RenewCertificate, Revoke, SetNotifyTarget};
+use quorumfence_node_client::operation::access::{
+    CreateJoinToken, RenewCertificate, Revoke, SetNotifyTarget, heartbeat_interval,
+};
 use quorumfence_node_client::operation::member::{MemberOperation, TransferLeader, UpgradeCluster};
 use quorumfence_node_client::operation::settings::{SetSettings, SettingsPatch};
 use quorumfence_node_client::operation::{Outcome, arm, read};
@@ -166,6 +168,8 @@ pub(crate) struct NewTarget {
     /// Empty for all.
     #[serde(default)]
     topics: Vec<String>,
+    /// For a heartbeat: the time between two calls. A minute by default.
+    every_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
@@ -174,17 +178,19 @@ pub(crate) enum Protocol {
     Webhook,
     Slack,
     Mail,
+    Heartbeat,
 }
 
 pub(crate) async fn set_target(call: Call, request: NewTarget) -> Result<Outcome, Failure> {
     call.refuse_dry_run()?;
-    let NewTarget { protocol, url, secret, user, from, to, ca_pem, topics } = request;
+    let NewTarget { protocol, url, secret, user, from, to, ca_pem, topics, every_ms } = request;
+    let heartbeat_ms = heartbeat_interval(matches!(protocol, Protocol::Heartbeat), every_ms.map(Millis))?;
     let kind = match protocol {
-        Protocol::Webhook => pb::TargetKind::Webhook,
+        Protocol::Webhook | Protocol::Heartbeat => pb::TargetKind::Webhook,
         Protocol::Slack => pb::TargetKind::Slack,
         Protocol::Mail => pb::TargetKind::Mail,
     };
-    let target = Some(pb::ClearTarget { kind: kind.into(), url, secret, user, from, to, ca_pem });
+    let target = Some(pb::ClearTarget { kind: kind.into(), url, secret, user, from, to, ca_pem, heartbeat_ms });
     let request = pb::NotifySetRequest { mutation: None, id: call.path("name")?, target, topics };
     SetNotifyTarget(request).run(&mut call.context("")).await
 }

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::instances::live_options;
 use super::{OptionalReason, Reason, RequiredReason};
-use crate::api::web::call::{Call, parse};
+use crate::api::web::call::{Call, invalid, parse};
 
 /// What is left out stays as it is. A list replaces the host's.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -107,10 +107,24 @@ pub(crate) struct Drill {
     /// Needed where Nova has the instances.
     #[serde(default)]
     assume_empty: bool,
+    /// Drills the whole recovery with this test guest, by name or UUID. It is the only one that the host runs.
+    recover: Option<String>,
 }
 
-pub(crate) async fn drill(call: Call, Drill { reason, level, assume_empty }: Drill) -> Result<Outcome, Failure> {
-    HostOperation::Drill { level, assume_empty }.run(&mut call.context(&reason.0), &call.path("host")?).await
+pub(crate) async fn drill(
+    mut call: Call,
+    Drill { reason, level, assume_empty, recover }: Drill,
+) -> Result<Outcome, Failure> {
+    let drill = match recover {
+        Some(_) if level.is_some() || assume_empty => {
+            return Err(invalid("recover", "it uses every level, on a host that is not empty"));
+        }
+        Some(guest) => HostOperation::RecoveryDrill(
+            read::instance_view(&mut call.client, &parse("recover", &guest)?, false).await?.id,
+        ),
+        None => HostOperation::Drill { level, assume_empty },
+    };
+    drill.run(&mut call.context(&reason.0), &call.path("host")?).await
 }
 
 pub(crate) async fn confirm_dead(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {

@@ -1,0 +1,97 @@
+//! Findings and forecasts: their page, and their parts of other pages.
+
+use quorumfence_machine::InstanceId;
+use quorumfence_machine::protection::{Code, Scope};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::finding::{AcceptanceView, FindingGroupView, FindingView};
+use quorumfence_node_client::view::protection::{ForecastView, OutlookView};
+use quorumfence_proto::pb;
+
+use super::PageRequest;
+use crate::api::console::page::{Action, ActionKind, Block, Cell, Note, Page, Tone, encoded, sentence, text};
+use crate::service::snapshot::Snapshot;
+
+fn tone(state: &str) -> Tone {
+    if state == "needs_person" { Tone::Bad } else { Tone::Idle }
+}
+
+/// Returns the page of a finding's subject.
+fn page_of(snapshot: &Snapshot, code: &str, subject: &str) -> String {
+    match Code::named(code).map(Code::scope).filter(|_| !subject.is_empty()) {
+        Some(Scope::Host) if subject.parse().is_ok_and(|id| snapshot.state.host(&id).is_some()) => {
+            format!("/hosts/{}", encoded(subject))
+        }
+        Some(Scope::Guest) => format!("/instances/{}", encoded(subject)),
+        Some(Scope::Controller) => "/controllers".into(),
+        Some(Scope::Segment) => "/segments".into(),
+        Some(Scope::Rule) => "/rules".into(),
+        Some(Scope::Target) => "/settings".into(),
+        Some(Scope::Cluster | Scope::Host) | None => format!("/findings?code={}", encoded(code)),
+    }
+}
+
+pub(super) fn note(snapshot: &Snapshot, group: FindingGroupView) -> Note {
+    let href = page_of(snapshot, &group.code, if group.count == 1 { &group.subject } else { "" });
+    let begins_with_name = group.names.first().is_some_and(|name| !name.is_empty() && group.message.starts_with(name));
+    let message = if begins_with_name { group.message } else { sentence(&group.message).trim_end_matches('.').into() };
+    tone(group.state)
+        .cell(message)
+        .to(href)
+        .advise(group.accepted.as_ref().map_or(group.advice, AcceptanceView::description))
+}
+
+fn action(finding: &FindingView) -> Option<Action> {
+    let (label, verb) = match finding.state {
+        "accepted" => ("Reopen", "reopen"),
+        "needs_person" if Code::named(&finding.code).is_some_and(Code::can_be_accepted) => ("Accept", "accept"),
+        _ => return None,
+    };
+    let is_all = finding.accepted.as_ref().is_some_and(|accepted| accepted.all_subjects);
+    let subject =
+        if is_all || finding.subject.is_empty() { String::new() } else { format!("/{}", encoded(&finding.subject)) };
+    Some(ActionKind::Form.to(label, format!("/findings/{}/{verb}{subject}", finding.code)))
+}
+
+pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
+    let (snapshot, code) = (&*request.snapshot, request.query("code"));
+    let all = snapshot.protection.with_unused_acceptances();
+    let codes = std::collections::BTreeSet::from_iter(all.iter().map(|finding| finding.code.clone()));
+    let shown = Vec::from_iter(all.into_iter().filter(|finding| code.is_empty() || finding.code == code));
+    let table = request.paged(&shown, |page| {
+        let rows =
+            page.iter().cloned().map(FindingView::from).map(|finding| {
+                vec![
+                    tone(finding.state).cell(finding.state.replace("needs_person", "needs a person")),
+                    text(&finding.code),
+                    text(&finding.message).to(page_of(snapshot, &finding.code, &finding.subject)),
+                    text(finding.accepted.as_ref().map_or_else(
+                        || format!("{} {}", finding.meaning, finding.advice),
+                        AcceptanceView::description,
+                    )),
+                    Cell::buttons(Vec::from_iter(action(&finding))),
+                ]
+            });
+        Block::table("", &["State", "Code", "Finding", "What to do", "Actions"], rows, "There is no finding.")
+    });
+    Ok(Page { filter: vec![request.search_choice("code", "Code", codes)], ..Page::new("Findings", vec![table]) })
+}
+
+pub(super) fn outlook_tone(outlook: &OutlookView) -> Tone {
+    match outlook.result {
+        "ok" => Tone::Ok,
+        // Many sites have no means against a dark host.
+        _ if outlook.code.as_deref() == Some(Code::NoOutlets.name()) => Tone::Idle,
+        "blocked" => Tone::Bad,
+        _ => Tone::Warn,
+    }
+}
+
+/// Returns the forecast of a protected guest or server.
+pub(super) fn forecast(snapshot: &Snapshot, guest: InstanceId) -> Option<Block> {
+    let forecast =
+        ForecastView::from(pb::GuestForecast::from(snapshot.protection.assessment.guests.get_key_value(&guest)?));
+    let facts = forecast.failures().map(|(failure, outlook)| {
+        (format!("If its host {failure}"), outlook_tone(outlook).cell(outlook.description(&forecast.recovery())))
+    });
+    Some(Block::facts("Forecast", facts).footer(forecast.overall.advice.unwrap_or_default()))
+}
