@@ -389,3 +389,25 @@ tests:
         exp_samples:
           - labels: '{alertname="QuorumfenceNotificationsFail", target="pager"}'
             value: 1
+
+  - name: a finding alerts unless it is accepted or a note, and so does an assessment that stands still
+    interval: 1m
+    input_series:
+      - series: quorumfence_findings{job="lab", instance="c1", code="not_enrolled", state="needs_person"}
+        values: 8x20
+      - series: quorumfence_findings{job="lab", instance="c1", code="pinned", state="accepted"}
+        values: 1x20
+      - series: quorumfence_findings{job="lab", instance="c1", code="no_outlets", state="note"}
+        values: 8x20
+      - series: quorumfence_protection_age_seconds{job="lab", instance="c1"}
+        values: 0+60x20
+      - series: quorumfence_protection_age_seconds{job="lab", instance="c2"}
+        values: 3x20
+    promql_expr_test:
+      - expr: count by (alertname, code, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - labels: '{alertname="QuorumfenceNeedsPerson", code="not_enrolled"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceAssessmentStale", instance="c1"}'
+            value: 1

@@ -415,7 +415,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceunprotectedvms
           summary: "{{ $value }} protected instance(s) would stay down if their host died: {{ $labels.reason }}."
-          action: "Enrol their hosts with a BMC in a segment that evacuates, or end the maintenance; see 'quorumfence doctor'."
+          action: "'quorumfence finding list -o wide' says what to do."
 
       - alert: QuorumfenceCapacityNPlus1Lost
         expr: max by (job, segment) (quorumfence_capacity_host_failures_tolerated) == 0
@@ -448,6 +448,26 @@ groups:
           runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehardrulebroken
           summary: "Running guests break {{ $value }} hard placement rule(s)."
           action: "See 'quorumfence rule list', and move a guest with 'quorumfence instance move GUEST'."
+
+      - alert: QuorumfenceNeedsPerson
+        expr: max by (job, code) (quorumfence_findings{state="needs_person"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#{{ $labels.code }}
+          summary: "{{ $value }} finding(s) {{ $labels.code }} need a person."
+          action: "'quorumfence finding list -o wide' says what to do. Accept a finding that is meant to stay."
+
+      - alert: QuorumfenceAssessmentStale
+        expr: max by (job, instance) (quorumfence_protection_age_seconds) > 120
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceassessmentstale
+          summary: "The assessment of {{ $labels.instance }} is old, so its findings may be too."
+          action: "Read that controller's log."
 
       - alert: QuorumfenceNotificationsFail
         expr: max by (job, target) (quorumfence_notify_target_failing) == 1

@@ -8,6 +8,8 @@ mod hosts;
 mod notify;
 mod phases;
 mod placement;
+mod protection;
+mod recoveries;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,9 +23,10 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::validity::Validity;
 use quorumfence_raft::Status;
 
+use self::recoveries::Recoveries;
 use super::{Metric, MetricType, Samples, expiry, seconds};
-use crate::service::coverage::Coverage;
 use crate::service::problems::{Now, Problems};
+use crate::service::protection::Protection;
 use crate::service::{Node, problems, status};
 
 /// Renders the controller's metrics. Must be called inside the environment's runtime.
@@ -42,6 +45,7 @@ struct Scrape {
     facts: Facts,
     health_by_host: BTreeMap<HostId, HostHealth>,
     problems: Problems,
+    protection: Arc<Protection>,
     knows_boot: bool,
     tolerances: crate::service::tolerance::Tolerances,
     report: Arc<Report>,
@@ -63,7 +67,7 @@ struct Facts {
     fences_that_need_a_human: usize,
     instances_protected: usize,
     instances_parked: usize,
-    cover: Coverage,
+    recoveries: Recoveries,
     placement: placement::PlacementFacts,
     guests: guests::GuestCounts,
     holds: hosts::Holds,
@@ -85,6 +89,9 @@ impl Scrape {
         let votes = |id: &ControllerId| *id == raft.id || answers.contains(id);
         let answering = raft.leads.then(|| raft.voters.iter().filter(|voter| votes(&voter.id)).count());
         let (health_by_host, now) = (node.controller.health_by_host(), Now::at(node));
+        // A borrow inside the struct would last while the later fields take other locks.
+        let tolerances = node.tolerances.borrow().clone();
+        let report = Arc::clone(&node.controller.report().borrow());
         Self {
             laboratory: node.laboratory,
             certificate: node.identity.get().validity(),
@@ -92,10 +99,11 @@ impl Scrape {
             quorum_silence: replica.quorum_silence(),
             facts: replica.read(Facts::of),
             problems: replica.read(|state| problems::of_all(state, &health_by_host, now)),
-            tolerances: node.tolerances.borrow().clone(),
+            tolerances,
+            protection: node.assessor.latest(),
             knows_boot: node.controller.knows_boot(),
             health_by_host,
-            report: Arc::clone(&node.controller.report().borrow()),
+            report,
             event_counters: node.controller.event_counters(),
             local_counters: node.controller.local_counters(),
             snapshot_time: replica.snapshot_time(),
@@ -120,7 +128,7 @@ impl Facts {
             hosts: hosts.collect(),
             instances_protected: state.instances().filter(|instance| instance.ha_enabled).count(),
             instances_parked: status::parked(state) as usize,
-            cover: Coverage::of(state),
+            recoveries: Recoveries::of(state),
             placement: placement::PlacementFacts::of(state),
             guests: guests::GuestCounts::of(state),
             holds: hosts::Holds::of(state),
@@ -418,7 +426,7 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Gauge,
         help: "Instances of fenced hosts that do not run elsewhere yet, by recovery stage.",
         read: |scrape, samples| {
-            for (result, count) in scrape.facts.cover.recoveries.named() {
+            for (result, count) in scrape.facts.recoveries.named() {
                 samples.labelled([("result", result)], count);
             }
         },
@@ -435,16 +443,10 @@ const METRICS: &[Metric<Scrape>] = &[
     hosts::SEGMENT_ENABLED,
     hosts::LOSSES_ALLOWED,
     hosts::BOOT_ID_KNOWN,
-    Metric {
-        name: "quorumfence_vms_unprotected",
-        kind: MetricType::Gauge,
-        help: "Running instances that would stay down if their host died, by the first reason. Excludes Nova.",
-        read: |scrape, samples| {
-            for (reason, count) in scrape.facts.cover.unprotected.named() {
-                samples.labelled([("reason", reason)], count);
-            }
-        },
-    },
+    protection::UNPROTECTED,
+    protection::GUESTS,
+    protection::FINDINGS,
+    protection::AGE,
     placement::TOLERATED,
     placement::WANTED,
     placement::BROKEN_RULES,

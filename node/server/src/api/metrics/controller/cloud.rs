@@ -23,7 +23,7 @@ impl CloudFacts {
         let servers = node.controller.replica().read(|state| {
             let all = servers::has_nova(state).then(|| servers::all(state, &listing))?;
             let counts = STATES.map(|state| all.iter().filter(|server| server.state == state).count());
-            Some((servers::summary(&all, &listing), counts))
+            Some((servers::summary(&all, &listing, &node.assessor.latest()), counts))
         });
         Self {
             is_refused: node.cloud_access.refusal().is_some(),

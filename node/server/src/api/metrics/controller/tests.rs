@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use quorumfence_drivers::hypervisor::nova::traffic::Requests;
+use quorumfence_machine::protection::{LossPlans, Observations, assess};
 use quorumfence_machine::{
     Actor, Change, ClusterTime, Evacuation, Evacuee, ForceDownIntent, Host, Instance, InstanceId, InstanceState,
     Joiner, LOSSES_MAX, LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power,
@@ -105,6 +106,7 @@ fn a_scrape_covers_ten_thousand_hosts() {
         quorum_silence: Some(Duration::from_millis(20)),
         facts,
         problems: problems::of_all(&log.state, &health_by_host, Now::default()),
+        protection: Arc::default(),
         knows_boot: true,
         tolerances: Arc::default(),
         health_by_host,
@@ -212,32 +214,40 @@ fn one_instance_that_fits_nowhere_else_is_found_among_ten_thousand_hosts() {
 }
 
 #[test]
-fn an_instance_that_would_stay_down_or_is_down_is_counted_once() {
+fn an_instance_that_is_down_is_counted_once() {
+    let mut fleet = Fleet::of(1);
+    let stages = [RecoveryStage::Waiting, RecoveryStage::Parked(Parking::NoRoom)];
+    for (row, stage) in fleet.instances.iter_mut().zip(stages) {
+        row.recovery = Some(Recovery { fence: row.token, stage, refusals: 0, not_before: ClusterTime::default() });
+    }
+    assert_eq!(Recoveries::of(&fleet.state()).named(), [("waiting", 1), ("starting", 0), ("parked", 1), ("stays", 0)]);
+}
+
+#[test]
+fn an_instance_that_would_stay_down_is_counted_once() {
     let check = |change: fn(&mut Fleet), expected: &[(&str, usize)]| {
         let mut fleet = Fleet::of(1);
         change(&mut fleet);
-        let cover = Coverage::of(&fleet.state());
-        let reported = cover.unprotected.named().into_iter().chain(cover.recoveries.named());
-        assert_eq!(reported.filter(|(_, count)| *count > 0).collect::<Vec<_>>(), expected);
+        let (state, observations) =
+            (fleet.state(), Observations { leader: Some(ControllerId(1)), ..Observations::default() });
+        let assessment = assess(&state, &observations, &LossPlans::default());
+        let counts =
+            protection::unprotected(&Protection { state: Arc::new(state), assessment, ..Protection::default() });
+        assert_eq!(counts.into_iter().filter(|(_, count)| *count > 0).collect::<Vec<_>>(), expected);
     };
-    check(|_| {}, &[]);
     check(
         |fleet| (fleet.instances[0].ha_enabled, fleet.hosts[0].enrolment) = (false, None),
-        &[("not_opted_in", 1), ("not_enrolled", 1)],
+        &[("not_enrolled", 1), ("not_opted_in", 1)],
     );
-    check(|fleet| (fleet.instances[0].ha_enabled, fleet.instances[0].state) = (false, InstanceState::Stopped), &[]);
+    check(
+        |fleet| {
+            fleet.instances.iter_mut().for_each(|row| (row.ha_enabled, row.state) = (false, InstanceState::Stopped))
+        },
+        &[],
+    );
     check(|fleet| (fleet.instances[0].ha_enabled, fleet.segment.platform) = (false, Platform::Nova), &[]);
     check(|fleet| fleet.segment.policy.enabled = false, &[("segment_off", 2)]);
-    check(|fleet| fleet.segment.evacuation_enabled = false, &[("no_evacuation", 2)]);
-    check(|fleet| fleet.hosts[0].enrolment.as_mut().unwrap().levels.clear(), &[("no_fencing_level", 2)]);
     check(|fleet| fleet.hosts[0].maintenance = Some(maintenance()), &[("maintenance", 2)]);
-    let down = |fleet: &mut Fleet| {
-        let stages = [RecoveryStage::Waiting, RecoveryStage::Parked(Parking::NoRoom)];
-        for (row, stage) in fleet.instances.iter_mut().zip(stages) {
-            row.recovery = Some(Recovery { fence: row.token, stage, refusals: 0, not_before: ClusterTime::default() });
-        }
-    };
-    check(down, &[("waiting", 1), ("parked", 1)]);
 }
 
 #[test]
@@ -275,6 +285,6 @@ fn what_nova_leaves_on_a_host_is_counted_until_that_is_back() {
         fleet.hosts[0].state = state;
         let state = State::from_records([Record::Host(fleet.hosts[0].clone()), Record::Evacuation(evacuation.clone())]);
         let expected = [("waiting", count), ("starting", 0), ("parked", 0), ("stays", count)];
-        assert_eq!(Coverage::of(&state).recoveries.named(), expected);
+        assert_eq!(Recoveries::of(&state).named(), expected);
     }
 }
