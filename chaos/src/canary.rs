@@ -46,6 +46,7 @@ impl Guilt {
             defined: false,
             monitors: false,
             versions: false,
+            forecast: false,
             lifecycle: None,
             profile: Profile::Fast,
             drift: Vec::new(),

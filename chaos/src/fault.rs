@@ -11,12 +11,14 @@ pub use gear::{Gear, Levels};
 pub use lifecycle::{HostAction, HostDeed, PolicyDeed};
 pub use parse::{Error, duration};
 pub use placement::{PlacementDeed, Wish};
+pub use protection::ProtectionDeed;
 pub(crate) use text::Time;
 
 mod gear;
 mod lifecycle;
 mod parse;
 mod placement;
+mod protection;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -342,6 +344,8 @@ pub enum Deed {
     Policy(PolicyDeed),
     /// Sets a rule or a label, or moves the guests of a host.
     Placement(PlacementDeed),
+    /// Tests the protection.
+    Protection(ProtectionDeed),
 }
 
 /// What is done to a defined guest.

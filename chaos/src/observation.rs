@@ -55,6 +55,8 @@ pub enum Seen {
     Changed { instance: InstanceId, host: HostId, change: GuestChange },
     /// The guests that the leader shows to operators as down or unknown, and as running twice.
     Shown { down: Vec<InstanceId>, twice: Vec<InstanceId> },
+    /// What operators are told about a guest at the moment that its host fails.
+    Forecast { instance: InstanceId, host: HostId, outlook: Foretold },
     /// Nova was told that a host is down, and takes it for that.
     TakenDown { host: HostId },
     /// Nova took an order for an instance that was reported to have crashed.
@@ -96,6 +98,30 @@ pub enum Seen {
     Closed,
     /// The run was detected. Last in a history that is written: not everything that detects is a public fact.
     Convicted { promise: String, why: String },
+}
+
+/// The outlook of one guest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Foretold {
+    /// It would run there, after about so long.
+    Recovered { target: Option<HostId>, after: Millis },
+    /// It would not be recovered, because of a finding with this code.
+    Blocked(String),
+    /// That is unknown, because of such a finding.
+    Unknown(String),
+}
+
+impl fmt::Display for Foretold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Recovered { target, after } => {
+                write!(f, "recovered on {} after about {after}", target.as_ref().map_or("some host", HostId::as_str))
+            }
+            Self::Blocked(code) => write!(f, "not recovered ({code})"),
+            Self::Unknown(code) => write!(f, "unknown ({code})"),
+        }
+    }
 }
 
 /// A step in a host's lifecycle.
@@ -221,6 +247,7 @@ impl fmt::Display for Seen {
             Self::Shown { down, twice } => {
                 write!(f, "status shows {} guest(s) down and {} running twice", down.len(), twice.len())
             }
+            Self::Forecast { instance, host, outlook } => write!(f, "the forecast for {instance} on {host}: {outlook}"),
             Self::TakenDown { host } => write!(f, "Nova takes {host} for down"),
             Self::RemedyTaken { instance, remedy, .. } => write!(f, "Nova takes an order to {remedy} {instance}"),
             Self::EvacuationTaken { instance, host } => write!(f, "Nova takes an order to move {instance} off {host}"),

@@ -41,11 +41,11 @@ pub const BLESS: &str = "QUORUMFENCE_BLESS";
 const UPGRADED_LOG: &str = "upgraded.expect";
 
 /// Rules in deploy/docs/safety.md.
-pub const RULES: u8 = 53;
+pub const RULES: u8 = 55;
 
 /// Promises in deploy/docs/safety.md.
-const PROMISES: [&str; 15] =
-    ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4"];
+const PROMISES: [&str; 16] =
+    ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4", "L5"];
 
 /// A scenario as its directory holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -332,7 +332,7 @@ mod tests {
         let (rules, promises) = shown(page).unwrap();
         assert_eq!((rules, promises), ([12, 38].into(), ["S2".to_string(), "L1".into()].into()));
         assert!(shown("Promises: L3").is_ok());
-        for wrong in ["", "Rules: 54", "Rules: twelve", "Promises: S0"] {
+        for wrong in ["", "Rules: 99", "Rules: twelve", "Promises: S0"] {
             assert!(shown(wrong).is_err(), "{wrong}");
         }
     }

@@ -59,6 +59,9 @@ pub struct Shape {
     /// Set if the cluster is at the newest version and its hosts go through planned stops, slow boots and operators' orders.
     #[serde(default)]
     pub lifecycle: Option<Lifecycle>,
+    /// Nothing is healed at the end: the run compares a forecast with what follows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forecast: bool,
     /// The settings profile.
     pub profile: Profile,
     /// Clock rate of each controller, in parts per million off the world's; others after these have none.
@@ -265,6 +268,7 @@ impl Plan {
             defined: false,
             versions: false,
             monitors: false,
+            forecast: false,
             lifecycle: None,
             profile: if rng.percent(60) { Profile::Fast } else { Profile::Default },
             drift: (0..controllers).map(|_| drift(&mut rng)).collect(),

@@ -41,6 +41,9 @@ pub(crate) struct Report {
     /// Calls of concurrent clients that were judged as one history, where there are such clients.
     #[serde(default)]
     pub(crate) calls: u64,
+    /// How many guests had each forecast and outcome.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) forecasts: BTreeMap<String, u64>,
     /// How often each kind of event was committed.
     pub(crate) events: BTreeMap<String, u64>,
     pub(crate) simulated_ms: u64,
@@ -109,6 +112,7 @@ pub(crate) fn sum_up(seed: u64, began: Instant, mut ended: Ended) -> anyhow::Res
         left_out,
         stalls: BTreeMap::new(),
         calls: 0,
+        forecasts: quorumfence_chaos::liveness::forecast_tally(&ended.history),
         events: events(&ended.history),
         simulated_ms: ended.simulated.0,
         script: ended.script.clone(),
@@ -152,6 +156,7 @@ impl Report {
             left_out: BTreeMap::new(),
             stalls: BTreeMap::new(),
             calls: 0,
+            forecasts: BTreeMap::new(),
             events: BTreeMap::new(),
             simulated_ms: 0,
             wall_ms: 0,

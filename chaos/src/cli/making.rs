@@ -22,6 +22,9 @@ pub(crate) struct Making {
     /// Adds agents' monitors and the faults that they find, to persistent guests or with --nova. Simulator only.
     #[arg(long, conflicts_with = "around")]
     pub(crate) monitors: bool,
+    /// Gives the fleet random defects, reads the forecast, fails a host and compares. Simulator only.
+    #[arg(long, conflicts_with_all = ["nova", "defined", "monitors", "around", "seconds"])]
+    pub(crate) forecast: bool,
     /// Runs variations of the cases in this directory; may be repeated. Simulator only.
     #[arg(long, value_name = "DIR", conflicts_with = "nova")]
     pub(crate) around: Vec<PathBuf>,
@@ -34,6 +37,7 @@ impl Making {
     /// Returns the run of a seed.
     pub(crate) fn run_of(&self, seed: u64) -> anyhow::Result<Run> {
         let run = match self.around.as_slice() {
+            [] if self.forecast => Run::with_forecast(seed),
             [] if self.nova => Run::on_nova(seed),
             [] if self.has_defined_guests() => Run::with_defined_guests(seed),
             [] => Run::of(seed),
@@ -54,6 +58,7 @@ impl Making {
         let mut arguments: Vec<String> = self.nova.then(|| "--nova".into()).into_iter().collect();
         arguments.extend(self.defined.then(|| "--defined".into()));
         arguments.extend(self.monitors.then(|| "--monitors".into()));
+        arguments.extend(self.forecast.then(|| "--forecast".into()));
         for place in &self.around {
             arguments.extend(["--around".into(), readable(place)?.into()]);
         }
@@ -78,7 +83,7 @@ impl Making {
 
     /// Whether something is asked for that only the simulation has.
     pub(crate) fn needs_the_simulation(&self) -> bool {
-        self.nova || self.defined || self.monitors || !self.around.is_empty()
+        self.nova || self.defined || self.monitors || self.forecast || !self.around.is_empty()
     }
 }
 

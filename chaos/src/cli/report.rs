@@ -72,6 +72,7 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::Changed { .. }
         | Seen::Shown { .. }
         | Seen::RunNotReported { .. }
+        | Seen::Forecast { .. }
         | Seen::Host { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }

@@ -118,7 +118,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     } else {
         match &run.script {
             Some(script) => {
-                say(&format!("seed {seed}: {}; {} faults around a case\n", run.shape, script.actions.len()))?
+                let origin = if run.shape.forecast { "up to its forecast" } else { "around a case" };
+                say(&format!("seed {seed}: {}; {} faults {origin}\n", run.shape, script.actions.len()))?
             }
             None => say(&format!("seed {seed}: {}; {}\n", run.shape, Nemesis::new(seed, run.plan())))?,
         }
@@ -154,6 +155,9 @@ pub(crate) fn tell(ended: &Ended, report: &Report, trace: bool) -> anyhow::Resul
     say(&format!("faults: {}\n", counts(&report.faults)))?;
     say(&format!("events: {}\n", counts(&report.events)))?;
     say(&format!("judged: {}\n", counts(&report.judged)))?;
+    if !report.forecasts.is_empty() {
+        say(&format!("forecasts: {}\n", counts(&report.forecasts)))?;
+    }
     say(&format!("{} s simulated in {} ms, trace {}\n", report.simulated_ms / 1000, report.wall_ms, report.trace))?;
     match &report.broken {
         None => say("every promise held\n"),

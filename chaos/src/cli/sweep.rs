@@ -73,10 +73,12 @@ struct Tally {
     stood: BTreeMap<String, u64>,
     events: BTreeMap<String, u64>,
     judged: BTreeMap<String, u64>,
+    forecasts: BTreeMap<String, u64>,
     broken: Vec<Report>,
     /// The arguments that make its runs what they are.
     making: String,
     has_defined_guests: bool,
+    tests_forecasts: bool,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
@@ -113,6 +115,7 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
     let tally = Mutex::new(Tally {
         making: making.clone(),
         has_defined_guests: args.making.has_defined_guests(),
+        tests_forecasts: args.making.forecast,
         ..Tally::default()
     });
     let began = case::clock();
@@ -199,6 +202,7 @@ impl Tally {
             (&mut self.faults, &report.faults),
             (&mut self.stood, &report.stood),
             (&mut self.events, &report.events),
+            (&mut self.forecasts, &report.forecasts),
             (&mut self.judged, &report.judged),
         ] {
             for (name, count) in part {
@@ -226,6 +230,9 @@ impl Tally {
     /// Returns whether the generated faults give a promise's checker something to judge.
     fn exercises(&self, promise: &str) -> bool {
         match promise {
+            "L5" => self.tests_forecasts,
+            // Nothing is healed in such a run, and it has no clients.
+            _ if self.tests_forecasts => false,
             // The start guard leaves no second copy to stop. `scenarios/guests` covers it.
             "S10" => false,
             "S11" | "L4" => self.has_defined_guests,
@@ -260,6 +267,16 @@ impl Tally {
         say(&format!("failpoints never hit: {}\n", never.collect::<Vec<_>>().join(", ")))?;
         say(&format!("events\n{}", lines(&self.events)))?;
         say(&format!("checks per promise\n{}", lines(&self.judged)))?;
+        if self.tests_forecasts {
+            let sum = |start: &str| {
+                self.forecasts.iter().filter(|(name, _)| name.starts_with(start)).map(|(_, count)| count).sum::<u64>()
+            };
+            let (wrong, all) = (sum("false red"), sum("false red") + sum("true red"));
+            say(&format!(
+                "guests by forecast and outcome\n{}{wrong} of {all} reds were false\n",
+                lines(&self.forecasts)
+            ))?;
+        }
         let mut promises: BTreeMap<String, u64> = BTreeMap::new();
         for report in &self.broken {
             *promises.entry(report.promise.clone().unwrap_or_default()).or_default() += 1;

@@ -310,6 +310,9 @@ fn deed(words: &mut Words<'_>) -> Result<Deed, String> {
     if let Some(deed) = words.take_all(PlacementDeed::read) {
         return Ok(Deed::Placement(deed));
     }
+    if let Some(deed) = words.take_all(super::ProtectionDeed::read) {
+        return Ok(Deed::Protection(deed));
+    }
     match words.next("what the operator does")? {
         "arm" => Ok(Deed::Arm),
         "disarm" => Ok(Deed::Disarm),

@@ -214,6 +214,7 @@ impl fmt::Display for Deed {
             Self::Host(host, deed) => write!(f, "{deed} {host}"),
             Self::Policy(deed) => deed.fmt(f),
             Self::Placement(deed) => deed.fmt(f),
+            Self::Protection(deed) => deed.fmt(f),
             Self::Rotate => f.write_str("rotate"),
             Self::Report(host) => write!(f, "report {host}"),
             Self::Regroup(host) => write!(f, "regroup {host}"),

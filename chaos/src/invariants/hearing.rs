@@ -124,6 +124,7 @@ impl Hearing {
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::RunNotReported { .. }
+            | Seen::Forecast { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    ControllerId, Event, HostEvent, HostId, Millis, Outcome, ProofClass, Refusal, Settings, Token, Uncertainty,
+    ControllerId, Doubt, Event, HostEvent, HostId, Millis, Outcome, ProofClass, Refusal, Settings, Token, Uncertainty,
     Verdict, Version,
 };
 
@@ -129,6 +129,7 @@ impl Reach {
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::RunNotReported { .. }
+            | Seen::Forecast { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }
@@ -166,6 +167,8 @@ impl Reach {
             && let Some(fence) = self.fences.get_mut(host)
         {
             match why {
+                // The only level says Off also when it does not know (rule 51), so the host has no working proof.
+                Outcome::Unknown(Doubt::Ambiguous) if self.levels.get(host) == Some(&1) => fence.is_answered = true,
                 Outcome::Unknown(_) | Outcome::Refused(Refusal::PermitEnded) => {}
                 Outcome::Observed(()) => fence.is_answered = true,
                 Outcome::Refused(_) => fence.is_refused = true,

@@ -33,7 +33,7 @@ struct Guest {
     hosts: BTreeSet<HostId>,
     changed_at: Millis,
     is_protected: bool,
-    has_died: bool,
+    died_on: Option<HostId>,
     /// An operator has stopped or forgotten it.
     is_given_up: bool,
     /// An operator has asked to start it after that. Such a start is tried once, and its failure is the command's error.
@@ -41,6 +41,13 @@ struct Guest {
 }
 
 impl Visible {
+    /// Without a majority for its death, nobody knows that a host's guests are down. The host itself must be shown.
+    fn is_only_silent(&self, host: &HostId) -> bool {
+        self.fleet.protects_hosts()
+            && self.fleet.standing(host) == Standing::Up
+            && self.without_agent.contains_key(host)
+    }
+
     fn see_hosts(&mut self, Observation { at, seen }: &Observation) -> Result<(), String> {
         if let Seen::PowerOff { host, .. } | Seen::Host { host, fact: HostFact::StopAnnounced { .. } } = seen {
             self.without_agent.entry(host.clone()).or_insert(*at);
@@ -97,14 +104,17 @@ impl Promise for Visible {
         } else if let Seen::Started { instance, host, .. } = &observation.seen {
             let guest = self.guests.entry(*instance).or_default();
             guest.hosts.insert(host.clone());
-            (guest.changed_at, guest.has_died) = (observation.at, false);
+            guest.changed_at = observation.at;
+            guest.died_on = None;
             guest.is_asked_back = false;
         } else if let Seen::Ended { instance, host } = &observation.seen {
             let guest = self.guests.entry(*instance).or_default();
             guest.hosts.remove(host);
             guest.changed_at = observation.at;
         } else if let Seen::PowerOff { host, .. } = &observation.seen {
-            self.guests.values_mut().for_each(|guest| guest.has_died |= guest.hosts.contains(host));
+            for guest in self.guests.values_mut().filter(|guest| guest.hosts.contains(host)) {
+                guest.died_on = Some(host.clone());
+            }
         } else if let Seen::Changed {
             instance, change: change @ (GuestChange::OptedIn | GuestChange::OptedOut), ..
         } = &observation.seen
@@ -118,7 +128,7 @@ impl Promise for Visible {
                 }
                 if guest.hosts.is_empty()
                     && guest.is_protected
-                    && guest.has_died
+                    && guest.died_on.as_ref().is_some_and(|host| !self.is_only_silent(host))
                     && !guest.is_given_up
                     && !down.contains(id)
                 {

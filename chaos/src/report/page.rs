@@ -113,6 +113,7 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::Changed { .. }
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
+            | Seen::Forecast { .. }
             | Seen::Host { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }

@@ -274,6 +274,7 @@ impl Desk {
             | Seen::Closed
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
+            | Seen::Forecast { .. }
             | Seen::Convicted { .. } => {}
         }
     }
@@ -380,6 +381,7 @@ impl Desk {
             | Event::Rearmed
             | Event::PolicyChanged(_)
             | Event::IntegrationChanged(_)
+            | Event::FindingChanged(_)
             | Event::SettingsChanged { .. }
             | Event::ClusterUpgraded { .. }
             | Event::ControllerRetired { .. }

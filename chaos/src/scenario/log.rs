@@ -65,6 +65,7 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             | Seen::Changed { .. }
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
+            | Seen::Forecast { .. }
             | Seen::Host { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }

@@ -26,6 +26,7 @@ fn a_plan_tells_every_choice() {
         defined: false,
         monitors: false,
         versions: false,
+        forecast: false,
         lifecycle: None,
     };
     let plan = Plan { shape, kinds: vec![Kind::Hosts, Kind::Cuts], pause: Millis(1500), chaos: CHAOS };

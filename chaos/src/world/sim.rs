@@ -3,10 +3,12 @@
 mod around;
 pub mod asides;
 mod controllers;
+mod defects;
 pub mod disk;
 mod durable_stores;
 mod duties;
 pub mod environment;
+mod forecast;
 mod guilt;
 mod hosts;
 mod inflict;

@@ -105,7 +105,7 @@ fn what_else_may_keep_somebody_from_acting_is_an_excuse() {
 #[test]
 fn devices_that_answer_are_not_behind_a_broken_line() {
     let failed = |why| vec![Event::FenceAttemptFailed { host: host("a"), token: token(4), level: 0, why }];
-    for why in [Outcome::Observed(()), Outcome::Refused(Refusal::WrongMachine)] {
+    for why in [Outcome::Observed(()), Outcome::Refused(Refusal::WrongMachine), Outcome::Unknown(Doubt::Ambiguous)] {
         is_excused(&decided_after(&[]).entry(5, failed(why)), EVER);
     }
     let asked_again = |why| fault(decided_after(&[]).entry(5, failed(why)).at(30_000), "bmc a works");

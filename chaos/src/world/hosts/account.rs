@@ -54,6 +54,7 @@ fn rank(seen: &Seen) -> u8 {
         | Seen::Changed { .. }
         | Seen::Shown { .. }
         | Seen::RunNotReported { .. }
+        | Seen::Forecast { .. }
         | Seen::Host { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }

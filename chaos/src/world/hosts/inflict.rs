@@ -188,6 +188,7 @@ impl World {
             | Deed::Host(..)
             | Deed::Policy(_)
             | Deed::Placement(_)
+            | Deed::Protection(_)
             | Deed::Report(_)
             | Deed::Regroup(_) => {
                 return Err(anyhow!("this world cannot do it"));

@@ -119,7 +119,9 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
         | Fault::SwitchReboot(..)
         | Fault::Probes { .. }
         | Fault::LateListener(_)
-        | Fault::Operator(Deed::Host(..) | Deed::Policy(_) | Deed::Placement(_)) => Some("only the simulation has it"),
+        | Fault::Operator(Deed::Host(..) | Deed::Policy(_) | Deed::Placement(_) | Deed::Protection(_)) => {
+            Some("only the simulation has it")
+        }
         Fault::Nova(_) => Some("the guests of this world are libvirt's"),
         Fault::Controller(_, Blow::PowerCut) => {
             Some("a controller is a process of this machine, whose kernel keeps what it wrote; kill it instead")

@@ -26,7 +26,9 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         | Fault::SwitchReboot(..)
         | Fault::Probes { .. }
         | Fault::LateListener(_)
-        | Fault::Operator(Deed::Host(..) | Deed::Policy(_) | Deed::Placement(_)) => Err("only the simulation has it"),
+        | Fault::Operator(Deed::Host(..) | Deed::Policy(_) | Deed::Placement(_) | Deed::Protection(_)) => {
+            Err("only the simulation has it")
+        }
         Fault::Nova(_) => Err("the instances of this world are libvirt's"),
         Fault::Operator(Deed::Enrol(_, levels)) => drives(levels),
         Fault::Operator(Deed::RevokeToken(_)) => Err("the product draws the names of its join tokens"),
@@ -258,6 +260,7 @@ impl Processes {
             | Deed::Host(..)
             | Deed::Policy(_)
             | Deed::Placement(_)
+            | Deed::Protection(_)
             | Deed::Report(_)
             | Deed::Regroup(_) => {
                 bail!("this world cannot do it")

@@ -45,7 +45,7 @@ impl Run {
                     | Fault::Operator(Deed::InsistDead(_))
             )
         };
-        !self.script.iter().flat_map(|script| &script.actions).any(blind)
+        !self.shape.forecast && !self.script.iter().flat_map(|script| &script.actions).any(blind)
     }
 }
 

@@ -402,6 +402,7 @@ fn device(number: u8, gear: &Gear) -> Device {
     };
     // Before cluster version 4 a device has no target, and hosts cannot share an address.
     let target = if matches!(gear, Gear::Feed(_) | Gear::PduOf(_)) { format!("plug={number}") } else { String::new() };
+    let options = (!target.is_empty()).then(|| ("plug".into(), number.to_string())).into_iter().collect();
     Device {
         driver,
         address,
@@ -409,7 +410,7 @@ fn device(number: u8, gear: &Gear) -> Device {
         sealed_password: Vec::new(),
         suite: None,
         identity,
-        details: Added(DeviceDetails { target, ..DeviceDetails::default() }),
+        details: Added(DeviceDetails { target, options, ..DeviceDetails::default() }),
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorumfence_drivers::lab::{BmcMode, HypervisorMode};
 use quorumfence_machine::{
-    Actor, AuthorityStep, BootId, CertificatesEnd, Change, ControllerId, HostId, Joiner, Label, Millis, Notice,
-    NoticeKind, PersonId, Platform, Role, SealedAuthority, Segment, Settings, State, Version, WallMillis,
+    Actor, AuthorityStep, BootId, CertificatesEnd, Change, ControllerId, HostId, HostStep, Joiner, Label, Millis,
+    Notice, NoticeKind, PersonId, Platform, Role, SealedAuthority, Segment, Settings, State, Version, WallMillis,
 };
 use quorumfence_raft::{Expect, Failpoint};
 use quorumfence_storage::Column;
@@ -21,7 +21,8 @@ use super::workload::hand_over;
 use super::{Person, Sim};
 use crate::cluster;
 use crate::fault::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Impairment, Kept, Place, Which,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Impairment, Kept, Place, ProtectionDeed,
+    Which,
 };
 use crate::observation::Seen;
 use crate::swarm::Profile;
@@ -211,6 +212,11 @@ impl Sim {
             Deed::Policy(deed) => return self.ask(by, policy_changes(*deed)),
             Deed::Placement(deed) => match self.placement_change(deed, reason) {
                 Ok(change) => change,
+                Err(why) => return self.tell(Aside::Refused(why)),
+            },
+            Deed::Protection(ProtectionDeed::Forecast(host, failure)) => return self.forecast_and_fail(host, *failure),
+            Deed::Protection(ProtectionDeed::RecoveryDrill(host, guest)) => match self.guest_named(guest) {
+                Ok(guest) => Change::Host { host: host.clone(), step: HostStep::RecoveryDrill { guest } },
                 Err(why) => return self.tell(Aside::Refused(why)),
             },
             Deed::Rotate => return self.ask(by, rotation()),

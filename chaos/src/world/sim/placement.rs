@@ -46,7 +46,7 @@ impl Sim {
         })
     }
 
-    fn guest_named(&self, name: &str) -> Result<InstanceId, String> {
+    pub(super) fn guest_named(&self, name: &str) -> Result<InstanceId, String> {
         self.domains.get(name).map(|domain| domain.instance).ok_or_else(|| format!("no guest is called '{name}'"))
     }
 }

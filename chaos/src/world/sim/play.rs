@@ -148,7 +148,7 @@ fn stage(what: &Run, guilt: Option<Guilt>) -> anyhow::Result<Ended> {
         let (script, declined) = sim.chaos(&what).await;
         clients.send_home();
         sim.usual = Some(what.shape.policy().0);
-        if sim.record.broken().is_none() {
+        if sim.record.broken().is_none() && !what.shape.forecast {
             sim.converge(&clients, what.shape.outage, what.shape.last()).await;
         }
         let simulated = sim.laboratory().now();

@@ -170,6 +170,14 @@ impl Node {
         handle
     }
 
+    /// Calls a function as if one of this node's tasks did, so that it can read the node's clock.
+    pub(super) fn enter<T>(self: &Arc<Self>, function: impl FnOnce() -> T) -> T {
+        let before = CURRENT.replace(Some(Arc::clone(self)));
+        let result = function();
+        CURRENT.set(before);
+        result
+    }
+
     /// Returns the node whose task is being polled.
     pub(super) fn current() -> Option<Arc<Self>> {
         CURRENT.with_borrow(Clone::clone)
@@ -221,10 +229,8 @@ impl<F: Future> Future for Gate<F> {
             }
             return Poll::Pending;
         }
-        let before = CURRENT.replace(Some(Arc::clone(&self.node)));
-        let polled = self.inner.as_mut().poll(context);
-        CURRENT.set(before);
-        polled
+        let Self { node, inner } = &mut *self;
+        node.enter(|| inner.as_mut().poll(context))
     }
 }
 

@@ -1,0 +1,191 @@
+//! Seeds that test the forecast: a fleet gets random defects and settles, and then one host fails.
+//!
+//! Every defect is one that the cluster can notice. Those that only a drill finds, such as a BMC that ignores orders, are
+//! left out.
+
+use quorumfence_machine::protection::HostFailure;
+use quorumfence_machine::{HostId, Millis};
+
+use super::{Run, host};
+use crate::fault::{Deed, Fault, ProtectionDeed};
+use crate::liveness::SETTLE;
+use crate::rng::Rng;
+use crate::script::{Action, Script};
+use crate::swarm::{Lifecycle, Plan, Profile, Shape, Workload};
+
+/// Time between two faults of the defects.
+const STEP: Millis = Millis(1000);
+
+/// How long the outcome is watched.
+const OUTCOME: Millis = Millis(110_000);
+
+impl Run {
+    /// Returns the run of a seed that compares a forecast with what follows.
+    pub fn with_forecast(seed: u64) -> Self {
+        let mut rng = Rng::new(seed, "defects");
+        let shape = shape(seed, &mut rng);
+        let victim = u8::try_from(rng.between(1, shape.hosts.into())).unwrap_or(1);
+        let defects = Defects { shape: &shape, victim, rng: &mut rng }.draw();
+        let (mut actions, mut at) = (Vec::new(), Millis::ZERO);
+        for line in defects {
+            at = at + STEP;
+            actions.push(Action { at, fault: line.parse().expect("the defects are written in the script's language") });
+        }
+        at = at + SETTLE + STEP;
+        let failure = *rng
+            .pick(&[
+                HostFailure::PowerLoss,
+                HostFailure::PowerLoss,
+                HostFailure::Hang,
+                HostFailure::Hang,
+                HostFailure::Dark,
+            ])
+            .expect("there are some");
+        actions.push(Action {
+            at,
+            fault: Fault::Operator(Deed::Protection(ProtectionDeed::Forecast(host(victim), failure))),
+        });
+        Self { seed, shape, chaos: at + OUTCOME, script: Some(Script { actions }) }
+    }
+}
+
+fn shape(seed: u64, rng: &mut Rng) -> Shape {
+    let usual = Plan::of(seed).shape;
+    let spare = u8::try_from(rng.below(2)).unwrap_or(0);
+    Shape {
+        hosts: usual.hosts.min(5),
+        room_for: rng.percent(25).then_some(usual.instances_per_host + spare),
+        ping: rng.percent(50),
+        defined: true,
+        monitors: rng.percent(40),
+        versions: false,
+        forecast: true,
+        lifecycle: Some(Lifecycle { check_interval: None, storage_ping: rng.percent(50) }),
+        profile: Profile::Default,
+        outage: None,
+        one_stays_off: false,
+        workload: Workload { clients: 0, ..Workload::default() },
+        ..usual
+    }
+}
+
+struct Defects<'a> {
+    shape: &'a Shape,
+    victim: u8,
+    rng: &'a mut Rng,
+}
+
+impl Defects<'_> {
+    /// Returns the lines of up to three defects, after those that give some hosts outlets.
+    fn draw(mut self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.rng.percent(35) {
+            let host = self.mostly_victim();
+            lines.push(format!("operator enrol {host} bmc feed-a+feed-b"));
+            lines.extend(self.rng.percent(80).then(|| format!("operator vouch {host}")));
+        }
+        for _ in 0..self.rng.below(4) {
+            let defect = match self.rng.below(4) {
+                0 => self.of_devices(),
+                1 => self.of_voters(),
+                2 => self.of_targets(),
+                _ => self.of_policy(),
+            };
+            lines.extend(defect);
+        }
+        lines
+    }
+
+    fn other(&mut self) -> HostId {
+        let others = Vec::from_iter((1..=self.shape.hosts).filter(|number| *number != self.victim));
+        host(*self.rng.pick(&others).expect("there are three hosts or more"))
+    }
+
+    fn mostly_victim(&mut self) -> HostId {
+        if self.rng.percent(75) { host(self.victim) } else { self.other() }
+    }
+
+    /// Returns one controller, or two that may be the same.
+    fn controllers(&mut self) -> Vec<u64> {
+        (0..self.rng.between(1, 2)).map(|_| self.rng.between(1, self.shape.controllers.into())).collect()
+    }
+
+    fn of_devices(&mut self) -> Vec<String> {
+        let host = self.mostly_victim();
+        match self.rng.below(8) {
+            0 | 1 => vec![format!("bmc {host} silent")],
+            2 => vec![format!("bmc {host} refuses-login")],
+            3 => vec![format!("bmc {host} {}", if self.rng.percent(50) { "swapped" } else { "busy" })],
+            4 => vec![format!("operator enrol {host} none")],
+            5 => vec![format!("operator enrol {host} agent"), format!("operator vouch {host}")],
+            _ => self.controllers().iter().map(|id| format!("cut controller {id} -> bmc {host}")).collect(),
+        }
+    }
+
+    fn of_voters(&mut self) -> Vec<String> {
+        let (host, ids) = (self.mostly_victim(), self.controllers());
+        let each = |line: &dyn Fn(u64) -> String| ids.iter().copied().map(line).collect();
+        match self.rng.below(5) {
+            0 | 1 => each(&|id| format!("controller {id} kill")),
+            2 => each(&|id| format!("probes {id} unsendable")),
+            3 => vec![
+                format!("cut host {host} -> controller {}", ids[0]),
+                format!("controller {} kill", ids[0]),
+                format!("controller {} start", ids[0]),
+            ],
+            _ => vec![format!("isolate controller {}", ids[0])],
+        }
+    }
+
+    fn of_targets(&mut self) -> Vec<String> {
+        let others = Vec::from_iter((0..self.rng.between(1, 3)).map(|_| self.other()));
+        let each = |line: &dyn Fn(&HostId) -> String| others.iter().map(line).collect();
+        match self.rng.below(7) {
+            0 => each(&|host| format!("hypervisor {host} hangs")),
+            1 => each(&|host| format!("operator start-maintenance {host}")),
+            2 => each(&|host| format!("host {host} stop-agent")),
+            3 => each(&|host| format!("host {host} mount-hangs")),
+            4 => each(&|host| format!("host {host} service-breaks")),
+            5 => vec![format!("host {} mount-hangs", host(self.victim))],
+            _ => vec![format!("host {} power-cut", others[0])],
+        }
+    }
+
+    fn of_policy(&mut self) -> Vec<String> {
+        let victim = self.victim;
+        match self.rng.below(8) {
+            0 => vec!["operator disarm".into()],
+            1 => vec!["operator segment off".into()],
+            2 => vec![format!("operator start-maintenance {}", self.mostly_victim())],
+            3 => {
+                let guests = Vec::from_iter((1..=self.shape.hosts).map(|number| format!("vm{number}a"))).join(",");
+                vec![format!(
+                    "operator {} apart {guests} apart",
+                    if self.rng.percent(60) { "hard-rule" } else { "rule" }
+                )]
+            }
+            4 => vec![format!(
+                "operator rule first vm{victim}a after vm{}a runs delay 5s timeout 30s",
+                victim % self.shape.hosts + 1
+            )],
+            // The first uses the limit up, and a second trips it.
+            _ => {
+                let silenced = (0..self.rng.between(1, 2)).map(|_| format!("isolate host {}", self.other()));
+                ["operator set storm_fences_max = 1".into()].into_iter().chain(Vec::from_iter(silenced)).collect()
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_seed_has_a_script_that_ends_with_its_forecast() {
+        for seed in 0..2000 {
+            let last = Run::with_forecast(seed).script.unwrap().actions.pop().unwrap();
+            assert!(last.fault.to_string().starts_with("operator forecast "), "{seed}");
+        }
+    }
+}
