@@ -4,6 +4,7 @@
 #   deploy/packages.sh build        compile the product
 #   deploy/packages.sh test         compile it and run its tests
 #   deploy/packages.sh lint         run deploy/lint.sh
+#   deploy/packages.sh web          test its notifications with nginx, Prometheus and Alertmanager
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
 #   deploy/packages.sh ceph         run that demo on Ceph
 #   deploy/packages.sh storage      test and measure it on Ceph, NFS and iSCSI
@@ -26,7 +27,7 @@ image_packages="buildah mmdebstrap netavark"
 guest_kernel_package="linux-image-cloud-amd64"
 
 usage() {
-    echo "usage: $0 build|test|lint|demo|ceph|storage|cloud|package|image|deploy|etcd|masakari" >&2
+    echo "usage: $0 build|test|lint|web|demo|ceph|storage|cloud|package|image|deploy|etcd|masakari" >&2
     exit 2
 }
 
@@ -122,6 +123,8 @@ install_linters() {
 #   take_program promtool prometheus        Prometheus' own tool, which tests the alerts
 #   take_program etcd etcd-server           another store, to measure ours beside it
 #   take_program qemu-ga qemu-guest-agent sbin   for the guests; its libraries come with QEMU
+#
+# A fourth argument names a folder of /usr/share that is taken too.
 take_program() {
     place="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/$1"
     if [ -x "$place/usr/${3:-bin}/$1" ]; then
@@ -131,7 +134,7 @@ take_program() {
     mkdir -p "$place"
     cd "$place"
     apt-get download -q "$2" || { apt_update_once && apt-get download -q "$2"; }
-    dpkg-deb --fsys-tarfile "$2"_*.deb | tar -x "./usr/${3:-bin}/$1"
+    dpkg-deb --fsys-tarfile "$2"_*.deb | tar -x "./usr/${3:-bin}/$1" ${4:+"./usr/share/$4"}
     rm "$2"_*.deb
     cd - >/dev/null
 }
@@ -154,6 +157,11 @@ test)
     install_nextest
     take_program promtool prometheus
     take_program qemu-ga qemu-guest-agent sbin
+    ;;
+web)
+    take_program nginx nginx sbin
+    take_program prometheus prometheus
+    take_program prometheus-alertmanager prometheus-alertmanager bin prometheus/alertmanager
     ;;
 lint)
     install_packages $lint_packages

@@ -136,7 +136,9 @@ if runs gate web; then
     prepare web ./node/tests/web/install-browser.sh
 fi
 if runs web; then
+    ./deploy/packages.sh web
     prepare schemathesis ./node/tests/web/install-schemathesis.sh
+    prepare webhooks ./node/tests/web/install-webhooks.sh
 fi
 if runs deploy; then
     ./deploy/packages.sh deploy

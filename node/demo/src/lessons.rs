@@ -1,8 +1,10 @@
 //! Lessons: the demo's fault scenarios, written once for both testbeds.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorumfence_machine::{ControllerId, Event, HostId, WallMillis};
+use quorumfence_machine::{ControllerId, Event, HostId, InstanceId, WallMillis};
+use quorumfence_node_client::view::protection::{ForecastView, OutlookView};
 use quorumfence_node_client::{Exit, Failure};
 use tokio::time::sleep;
 
@@ -52,20 +54,29 @@ pub(super) struct LessonRecord {
     pub(super) guest: Option<Guest>,
     /// The events about that guest, which controllers' timelines lack.
     pub(super) guest_events: Vec<Committed>,
+    /// What `whatif` had said of each guest of the failed host, for this kind of failure.
+    pub(super) forecasts: BTreeMap<InstanceId, OutlookView>,
 }
 
 /// Plays one lesson to its end.
 pub(super) async fn play<S: Testbed>(demo: &mut Demo<S>, lesson: Lesson) -> Result<LessonRecord, Failure> {
+    if lesson == Lesson::Pdu {
+        demo.console
+            .print(&format!("\n{} has two power supplies. Their outlets become its second level:", demo.victim))?;
+        pdu::add_outlets(&demo.shell, &demo.victim).await?;
+    }
+    let forecasts = forecast(demo, lesson).await?;
     let mut record = match lesson {
         Lesson::PowerCut => power_cut(demo).await,
         Lesson::Partition => partition(demo).await,
         Lesson::BmcDead => bmc_dead(demo).await,
-        Lesson::Pdu => outlets(demo).await,
+        Lesson::Pdu => go_dark(demo).await,
         Lesson::HostReturns => shutdown(demo).await,
         Lesson::LeaderDies => leader_dies(demo).await,
         Lesson::GuestCrash => guest_crash(demo).await,
         Lesson::GuestHang => guest_hang(demo).await,
     }?;
+    record.forecasts = forecasts;
     match &record.guest {
         Some(guest) => restarted(demo, guest).await?,
         None => recovered(demo, &record).await?,
@@ -85,6 +96,29 @@ pub(super) async fn play<S: Testbed>(demo: &mut Demo<S>, lesson: Lesson) -> Resu
     }
     record.notes.sort_by_key(|note| note.wall_ms);
     Ok(record)
+}
+
+/// Shows and returns the forecast for the failure that a lesson is about to cause.
+async fn forecast<S: Testbed>(
+    demo: &mut Demo<S>,
+    lesson: Lesson,
+) -> Result<BTreeMap<InstanceId, OutlookView>, Failure> {
+    let outlook: fn(ForecastView) -> OutlookView = match lesson {
+        Lesson::PowerCut | Lesson::HostReturns => |forecast| forecast.power_loss,
+        Lesson::Partition | Lesson::LeaderDies => |forecast| forecast.hang,
+        Lesson::BmcDead | Lesson::Pdu => |forecast| forecast.dark,
+        Lesson::GuestCrash | Lesson::GuestHang => return Ok(BTreeMap::new()),
+    };
+    let mut outlooks = BTreeMap::new();
+    until("a forecast that is known", STEP_TIMEOUT, async || {
+        let guests = demo.remote.what_if(&demo.victim).await?.guests.into_iter();
+        outlooks = guests.filter_map(|guest| Some((guest.instance, outlook(guest.forecast?)))).collect();
+        Ok(outlooks.values().all(|outlook| outlook.result != "unknown"))
+    })
+    .await?;
+    demo.console.print("\nThe forecast, before anything fails:")?;
+    demo.shell.show(&["whatif", demo.victim.as_str()]).await?;
+    Ok(outlooks)
 }
 
 async fn power_cut<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
@@ -162,12 +196,6 @@ async fn go_dark<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure
     demo.testbed.cut_power(&victim).await?;
     record.note(format!("{victim} and its BMC are dead"));
     Ok(record)
-}
-
-async fn outlets<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
-    demo.console.print(&format!("\n{} has two power supplies. Their outlets become its second level:", demo.victim))?;
-    pdu::add_outlets(&demo.shell, &demo.victim).await?;
-    go_dark(demo).await
 }
 
 async fn bmc_dead<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {

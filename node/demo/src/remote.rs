@@ -5,9 +5,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorumfence_machine::{ControllerId, Event, EventRecord, LogIndex, Version, WallMillis};
+use quorumfence_machine::{ControllerId, Event, EventRecord, HostId, LogIndex, Version, WallMillis};
 use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::dial::connect;
+use quorumfence_node_client::view::required_field;
+use quorumfence_node_client::view::what_if::{self, LossView};
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_core::controller::{TimelineEvent, TimelineKind};
 use quorumfence_node_pki::identity::Peer;
@@ -78,6 +80,13 @@ impl Remote {
     pub(super) async fn status(&mut self) -> Result<pb::StatusReply, Failure> {
         let request = pb::ReadRequest { local: false };
         self.client.read(request, |mut client, request| async move { client.status(request).await }).await
+    }
+
+    /// Returns what would follow the death of a host.
+    pub(super) async fn what_if(&mut self, host: &HostId) -> Result<LossView, Failure> {
+        let request = what_if::request([host.to_string()], false)?;
+        let reply = self.client.read(request, |mut client, request| async move { client.what_if(request).await });
+        required_field(LossView::list(reply.await?)?.pop())
     }
 
     /// Returns the hosts with what the leader knows of them.

@@ -160,6 +160,11 @@ fn of_recovery(
             lost.iter().filter_map(|history| history.missing(victim)),
         ),
         check(
+            "L5",
+            "the forecast said which guests would come back without a person",
+            lost.iter().filter_map(|history| history.mistold(victim, record)),
+        ),
+        check(
             "once",
             "one fence, and one start of each guest",
             lost.iter()
@@ -193,6 +198,16 @@ impl GuestHistory<'_> {
     fn twice(&self) -> Option<String> {
         let (one, other) = two_at_once(self.runs)?;
         Some(format!("{} ran on {} and on {} at once", self.guest.name, one.host, other.host))
+    }
+
+    fn mistold(&self, victim: &HostId, record: &LessonRecord) -> Option<String> {
+        let name = &self.guest.name;
+        let Some(outlook) = record.forecasts.get(&self.guest.instance) else {
+            return Some(format!("{name} had no forecast"));
+        };
+        let came_back = record.released.is_none() && self.missing(victim).is_none();
+        (outlook.is_ok() != came_back)
+            .then(|| format!("the forecast of {name} was wrong: {}", outlook.description("recovered")))
     }
 
     fn elsewhere(&self, victim: &HostId) -> impl Iterator<Item = &GuestRun> {

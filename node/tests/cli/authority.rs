@@ -240,7 +240,7 @@ fn a_new_cluster_refuses_the_old_members_and_fences_no_host_for_that() {
     lab.must(&[&again[..], &["--new-cluster"]].concat());
     start_agent(&mut lab, "host1");
     is_up(&lab);
-    lab.eventually(&["status"], |ran| ran.out.contains("\ninstances  1,"));
+    lab.eventually(&["status"], |ran| ran.out.contains("\ninstances   1,"));
     never_lost(&lab);
 }
 

@@ -9,7 +9,7 @@ use super::hints::hints;
 use super::lab::{Lab, Ran, write};
 use super::watching::{Port, watched};
 
-/// `host1` has a BMC and the protected guest `test`. `host2` has neither, and stays up.
+/// `host1` has a BMC and the protected guest `test`. `host2` has neither, stays up, and cannot run that guest.
 struct Site {
     lab: Lab,
     controller: String,
@@ -59,6 +59,8 @@ impl Site {
         site.must("host enrol host2 --segment rack --wait");
         site.shows("host show host1", "yes, proven");
         site.must("instance set test --protection on --may-lose disk");
+        site.shows("finding list", "no_target");
+        site.must("finding accept no_target test --reason lab");
         site.must("arm --reason tested --despite busy");
         site.must("disarm --reason work");
         site
@@ -114,7 +116,7 @@ fn on_host1(action: &str) -> Value {
 fn a_silent_host_is_shown_long_before_it_is_lost_and_a_planned_stop_needs_no_person() {
     let mut site = Site::start("30s");
     site.shows("host show host1", "lost after 90 s; fenced within 5 min 45 s");
-    site.shows("status", "host2 is unfenceable (no fencing device)");
+    site.shows("status", "host host2 has no fencing device");
     site.lab.signal(site.agent, Signal::STOP);
     site.reports("silent", "silent");
     assert_eq!((site.check(), &site.lab.items(&["host", "list"])[0]["state"]), (0, &json!("up")));
@@ -184,7 +186,7 @@ fn a_host_that_reads_off_is_recovered_once_the_hints_are_followed() {
     assert!(!site.lab.run(&["doctor"]).out.contains("--check-interval"));
     site.must("segment set rack --ha off --yes");
     site.exports("segment_enabled{segment=\"rack\"} 0");
-    site.shows("doctor", "HA is switched off for segment rack");
+    site.shows("doctor", "HA is OFF for segment rack");
     site.lab.kill(site.agent);
     write(&site.lab.path("bmc/off"), "");
     site.reports("off", "off and not recovered");
@@ -233,8 +235,10 @@ fn a_host_whose_bmc_stops_answering_is_shown_as_unfenceable() {
     // Devices are read once a minute, and when a controller starts.
     site.lab.stop(site.process);
     site.lab.start_controller("c1");
-    site.shows("status", "host1 has been unfenceable (no usable fencing level answers) for ");
-    site.shows("doctor", "host host1 cannot be fenced");
+    site.shows("host show host1", "host1 has been unfenceable (no usable fencing level answers) for ");
+    for command in ["status", "doctor"] {
+        site.shows(command, "host host1 cannot be fenced");
+    }
     site.exports("host_needs_person{host=\"host1\",problem=\"unfenceable\"} 1");
     assert_eq!(site.check(), 4);
 }

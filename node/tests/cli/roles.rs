@@ -41,6 +41,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
     (
         &["controller"],
         &[
+            "fencing.v1.Cluster/Observe",
             "fencing.v1.Raft/AppendEntries",
             "fencing.v1.Raft/InstallSnapshot",
             "fencing.v1.Raft/PreVote",
@@ -67,6 +68,8 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/Examine",
             "fencing.v1.Cluster/Explain",
             "fencing.v1.Cluster/FenceStatus",
+            "fencing.v1.Cluster/FindingList",
+            "fencing.v1.Cluster/Forecasts",
             "fencing.v1.Cluster/HostDrainPlan",
             "fencing.v1.Cluster/HostList",
             "fencing.v1.Cluster/HostRestorePlan",
@@ -104,6 +107,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/DisarmFor",
             // These log in to BMCs, some of which lock accounts.
             "fencing.v1.Cluster/FenceTest",
+            "fencing.v1.Cluster/FindingSet",
             "fencing.v1.Cluster/Foresee",
             "fencing.v1.Cluster/HostAct",
             "fencing.v1.Cluster/HostConfirmDead",

@@ -112,7 +112,7 @@ fn a_person_sees_what_the_page_shows() {
     let config: String = config.lines().filter(stays).map(|line| format!("{line}\n")).collect();
     write(&lab.path("a1/agent.toml"), &format!("system_uuid_file = \"uuid\"\nboot_id_file = \"boot\"\n{config}"));
     let agent = lab.start(&["agent", "run", "--config", "a1/agent.toml"], "a1");
-    lab.eventually(&["status"], |ran| ran.out.contains("\ninstances  1,"));
+    lab.eventually(&["status"], |ran| ran.out.contains("\ninstances   1,"));
 
     check(PAGE, &mut lab, names, vec![agent]);
 }

@@ -11,7 +11,7 @@ use super::open_metrics;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A controller's metrics. Users' alerts and dashboards depend on these names.
-pub(crate) const CONTROLLER: [&str; 57] = [
+pub(crate) const CONTROLLER: [&str; 60] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -57,6 +57,9 @@ pub(crate) const CONTROLLER: [&str; 57] = [
     "quorumfence_segment_losses_allowed",
     "quorumfence_boot_id_known",
     "quorumfence_vms_unprotected",
+    "quorumfence_protection_guests",
+    "quorumfence_findings",
+    "quorumfence_protection_age_seconds",
     "quorumfence_capacity_host_failures_tolerated",
     "quorumfence_capacity_host_failures_wanted",
     "quorumfence_placement_rules_broken",

@@ -10,13 +10,14 @@ use crate::site::has;
 
 type Case = (&'static str, fn(&Cloud));
 
-pub(crate) const ALL: [Case; 8] = [
+pub(crate) const ALL: [Case; 9] = [
     ("ordinary", ordinary_operations_set_nothing_off),
     ("doctor", doctor_claims_only_what_it_has_tested),
     ("list", operating::servers_are_shown_with_their_protection),
     ("drain", operating::a_host_is_drained_through_nova),
     ("queue", orders_that_were_sent_to_a_dead_host_do_no_harm),
     ("reset", servers_run_again_after_a_reset),
+    ("drill", a_recovery_drill_moves_a_server_and_sees_it_write),
     ("cinder", an_evacuation_is_tried_again_when_its_cause_has_passed),
     ("target", an_evacuation_whose_target_dies_goes_to_the_third_host),
 ];
@@ -93,6 +94,7 @@ fn orders_that_were_sent_to_a_dead_host_do_no_harm(cloud: &Cloud) {
     let migrated = cloud.create("migrated", 1, &Disk::Volume);
     cloud.act(&cloud.tenant, &db, &json!({"os-stop": null}));
     cloud.settles(&db, "SHUTOFF");
+    [&rebuilt, &migrated].iter().for_each(|server| cloud.forecasts(server, "ok"));
     cloud.site.host(1).isolate().unwrap();
     cloud.act(&cloud.tenant, &db, &json!({"os-start": null}));
     cloud.act(&cloud.tenant, &rebuilt, &json!({"rebuild": {"imageRef": cloud.show(&rebuilt)["image"]["id"]}}));
@@ -149,6 +151,17 @@ fn a_second_copy_is_stopped_without_the_guard(cloud: &Cloud, server: &Server) {
     cloud.site.sh(1, &format!("virsh undefine {id}"));
 }
 
+fn a_recovery_drill_moves_a_server_and_sees_it_write(cloud: &Cloud) {
+    let canary = cloud.create("canary", 2, &Disk::Volume);
+    cloud.forecasts(&canary, "ok");
+    cloud.site.run("host maintenance on host2 --reason drill");
+    has(&cloud.site.run("fence drill host2 --recover canary"), "host host2 passed its recovery drill");
+    assert_ne!(cloud.is_recovered(&canary), 2);
+    cloud.site.run("host maintenance off host2 --reason drilled");
+    cloud.is_green();
+    cloud.delete(&canary);
+}
+
 fn servers_run_again_after_a_reset(cloud: &Cloud) {
     let db = cloud.create("db", 2, &Disk::Volume);
     let stopped = cloud.create("stopped", 2, &Disk::Volume);
@@ -169,6 +182,8 @@ fn an_evacuation_is_tried_again_when_its_cause_has_passed(cloud: &Cloud) {
     let allowed = cloud.create("allowed", 3, &Disk::Encrypted(keys[1].clone()));
     let readers = json!({"read": {"users": [cloud.admin.id], "project-access": true}});
     cloud.tenant.ask("PUT", BARBICAN, &format!("/v1/secrets/{}/acl", keys[1]), &readers);
+    cloud.forecasts(&db, "ok");
+    cloud.forecasts(&locked, "blocked");
     let mistyped = cloud.plane.directory.join("block-storage.mistyped");
     std::fs::write(&mistyped, "").unwrap();
     cloud.site.kill(3);
@@ -185,7 +200,7 @@ fn an_evacuation_is_tried_again_when_its_cause_has_passed(cloud: &Cloud) {
     eventually(|| cloud.console(&allowed), |printed| printed.ends_with('2'));
     cloud.says("event list", "its evacuation to this host failed: KeyManagerError");
     cloud.bring_back(&[3]);
-    cloud.says("status --check", "1 guest(s) are down: locked");
+    cloud.says("status --check", "locked is down since host3 failed");
     has(&cloud.site.run("instance forget locked"), "locked is dismissed");
     cloud.is_green();
     [db, locked, allowed].iter().for_each(|server| cloud.delete(server));

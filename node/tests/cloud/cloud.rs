@@ -216,6 +216,17 @@ impl Cloud {
         eventually(|| self.site.attempt(line).1, |said| said.contains(words));
     }
 
+    /// Waits until a server's forecast has this result.
+    #[track_caller]
+    pub(crate) fn forecasts(&self, server: &Server, result: &str) {
+        let shown =
+            || serde_json::from_str::<Value>(&self.site.attempt(&format!("instance show {} -o json", server.id)).1);
+        eventually(
+            || shown().unwrap_or_default()["items"][0]["forecast"].clone(),
+            |forecast| forecast["overall"]["result"] == result,
+        );
+    }
+
     /// Waits until nothing needs a person.
     #[track_caller]
     pub(crate) fn is_green(&self) {

@@ -9,6 +9,15 @@ use crate::site::{Site, has, until, until_within};
 const CEPH_PORTS: &str = "3300, 6789-7300";
 
 impl Site {
+    /// Waits until the forecast of a guest, for a power loss of its host, is this.
+    #[track_caller]
+    pub(crate) fn forecasts(&self, name: &str, result: &str, target: Option<&str>) {
+        until(
+            || self.items(&format!("instance show {name}"))[0]["forecast"].take(),
+            |forecast| forecast["powerLoss"]["result"] == result && forecast["target"].as_str() == target,
+        );
+    }
+
     /// Drops a host's packets to these TCP ports, and its answers to pings if `is_silent`.
     pub(crate) fn block(&self, host: u8, ports: &str, is_silent: bool) {
         let pings = if is_silent { "ip protocol icmp drop;" } else { "" };
@@ -43,6 +52,7 @@ fn a_dead_hosts_lock_is_removed_after_the_proof_and_a_living_hosts_lock_stays() 
     let storage = checks.as_array().unwrap().iter().find(|check| check["name"] == "storage").unwrap();
     assert_eq!(storage["findings"], serde_json::json!([]));
     assert_eq!(ceph.run("ceph", &["osd", "blocklist", "ls"]).unwrap(), "", "checks change nothing");
+    site.forecasts("db", "ok", Some("host1"));
 
     site.host(2).isolate().unwrap();
     site.says("status", "host2 has been silent");
@@ -84,6 +94,7 @@ fn a_host_that_loses_ceph_is_reported_and_is_no_target() {
     site.says("status", "db may be stalled: host2 cannot use the Ceph pool vms");
     site.says("instance show db", "host1 cannot use the Ceph pool vms: its monitors do not answer");
     assert_ne!(site.attempt("status --check").0, 0);
+    site.forecasts("db", "ok", Some("host3"));
     site.kill(2);
     site.writes(3, "db", '2');
     assert_eq!(site.events("refused"), 0);
@@ -158,4 +169,20 @@ fn a_disk_without_a_secret_uses_the_keyring_of_its_configuration() {
     site.kill(2);
     site.writes(1, "db", '2');
     has(&site.agent_log(1), "locks=1");
+}
+
+#[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
+fn a_recovery_drill_waits_for_the_guests_write_and_brings_the_host_back() {
+    let site = Site::armed();
+    let ceph = site.ceph();
+    site.start_writer("db", &site.rbd_disk(&ceph, "db"));
+    site.run("settings set --permit-life 12s");
+    site.run("host maintenance on host2 --reason drill");
+    has(&site.run("fence drill host2 --recover db"), "host host2 passed its recovery drill");
+    site.writes(1, "db", '2');
+    let drill = &site.items("host show host2")[0]["recoveryDrill"];
+    let times =
+        ["fencedAfterMs", "startedAfterMs", "wroteAfterMs", "backAfterMs"].map(|key| drill[key].as_u64().unwrap());
+    assert!(drill["result"] == "passed" && drill["target"] == "host1" && times.is_sorted(), "{drill}");
 }

@@ -99,7 +99,7 @@ fn a_follower_sets_a_site_up_and_answers_with_the_documents_of_the_command_line(
         api.until(&format!("/hosts/host{number}"), r#""state":"up""#);
     }
     assert_eq!(must(&api, "POST", "/hosts/host2/fence-test", &json!({}))["items"][0]["answer"], "power is on");
-    assert!(api.get("/whatif?hosts=host2").json()["items"][0]["held"].to_string().contains("disarmed"));
+    assert!(api.get("/whatif?hosts=host2").json()["items"][0]["held"].to_string().contains("never been armed"));
     must(&api, "POST", "/arm", &json!({"reason": "test", "despite": "the test driver has no start guard"}));
     must(&api, "PATCH", "/segments/rack", &json!({"method": "rh_priority", "reservedHosts": ["host3"]}));
     let guest = api.get("/instances").json()["items"][0]["id"].as_str().expect("an id").to_string();
@@ -162,7 +162,7 @@ fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
         .output()
         .expect("'deploy/test.sh web' installs schemathesis");
     let said = String::from_utf8_lossy(&ran.stdout);
-    assert!(ran.status.success() && said.contains("Tested: 70"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
+    assert!(ran.status.success() && said.contains("Tested: 73"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
     assert_eq!(api.get("/settings").status, 200, "the token was valid to the end");
 }
 
