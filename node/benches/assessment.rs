@@ -53,7 +53,7 @@ async fn main() {
 /// Takes all room away or gives it back, and returns how long `status` took to say so.
 async fn until_shown(fleet: &Fleet, segment: &str, is_full: bool) -> Duration {
     let method = if is_full { "reserved_host" } else { "auto" };
-    run(fleet, &format!("segment set {segment} --method {method} --yes")).await;
+    run(fleet, &format!("segment recovery {segment} --method {method}")).await;
     let began = Instant::now();
     for _ in 0..300 {
         let findings = item(fleet, "status").await["findings"].take();
