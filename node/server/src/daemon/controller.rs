@@ -24,7 +24,7 @@ use quorumfence_node_pki::signer::Signer;
 use quorumfence_raft::offline::StorePaths;
 use quorumfence_raft::{
     ApplyObserver, Expect, Fatal, Folder, Grpc, InitializeError, OpenError, Options, ProposeError, Replica, Rocks,
-    Setup, SystemClock, TokioRuntime, TooOld,
+    Setup, SystemClock, TokioRuntime,
 };
 use tokio::sync::watch;
 use tokio::task::JoinSet;
