@@ -1,0 +1,152 @@
+//! Fallbacks: the two proofs for a host whose power cannot be switched, by Ceph's blocklist and by its own watchdog.
+//!
+//! A segment opts in to each. They begin once every fencing level has failed, and those levels keep trying beside them
+//! (`deploy/docs/dark-hosts.md`).
+
+mod blocklist;
+mod feeder;
+mod lease;
+mod options;
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::blocklist::{
+    BlocklistGoal, BlocklistReading, BlocklistStage, BlocklistWork, Blocklisting, CephClient, ceph_identity,
+};
+pub use self::feeder::{Feeder, FeederDuty};
+pub use self::lease::{
+    DrilledWatchdog, FeederOrders, FeederReport, Grant, Lease, LeaseAnswer, LeaseStage, LeaseStanding, Mailbox,
+    RENEWAL_INTERVAL, WATCHDOG_TIMEOUTS, WatchdogDrill,
+};
+pub use self::options::{CephAccess, CephFencing, FencingOptions, FencingPatch, WatchdogFencing};
+use crate::{ControllerId, LogIndex, Millis};
+
+/// The part of a host's record that is about its fallbacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Fallbacks {
+    /// Every address by which Ceph has known the boot that its agent reports.
+    pub ceph_clients: BTreeSet<CephClient>,
+    /// Its entries in Ceph's blocklist.
+    pub blocklisting: Option<Blocklisting>,
+    /// The lease that keeps its watchdog fed.
+    pub lease: Option<Lease>,
+    /// The watchdog that passed a drill.
+    pub drilled: Option<DrilledWatchdog>,
+    /// The drill of its watchdog that is under way.
+    pub drill: Option<WatchdogDrill>,
+}
+
+/// A change to one host's fallbacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FallbackStep {
+    /// The leader makes the change that follows from the state alone.
+    Advance,
+    /// The leader has waited out a revoked lease.
+    Expire { epoch: LogIndex },
+    /// A voter still hears the host after that wait.
+    Refute { epoch: LogIndex },
+    /// Lets an executor change the blocklist once. `as_of` is that of its work.
+    Permit { as_of: LogIndex, goal: BlocklistGoal, executor: ControllerId, life: Millis },
+    /// What an executor read in the blocklist. `as_of` is its permit, or that of its work if it needed none.
+    Read { as_of: LogIndex, reading: BlocklistReading },
+    /// An operator starts the drill of the watchdog.
+    Drill,
+}
+
+/// What happened to a host's fallbacks.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum FallbackEvent {
+    /// An executor may blocklist these addresses.
+    BlocklistOrdered(String),
+    /// Ceph could not be asked, or refused.
+    BlocklistFailed(String),
+    /// An entry that a proof rests on is gone.
+    BlocklistVanished,
+    /// It is back.
+    BlocklistRestored,
+    /// The entries are removed.
+    BlocklistCleared,
+    /// A host that was only blocklisted is now known not to run its guests.
+    BootEnded,
+    /// Its feeder has armed the watchdog, with this timeout.
+    WatchdogArmed(Millis),
+    /// Its feeder may disarm the watchdog.
+    WatchdogReleased,
+    /// Controllers renew its lease no longer.
+    LeaseRevoked,
+    /// Its mailbox renews the lease no longer either, so the proof follows after this time.
+    MailboxClosed(Millis),
+    /// It ran on after its watchdog should have reset it.
+    WatchdogDistrusted,
+    /// The drill of its watchdog began.
+    DrillStarted,
+    /// This watchdog reset it.
+    DrillPassed(String),
+    /// The drill failed, for this reason.
+    DrillFailed(String),
+}
+
+impl FallbackEvent {
+    /// Returns whether it is a step of a fence, and not of the preparation for one.
+    pub fn is_of_fence(&self) -> bool {
+        !matches!(
+            self,
+            Self::WatchdogArmed(_)
+                | Self::WatchdogReleased
+                | Self::DrillStarted
+                | Self::DrillPassed(_)
+                | Self::DrillFailed(_)
+        )
+    }
+
+    /// Returns whether something went wrong.
+    pub fn is_failure(&self) -> bool {
+        matches!(
+            self,
+            Self::BlocklistFailed(_) | Self::BlocklistVanished | Self::WatchdogDistrusted | Self::DrillFailed(_)
+        )
+    }
+}
+
+/// The rest of a sentence about a host.
+impl fmt::Display for FallbackStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Advance => f.write_str("go on with its lease or its blocklisting"),
+            Self::Expire { .. } => f.write_str("its lease has expired"),
+            Self::Refute { .. } => f.write_str("it has outlived its lease"),
+            Self::Permit { executor, .. } => write!(f, "let {executor} change its entries in Ceph's blocklist"),
+            Self::Read { .. } => f.write_str("result of reading Ceph's blocklist"),
+            Self::Drill => f.write_str("drill its watchdog"),
+        }
+    }
+}
+
+/// The rest of a sentence that begins with the host's name.
+impl fmt::Display for FallbackEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::BlocklistOrdered(addresses) => write!(f, "is to be blocklisted in Ceph at {addresses}"),
+            Self::BlocklistFailed(why) => write!(f, "has a change or check of Ceph's blocklist that fails: {why}"),
+            Self::BlocklistVanished => {
+                f.write_str("is no longer in Ceph's blocklist, so its guests may write twice; the entry is put back")
+            }
+            Self::BlocklistRestored => f.write_str("is in Ceph's blocklist again"),
+            Self::BlocklistCleared => f.write_str("is out of Ceph's blocklist"),
+            Self::BootEnded => f.write_str("is now proven not to run its former guests"),
+            Self::WatchdogArmed(timeout) => write!(f, "has armed its watchdog, with a timeout of {timeout}"),
+            Self::WatchdogReleased => f.write_str("may disarm its watchdog"),
+            Self::LeaseRevoked => f.write_str("had its watchdog's lease revoked"),
+            Self::MailboxClosed(wait) => write!(f, "can renew its lease nowhere, and counts as reset in {wait}"),
+            Self::WatchdogDistrusted => {
+                f.write_str("ran on after its watchdog should have reset it; no fence uses that watchdog now")
+            }
+            Self::DrillStarted => f.write_str("begins the drill of its watchdog"),
+            Self::DrillPassed(driver) => write!(f, "passed the drill of its watchdog '{driver}'"),
+            Self::DrillFailed(why) => write!(f, "failed the drill of its watchdog: {why}"),
+        }
+    }
+}
