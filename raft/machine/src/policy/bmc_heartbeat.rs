@@ -1,0 +1,120 @@
+//! The BMC heartbeat as evidence: a host restarts a timer of its BMC every second, and controllers read how far it has
+//! run down (rule 25 in deploy/docs/safety.md). It shortens or keeps a wait, and proves nothing.
+
+use crate::{BootId, HostId, HostObservation, Millis, Settings, View};
+
+/// How often a host restarts the timer.
+pub const TIMER_INTERVAL: Millis = Millis(1000);
+
+/// A timer that has run down this far was not restarted twice in a row.
+pub const TIMER_STOPPED_AFTER: Millis = Millis(3000);
+
+/// For how long a timer counts after it was seen to work. Every controller reads it about once a minute.
+const TRUSTED_FOR: Millis = Millis(600_000);
+
+/// What one controller has read of a host's timer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TimerEvidence {
+    /// When it was last seen to count down and be restarted, beside heartbeats of this boot.
+    pub worked: Option<(Millis, BootId)>,
+    /// When it was last seen to be restarted although the host was silent.
+    pub restarted: Option<Millis>,
+    /// When it was last seen to have been left alone since the host fell silent, or later.
+    pub stopped: Option<Millis>,
+}
+
+/// What the timer says about a silent host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TimerVerdict {
+    /// Its kernel has stopped.
+    Hung,
+    /// Its kernel runs.
+    Running,
+    /// Nothing.
+    Unknown,
+}
+
+impl HostObservation {
+    /// Returns whether the timer was seen to work shortly before the last heartbeat, and in the same boot.
+    pub fn trusts_timer(&self) -> bool {
+        let worked = self.timer.worked.zip(self.heartbeat);
+        worked.is_some_and(|((at, boot), beat)| boot == beat.boot && beat.at - at <= TRUSTED_FOR)
+    }
+
+    pub(super) fn timer_verdict(&self) -> TimerVerdict {
+        let heard = self.heartbeat.map(|beat| beat.at);
+        if !self.trusts_timer() {
+            TimerVerdict::Unknown
+        } else if self.timer.stopped > heard {
+            TimerVerdict::Hung
+        } else if self.timer.restarted > heard {
+            TimerVerdict::Running
+        } else {
+            TimerVerdict::Unknown
+        }
+    }
+}
+
+impl View {
+    /// Takes a reading of how far a host's timer had run down at a moment; `None` if the BMC does not run that timer.
+    pub fn read_timer(&mut self, host: &HostId, at: Millis, run_down: Option<Millis>, settings: &Settings) {
+        let Some(observed) = self.hosts.get_mut(host) else { return };
+        let Some(beat) = observed.heartbeat else { return };
+        let is_heard = at - beat.at <= settings.suspect_after;
+        let timer = &mut observed.timer;
+        let Some(run_down) = run_down else {
+            timer.worked.take_if(|_| is_heard);
+            return;
+        };
+        let restart = at - run_down;
+        if run_down < TIMER_STOPPED_AFTER {
+            // A countdown that never moves would pass for a host that runs.
+            if is_heard && run_down > Millis::ZERO {
+                timer.worked = Some((at, beat.boot));
+            } else if restart - beat.at > settings.suspect_after {
+                (timer.restarted, timer.stopped) = (Some(at), None);
+            }
+        } else if beat.at - restart > TIMER_STOPPED_AFTER {
+            // The heartbeats outlasted the restarts, so it is the feeder that has stopped.
+            timer.worked = None;
+        } else {
+            timer.stopped = Some(at);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the verdict on a host that was heard until second 100, after readings of (second, run down in tenths).
+    fn verdict(readings: &[(u64, Option<u64>)]) -> TimerVerdict {
+        let host: HostId = "a".parse().unwrap();
+        let mut view = View::default();
+        for (second, run_down) in readings {
+            view.heard(&host, BootId([1; 16]), Millis(1000 * *second.min(&100)), Millis(2500));
+            let run_down = run_down.map(|tenths| Millis(100 * tenths));
+            view.read_timer(&host, Millis(1000 * second), run_down, &Settings::default());
+        }
+        view.hosts[&host].timer_verdict()
+    }
+
+    #[test]
+    fn a_timer_that_stops_with_the_heartbeats_or_later_shows_a_hang() {
+        assert_eq!(verdict(&[(50, Some(4)), (104, Some(45))]), TimerVerdict::Hung);
+        assert_eq!(verdict(&[(50, Some(4)), (110, Some(4))]), TimerVerdict::Running);
+        assert_eq!(verdict(&[(50, Some(4)), (110, Some(4)), (130, Some(60))]), TimerVerdict::Hung);
+        assert_eq!(verdict(&[(50, Some(4)), (104, Some(45)), (110, Some(2))]), TimerVerdict::Running);
+    }
+
+    #[test]
+    fn a_timer_counts_only_after_it_has_worked_beside_heartbeats() {
+        for before in
+            [vec![], vec![(50, Some(0))], vec![(50, Some(4)), (90, None)], vec![(50, Some(4)), (90, Some(99))]]
+        {
+            assert_eq!(verdict(&[before, vec![(104, Some(45))]].concat()), TimerVerdict::Unknown);
+        }
+        assert_eq!(verdict(&[(50, Some(4)), (104, Some(200))]), TimerVerdict::Unknown, "its feeder stopped earlier");
+        assert_eq!(verdict(&[(50, Some(4)), (104, None)]), TimerVerdict::Unknown, "its BMC has restarted");
+    }
+}
