@@ -11,6 +11,7 @@ mod check;
 mod cluster;
 mod digest;
 mod facts;
+pub(crate) mod fallback;
 mod fence;
 mod findings;
 mod guest;
@@ -115,6 +116,7 @@ impl State {
         work.extend(openstack::service::work(self));
         work.extend(openstack::restart::work(self));
         work.extend(lifecycle::power::work(self));
+        work.extend(fallback::blocklist::work(self));
         work.sort();
         work
     }

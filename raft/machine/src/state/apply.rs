@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::openstack::{evacuation, notification, restart, service};
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
-    certificates, cluster, fence, findings, guest, host, integration, lifecycle, location, placement, recovery,
-    segment, vote,
+    certificates, cluster, fallback, fence, findings, guest, host, integration, lifecycle, location, placement,
+    recovery, segment, vote,
 };
 use crate::{
     Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Enrolment, Event, EventRecord, LogIndex, Reason,
@@ -127,7 +127,8 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
                 cluster.armed_reason.clone_from(reason);
                 cluster.rearm = Rearm(None);
             })?;
-            Ok((Reply::Done, vec![Event::Disarmed { reason: reason.clone() }]))
+            let disarmed = Event::Disarmed { reason: reason.clone() };
+            Ok((Reply::Done, [disarmed].into_iter().chain(fallback::lease::release_all(state)).collect()))
         }
         Change::DisarmFor { reason, lasts } => cluster::disarm_for(state, reason, *lasts),
         Change::Rearm => cluster::rearm(state),

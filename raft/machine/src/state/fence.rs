@@ -110,6 +110,16 @@ pub enum Proof {
         /// Why.
         reason: String,
     },
+    /// Ceph refuses the host's addresses. That holds only for guests that write nowhere else.
+    StorageBlocked {
+        /// The cluster's fsid.
+        cluster: String,
+    },
+    /// Its watchdog has reset it, since its lease could be renewed nowhere.
+    LeaseExpired {
+        /// For how long.
+        waited: Millis,
+    },
 }
 
 /// The kind of a proof; settings say which are enough.
@@ -121,6 +131,10 @@ pub enum ProofClass {
     NewBootId,
     /// A person.
     Human,
+    /// Entries in Ceph's blocklist. A segment opts in to it, so settings never name it.
+    StorageBlocked,
+    /// A watchdog's lease, likewise.
+    LeaseExpired,
 }
 
 impl Proof {
@@ -130,6 +144,8 @@ impl Proof {
             Self::PowerOffVerified { .. } => ProofClass::PowerOffVerified,
             Self::NewBootId { .. } => ProofClass::NewBootId,
             Self::Human { .. } => ProofClass::Human,
+            Self::StorageBlocked { .. } => ProofClass::StorageBlocked,
+            Self::LeaseExpired { .. } => ProofClass::LeaseExpired,
         }
     }
 }
@@ -145,6 +161,10 @@ impl fmt::Display for Proof {
             }
             Self::NewBootId { boot } => write!(f, "it reports a new boot {boot}"),
             Self::Human { operator, reason } => write!(f, "{operator} vouches: {reason}"),
+            Self::StorageBlocked { cluster } => {
+                write!(f, "blocklisted in Ceph cluster {cluster}; it may still be running")
+            }
+            Self::LeaseExpired { waited } => write!(f, "its watchdog has had no lease for {waited}"),
         }
     }
 }
@@ -265,6 +285,7 @@ pub(super) fn result(
     let doubt = refusal.or(bad.first()).cloned();
     let levels = state.hosts.get(&host).and_then(|row| row.enrolment.as_ref()).map_or(0, |row| row.levels.len());
     let readers = attempt::readers_of_off(state.host(&host), &cluster);
+    let has_fallback = state.host(&host).is_some_and(|row| state.awaits_fallback(row, cluster.clock));
 
     let fence = open_fence(state, token)?;
     fence.end_permit(permit, cluster.clock);
@@ -283,7 +304,7 @@ pub(super) fn result(
         Outcome::Unknown(_) | Outcome::Refused(Refusal::PermitEnded) => true,
         Outcome::Observed(()) | Outcome::Refused(_) => false,
     };
-    let failed = FailedAttempt { why: &why, in_doubt: bad.iter().any(is_doubtful), executor };
+    let failed = FailedAttempt { why: &why, in_doubt: bad.iter().any(is_doubtful), executor, has_fallback };
     let mut events = vec![Event::FenceAttemptFailed { host: host.clone(), token, level, why: why.clone() }];
     let reads_on = read_only && bad.contains(&Outcome::Observed(()));
     let unable = failed.in_doubt.then(|| fence.executor.unwrap_or(executor));
@@ -353,7 +374,7 @@ fn open_fence(state: &mut State, token: Token) -> Result<&mut Fence, Rejected> {
 
 /// Records a proof that was obtained after the entry `after`. A new boot that reported before that entry is over too;
 /// one that reported later may have started after the power was read.
-fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof, after: LogIndex) -> Vec<Event> {
+pub(super) fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof, after: LogIndex) -> Vec<Event> {
     let clock = state.protects_hosts().then(|| state.clock());
     let Some(fence) = state.fences.get_mut(&token) else { return Vec::new() };
     fence.stage = Stage::Proven { at, proof: proof.clone() };

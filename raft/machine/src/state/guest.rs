@@ -57,6 +57,9 @@ impl State {
         if !self.records_guests() && report.has_guest_records() {
             report.to_mut().strip_guest_records();
         }
+        if self.version() < Version::HAS_FALLBACKS && report.details.iter().any(|details| details.feeder.is_some()) {
+            report.to_mut().details.iter_mut().for_each(|details| *Arc::make_mut(details).feeder = None);
+        }
         report
     }
 }

@@ -13,12 +13,12 @@ pub(super) use self::group::Group;
 use super::apply::Effect;
 use super::openstack::{evacuation, servers, service};
 use super::{
-    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, guest, instance, lifecycle, monitor,
-    recovery,
+    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, fallback, guest, instance, lifecycle,
+    monitor, recovery,
 };
 use crate::{
-    Added, AgentReport, Availability, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, HostId, HostLife,
-    InstanceId, Label, LogIndex, Power, Reason, Rejected, Reply, SegmentId, Stay, Token, Verdict,
+    Added, AgentReport, Availability, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, Hold, HostId,
+    HostLife, InstanceId, Label, LogIndex, Power, Reason, Rejected, Reply, SegmentId, Stay, Token, Verdict,
 };
 
 /// A hypervisor host.
@@ -243,6 +243,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     events.extend(instance::inventory(state, at, name, report, before.as_ref()));
     events.extend(monitor::reported(state, at, name, report, before.as_ref()));
     events.extend(guest::storage::events(state, name, before.as_ref()));
+    events.extend(fallback::reported(state, name, before.as_ref()));
     if report.servers().is_some() {
         events.extend(servers::reported(state, name, before.as_ref()));
         events.extend(evacuation::retry_stranded(state));
@@ -370,6 +371,7 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
             if is_going_off || !fence.quiet(clock, &settings) {
                 reasons.push(Reason::WaitsForPermits);
             }
+            reasons.extend(fallback::blocklist::may_be_listed(host).then_some(Reason::Host(Hold::Blocklisted)));
             reasons.extend(instances_left(state, host, fence, clock));
             let awaited = evacuation::awaited(state, &host.id, clock).filter(|reason| !reasons.contains(reason));
             reasons.extend(awaited);

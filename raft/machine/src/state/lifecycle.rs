@@ -8,7 +8,7 @@ pub(crate) mod recovery_drill;
 pub(super) mod wiring;
 
 use super::apply::Effect;
-use super::{Certificates, Host, HostState, Instance, State, monitor, recovery, segment};
+use super::{Certificates, Host, HostState, Instance, State, fallback, monitor, recovery, segment};
 use crate::{
     Actor, Announcement, CertificatesEnd, ClusterTime, Command, DrillPhase, Event, GuestEvent, HostEvent, HostId,
     HostStep, InstanceState, LogIndex, Millis, Power, Rejected, Reply, SegmentPolicy, StopKind, Trust, Version,
@@ -63,7 +63,11 @@ impl Host {
     /// Returns the entry since which its power is to be cut although it may be running well.
     pub(crate) fn ordered_off_at(&self) -> Option<LogIndex> {
         let drill = self.life.drill.filter(|drill| matches!(drill.phase, DrillPhase::Ready | DrillPhase::Off));
-        self.life.order.map(|order| order.at).or(drill.map(|drill| drill.at))
+        self.life
+            .order
+            .map(|order| order.at)
+            .or(drill.map(|drill| drill.at))
+            .or(self.watchdog_drill().map(|drill| drill.at))
     }
 
     /// Returns whether the log has a later announcement of the same boot.
@@ -120,6 +124,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         HostStep::RecoveryDrillAdvance => recovery_drill::advance(state, at, host),
         HostStep::DeviceRead { device, power, as_of } => device_read(state, at, host, device, *power, *as_of),
         HostStep::EndQuarantine => end_quarantine(state, host, by_operator),
+        HostStep::Fallback(step) => return fallback::step(state, at, command, &host, step),
         HostStep::Monitor => monitor::advance(state, at, command.wall, name),
         HostStep::Remove => remove(state, at, &host)?,
         HostStep::Declare => {

@@ -112,6 +112,7 @@ fn change_segment(state: &mut State, id: &SegmentId, patch: &SegmentPatch) -> Re
         *segment.policy.recover_after_shutdown = is_on;
     }
     *segment.policy.planning = segment.policy.planning.patched(&patch.planning);
+    *segment.policy.fencing = segment.policy.fencing.patched(&patch.fencing);
     segment.platform = patch.platform.unwrap_or(segment.platform);
     let segment = inherited(state, segment)?;
     segment::check(&segment)?;

@@ -212,9 +212,12 @@ fn check_move(state: &State, token: Token, step: &Move) -> Result<(), Rejected> 
             }
             // Nothing starts on a host that is in maintenance or not enrolled. An instance that migrated there runs
             // already.
-            let runs_on = state.instances.get(&step.instance).and_then(|row| runs_since(state, row));
-            match runs_on {
+            let row = state.instances.get(&step.instance);
+            match row.and_then(|row| runs_since(state, row)) {
                 _ if !is_free_for(state, step.instance, host) => Err(Rejected::NoAssignment(step.instance)),
+                None if row.is_some_and(|row| state.may_still_write(row).is_some()) => {
+                    Err(Rejected::NoAssignment(step.instance))
+                }
                 None if target.maintenance.is_some() || target.enrolment.is_none() => {
                     Err(Rejected::WrongBoot(host.clone()))
                 }

@@ -67,6 +67,7 @@ impl Segment {
             .or_else(|| Some(("rules", invalid_rules(self)?)))
             .or_else(|| invalid_placement(self))
             .or_else(|| invalid_planning(self))
+            .or_else(|| self.policy.fencing.invalid_value())
     }
 }
 
@@ -311,6 +312,12 @@ pub(super) fn release(state: &mut State, at: LogIndex, name: &HostId) -> Effect 
         return Err(Rejected::Conflict(format!(
             "host {name} was declared fenced but is still running, so its guests may run twice; power it off first with \
              'quorumfence host fence {name} --force --reason TEXT'"
+        )));
+    }
+    if super::fallback::blocklist::may_be_listed(host) {
+        return Err(Rejected::Conflict(format!(
+            "host {name} is in Ceph's blocklist; if it is off, say so with 'quorumfence host confirm-dead {name} --reason \
+             TEXT', and try again once its entry is removed"
         )));
     }
     if is_needed(state, host) {

@@ -156,6 +156,11 @@ impl Settings {
                 "storm_window",
                 "is not from 1 min to 24 h: the storm brake would not close, or count for ever",
             ),
+            (
+                !self.proofs.contains(&ProofClass::StorageBlocked) && !self.proofs.contains(&ProofClass::LeaseExpired),
+                "proofs",
+                "names a proof that each segment opts in to: see 'quorumfence segment set --help'",
+            ),
             (self.starts_per_host_max >= 1, "starts_per_host_max", "is zero: nothing would ever start"),
             (
                 self.proofs.contains(&ProofClass::PowerOffVerified) || self.proofs.contains(&ProofClass::Human),

@@ -10,6 +10,7 @@ mod drill;
 mod evacuated;
 mod evacuation;
 mod executor;
+mod fallbacks;
 mod fence;
 mod guests;
 mod invariants;

@@ -19,6 +19,8 @@ pub(super) struct FailedAttempt<'a> {
     pub(super) in_doubt: bool,
     /// Who made it.
     pub(super) executor: ControllerId,
+    /// Whether Ceph's blocklist or the host's watchdog may still give the proof.
+    pub(super) has_fallback: bool,
 }
 
 impl FailedAttempt<'_> {
@@ -49,8 +51,10 @@ impl Fence {
         self.attempt += 1;
         self.failed += 1;
         // A read-only fence began because some level reads Off, so it does not dwell on one that is silent.
+        // Nor does one whose fallbacks wait until each level has failed.
         let passes_on = *failed.why == Outcome::Unknown(Doubt::NoEffect)
-            || (self.control.read_only && self.next_level(levels).is_some());
+            || ((self.control.read_only || failed.has_fallback) && self.next_level(levels).is_some());
+        *self.devices.is_exhausted |= failed.has_fallback && self.next_level(levels).is_none();
         if *version >= Version::RETRIES_PASSWORDS {
             self.note_password(*failed.why == Outcome::Refused(Refusal::Credentials), *clock);
         }
@@ -70,7 +74,7 @@ impl Fence {
         self.not_before = *clock;
         if let Some(next) = self.next_level(levels) {
             self.level = next;
-            if is_working {
+            if is_working && !*self.devices.is_exhausted {
                 self.executor = None;
             }
             return false;
@@ -82,6 +86,9 @@ impl Fence {
         }
         self.level = self.first_level(levels).unwrap_or(0);
         self.executor = next;
+        if failed.has_fallback {
+            return false;
+        }
         self.stage = Stage::NeedsHuman;
         is_working
     }
@@ -116,7 +123,7 @@ impl Fence {
     }
 
     /// Returns whether the next attempt must leave out a level, because that refused its password.
-    pub(super) fn skips(&self, level: u8) -> bool {
+    pub(in crate::state) fn skips(&self, level: u8) -> bool {
         self.refused.contains(&level)
             && self.devices.retries.get(&level).is_none_or(|retry| self.not_before < retry.not_before)
     }

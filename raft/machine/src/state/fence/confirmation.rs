@@ -54,7 +54,7 @@ pub(in crate::state) fn confirm_dead(
         HostState::Fenced { token } => match returned(state, host, token) {
             // It came back and may run what it listed; nothing fences a boot that was never admitted.
             Some(boot) => Some((boot, at)),
-            None if state.fenced_but_alive(host).is_some() => return confirm_again(state, host.clone()),
+            None if state.may_have_survived(host) => return confirm_again(state, host.clone()),
             None => return Ok((Reply::Done, Vec::new())),
         },
         HostState::Up { .. } if host.enrolment.is_none() => return Err(not_enrolled(host)),

@@ -14,7 +14,8 @@ pub(in crate::state) fn is_second_copy(state: &State, row: &Instance, host: &Hos
     let rank = |host: &Host| (host.fence().is_some(), host.id != row.owner, host.id.clone());
     let runs_on_owner = row.recovery.is_none() && row.state == InstanceState::Running;
     let runs_on_another = may_run_on(state, row.id).any(|other| rank(other) < rank(host));
-    row.ha_enabled && (row.assignment().is_some() || runs_on_owner || runs_on_another)
+    // A copy that Ceph has cut off never writes again, so it only keeps the guest from its recovery.
+    row.ha_enabled && (row.assignment().is_some() || runs_on_owner || runs_on_another || state.is_cut_off(row, host))
 }
 
 /// Returns whether a returning host lists another host's guest as paused on its way in. libvirt shows a start that

@@ -19,6 +19,8 @@ impl State {
         let is_managed = host.state != HostState::New && self.cluster().is_some_and(Cluster::was_armed);
         if self.platform(name).is_nova() {
             let mut custody = Custody { takes_details: self.guards_guests(), unit_restarts, ..Custody::default() };
+            custody.feeder = self.feeder_orders(host);
+            custody.behind_blocklist = self.guests_behind_blocklist(host, listed);
             if is_managed && self.follows_servers() {
                 // nova-compute undefines the evacuated servers before it takes the orders that start them.
                 let servers = listed.iter().chain(self.departed(host));
@@ -56,6 +58,8 @@ impl State {
             stale_locks: BTreeSet::new(),
             awaited: listed.iter().copied().filter(|id| self.is_agent_awaited(*id)).collect(),
             drilled: self.drilled_guests(name),
+            feeder: self.feeder_orders(host),
+            behind_blocklist: self.guests_behind_blocklist(host, listed),
         }
     }
 

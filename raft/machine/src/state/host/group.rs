@@ -3,7 +3,7 @@
 use super::{Host, HostState};
 use crate::state::State;
 use crate::state::indexed::Grouped;
-use crate::{HostId, Reserve, Verdict};
+use crate::{HostId, LeaseStage, Reserve, Verdict};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::state) enum Group {
@@ -25,6 +25,12 @@ pub(in crate::state) enum Group {
     StandsInFor(HostId),
     /// It has an open drain or restore.
     Relocating,
+    /// It has a lease, entries in Ceph's blocklist or a watchdog drill.
+    WithFallbackWork,
+    /// It is fenced by Ceph's blocklist alone.
+    Blocklisted,
+    /// Its lease is revoked, and its mailbox is not closed yet.
+    WithRevokedLease,
 }
 
 impl Grouped<Group> for Host {
@@ -32,7 +38,11 @@ impl Grouped<Group> for Host {
         let is_heard = self.votes.values().all(|vote| matches!(vote.verdict, Verdict::Alive { .. }));
         let is_busy =
             self.announced_stop().is_some() || self.life.power.is_some() || self.life.quarantined_until.is_some();
-        let in_drill = self.life.drill.map(|_| Group::InDrill);
+        let in_drill = (self.life.drill.is_some() || self.watchdog_drill().is_some()).then_some(Group::InDrill);
+        // A fence without levels was decided for the sake of a fallback.
+        let is_bare = matches!(self.state, HostState::Fencing { .. }) && self.levels().is_empty();
+        let has_fallback_work =
+            is_bare || self.lease().is_some() || self.blocklisting().is_some() || self.watchdog_drill().is_some();
         let in_recovery_drill = self.open_recovery_drill().map(|_| Group::InRecoveryDrill);
         let is_drilled = in_drill.is_some() || in_recovery_drill.is_some();
         let in_question = (self.up_boot().is_none() || !is_heard || is_busy || is_drilled).then_some(Group::InQuestion);
@@ -50,6 +60,9 @@ impl Grouped<Group> for Host {
             .flatten()
             .chain(self.has_monitor_work().then_some(Group::WithMonitorWork))
             .chain(in_recovery_drill)
+            .chain(has_fallback_work.then_some(Group::WithFallbackWork))
+            .chain(self.is_only_blocklisted().then_some(Group::Blocklisted))
+            .chain(self.lease().filter(|lease| lease.stage == LeaseStage::Revoked).map(|_| Group::WithRevokedLease))
             .chain(self.open_relocation().map(|_| Group::Relocating))
     }
 }
@@ -79,6 +92,21 @@ impl State {
     /// Returns the hosts that have an open drain or restore, by name.
     pub(crate) fn relocating_hosts(&self) -> impl Iterator<Item = &Host> {
         self.hosts.group(&Group::Relocating)
+    }
+
+    /// Returns the hosts whose fallbacks may need a step although no segment has any, by name.
+    pub(crate) fn hosts_with_fallback_work(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::WithFallbackWork)
+    }
+
+    /// Returns the hosts that are fenced by Ceph's blocklist alone, by name.
+    pub(crate) fn blocklisted_hosts(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::Blocklisted)
+    }
+
+    /// Returns the hosts whose mailbox is to be overwritten, by name.
+    pub(crate) fn hosts_with_revoked_leases(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::WithRevokedLease)
     }
 
     /// Returns the hosts whose monitors may need a step, by name.

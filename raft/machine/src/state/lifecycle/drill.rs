@@ -25,12 +25,17 @@ pub(in crate::state) fn check_undisturbed(state: &State, change: &Change) -> Res
     | Change::HostMaintenance { host, reason: None }
     | Change::Host {
         host,
-        step: HostStep::Fence { .. } | HostStep::PowerOn | HostStep::Remove | HostStep::Drill { .. },
+        step:
+            HostStep::Fence { .. }
+            | HostStep::PowerOn
+            | HostStep::Remove
+            | HostStep::Drill { .. }
+            | HostStep::Fallback(crate::FallbackStep::Drill),
     }) = change
     else {
         return Ok(());
     };
-    if state.host(host).is_none_or(|host| host.life.drill.is_none()) {
+    if state.host(host).is_none_or(|host| host.life.drill.is_none() && host.watchdog_drill().is_none()) {
         return Ok(());
     }
     Err(Rejected::Conflict(format!(
@@ -91,7 +96,7 @@ fn ready(state: &State, at: LogIndex, level: u8, last_level: u8, boot: BootId) -
     }
 }
 
-fn is_empty(host: &Host) -> bool {
+pub(in crate::state) fn is_empty(host: &Host) -> bool {
     host.agent.as_ref().is_some_and(|agent| agent.is_current() && agent.running.is_empty() && agent.moving.is_empty())
 }
 

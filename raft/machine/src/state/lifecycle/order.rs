@@ -2,7 +2,7 @@
 
 use super::{drill, power, store};
 use crate::policy::access::{self, VoteCount};
-use crate::state::{Host, HostState, State, vote};
+use crate::state::{Host, HostState, State, fallback, vote};
 use crate::{
     BootId, ClusterTime, DrillFailure, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, PowerJob, Rejected,
 };
@@ -17,7 +17,8 @@ pub(super) fn fence(
     force: bool,
 ) -> Result<Vec<Event>, Rejected> {
     let name = host.id.clone();
-    let levels = power::levels(&host)?;
+    let has_fallback = state.has_fallback(&host) && !matches!(host.state, HostState::Fenced { .. });
+    let levels = if has_fallback { host.levels().len() } else { power::levels(&host)? };
     access::check_armed(state, &host).map_err(Rejected::Held)?;
     if host.agent.as_ref().zip(boot).is_some_and(|(agent, boot)| agent.boot != boot) {
         return Err(Rejected::Conflict(format!(
@@ -65,8 +66,11 @@ pub(super) fn cancel(state: &mut State, at: LogIndex, mut host: Host, reason: &s
             [vec![host.event(cancelled)], drill::abort(state, at, host, running, DrillFailure::Cancelled)].concat()
         );
     }
+    if host.watchdog_drill().is_some() {
+        return Ok(fallback::watchdog_drill::fail(state, &name, "an operator cancelled it"));
+    }
     if host.life.power.take_if(|job| job.power == Power::Off).is_some() {
-        host.life.cancelled = state.fenced_but_alive(&host).is_some();
+        host.life.cancelled = state.may_have_survived(&host);
         return Ok(store(state, host, cancelled));
     }
     match host.state {
@@ -96,7 +100,8 @@ pub(crate) fn withdrawal(state: &State, host: &Host, clock: ClusterTime) -> Opti
             let why = state.fence_hold(fence)?;
             // Another boot that has reported is about to prove this fence.
             let is_over = fence.is_outlived(host, &state.settings());
-            return (!is_over && fence.quiet(clock, &state.settings()))
+            // An entry in the blocklist would keep the host from its disks.
+            return (!is_over && !fallback::blocklist::may_be_listed(host) && fence.quiet(clock, &state.settings()))
                 .then_some(HostEvent::FenceWithdrawn { token, why });
         }
         HostState::Lost { .. } => host.life.order?.given,
@@ -109,7 +114,7 @@ pub(crate) fn withdrawal(state: &State, host: &Host, clock: ClusterTime) -> Opti
 pub(super) fn withdraw(state: &mut State, at: LogIndex, mut host: Host) -> Vec<Event> {
     let Some(what) = withdrawal(state, &host, state.clock()) else { return Vec::new() };
     if let Some(job) = host.life.power.take_if(|job| job.power == Power::Off)
-        && state.fenced_but_alive(&host).is_some()
+        && state.may_have_survived(&host)
     {
         // The order had replaced the automatic power-off, which is still due.
         host.life.power = Some(PowerJob { by_operator: false, ..job });

@@ -7,7 +7,7 @@ use super::{drill, store, wiring};
 use crate::policy::access::VoteCount;
 use crate::state::apply::Effect;
 use crate::state::openstack::evacuation;
-use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, fence, recovery, vote};
+use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, fallback, fence, recovery, vote};
 use crate::{
     Added, ClusterTime, ControllerId, Doubt, Event, HostEvent, HostId, IN_TRANSIT_MAX, LogIndex, Millis, Outcome,
     PasswordRetry, Power, PowerJob, PowerPhase, PowerWork, Reason, Refusal, Rejected, Reply, StopKind, Verdict,
@@ -31,6 +31,11 @@ impl State {
         fence.control.heard_again.filter(|_| host.agent.as_ref().map(|agent| agent.boot) == fence.boot)
     }
 
+    /// Returns whether the boot that was fenced is known to be running, or was only cut off from Ceph.
+    pub fn may_have_survived(&self, host: &Host) -> bool {
+        self.fenced_but_alive(host).is_some() || host.is_only_blocklisted()
+    }
+
     /// Returns the next attempt at a host's power job, unless something holds it back.
     pub fn power_work(&self, host: &Host) -> Option<PowerWork> {
         if let Some(drill) = &host.life.drill {
@@ -44,7 +49,7 @@ impl State {
             Power::Off => {
                 let has_rebooted = vote::another_boot_is_heard(self, &host.id, host.agent.as_ref()?.boot);
                 let is_rebooting = self.planned_stop(host, self.clock()) == Some(StopKind::Host);
-                let is_running = self.fenced_but_alive(host).is_some() && !has_rebooted && !is_rebooting;
+                let is_running = self.may_have_survived(host) && !has_rebooted && !is_rebooting;
                 (is_automatic && is_running, job.not_before)
             }
         };
@@ -124,7 +129,13 @@ fn around_outlets(state: &State, host: &Host, job: PowerJob, outcome: &Outcome<(
 }
 
 /// Opens a job in place of the one that the host has.
-pub(super) fn open(state: &mut State, at: LogIndex, name: &HostId, power: Power, by_operator: bool) -> Option<Event> {
+pub(in crate::state) fn open(
+    state: &mut State,
+    at: LogIndex,
+    name: &HostId,
+    power: Power,
+    by_operator: bool,
+) -> Option<Event> {
     let opened = state.clock();
     let outlets = fencing_outlets(state, state.host(name)?).filter(|_| power == Power::On);
     let host = state.hosts.get_mut(name).filter(|host| levels(host).is_ok())?;
@@ -161,18 +172,31 @@ pub(in crate::state) fn check_proof(state: &mut State, at: LogIndex, name: &Host
     let fence = state.fences.get_mut(&token)?;
     fence.control.heard_again = Some(clock);
     let proved = std::mem::take(&mut *fence.devices).proved;
-    let distrusted = wiring::distrust(state, at, name, |level| level.names() == proved);
+    let by_lease = matches!(fence.stage, Stage::Proven { proof: Proof::LeaseExpired { .. }, .. });
+    let mut distrusted = Vec::from_iter(wiring::distrust(state, at, name, |level| level.names() == proved));
+    if by_lease {
+        distrusted.extend(fallback::lease::distrust(state, name));
+    }
     Some([heard].into_iter().chain(distrusted).chain(open(state, at, name, Power::Off, false)).collect())
 }
 
 /// Records that a fenced host is proven off once more, by a device or by a person.
-pub(in crate::state) fn proven_again(state: &mut State, mut host: Host) -> Vec<Event> {
+pub(in crate::state) fn proven_again(state: &mut State, host: Host) -> Vec<Event> {
+    let name = host.id.clone();
+    let mut events = store(state, host, HostEvent::PowerChanged(Power::Off));
+    events.extend(proven_over(state, &name));
+    events
+}
+
+/// Records that the fenced boot of a host does not run any more.
+pub(in crate::state) fn proven_over(state: &mut State, name: &HostId) -> Vec<Event> {
     let clock = state.clock();
+    let Some(host) = state.hosts.get_mut(name) else { return Vec::new() };
+    (host.life.power, host.life.cancelled) = (None, false);
     if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
         (fence.control.heard_again, fence.control.proven) = (None, clock);
     }
-    (host.life.power, host.life.cancelled) = (None, false);
-    store(state, host, HostEvent::PowerChanged(Power::Off))
+    fallback::boot_ended(state, name)
 }
 
 /// Returns whether the segment's policy wants a fenced host powered on now.
@@ -289,10 +313,15 @@ pub(super) fn result(
         return Ok(Vec::new());
     }
     let may_retry = !job.refused || state.version() >= Version::RETRIES_PASSWORDS;
-    if job.power == Power::Off && may_retry && state.fenced_but_alive(&host).is_some() {
+    if job.power == Power::Off && may_retry && state.may_have_survived(&host) {
         let pause = if job.refused { PasswordRetry::pause(3) } else { settings.human_retry_pause };
         host.life.power =
             Some(PowerJob { level: 0, by_operator: false, refused: false, not_before: clock.after(pause), ..job });
+    }
+    if !job.by_operator && host.is_only_blocklisted() && state.fenced_but_alive(&host).is_none() {
+        // A dark host may stay so for days, and its fence has said already that its levels fail.
+        state.hosts.insert(host.id.clone(), host);
+        return Ok(Vec::new());
     }
     Ok(store(state, host, HostEvent::PowerFailed { power: job.power, why: outcome.clone() }))
 }
@@ -301,7 +330,7 @@ pub(super) fn result(
 /// unless an operator cancelled that.
 pub(in crate::state) fn devices_changed(state: &mut State, at: LogIndex, name: &HostId) -> Option<Event> {
     let host = state.host(name)?;
-    let again = state.fenced_but_alive(host).filter(|_| !host.life.cancelled).map(|_| (Power::Off, false));
+    let again = (state.may_have_survived(host) && !host.life.cancelled).then_some((Power::Off, false));
     let job = state.hosts.get_mut(name)?.life.power.take();
     let (power, by_operator) = job.map(|job| (job.power, job.by_operator)).or(again)?;
     open(state, at, name, power, by_operator)

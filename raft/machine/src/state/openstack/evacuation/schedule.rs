@@ -62,7 +62,8 @@ pub(super) fn next(state: &State) -> impl Iterator<Item = (&Evacuation, &Evacuee
     let open = state.evacuations.values().filter(|row| may_begin(state, row));
     let open: BTreeMap<Token, Candidates<'_>> = open.map(|row| (row.fence, Candidates::of(state, &row.host))).collect();
     let has_target = |row: &Evacuation, evacuee: &Evacuee| {
-        open.get(&row.fence).is_some_and(|candidates| candidates.is_open(evacuee))
+        let may_write = state.host(&row.host).is_some_and(|host| host.may_write_server(evacuee.instance.id));
+        !may_write && open.get(&row.fence).is_some_and(|candidates| candidates.is_open(evacuee))
     };
     let mut due: Vec<(&Evacuation, &Evacuee)> =
         all().filter(|(row, evacuee)| evacuee.needs_target() && has_target(row, evacuee)).collect();

@@ -31,6 +31,11 @@ impl State {
             && !vote::is_back(self, name)
     }
 
+    /// The same, unless one of Nova's servers may still write there: a blocklisting stops only some.
+    pub fn is_proven_dead_for(&self, name: &HostId, server: InstanceId) -> bool {
+        self.is_proven_dead(name) && self.host(name).is_some_and(|host| !host.may_write_server(server))
+    }
+
     fn stranded(&self) -> impl Iterator<Item = (Token, &Evacuee, &(LogIndex, TargetAttempt))> {
         let evacuees = self.evacuations().flat_map(|row| row.evacuees.values().map(|evacuee| (row.fence, evacuee)));
         evacuees.filter_map(|(token, evacuee)| Some((token, evacuee, evacuee.target_failures.open.as_ref()?)))
@@ -88,7 +93,7 @@ pub(super) fn open(
 pub(in crate::state) fn retry_stranded(state: &mut State) -> Vec<Event> {
     let cleared = state.stranded().filter(|(_, evacuee, (at, attempt))| {
         let is_absent = || servers::is_shown_absent(state, &attempt.target, evacuee.instance.id, *at);
-        state.is_proven_dead(&attempt.target) || (attempt.has_failed && is_absent())
+        state.is_proven_dead_for(&attempt.target, evacuee.instance.id) || (attempt.has_failed && is_absent())
     });
     let cleared: Vec<_> = cleared.map(|(token, evacuee, _)| (token, evacuee.instance.id)).collect();
     cleared.into_iter().filter_map(|(token, id)| retry(state, token, id)).collect()

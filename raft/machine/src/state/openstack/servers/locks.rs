@@ -24,8 +24,11 @@ impl State {
     /// Returns the servers whose stale locks a host is to remove.
     pub(in crate::state) fn stale_locks_for(&self, helper: &Host) -> BTreeSet<InstanceId> {
         let of_segment = self.dead_compute_hosts().filter(|(dead, _)| dead.segment() == helper.segment());
-        let pools = of_segment.flat_map(|(_, listed)| &listed.pools);
-        let locked: BTreeSet<InstanceId> = pools.flat_map(|pool| &pool.images).map(|(server, _)| *server).collect();
+        let stale = of_segment.flat_map(|(dead, listed)| {
+            let servers = listed.pools.iter().flat_map(|pool| &pool.images).map(|(server, _)| *server);
+            servers.filter(|server| !dead.may_write_server(*server))
+        });
+        let locked: BTreeSet<InstanceId> = stale.collect();
         if locked.is_empty() {
             return locked;
         }
@@ -38,7 +41,7 @@ impl State {
     /// Returns the images of a server that died with its host, and the addresses whose locks on them are stale.
     pub(in crate::state) fn stale_locks_of(&self, server: InstanceId) -> Option<(Arc<GuestDetails>, StartConditions)> {
         let dead = Vec::from_iter(self.dead_compute_hosts().filter(|(_, listed)| listed.has(&server)));
-        let (_, listed) = dead.first()?;
+        let (_, listed) = dead.first().filter(|_| dead.iter().all(|(host, _)| !host.may_write_server(server)))?;
         let details = GuestDetails { network_disks: Added(listed.disks_of(server)), ..GuestDetails::default() };
         let dead_clients = self.dead_addresses(dead.iter().map(|(host, _)| *host));
         Some((Arc::new(details), StartConditions { dead_clients, ..StartConditions::default() }))
