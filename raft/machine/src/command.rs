@@ -417,4 +417,6 @@ pub enum Parking {
     EvacuationDisabled,
     /// No healthy host has what the guest needs, or its state exists on its own host only.
     NoEligibleHost,
+    /// Its host is only blocklisted in Ceph, and it can write elsewhere.
+    MayStillWrite,
 }

@@ -18,8 +18,8 @@ pub use self::state_copy::{
     CopySummary, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateDigest, StateFileId, StateRestore, StateUpload,
 };
 use crate::{
-    Added, ClusterTime, GuestSize, Hardware, HostId, InstanceId, MonitorReport, NetworkDisk, ServerList, StorageReport,
-    StoreIdentities, Token,
+    Added, ClusterTime, FeederReport, GuestSize, Hardware, HostId, InstanceId, MonitorReport, NetworkDisk, ServerList,
+    StorageReport, StoreIdentities, Token,
 };
 
 /// The highest recovery priority.
@@ -170,6 +170,9 @@ pub struct HostDetails {
     /// The test guests of recovery drills that have written to a disk since they started here.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub writing: Added<BTreeSet<InstanceId>>,
+    /// What its feeder says, if its segment has a use for one or its watchdog is armed.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub feeder: Added<Option<Box<FeederReport>>>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, HostId, InstanceId, Labels, LogIndex, Millis,
-    MonitorEvent, MonitorState, Outcome, Power, Reason, RecoveryDrill, Relocation, RelocationEnd, RelocationKind,
-    Token,
+    Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, FallbackEvent, FallbackStep, Fallbacks, HostId,
+    InstanceId, Labels, LogIndex, Millis, MonitorEvent, MonitorState, Outcome, Power, Reason, RecoveryDrill,
+    Relocation, RelocationEnd, RelocationKind, Token,
 };
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
@@ -74,6 +74,9 @@ pub struct HostLife {
     /// Its last recovery drill.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub recovery_drill: Added<Option<Box<RecoveryDrill>>>,
+    /// Its lease and its entries in Ceph's blocklist.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub fallbacks: Added<Option<Box<Fallbacks>>>,
 }
 
 /// An operator's order to fence a host.
@@ -149,6 +152,9 @@ pub struct FenceDevices {
     pub proved: BTreeSet<String>,
     /// The levels that refuse their password.
     pub retries: BTreeMap<u8, PasswordRetry>,
+    /// Every level has failed once, so the fallbacks may begin.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub is_exhausted: Added<bool>,
 }
 
 /// When a refused password is tried again (rule 11 in deploy/docs/safety.md).
@@ -204,6 +210,8 @@ pub enum HostStep {
     RecoveryDrill { guest: InstanceId },
     /// The leader ends the phase of a recovery drill, if that is due.
     RecoveryDrillAdvance,
+    /// Changes its lease or its entries in Ceph's blocklist.
+    Fallback(FallbackStep),
 }
 
 impl HostStep {
@@ -212,6 +220,7 @@ impl HostStep {
         match self {
             Self::Fence { .. } | Self::Cancel { .. } | Self::PowerOn | Self::EndQuarantine | Self::Remove => true,
             Self::Drill { .. } | Self::Declare | Self::Vouch { .. } | Self::RecoveryDrill { .. } => true,
+            Self::Fallback(step) => *step == FallbackStep::Drill,
             Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
             Self::DrillAdvance { .. } | Self::DeviceRead { .. } | Self::Monitor | Self::RecoveryDrillAdvance => false,
         }
@@ -273,6 +282,8 @@ pub enum HostEvent {
     RelocationEnded { is_drain: bool, end: RelocationEnd },
     /// Its recovery drill entered a phase.
     RecoveryDrill(Box<RecoveryDrill>),
+    /// Something happened to its lease or its entries in Ceph's blocklist.
+    Fallback(FallbackEvent),
 }
 
 /// Why a host is not powered off, beside the limits.
@@ -300,6 +311,12 @@ pub enum Hold {
     NotOff,
     /// It is saving a crash dump.
     Dumping,
+    /// Its lease is revoked, and no peer has overwritten its mailbox yet.
+    MailboxOpen,
+    /// Its lease can be renewed nowhere, and its watchdog is given time to reset it.
+    LeaseRunsOut,
+    /// It is still in Ceph's blocklist.
+    Blocklisted,
 }
 
 /// What the log knows about a host that is not simply up.

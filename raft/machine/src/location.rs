@@ -6,8 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, HeartbeatSetting, LocationId, Millis, PlacementRule, Planning, PlanningPatch, Platform, RuleId, Segment,
-    SegmentId,
+    Added, FencingOptions, FencingPatch, HeartbeatSetting, LocationId, Millis, PlacementRule, Planning, PlanningPatch,
+    Platform, RuleId, Segment, SegmentId,
 };
 
 /// A value that a segment can inherit from its location.
@@ -43,6 +43,9 @@ pub struct SegmentPolicy {
     /// Its settings for the planner.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub planning: Added<Planning>,
+    /// Its means against dark and hung hosts.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub fencing: Added<FencingOptions>,
 }
 
 impl Default for SegmentPolicy {
@@ -57,6 +60,7 @@ impl Default for SegmentPolicy {
             storage_heartbeat: Added::default(),
             recover_after_shutdown: Added(false),
             planning: Added::default(),
+            fencing: Added::default(),
         }
     }
 }
@@ -115,10 +119,14 @@ pub struct SegmentPatch {
     /// Its settings for the planner.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub planning: Added<PlanningPatch>,
+    /// Its means against dark and hung hosts.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub fencing: Added<FencingPatch>,
 }
 
 /// A change of a segment or a location.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "its fields are public, and operators change policy rarely")]
 pub enum PolicyChange {
     /// Changes a segment.
     Segment { segment: SegmentId, patch: SegmentPatch },
@@ -181,6 +189,7 @@ impl fmt::Display for PolicyEvent {
                     f.write_str(", recovery after a shutdown on")?;
                 }
                 policy.planning.fmt(f)?;
+                policy.fencing.fmt(f)?;
                 policy.location.iter().try_for_each(|location| write!(f, ", location {location}"))
             }
             Self::Location(LocationPolicy { id, enabled, failure_threshold, evacuation_enabled }) => {

@@ -5,9 +5,11 @@
 pub(crate) mod access;
 mod admission;
 pub(crate) mod assessment;
+mod bmc_heartbeat;
 mod capacity;
 mod drain;
 mod eligibility;
+mod fallback;
 mod feasibility;
 mod fencing;
 pub(crate) mod guard;
@@ -29,6 +31,7 @@ mod verdict;
 mod view;
 mod what_if;
 
+pub use bmc_heartbeat::{TIMER_INTERVAL, TIMER_STOPPED_AFTER, TimerEvidence};
 pub use capacity::{Capacity, LOSSES_MAX, Limit, Shortfall, Tolerance, capacity, tolerances};
 pub use drain::{DrainStep, plan_drain, plan_move, plan_restore};
 pub(crate) use drain::{copied_files, drainable, restorable, target_obstacle};
@@ -73,6 +76,7 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
         lifecycle::decide(state, host, clock, &mut survivors, &mut decision);
         admission::decide(state, host, view, now, clock, &mut decision);
     }
+    fallback::decide(state, view, (now, clock), &mut survivors, &mut decision);
     let mut census = StorageCensus::default();
     for host in state.hosts_with_monitor_work().filter(|host| monitor::is_due(state, host, clock, &mut census)) {
         decision.propose(Change::Host { host: host.id.clone(), step: HostStep::Monitor });

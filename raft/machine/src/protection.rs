@@ -104,6 +104,16 @@ impl Outlook {
         }
     }
 
+    /// Returns the outlook of this means with another to fall back on.
+    pub(crate) fn or(&self, fallback: &Self) -> Self {
+        match (self, fallback) {
+            (Self::Blocked(_), Self::After(_) | Self::Unknown(_)) | (Self::Unknown(_), Self::After(_)) => {
+                fallback.clone()
+            }
+            (Self::After(_), _) | (_, Self::Blocked(_)) | (Self::Unknown(_), Self::Unknown(_)) => self.clone(),
+        }
+    }
+
     /// Returns the outlook of this step followed by another. A certain obstacle outweighs a doubt.
     pub(crate) fn then(&self, next: &Self) -> Self {
         match (self, next) {

@@ -33,6 +33,7 @@
 //! | 5 | placement: vCPUs and huge pages, labels, rules, start orders, drains and restores that the leader drives |
 //! | 5 | accepted and announced findings; recovery drills; progress of notifications by recipient; heartbeat targets |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
+//! | 5 | Ceph fencing, watchdog self-fencing and the BMC heartbeat |
 //! | 5 | a read-only fence passes to a voter that has read Off |
 
 use std::fmt;
@@ -42,8 +43,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Change, Destination, Device, Driver, Ending, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep,
-    IntegrationChange, Joiner, Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, PolicyEvent, RecoveryMethod,
-    Role, Segment, ServiceStep, Stay, Uncertainty, Verdict, Vote,
+    IntegrationChange, Joiner, Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, PolicyEvent, Proof,
+    RecoveryMethod, Role, Segment, ServiceStep, Stay, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -97,6 +98,8 @@ impl Version {
     pub const RECORDS_FINDINGS: Self = Self(5);
     /// From this one on a read-only fence whose executor cannot read the device passes to a voter that has read Off.
     pub const PASSES_TO_READERS: Self = Self(5);
+    /// From this one on a segment can opt in to Ceph fencing, self-fencing and the BMC heartbeat.
+    pub const HAS_FALLBACKS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -154,6 +157,12 @@ impl Event {
         if let Self::FindingChanged(_) | Self::HostChanged { what: HostEvent::RecoveryDrill(_), .. } = self {
             return version >= Version::RECORDS_FINDINGS;
         }
+        if let Self::HostChanged { what: HostEvent::Fallback(_), .. }
+        | Self::HostFenced { proof: Proof::StorageBlocked { .. } | Proof::LeaseExpired { .. }, .. }
+        | Self::RecoveryPlanned { to: Destination::Parked(Parking::MayStillWrite), .. } = self
+        {
+            return version >= Version::HAS_FALLBACKS;
+        }
         let is_new = matches!(
             self,
             Self::InstanceChanged { .. }
@@ -188,11 +197,19 @@ impl Change {
     #[expect(clippy::too_many_lines, reason = "one arm per change reads best in one table")]
     pub fn since(&self) -> Version {
         let is_ineligible = |step: &Move| step.to == Destination::Parked(Parking::NoEligibleHost);
+        let may_still_write = |step: &Move| step.to == Destination::Parked(Parking::MayStillWrite);
         let is_general = |device: &Device| device.driver == Driver::Named || !device.details.is_unset();
         let of_vote = |vote: &Vote| {
             if vote.evidence.announcement.is_some() { Version::PROTECTS_HOSTS } else { vote.verdict.since() }
         };
         match self {
+            Self::Host { step: HostStep::Fallback(_), .. } => Version::HAS_FALLBACKS,
+            Self::RecoveryPlan { moves, .. } if moves.iter().any(may_still_write) => Version::HAS_FALLBACKS,
+            Self::SegmentCreate { segment } if !segment.policy.fencing.is_unset() => Version::HAS_FALLBACKS,
+            Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.fencing.is_unset() => Version::HAS_FALLBACKS,
+            Self::AgentReport { report, .. } if report.details.iter().any(|details| details.feeder.is_some()) => {
+                Version::HAS_FALLBACKS
+            }
             Self::Host { step: HostStep::Vouch { .. }, .. } => Version::CONFIRMS_LEVELS,
             Self::HostEnrol { enrolment, .. }
                 if enrolment.devices().any(|one| !one.details.status.wiring.is_unset()) =>

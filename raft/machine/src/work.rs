@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BootId, ClusterTime, ControllerId, DesiredService, Device, HostId, InstanceId, LogIndex, Power, Restart, Restore,
-    Rules, SystemUuid, Token, WallMillis,
+    BlocklistGoal, BlocklistWork, BootId, ClusterTime, ControllerId, DesiredService, Device, HostId, InstanceId,
+    LogIndex, Power, Restart, Restore, Rules, SystemUuid, Token, WallMillis,
 };
 
 /// One thing to do. Carrying it out twice does no harm; its identity is [`Work::id`].
@@ -28,6 +28,8 @@ pub enum Work {
     Restart(RestartWork),
     /// Power a host on, or a fenced host off again.
     Power(PowerWork),
+    /// Add, watch or remove a host's entries in Ceph's blocklist.
+    Blocklist(BlocklistWork),
 }
 
 /// Power a host off.
@@ -206,6 +208,8 @@ pub enum WorkId {
     Restart { notification: LogIndex },
     /// One power job, at whatever attempt.
     Power { host: HostId, job: LogIndex },
+    /// One attempt at a host's entries in Ceph's blocklist.
+    Blocklist { host: HostId, round: LogIndex, goal: BlocklistGoal },
 }
 
 impl Work {
@@ -218,6 +222,7 @@ impl Work {
             Self::Service(work) => WorkId::Service { host: work.host.clone() },
             Self::Restart(work) => WorkId::Restart { notification: work.notification },
             Self::Power(work) => WorkId::Power { host: work.host.clone(), job: work.job },
+            Self::Blocklist(work) => WorkId::Blocklist { host: work.host.clone(), round: work.round, goal: work.goal },
             Self::Survey(work) => WorkId::Survey { token: work.token },
             Self::Tags(work) => WorkId::Tags { token: work.token, instance: work.instance },
             Self::Evacuate(work) => WorkId::Evacuate { token: work.token, instance: work.instance },

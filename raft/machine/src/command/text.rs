@@ -167,6 +167,9 @@ impl fmt::Display for Parking {
             Self::NoHost => f.pad("no healthy host in the segment"),
             Self::NoRoom => f.pad("no healthy host that can run it has room"),
             Self::Refused(refusal) => write!(f, "every start was refused: {refusal}"),
+            Self::MayStillWrite => f.pad(
+                "its host is only blocklisted in Ceph, and it may still write; it waits until that host is proven off",
+            ),
             Self::NoEligibleHost => f.pad("no healthy host can run it; 'quorumfence instance show' says why"),
             Self::EvacuationDisabled => f.pad("evacuation is switched off for the segment"),
         }

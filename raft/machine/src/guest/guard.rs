@@ -10,8 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, BootId, GuestDetails, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, SegmentStorage,
-    StartConditions, StateDigest, StateFileId, StateRestore, Token,
+    Added, BootId, FeederOrders, GuestDetails, GuestRequest, HostId, InstanceId, InstanceState, LogIndex,
+    SegmentStorage, StartConditions, StateDigest, StateFileId, StateRestore, Token,
 };
 
 /// How much an agent may change on its host.
@@ -51,6 +51,10 @@ pub struct Custody {
     pub awaited: BTreeSet<InstanceId>,
     /// The guests whose first write a recovery drill waits for.
     pub drilled: BTreeSet<InstanceId>,
+    /// What the host's feeder is to do.
+    pub feeder: FeederOrders,
+    /// The guests that would be recovered if the host were blocklisted in Ceph.
+    pub behind_blocklist: BTreeSet<InstanceId>,
 }
 
 /// Where a guest belongs, seen from one host.

@@ -22,6 +22,7 @@ impl fmt::Display for HostStep {
             Self::PowerResult { .. } => f.write_str("result of switching its power"),
             Self::Drill { level: None, .. } => f.write_str("drill its fencing levels"),
             Self::Drill { level: Some(level), .. } => write!(f, "drill its fencing level {}", u16::from(*level) + 1),
+            Self::Fallback(step) => step.fmt(f),
             Self::Monitor => f.write_str("act on its monitors"),
             Self::RecoveryDrill { guest } => write!(f, "drill the recovery of {guest}"),
             Self::DrillAdvance { .. } | Self::RecoveryDrillAdvance => f.write_str("go on with its drill"),
@@ -51,6 +52,7 @@ impl fmt::Display for HostEvent {
             Self::Quarantined => f.write_str("was lost three times in an hour, and is quarantined for two hours"),
             Self::QuarantineEnded => f.write_str("is out of quarantine"),
             Self::Monitor(what) => what.fmt(f),
+            Self::Fallback(what) => what.fmt(f),
             Self::RecoveryDrill(drill) => drill.fmt(f),
             Self::Vouched { devices, reason } => {
                 write!(f, "can be fenced by {devices}, as an operator vouches: {reason}")
@@ -99,6 +101,9 @@ impl fmt::Display for Hold {
             Self::Booting => "it was off and is on again, and is given time to boot; 'host fence' does not wait",
             Self::ProbeFailed => "its probes cannot be sent, so it may be running; 'quorumfence doctor' says why",
             Self::Dumping => "it is saving a crash dump, and is given up to ten minutes; 'host fence' does not wait",
+            Self::MailboxOpen => "its watchdog's lease is revoked; another host must overwrite its mailbox before the wait begins",
+            Self::LeaseRunsOut => "its lease can be renewed nowhere; it counts as fenced once its watchdog must have reset it",
+            Self::Blocklisted => "it is in Ceph's blocklist; the entry is removed after its next boot, and admission waits for that",
             Self::NotOff => "it does not read off any more, so its fence is decided again under the limits",
             Self::PeersReturning => "other hosts of its segment have just come back, and it is given time to follow",
         })

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterTime, InstanceId, InstanceReport, InstanceState, NetworkDisk, RestartEnding, Stay, Store};
+use crate::{Added, ClusterTime, InstanceId, InstanceReport, InstanceState, NetworkDisk, RestartEnding, Stay, Store};
 
 /// The servers that have a process on a compute host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -15,6 +15,9 @@ pub struct ServerList {
     pub moving: BTreeSet<InstanceId>,
     /// The RBD images that they write, sorted by pool.
     pub pools: Vec<PoolImages>,
+    /// Those with such an image that can also write elsewhere.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub outside_ceph: Added<BTreeSet<InstanceId>>,
 }
 
 /// The images of one Ceph pool that the servers of a host write.
@@ -61,6 +64,13 @@ impl DownServer {
     }
 }
 
+fn writes_outside_ceph(row: &InstanceReport) -> bool {
+    row.details.as_ref().is_none_or(|details| {
+        details.files.iter().any(|file| matches!(file.kind, crate::StateKind::Disk | crate::StateKind::Device))
+            || details.network_disks.iter().any(|disk| disk.is_written && !matches!(disk.store, Store::Ceph(_)))
+    })
+}
+
 impl ServerList {
     /// Reduces an agent's inventory to the servers that have a process.
     pub fn of(rows: &[InstanceReport]) -> Self {
@@ -68,7 +78,7 @@ impl ServerList {
         let mut listed = Self {
             running: in_state(InstanceState::Running),
             moving: in_state(InstanceState::Moving),
-            pools: Vec::new(),
+            ..Self::default()
         };
         let mut pools: BTreeMap<&Store, BTreeSet<(InstanceId, String)>> = BTreeMap::new();
         for row in rows.iter().filter(|row| listed.has(&row.id)) {
@@ -77,6 +87,9 @@ impl ServerList {
                 pools.entry(&disk.store).or_default().insert((row.id, disk.image.clone()));
             }
         }
+        let in_ceph = BTreeSet::from_iter(pools.values().flatten().map(|(id, _)| *id));
+        let mixed = rows.iter().filter(|row| in_ceph.contains(&row.id) && writes_outside_ceph(row));
+        *listed.outside_ceph = mixed.map(|row| row.id).collect();
         listed.pools = pools.into_iter().map(|(store, images)| PoolImages { store: store.clone(), images }).collect();
         listed
     }

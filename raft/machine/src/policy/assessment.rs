@@ -4,6 +4,7 @@
 
 mod cluster;
 mod devices;
+mod fallbacks;
 mod fence;
 mod nova;
 pub(super) mod plans;
@@ -88,7 +89,7 @@ impl<'a> Assessor<'a> {
 
     /// `lost` are all hosts that fail, if it is not this one alone.
     fn add_host(&mut self, host: &'a Host, lost: Option<&BTreeSet<HostId>>) {
-        let fence = self.fences.forecast(host, lost, &mut self.findings);
+        let fences = self.fences.forecast(host, lost, &mut self.findings);
         let evacuation_off = self.fences.evacuation_off(host, &mut self.findings);
         if let Some(finding) = weak_key(host) {
             self.findings.add(finding);
@@ -111,13 +112,14 @@ impl<'a> Assessor<'a> {
         for (id, name, target, recovery) in recoveries {
             let is_down = recovery.obstacle().is_some_and(|obstacle| obstacle.code == Code::Down);
             let recovery = evacuation_off.clone().filter(|_| !is_down).map_or(recovery, Outlook::Blocked);
+            let fence = self.fences.of_guest(&fences, host, id);
             let outlooks =
                 fence.0.each_ref().map(|fenced| if is_down { recovery.clone() } else { fenced.then(&recovery) });
             let guest = GuestForecast { name, host: host.id.clone(), target, forecast: Forecast(outlooks) };
             self.result.guests.insert(id, guest);
         }
         if !matches!(host.state, HostState::Fenced { .. }) {
-            self.result.hosts.insert(host.id.clone(), fence);
+            self.result.hosts.insert(host.id.clone(), self.fences.of_host(fences, host));
         }
     }
 

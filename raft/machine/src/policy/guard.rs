@@ -62,7 +62,7 @@ pub(crate) fn holds(state: &State, host: &Host, cache: &mut LimitCache) -> Optio
     if host.maintenance.is_some() && !is_ordered {
         return Some(Reason::Maintenance);
     }
-    if enrolment.levels.is_empty() {
+    if enrolment.levels.is_empty() && !state.has_fallback(host) {
         return Some(Reason::NoFencingLevel);
     }
     match access::to_host(state, host, cache.clock) {
@@ -78,7 +78,10 @@ pub(super) fn holds_if_dead(state: &State, host: &Host, lost: &BTreeSet<HostId>)
     access::check_armed(state, host)
         .err()
         .or_else(|| host.maintenance.as_ref().map(|_| Reason::Maintenance))
-        .or_else(|| (!enrolment.levels.iter().any(Level::is_usable)).then_some(Reason::NoFencingLevel))
+        .or_else(|| {
+            (!enrolment.levels.iter().any(Level::is_usable) && !state.has_fallback(host))
+                .then_some(Reason::NoFencingLevel)
+        })
         .or_else(|| minimum_healthy(state, &enrolment.segment, lost))
 }
 

@@ -37,6 +37,7 @@ pub fn judge_changes(state: &State, view: &View, controller: ControllerId, now: 
     let may_need_vote = |host: &Host, beat: Heartbeat| {
         host.up_boot().is_none()
             || host.life.drill.is_some()
+            || host.watchdog_drill().is_some()
             || host.is_changed_by(beat.announcement())
             || needs_vote(state, controller, host, Verdict::Alive { boot: beat.boot })
     };

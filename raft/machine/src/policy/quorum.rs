@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::guard;
 use super::report::Reason;
-use crate::{BootId, ControllerId, DrillPhase, Host, HostId, HostState, State, Uncertainty, Verdict, View};
+use crate::{BootId, ControllerId, DrillPhase, Host, HostId, HostState, LeaseStage, State, Uncertainty, Verdict, View};
 
 /// The voters that answer the leader and survive the fences decided so far.
 #[derive(Debug)]
@@ -22,6 +22,7 @@ impl SurvivingVoters {
         let is_decided = |host: &&Host| {
             matches!(host.state, HostState::Fencing { .. })
                 || host.life.drill.is_some_and(|drill| drill.phase == DrillPhase::Off)
+                || host.lease().is_some_and(|lease| matches!(lease.stage, LeaseStage::Revoked | LeaseStage::Closed))
         };
         for host in state.hosts_going_off().filter(is_decided) {
             survivors.retain(|voter| !may_be_on(state, host, *voter));

@@ -64,7 +64,8 @@ fn unplanned_destination(inventories: &Inventories<'_>, instance: &Instance) -> 
     {
         return Some(Destination::Host { host, boot });
     }
-    loss::without_recovery(inventories.state, instance).map(Destination::Parked)
+    let may_write = inventories.state.may_still_write(instance).map(|_| Parking::MayStillWrite);
+    loss::without_recovery(inventories.state, instance).or(may_write).map(Destination::Parked)
 }
 
 /// Returns the part of a plan that is carried out now. The targets of the guests that wait go to `queue`, so that the

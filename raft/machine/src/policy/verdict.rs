@@ -1,5 +1,6 @@
 //! One controller's verdict on one host. How long it waits depends on the evidence (`deploy/docs/hosts.md`).
 
+use super::bmc_heartbeat::TimerVerdict;
 use super::liveness::{silence_max, silence_min};
 use super::quorum::boot_of;
 use crate::{
@@ -73,6 +74,12 @@ pub(super) fn silence_needed(
         (false, Some(_)) => threshold.max(STORAGE_SILENCE),
         (true, _) | (false, None) => threshold,
     }
+}
+
+/// Returns how long a host may be silent whose BMC heartbeat has stopped too.
+pub(super) fn silence_of_hung(settings: &Settings, threshold: Millis, hears_dumps: bool) -> Millis {
+    // A crash kernel restarts no timer either.
+    threshold.min(if hears_dumps { FIRST_DUMP_MESSAGE } else { silence_min(settings) })
 }
 
 /// Everything that a verdict depends on.
@@ -159,11 +166,22 @@ impl VerdictInput<'_> {
         {
             Some(Uncertainty::Dumping)
         } else if now - view.last_heard(observed).max(answered.unwrap_or_default())
-            <= silence_needed(state, host, threshold, has_stopped, view.hears_dumps)
+            <= self.silence_needed(threshold, has_stopped)
         {
             Some(Uncertainty::Waiting)
         } else {
             is_recent(observed.probe_failed, threshold.max(ANSWER_FRESH)).then_some(Uncertainty::ProbeFailed)
+        }
+    }
+
+    fn silence_needed(&self, threshold: Millis, has_stopped_writing: bool) -> Millis {
+        let &Self { state, host, observed, settings, view, .. } = self;
+        let has_timer = state.fencing_options(host).is_some_and(|options| options.bmc_heartbeat);
+        match if has_timer { observed.timer_verdict() } else { TimerVerdict::Unknown } {
+            TimerVerdict::Hung => silence_of_hung(settings, threshold, view.hears_dumps),
+            // One switch may carry its storage too.
+            TimerVerdict::Running => silence_needed(state, host, threshold, false, view.hears_dumps),
+            TimerVerdict::Unknown => silence_needed(state, host, threshold, has_stopped_writing, view.hears_dumps),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     Announcement, BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, Host, HostId, Millis, Power, Settings,
-    State, StopKind, StorageEvidence,
+    State, StopKind, StorageEvidence, TimerEvidence,
 };
 
 /// Everything that one controller has seen, on its own monotonic clock.
@@ -56,6 +56,8 @@ pub struct HostObservation {
     pub storage: StorageEvidence,
     /// When it last sent a kdump message.
     pub dumping: Option<Millis>,
+    /// What was read of the timer that it restarts in its BMC.
+    pub timer: TimerEvidence,
 }
 
 impl HostObservation {
@@ -166,6 +168,7 @@ impl View {
             probe_failed: None,
             storage: StorageEvidence { wrote: None, stopped: None },
             dumping: None,
+            timer: TimerEvidence { worked: None, restarted: None, stopped: None },
         };
         let mut observations = self.hosts.iter().peekable();
         state.named_hosts().map(move |(name, host)| {

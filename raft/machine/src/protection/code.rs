@@ -61,6 +61,8 @@ codes! {
         "Two copies that write to one disk corrupt it.";
     FencedButAlive = "fenced_but_alive", Host, "",
         "Two copies of a guest that write to one disk corrupt it.";
+    BlocklistVanished = "blocklist_vanished", Host, "",
+        "If it still runs, its guests write to the same disks as their recovered copies.";
     NoQuorum = "no_quorum", Cluster, "",
         "Nothing is fenced or recovered until a majority of the controllers is back.";
     Down = "down", Guest, "guests are down",
@@ -71,6 +73,10 @@ codes! {
         "Its guests are down until its fence is proven.";
     Degraded = "degraded", Host, "",
         "Its guests may be hung, and are not recovered.";
+    OnlyBlocklisted = "only_blocklisted", Host, "",
+        "Its old guests may still use the network, and those with a disk outside Ceph are not recovered.";
+    BlocklistFailing = "blocklist_failing", Host, "",
+        "Its fence or its admission waits, and an entry that vanishes is not noticed.";
     StormLimit = "storm_limit", Cluster, "",
         "A host that does not read off waits for a person, and so do its guests.";
     NeverArmed = "never_armed", Cluster, "",
@@ -149,6 +155,12 @@ codes! {
         "Nothing shows that the level stops this host.";
     OutletsFailing = "outlets_failing", Host, "hosts have outlets that do not answer",
         "If it goes dark together with its BMC, its guests wait for a person.";
+    WatchdogUnusable = "watchdog_unusable", Host, "hosts cannot fence themselves",
+        "If its power cannot be switched, no lease proves it reset.";
+    NotBlockable = "not_blockable", Host, "hosts cannot be blocklisted in Ceph",
+        "If its power cannot be switched, Ceph fencing does not stand in.";
+    CephUnusable = "ceph_unusable", Controller, "",
+        "While that controller leads, no host is blocklisted in Ceph or taken out of the blocklist.";
     LowTolerance = "low_tolerance", Segment, "",
         "More losses than that may leave guests down.";
     BrokenRule = "broken_rule", Rule, "",
@@ -167,6 +179,10 @@ codes! {
         "It may fail again, and is not powered on automatically.";
     Relocation = "relocation", Host, "",
         "Guests are being moved, or were left behind.";
+    WatchdogStillArmed = "watchdog_still_armed", Host, "hosts have not confirmed that their watchdog is disarmed",
+        "It resets if it reaches neither a quorum nor its mailbox for a whole lease.";
+    BmcHeartbeatUnused = "bmc_heartbeat_unused", Host, "hosts have a BMC heartbeat that does not count",
+        "If it hangs, it gets the full wait.";
     NoOutlets = "no_outlets", Host, "hosts have no switched outlets",
         "If it goes dark together with its BMC, its guests wait for a person.";
 }
@@ -184,7 +200,7 @@ impl Code {
 
     /// Returns whether an operator may accept it. No reason makes a second copy or a lost quorum harmless.
     pub fn can_be_accepted(self) -> bool {
-        ![Self::RunsTwice, Self::FencedButAlive, Self::NoQuorum].contains(&self)
+        ![Self::RunsTwice, Self::FencedButAlive, Self::BlocklistVanished, Self::NoQuorum].contains(&self)
     }
 }
 

@@ -46,6 +46,10 @@ pub struct ControllerObservation {
     pub cloud_failure: Option<String>,
     /// Why its deliveries to a notification target fail, by target. Empty unless it leads.
     pub delivery_failures: BTreeMap<String, String>,
+    /// The Ceph clusters that it has checked, as segments name them, each with why it could not blocklist a host there.
+    pub ceph_checks: BTreeMap<String, String>,
+    /// The hosts whose BMC heartbeat it has tried to read, each with why that does not count. Empty texts mean success.
+    pub timers: BTreeMap<HostId, String>,
 }
 
 /// One controller's last check of one fencing level.

@@ -84,6 +84,7 @@ impl Scenario {
                 | Work::Evacuate(_)
                 | Work::Service(_)
                 | Work::Power(_)
+                | Work::Blocklist(_)
                 | Work::Restart(_) => {}
             }
         }

@@ -162,6 +162,7 @@ fn task(work: &Work) -> String {
                 devices.join(", ")
             )
         }
+        Work::Blocklist(work) => format!("blocklist {}: {:?}, not before {}", work.host, work.goal, work.not_before.0),
         Work::Power(work) => {
             format!("power {} {}, job {}, not before {}", work.host, work.power, work.job, work.not_before.0)
         }
@@ -193,30 +194,32 @@ fn task(work: &Work) -> String {
                 work.instance, work.host, work.token, work.not_before.0
             )
         }
-        Work::Evacuate(work) => {
-            let EvacuateWork {
-                token,
-                instance,
-                host,
-                last_migration,
-                harmless_to,
-                takes_disk,
-                was_stopped,
-                is_retry,
-                not_before,
-                intent,
-                ..
-            } = work;
-            let intent = intent.map_or(String::new(), |intent| format!(", intent {intent}"));
-            format!(
-                "evacuate {instance} from {host}, token {token}{}{}{}, after migration {last_migration} ({harmless_to}), not before {}{intent}",
-                if *takes_disk { " with its disk" } else { "" },
-                if *was_stopped { " stopped" } else { "" },
-                if *is_retry { " again" } else { "" },
-                not_before.0
-            )
-        }
+        Work::Evacuate(work) => evacuation(work),
     }
+}
+
+fn evacuation(work: &EvacuateWork) -> String {
+    let EvacuateWork {
+        token,
+        instance,
+        host,
+        last_migration,
+        harmless_to,
+        takes_disk,
+        was_stopped,
+        is_retry,
+        not_before,
+        intent,
+        ..
+    } = work;
+    let intent = intent.map_or(String::new(), |intent| format!(", intent {intent}"));
+    format!(
+        "evacuate {instance} from {host}, token {token}{}{}{}, after migration {last_migration} ({harmless_to}), not before {}{intent}",
+        if *takes_disk { " with its disk" } else { "" },
+        if *was_stopped { " stopped" } else { "" },
+        if *is_retry { " again" } else { "" },
+        not_before.0
+    )
 }
 
 fn device(device: &Device) -> String {

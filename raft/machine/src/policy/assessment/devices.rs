@@ -125,6 +125,11 @@ impl<'a> Levels<'a> {
         if is_missed { self.retries.attempt } else { Millis::ZERO }
     }
 
+    /// Returns how long it would take until each level has failed once.
+    pub(super) fn until_exhausted(&self) -> Millis {
+        self.retries.attempt.times(self.usable.len() as u64)
+    }
+
     /// Returns how long it would take to prove a host off that is on.
     pub(super) fn switch_off(&self) -> Result<Millis, Lack> {
         self.first(|_| true).ok_or_else(|| self.lack())

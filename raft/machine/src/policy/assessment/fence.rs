@@ -5,18 +5,27 @@ use std::sync::Arc;
 
 use super::cluster::{self, Switches};
 use super::devices::{Lack, Levels, Retries};
-use super::voters::Voters;
+use super::fallbacks::FallbackForecaster;
+use super::voters::{Voter, Voters};
 use super::{Findings, is_assessed};
 use crate::policy::recovery::loss;
-use crate::policy::verdict::silence_needed;
+use crate::policy::verdict::{silence_needed, silence_of_hung};
 use crate::policy::{failure_timeout, guard};
 use crate::protection::{Code, Finding, Forecast, Observations, Outlook};
-use crate::{Enrolment, Host, HostId, HostState, Millis, Reason, Segment, SegmentId, Settings, State};
+use crate::{Enrolment, Host, HostId, HostState, InstanceId, Millis, Reason, Segment, SegmentId, Settings, State};
 
 /// From a host's suspicion to the proof, if it reads Off.
 const CONFIRM_TIME: Millis = Millis(1000);
 
 const AT_ONCE: Outlook = Outlook::After(Millis::ZERO);
+
+/// Whether a host would be fenced.
+pub(super) struct Fences {
+    /// By a proof that holds for all guests.
+    whole: Forecast,
+    /// By that or by Ceph's blocklist; `None` if its segment has no Ceph fencing.
+    with_blocklist: Option<Forecast>,
+}
 
 /// What the forecasts of all hosts have in common.
 pub(super) struct FenceForecaster<'a> {
@@ -25,6 +34,7 @@ pub(super) struct FenceForecaster<'a> {
     settings: Settings,
     switches: Switches<'a>,
     voters: Voters<'a>,
+    fallbacks: FallbackForecaster<'a>,
     /// What holds back every fence.
     obstacles: Vec<Arc<Finding>>,
     guests_by_host: BTreeMap<&'a HostId, usize>,
@@ -68,6 +78,7 @@ impl<'a> FenceForecaster<'a> {
             observations,
             settings: state.settings(),
             voters: Voters::of(state, observations, findings),
+            fallbacks: FallbackForecaster::new(state, observations),
             obstacles: cluster::obstacles(state, observations, &switches, has_guests, findings),
             switches,
             guests_by_host,
@@ -87,7 +98,8 @@ impl<'a> FenceForecaster<'a> {
         host: &'a Host,
         lost: Option<&BTreeSet<HostId>>,
         findings: &mut Findings,
-    ) -> Forecast {
+    ) -> Fences {
+        self.fallbacks.list_present(host, findings);
         let mut holds = self.obstacles.clone();
         holds.extend(self.holds(host, lost, findings));
         if let Some(why) =
@@ -98,10 +110,22 @@ impl<'a> FenceForecaster<'a> {
         }
         let first = holds.into_iter().next().map_or(AT_ONCE, Outlook::Blocked).then(&self.reporting(host));
         if host.enrolment.is_none() || matches!(host.state, HostState::Fenced { .. }) {
-            return Forecast([(); 3].map(|()| first.clone()));
+            return Fences { whole: Forecast([(); 3].map(|()| first.clone())), with_blocklist: None };
         }
         let lost = lost.map_or_else(|| vec![host], |lost| lost.iter().filter_map(|id| self.state.host(id)).collect());
-        Forecast(self.proofs(host, &lost, findings).map(|proof| first.then(&proof)))
+        let (whole, with_blocklist) = self.proofs(host, &lost, findings);
+        let forecast = |proofs: [Outlook; 3]| Forecast(proofs.map(|proof| first.then(&proof)));
+        Fences { whole: forecast(whole), with_blocklist: with_blocklist.map(forecast) }
+    }
+
+    /// Returns whether a host would be fenced in a way that lets one of its guests be recovered.
+    pub(super) fn of_guest<'f>(&self, fences: &'f Fences, host: &Host, guest: InstanceId) -> &'f Forecast {
+        fences.with_blocklist.as_ref().filter(|_| self.fallbacks.covers(host, guest)).unwrap_or(&fences.whole)
+    }
+
+    /// The same for all of them.
+    pub(super) fn of_host(&self, fences: Fences, host: &Host) -> Forecast {
+        fences.with_blocklist.filter(|_| self.fallbacks.covers_all(host)).unwrap_or(fences.whole)
     }
 
     /// Returns the finding of a host's segment, if that has protected guests and moves none.
@@ -166,8 +190,8 @@ impl<'a> FenceForecaster<'a> {
         Outlook::Unknown(Arc::new(Finding::new(code, id, format!("host {id} {why}"), advice)))
     }
 
-    /// Returns the outlooks as far as they depend on voters, probes and devices.
-    fn proofs(&self, host: &'a Host, lost: &[&Host], findings: &mut Findings) -> [Outlook; 3] {
+    /// Returns the outlooks as far as they depend on voters, probes, devices and fallbacks, as in [`Fences`].
+    fn proofs(&self, host: &'a Host, lost: &[&Host], findings: &mut Findings) -> ([Outlook; 3], Option<[Outlook; 3]>) {
         let surviving = self.voters.surviving(lost);
         // If every controller runs on this host, that is the finding, and not that nobody has checked its devices.
         let checkers = if surviving.is_empty() { self.voters.surviving(&[]) } else { surviving.clone() };
@@ -175,31 +199,64 @@ impl<'a> FenceForecaster<'a> {
         let reads_off = levels.reads_off().filter(|level| {
             self.voters.is_majority(surviving.iter().filter(|voter| voter.reaches(host, *level)).count())
         });
+        let watchdog = self.fallbacks.watchdog(host, lost);
+        let blocklist = self.fallbacks.blocklist(host, &checkers);
+        let needs_no_device =
+            matches!(watchdog, Some(Ok(_))) || (matches!(blocklist, Some(Ok(_))) && self.fallbacks.covers_all(host));
+        let until_hung = self.until_hung(host, &surviving, findings);
         let mut outlook = |result: Result<Millis, Lack>| match result {
             Ok(time) => Outlook::After(time),
+            Err(Lack::Certain(finding))
+                if needs_no_device && [Code::NoFencingDevice, Code::NoOutlets].contains(&finding.code) =>
+            {
+                Outlook::Blocked(Arc::new(*finding))
+            }
             Err(Lack::Certain(finding)) => Outlook::Blocked(self.list(host, *finding, findings)),
             Err(Lack::Possible(finding)) => Outlook::Unknown(self.list(host, *finding, findings)),
         };
         let probes = outlook(self.check_pings(host).map(|()| Millis::ZERO));
-        let silence = outlook(self.voters.vote_silent(host, lost).map(|()| self.silence(host)));
-        let [confirmed, switched, cut] = [levels.confirm_off(), levels.switch_off(), levels.cut_outlets()].map(outlook);
-        let ordered = silence.then(&self.storm(lost.len(), findings));
-        let power_loss = if let Some(level) = reads_off {
-            Outlook::After(self.settings.suspect_after + levels.until_read(level) + CONFIRM_TIME)
-        } else {
-            confirmed.then(&ordered)
+        let voted = outlook(self.voters.vote_silent(host, lost).map(|()| Millis::ZERO));
+        let by_power = [levels.confirm_off(), levels.switch_off(), levels.cut_outlets()].map(&mut outlook);
+        let exhausted = Outlook::After(levels.until_exhausted());
+        let [watchdog, blocklist] = [watchdog, blocklist].map(|lasts| Some(exhausted.then(&outlook(lasts?))));
+        let ordered = voted.then(&self.storm(lost.len(), findings));
+        let silences = [self.silence(host), until_hung, self.silence(host)].map(Outlook::After);
+        let with = |fallback: Option<&Outlook>| {
+            let mut proofs = [0, 1, 2].map(|failure| {
+                let proof = fallback.map_or_else(|| by_power[failure].clone(), |other| by_power[failure].or(other));
+                proof.then(&ordered).then(&silences[failure])
+            });
+            if let Some(level) = reads_off {
+                proofs[0] = Outlook::After(self.settings.suspect_after + levels.until_read(level) + CONFIRM_TIME);
+            }
+            proofs.map(|proof| proof.then(&probes))
         };
-        [power_loss, switched.then(&ordered), cut.then(&ordered)].map(|proof| proof.then(&probes))
+        let either = blocklist.map(|first| watchdog.as_ref().map_or_else(|| first.clone(), |last| first.or(last)));
+        (with(watchdog.as_ref()), either.map(|either| with(Some(&either))))
+    }
+
+    /// Returns after how long a host would be voted dead whose kernel stops.
+    fn until_hung(&self, host: &Host, surviving: &[&Voter<'_>], findings: &mut Findings) -> Millis {
+        let usual = self.silence(host);
+        let Some((readers, finding)) = self.fallbacks.count_timer_readers(host, surviving) else { return usual };
+        if !self.voters.is_majority(readers) {
+            self.list(host, finding, findings);
+            return usual;
+        }
+        let hears_dumps = self.observations.controllers.values().any(|seen| seen.hears_dumps);
+        usual.min(silence_of_hung(&self.settings, usual, hears_dumps) + CONFIRM_TIME)
     }
 
     /// Lists a finding about a host's devices or voters, unless it says nothing new about a host that is not in service.
     fn list(&self, host: &Host, finding: Finding, findings: &mut Findings) -> Arc<Finding> {
         let is_in_service = host.up_boot().is_some() && !self.unheard.contains_key(&host.id);
-        let is_about_voters = [Code::TooFewVoters, Code::NoOutlets].contains(&finding.code);
+        let is_about_next_fence =
+            [Code::TooFewVoters, Code::NoOutlets, Code::WatchdogUnusable, Code::NotBlockable, Code::BmcHeartbeatUnused]
+                .contains(&finding.code);
         let has_guests = self.guests_by_host.get(&host.id).is_some_and(|guests| *guests > 0);
         // Devices are not checked in maintenance, and a BMC that shares its port loses its link during a reboot.
         let is_planned = host.maintenance.is_some() || self.state.planned_stop(host, self.observations.clock).is_some();
-        if is_planned || (is_about_voters && !is_in_service) {
+        if is_planned || (is_about_next_fence && !is_in_service) {
             return Arc::new(finding.needs_person_if(false));
         }
         let is_defect = [Code::Unfenceable, Code::ProbesNotSent, Code::OutletsFailing].contains(&finding.code);

@@ -39,6 +39,15 @@ impl<'a> Voter<'a> {
         voter
     }
 
+    pub(super) fn id(&self) -> ControllerId {
+        self.id
+    }
+
+    /// Returns what it observes; `None` if it could not be asked.
+    pub(super) fn seen(&self) -> Option<&'a ControllerObservation> {
+        self.seen
+    }
+
     fn verdict(&self, host: &Host) -> Option<Verdict> {
         host.votes.get(&self.id).map(|vote| vote.verdict)
     }

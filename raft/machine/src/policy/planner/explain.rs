@@ -73,7 +73,9 @@ impl Parking {
         match (self, lack) {
             (Self::NoEligibleHost, Some(lack)) => format!("no healthy host can run it: {lack}"),
             (Self::NoRoom, Some(lack)) => format!("{self}: {lack}"),
-            (Self::NoHost | Self::Refused(_) | Self::EvacuationDisabled, _) | (_, None) => self.to_string(),
+            (Self::NoHost | Self::Refused(_) | Self::EvacuationDisabled | Self::MayStillWrite, _) | (_, None) => {
+                self.to_string()
+            }
         }
     }
 }

@@ -49,6 +49,7 @@ fn a_vote_tells_how_old_everything_is_that_it_rests_on() {
     let sight = HostObservation {
         storage: Default::default(),
         dumping: None,
+        timer: Default::default(),
         heartbeat: Some(Heartbeat {
             at: NOW - Millis(100),
             boot: boot(2),
