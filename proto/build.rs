@@ -5,10 +5,11 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "fencing/v1/store.proto",
     "fencing/v1/server.proto",
     "fencing/v1/monitor.proto",
+    "fencing/v1/fallback.proto",
     "fencing/v1/types.proto",
     "fencing/v1/state_copy.proto",
     "fencing/v1/placement.proto",

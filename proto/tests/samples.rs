@@ -10,6 +10,7 @@ mod crashes;
 mod devices;
 mod evacuations;
 mod events;
+mod fallbacks;
 mod findings;
 mod guests;
 mod integrations;

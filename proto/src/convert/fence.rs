@@ -123,6 +123,8 @@ impl From<Proof> for pb::Proof {
                 Kind::PowerOffVerified(PowerOffVerified { level: level.into(), ordered })
             }
             Proof::NewBootId { boot } => Kind::NewBootId(boot.0.into()),
+            Proof::StorageBlocked { cluster } => Kind::StorageBlocked(cluster),
+            Proof::LeaseExpired { waited } => Kind::LeaseExpiredMs(waited.0),
             Proof::Human { operator, reason } => Kind::Human(Human { operator, reason }),
         };
         Self { kind: Some(kind) }
@@ -138,25 +140,32 @@ impl TryFrom<pb::Proof> for Proof {
                 Self::PowerOffVerified { level: byte(level, "power_off_verified.level")?, ordered }
             }
             Kind::NewBootId(boot) => Self::NewBootId { boot: BootId(uuid(boot, "new_boot_id")?) },
+            Kind::StorageBlocked(cluster) => Self::StorageBlocked { cluster },
+            Kind::LeaseExpiredMs(waited) => Self::LeaseExpired { waited: Millis(waited) },
             Kind::Human(Human { operator, reason }) => Self::Human { operator, reason },
         })
     }
 }
 
 impl From<FenceDevices> for pb::FenceDevices {
-    fn from(FenceDevices { switched, proved, retries }: FenceDevices) -> Self {
+    fn from(FenceDevices { switched, proved, retries, is_exhausted }: FenceDevices) -> Self {
         let retries = retries.into_iter().map(|(level, retry)| pb::fence_devices::PasswordRetry {
             level: level.into(),
             refusals: retry.refusals,
             not_before_ms: retry.not_before.0,
         });
-        Self { switched: Vec::from_iter(switched), proved: Vec::from_iter(proved), retries: retries.collect() }
+        Self {
+            switched: Vec::from_iter(switched),
+            proved: Vec::from_iter(proved),
+            retries: retries.collect(),
+            is_exhausted: *is_exhausted,
+        }
     }
 }
 
 impl TryFrom<pb::FenceDevices> for FenceDevices {
     type Error = Error;
-    fn try_from(pb::FenceDevices { switched, proved, retries }: pb::FenceDevices) -> Result<Self, Error> {
+    fn try_from(pb::FenceDevices { switched, proved, retries, is_exhausted }: pb::FenceDevices) -> Result<Self, Error> {
         sorted::<u32>(retries.iter().map(|retry| retry.level).collect(), "retries")?;
         let retries = each(retries, "retries", |retry| {
             let not_before = ClusterTime(retry.not_before_ms);
@@ -166,6 +175,7 @@ impl TryFrom<pb::FenceDevices> for FenceDevices {
             switched: BTreeSet::from_iter(sorted(switched, "switched")?),
             proved: BTreeSet::from_iter(sorted(proved, "proved")?),
             retries: retries.into_iter().collect(),
+            is_exhausted: Added(is_exhausted),
         })
     }
 }

@@ -207,6 +207,7 @@ impl From<HostDetails> for pb::HostDetails {
             restores_state: details.restores_state.0,
             servers: details.servers.0.map(Into::into),
             hardware: details.hardware.into_set().map(Into::into),
+            feeder: details.feeder.0.map(|feeder| (*feeder).into()),
             writing: super::servers::bytes_of(details.writing.0),
         }
     }
@@ -227,6 +228,7 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             restores_state: Added(message.restores_state),
             servers: Added(optional(message.servers, "servers")?),
             hardware: Added(message.hardware.map(Into::into).unwrap_or_default()),
+            feeder: Added(optional(message.feeder, "feeder")?.map(Box::new)),
             writing: Added(ids(message.writing, "writing")?),
         })
     }

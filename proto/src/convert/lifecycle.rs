@@ -46,6 +46,7 @@ impl From<HostLife> for pb::HostLife {
             labels: life.labels.into_set().map(Into::into),
             relocation: life.relocation.0.map(|relocation| (*relocation).into()),
             recovery_drill: life.recovery_drill.0.map(|drill| (*drill).into()),
+            fallbacks: life.fallbacks.0.map(|fallbacks| (*fallbacks).into()),
         }
     }
 }
@@ -75,6 +76,7 @@ impl TryFrom<pb::HostLife> for HostLife {
             labels: Added(optional(life.labels, "labels")?.unwrap_or_default()),
             relocation: Added(optional(life.relocation, "relocation")?.map(Box::new)),
             recovery_drill: Added(optional(life.recovery_drill, "recovery_drill")?.map(Box::new)),
+            fallbacks: Added(optional(life.fallbacks, "fallbacks")?.map(Box::new)),
         })
     }
 }
@@ -143,6 +145,7 @@ impl From<HostStep> for pb::HostStep {
             }
             HostStep::RecoveryDrill { guest } => Kind::RecoveryDrill(guest.0.into()),
             HostStep::RecoveryDrillAdvance => Kind::RecoveryDrillAdvance(pb::Unit {}),
+            HostStep::Fallback(step) => Kind::Fallback(step.into()),
             HostStep::Declare => Kind::Declare(pb::Unit {}),
             HostStep::Remove => Kind::Remove(pb::Unit {}),
             HostStep::Drill { level, assume_empty } => {
@@ -182,6 +185,7 @@ impl TryFrom<pb::HostStep> for HostStep {
             }
             Kind::RecoveryDrill(guest) => Self::RecoveryDrill { guest: InstanceId(uuid(guest, "recovery_drill")?) },
             Kind::RecoveryDrillAdvance(pb::Unit {}) => Self::RecoveryDrillAdvance,
+            Kind::Fallback(step) => Self::Fallback(required(Some(step), "fallback")?),
             Kind::Declare(pb::Unit {}) => Self::Declare,
             Kind::Remove(pb::Unit {}) => Self::Remove,
             Kind::Drill(Drill { level, assume_empty }) => {
@@ -234,6 +238,7 @@ impl From<HostEvent> for pb::HostEvent {
                 Kind::RelocationEnded(pb::host_event::RelocationEnded { is_drain, end: Some(end.into()) })
             }
             HostEvent::RecoveryDrill(drill) => Kind::RecoveryDrill((*drill).into()),
+            HostEvent::Fallback(what) => Kind::Fallback(what.into()),
             HostEvent::Removed => Kind::Removed(pb::Unit {}),
             HostEvent::Monitor(what) => Kind::Monitor(what.into()),
             HostEvent::DeviceTrusted { device } => Kind::DeviceTrusted(device),
@@ -284,6 +289,7 @@ impl TryFrom<pb::HostEvent> for HostEvent {
             Kind::Vouched(Vouched { devices, reason }) => Self::Vouched { devices, reason },
             Kind::DrillSilenced(other) => Self::DrillSilenced { other: name(other, "drill_silenced")? },
             Kind::RecoveryDrill(drill) => Self::RecoveryDrill(Box::new(required(Some(drill), "recovery_drill")?)),
+            Kind::Fallback(what) => Self::Fallback(required(Some(what), "fallback")?),
             Kind::Removed(pb::Unit {}) => Self::Removed,
             Kind::Monitor(what) => Self::Monitor(required(Some(what), "monitor")?),
             Kind::DeviceTrusted(device) => Self::DeviceTrusted { device },

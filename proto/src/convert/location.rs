@@ -32,6 +32,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             storage_heartbeat,
             recover_after_shutdown,
             planning,
+            fencing,
         } = policy;
         Self {
             disabled: !enabled,
@@ -41,6 +42,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             stop_grace_ms: stop_grace.0,
             storage_heartbeat: storage_heartbeat.into_set().map(Into::into),
             recover_after_shutdown: *recover_after_shutdown,
+            fencing: fencing.into_set().map(Into::into),
             planning: planning.into_set().map(Into::into),
         }
     }
@@ -58,6 +60,7 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             stop_grace: Millis(policy.stop_grace_ms),
             storage_heartbeat: Added(policy.storage_heartbeat.map(Into::into).unwrap_or_default()),
             recover_after_shutdown: Added(policy.recover_after_shutdown),
+            fencing: Added(policy.fencing.map(Into::into).unwrap_or_default()),
             planning: Added(optional(policy.planning, "planning")?.unwrap_or_default()),
         })
     }
@@ -103,6 +106,7 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             stop_grace_ms: patch.stop_grace.map(|time| time.0),
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             recover_after_shutdown: patch.recover_after_shutdown,
+            fencing: patch.fencing.into_set().map(Into::into),
             planning: patch.planning.into_set().map(Into::into),
             platform: patch.platform.map(|platform| pb::Platform::from(platform).into()),
         }
@@ -125,6 +129,7 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             stop_grace: patch.stop_grace_ms.map(Millis),
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             recover_after_shutdown: patch.recover_after_shutdown,
+            fencing: Added(patch.fencing.map(Into::into).unwrap_or_default()),
             planning: Added(optional(patch.planning, "planning")?.unwrap_or_default()),
             platform: patch.platform.map(platform).transpose()?,
         })

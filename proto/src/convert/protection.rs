@@ -68,6 +68,8 @@ impl From<ControllerObservation> for pb::ControllerObservation {
             unprobed: seen.unprobed.into_iter().map(Into::into).collect(),
             never_heard: seen.never_heard.into_iter().map(Into::into).collect(),
             hypervisors_down: seen.hypervisors_down.into_iter().map(Into::into).collect(),
+            ceph_checks: seen.ceph_checks.into_iter().collect(),
+            timers: seen.timers.into_iter().map(|(host, why)| (host.into(), why)).collect(),
             cloud_failure: seen.cloud_failure,
             delivery_failures: seen.delivery_failures.into_iter().collect(),
         }
@@ -83,6 +85,7 @@ impl TryFrom<pb::ControllerObservation> for ControllerObservation {
             let check = LevelCheck { age: Millis(age_ms), failure, is_outlets, is_off_in_doubt };
             levels.entry(name(host, "levels.host")?).or_default().insert(byte(level, "levels.level")?, check);
         }
+        let timers = message.timers.into_iter().map(|(host, why)| Ok((name(host, "timers")?, why)));
         let hosts = |names, field| each(names, field, |host| name(host, "")).map(BTreeSet::from_iter);
         Ok(Self {
             age: Millis::ZERO,
@@ -93,6 +96,8 @@ impl TryFrom<pb::ControllerObservation> for ControllerObservation {
             unprobed: hosts(message.unprobed, "unprobed")?,
             never_heard: hosts(message.never_heard, "never_heard")?,
             hypervisors_down: hosts(message.hypervisors_down, "hypervisors_down")?,
+            ceph_checks: message.ceph_checks.into_iter().collect(),
+            timers: timers.collect::<Result<_, Error>>()?,
             cloud_failure: message.cloud_failure,
             delivery_failures: message.delivery_failures.into_iter().collect(),
         })

@@ -19,7 +19,10 @@ plain_enum!(Hold {
     ProbeFailed,
     PeersReturning,
     NotOff,
-    Dumping
+    Dumping,
+    MailboxOpen,
+    LeaseRunsOut,
+    Blocklisted
 });
 
 /// Returns the reason that a client of release 0.1.0 shows for a hold: it refuses a reply with one that it does not know.
@@ -27,9 +30,15 @@ fn nearest(hold: Hold) -> Kind {
     match hold {
         Hold::SegmentOff | Hold::Cancelled => Kind::Disarmed(pb::Unit {}),
         Hold::PlannedStop | Hold::Booting | Hold::Dumping => Kind::Maintenance(pb::Unit {}),
-        Hold::Heard | Hold::Answers | Hold::Waiting | Hold::ProbeFailed | Hold::PeersReturning | Hold::NotOff => {
-            Kind::WaitsForPermits(pb::Unit {})
-        }
+        Hold::Heard
+        | Hold::Answers
+        | Hold::Waiting
+        | Hold::ProbeFailed
+        | Hold::PeersReturning
+        | Hold::NotOff
+        | Hold::MailboxOpen
+        | Hold::LeaseRunsOut
+        | Hold::Blocklisted => Kind::WaitsForPermits(pb::Unit {}),
     }
 }
 

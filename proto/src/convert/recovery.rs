@@ -48,12 +48,16 @@ impl From<Parking> for pb::Parking {
     fn from(parking: Parking) -> Self {
         use pb::parking::Kind;
         let kind = match parking {
-            Parking::NoHost | Parking::NoEligibleHost => Kind::NoHost(pb::Unit {}),
+            Parking::NoHost | Parking::NoEligibleHost | Parking::MayStillWrite => Kind::NoHost(pb::Unit {}),
             Parking::NoRoom => Kind::NoRoom(pb::Unit {}),
             Parking::Refused(refusal) => Kind::Refused(pb::Refusal::from(refusal).into()),
             Parking::EvacuationDisabled => Kind::EvacuationDisabled(pb::Unit {}),
         };
-        Self { kind: Some(kind), none_is_eligible: parking == Parking::NoEligibleHost }
+        Self {
+            kind: Some(kind),
+            none_is_eligible: parking == Parking::NoEligibleHost,
+            may_still_write: parking == Parking::MayStillWrite,
+        }
     }
 }
 
@@ -63,6 +67,7 @@ impl TryFrom<pb::Parking> for Parking {
         use pb::parking::Kind;
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::NoHost(pb::Unit {}) if message.none_is_eligible => Self::NoEligibleHost,
+            Kind::NoHost(pb::Unit {}) if message.may_still_write => Self::MayStillWrite,
             Kind::NoHost(pb::Unit {}) => Self::NoHost,
             Kind::NoRoom(pb::Unit {}) => Self::NoRoom,
             Kind::Refused(refusal) => Self::Refused(number::<pb::Refusal, _>(refusal, "refused")?),

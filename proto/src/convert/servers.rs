@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    ClusterTime, DownServer, HostServers, InstanceId, LogIndex, PoolImages, ServerList, TargetAttempt, TargetFailures,
+    Added, ClusterTime, DownServer, HostServers, InstanceId, LogIndex, PoolImages, ServerList, TargetAttempt,
+    TargetFailures,
 };
 
 use super::guest::ids;
@@ -16,10 +17,11 @@ pub(super) fn bytes_of(servers: BTreeSet<InstanceId>) -> Vec<Vec<u8>> {
 
 impl From<ServerList> for pb::ServerList {
     fn from(listed: ServerList) -> Self {
-        let ServerList { running, moving, pools } = listed;
+        let ServerList { running, moving, pools, outside_ceph } = listed;
         Self {
             running: bytes_of(running),
             moving: bytes_of(moving),
+            outside_ceph: bytes_of(outside_ceph.0),
             pools: pools.into_iter().map(Into::into).collect(),
         }
     }
@@ -28,8 +30,13 @@ impl From<ServerList> for pb::ServerList {
 impl TryFrom<pb::ServerList> for ServerList {
     type Error = Error;
     fn try_from(message: pb::ServerList) -> Result<Self, Error> {
-        let pb::ServerList { running, moving, pools } = message;
-        Ok(Self { running: ids(running, "running")?, moving: ids(moving, "moving")?, pools: list(pools, "pools")? })
+        let pb::ServerList { running, moving, pools, outside_ceph } = message;
+        Ok(Self {
+            running: ids(running, "running")?,
+            moving: ids(moving, "moving")?,
+            pools: list(pools, "pools")?,
+            outside_ceph: Added(ids(outside_ceph, "outside_ceph")?),
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use quorumfence_machine::{Millis, Settings};
 use super::{Error, each, number, plain_enum, sorted};
 use crate::pb;
 
-plain_enum!(ProofClass { PowerOffVerified, NewBootId, Human });
+plain_enum!(ProofClass { PowerOffVerified, NewBootId, Human, StorageBlocked, LeaseExpired });
 
 impl From<Settings> for pb::Settings {
     fn from(settings: Settings) -> Self {

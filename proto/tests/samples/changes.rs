@@ -134,6 +134,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::servers::changes());
     changes.extend(super::placement::changes());
     changes.extend(super::findings::changes());
+    changes.extend(super::fallbacks::changes());
     named(changes, change_name)
 }
 
@@ -370,7 +371,7 @@ pub(crate) fn parkings() -> Vec<Parking> {
             Parking::NoRoom => 1,
             Parking::Refused(_) => 2,
             Parking::EvacuationDisabled => 3,
-            Parking::NoEligibleHost => unreachable!("its sample is with those of the guests"),
+            Parking::NoEligibleHost | Parking::MayStillWrite => unreachable!("its sample is with its feature"),
         };
         assert_eq!(place, at);
     }

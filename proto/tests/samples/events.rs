@@ -107,6 +107,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::stores::events());
     events.extend(super::wiring::events());
     events.extend(super::findings::events());
+    events.extend(super::fallbacks::events());
     named(events, event_name)
 }
 

@@ -45,6 +45,7 @@ fn segment() -> Segment {
         storage_heartbeat: Default::default(),
         recover_after_shutdown: Added(false),
         planning: Added::default(),
+        fencing: Added::default(),
     };
     Segment { id: segment_id(), policy: Added(policy), ..Segment::default() }
 }
@@ -73,6 +74,7 @@ pub(super) fn changes() -> Vec<Change> {
         storage_heartbeat: None,
         recover_after_shutdown: None,
         planning: Added::default(),
+        fencing: Added::default(),
         platform: Some(Platform::Libvirt),
     };
     let policies = [

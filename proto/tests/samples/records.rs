@@ -108,6 +108,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::servers::records(&records));
     records.extend(super::placement::records(&records));
     records.extend(super::findings::records(&records));
+    records.extend(super::fallbacks::records(&records));
     named(records, record_name)
 }
 
@@ -343,7 +344,7 @@ fn instances() -> Vec<Instance> {
     std::iter::once(None).chain(recoveries).map(instance).chain([started, dead, migrated, seen]).collect()
 }
 
-/// Every proof.
+/// Every proof before cluster version 5.
 pub(crate) fn proofs() -> Vec<Proof> {
     let all = [
         Proof::PowerOffVerified { level: 1, ordered: true },
@@ -355,6 +356,7 @@ pub(crate) fn proofs() -> Vec<Proof> {
             Proof::PowerOffVerified { .. } => 0,
             Proof::NewBootId { .. } => 1,
             Proof::Human { .. } => 2,
+            Proof::StorageBlocked { .. } | Proof::LeaseExpired { .. } => unreachable!("its sample is with its feature"),
         };
         assert_eq!(place, at);
     }

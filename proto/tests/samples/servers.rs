@@ -45,7 +45,7 @@ fn with_servers(record: Record) -> Option<Record> {
     let Record::Host(mut row) = record else { return None };
     let store = Store::Ceph(CephPool { pool: "vms".into(), ..CephPool::default() });
     let pools = vec![PoolImages { store, images: [(INSTANCE, "db_disk".into())].into() }];
-    let listed = ServerList { running: [INSTANCE].into(), moving: [INSTANCE].into(), pools };
+    let listed = ServerList { running: [INSTANCE].into(), moving: [INSTANCE].into(), pools, ..ServerList::default() };
     *row.agent.as_mut()?.details =
         Some(Arc::new(HostDetails { servers: Added(Some(listed)), ..HostDetails::default() }));
     let down = DownServer {

@@ -29,7 +29,12 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
     let mut fence = older.iter().find(|record| matches!(record, Record::Fence(_))).expect("a fence").clone();
     if let Record::Fence(row) = &mut fence {
         let retries = [(1, PasswordRetry { refusals: 2, not_before: ClusterTime(3) })].into();
-        *row.devices = FenceDevices { switched: ["a".into()].into(), proved: ["b".into()].into(), retries };
+        *row.devices = FenceDevices {
+            switched: ["a".into()].into(),
+            proved: ["b".into()].into(),
+            retries,
+            ..FenceDevices::default()
+        };
     }
     let host = older.iter().find(|record| matches!(record, Record::Host(row) if row.life.power.is_some()));
     let hosts = [PowerPhase::Outlets, PowerPhase::Bmc].map(|phase| {
