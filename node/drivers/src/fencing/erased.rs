@@ -83,6 +83,10 @@ impl FenceSession for Session {
         AnySession::inspect(&mut *self.0, deadline).await;
     }
 
+    async fn read_timer(&mut self, deadline: Duration) {
+        AnySession::read_timer(&mut *self.0, deadline).await;
+    }
+
     fn has_long_orders(&self) -> bool {
         AnySession::has_long_orders(&*self.0)
     }
@@ -154,6 +158,7 @@ trait AnySession: Send {
     async fn end(self: Box<Self>);
     async fn confirm_off(&mut self, deadline: Duration) -> Outcome<()>;
     async fn inspect(&mut self, deadline: Duration);
+    async fn read_timer(&mut self, deadline: Duration);
     fn has_long_orders(&self) -> bool;
 }
 
@@ -184,6 +189,10 @@ impl<S: FenceSession> AnySession for S {
 
     async fn inspect(&mut self, deadline: Duration) {
         FenceSession::inspect(self, deadline).await;
+    }
+
+    async fn read_timer(&mut self, deadline: Duration) {
+        FenceSession::read_timer(self, deadline).await;
     }
 
     fn has_long_orders(&self) -> bool {

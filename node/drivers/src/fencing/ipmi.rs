@@ -30,7 +30,7 @@ pub use self::suite::Suite;
 use super::config::split_address;
 use super::{ConfigError, DeviceConfig, DeviceError, Discovery, Driver, LocalSettings, Notes, identity, with_port};
 use crate::names::NAMES;
-use crate::order::{DeviceAccess, DeviceNotes, FenceDevice, FenceSession, SendDeadline};
+use crate::order::{DeviceAccess, DeviceNotes, FenceDevice, FenceSession, SendDeadline, TimerReading};
 
 mod commands;
 mod error;
@@ -40,6 +40,7 @@ mod packet;
 mod rakp;
 mod session;
 mod suite;
+pub(crate) mod timer;
 mod wire;
 
 /// The option that names the cipher suite. Without it a login probes 17, then 3.
@@ -238,6 +239,17 @@ impl FenceSession for Session {
     async fn power_on(&mut self, permit: &SendDeadline, deadline: Duration) -> Outcome<()> {
         let answer = self.order(ChassisControl::PowerUp, permit, Instant::now() + deadline).await;
         self.notes.outcome(answer)
+    }
+
+    async fn read_timer(&mut self, deadline: Duration) {
+        let reading = match self.command(timer::GetTimer, Instant::now() + deadline).await {
+            Ok(answer) => timer::Timer::parse(&answer).map_or_else(TimerReading::Unusable, timer::Timer::reading),
+            Err(error @ Error::Completion { .. }) => {
+                TimerReading::Unusable(format!("its BMC refuses Get Watchdog Timer: {error}"))
+            }
+            Err(_) => TimerReading::NoAnswer,
+        };
+        self.notes.lock().timer = Some(reading);
     }
 
     async fn close(self) {

@@ -53,6 +53,8 @@ pub struct OffOrder {
     pub doubts_off: bool,
     /// A reading also finds out the account's rights and the power supplies.
     pub inspects: bool,
+    /// A reading of On also reads the BMC's watchdog timer.
+    pub reads_timer: bool,
 }
 
 impl OffOrder {
@@ -72,12 +74,22 @@ impl OffOrder {
             settle: off.into(),
             doubts_off: false,
             inspects: false,
+            reads_timer: false,
         }
     }
 
     /// Returns an order with one time for each of its limits.
     pub fn within(expected: Expected, time: Duration) -> Self {
-        Self { expected, deadline: time, login: time, answer: time, settle: time, doubts_off: false, inspects: false }
+        Self {
+            expected,
+            deadline: time,
+            login: time,
+            answer: time,
+            settle: time,
+            doubts_off: false,
+            inspects: false,
+            reads_timer: false,
+        }
     }
 }
 
@@ -294,6 +306,10 @@ async fn examine<S: FenceSession>(session: &mut S, run: &Run) -> Result<Power, S
     let power = confirmed_power(session, run).await?;
     if run.order.inspects && power == Power::On {
         session.inspect(run.order.answer).await;
+    }
+    // Last, so that the reading is fresh when the session ends.
+    if run.order.reads_timer && power == Power::On {
+        session.read_timer(run.order.answer).await;
     }
     Ok(power)
 }

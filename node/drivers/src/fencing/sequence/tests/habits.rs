@@ -14,6 +14,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const ORDER: OffOrder = OffOrder {
     doubts_off: false,
     inspects: false,
+    reads_timer: false,
     expected: Expected::Unknown,
     deadline: Duration::from_secs(20),
     login: Duration::from_secs(10),
