@@ -5,6 +5,7 @@
 
 mod bmc;
 mod fact;
+mod fallbacks;
 mod mode;
 mod monitors;
 pub mod remote;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 pub use bmc::LaboratoryBmc;
 pub use fact::{Cause, Fact, FactKind, GuestChange, Versions};
+pub use fallbacks::{CEPH_FSID, LaboratoryCeph, LaboratoryFeeder};
 pub use mode::{BmcMode, Feed, GuestMode, HypervisorMode, ServiceMode};
 pub use monitors::{LaboratoryMonitors, SERVICE};
 use quorumfence_machine::{BootId, HostId, InstanceId, Millis, Power, SystemUuid, TagChange};

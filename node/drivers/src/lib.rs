@@ -1,6 +1,8 @@
 //! Drivers for fence devices and hypervisors, and simulated hardware. A driver runs one order and reports the outcome.
 
 pub mod calendar;
+mod direct_io;
+pub mod feeder;
 pub mod fencing;
 mod http;
 pub mod hypervisor;

@@ -1,6 +1,7 @@
 //! Driver interfaces. A driver carries out one order, reports the outcome, and makes no decisions.
 
 mod evacuator;
+mod fallbacks;
 mod guests;
 mod monitors;
 
@@ -14,6 +15,10 @@ use quorumfence_machine::{
 pub use self::evacuator::{
     CallOutcome, ComputeServices, Condition, Consent, Disks, EvacuationStatus, Evacuator, Locator, Restarter,
     SendDeadline, Whereabouts,
+};
+pub use self::fallbacks::{
+    BlocklistSession, Blocklists, BmcTimer, FeederLink, FeederRequest, FeederStatus, Listing, MailboxContent,
+    Mailboxes, TimerReading, WatchdogDevice,
 };
 pub use self::guests::{GuestControl, MigrationPlan, Operation, StartPlan};
 pub use self::monitors::{
@@ -63,6 +68,8 @@ pub struct DeviceNotes {
     pub may_switch: Option<bool>,
     /// How many power supplies the machine has, where the device tells.
     pub power_supplies: Option<u32>,
+    /// What its watchdog timer showed, if that was read.
+    pub timer: Option<TimerReading>,
 }
 
 /// An authenticated session with a fencing device. Closing is best effort and never fails the order.
@@ -80,6 +87,11 @@ pub trait FenceSession: Send + 'static {
 
     /// Adds to the notes what takes further requests to find out.
     fn inspect(&mut self, _deadline: Duration) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Adds a reading of the BMC's watchdog timer to the notes, if the driver can make one.
+    fn read_timer(&mut self, _deadline: Duration) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 

@@ -6,7 +6,7 @@ use quorumfence_machine::{Doubt, HostId, Millis, Outcome, Power, Refusal, System
 use tokio::time::{sleep, timeout};
 
 use super::{BmcMode, Laboratory, millis};
-use crate::order::{FenceDevice, FenceSession, SendDeadline};
+use crate::order::{FenceDevice, FenceSession, SendDeadline, TimerReading};
 
 /// The BMC of one simulated host.
 #[derive(Debug, Clone)]
@@ -18,6 +18,11 @@ pub struct LaboratoryBmc {
 impl LaboratoryBmc {
     pub(super) fn new(laboratory: Laboratory, host: HostId) -> Self {
         Self { laboratory, host }
+    }
+
+    /// Reads its watchdog timer.
+    pub async fn timer(&self, deadline: Duration) -> Outcome<TimerReading> {
+        self.answer(deadline, |bmc, _| Some(Outcome::Observed(bmc.laboratory.timer(&bmc.host)))).await
     }
 
     /// Answers after the simulated latency, or waits out the deadline if there is no answer.

@@ -35,6 +35,13 @@ pub enum FactKind {
         /// The host.
         host: HostId,
     },
+    /// Ceph began or ceased to refuse a host.
+    Blocklist {
+        /// The host.
+        host: HostId,
+        /// Whether it does now.
+        is_listed: bool,
+    },
     /// An instance began to run.
     Started {
         /// The instance.
@@ -103,6 +110,10 @@ pub enum GuestChange {
     Working,
     /// Its agent is about to destroy it.
     Destroyed,
+    /// It runs on, and Ceph refuses its writes to all of its disks.
+    WritesBlocked,
+    /// That copy can write again.
+    WritesAllowed,
     /// It has booted with these versions.
     Booted(Versions),
     /// It has these versions after a write or a snapshot.
@@ -147,6 +158,8 @@ impl fmt::Display for GuestChange {
             Self::Paused => "is paused by an I/O error",
             Self::Working => "is working",
             Self::Destroyed => "is destroyed",
+            Self::WritesBlocked => "runs on without its disks",
+            Self::WritesAllowed => "gets its disks back",
         })
     }
 }
@@ -170,6 +183,8 @@ impl fmt::Display for Fact {
             FactKind::PowerOff { host, cause: Cause::Outside } => write!(f, "{host} off, power cut"),
             FactKind::PowerOff { host, cause: Cause::Watchdog } => write!(f, "{host} off, by its watchdog"),
             FactKind::PowerOn { host, boot } => write!(f, "{host} on, boot {boot}"),
+            FactKind::Blocklist { host, is_listed: true } => write!(f, "Ceph refuses {host}"),
+            FactKind::Blocklist { host, is_listed: false } => write!(f, "Ceph accepts {host} again"),
             FactKind::OffOrdered { host } => write!(f, "off ordered at the BMC of {host}"),
             FactKind::Started { instance, host, token: None } => write!(f, "{instance} runs on {host}"),
             FactKind::Started { instance, host, token: Some(token) } => {

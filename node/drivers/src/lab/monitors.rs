@@ -14,7 +14,7 @@ use crate::order::{GuestProbe, HeartbeatDirectory, StateReader, StateReading, Un
 pub const SERVICE: &str = "compute.service";
 
 /// How often a hung mount retries.
-const MOUNT_RETRY: Duration = Duration::from_millis(500);
+pub(super) const MOUNT_RETRY: Duration = Duration::from_millis(500);
 
 /// The guest agents, the service manager and the shared directory of one simulated host.
 #[derive(Debug)]

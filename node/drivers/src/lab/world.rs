@@ -3,12 +3,15 @@
 mod boot;
 mod defined;
 mod devices;
+mod fallbacks;
 mod health;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{BootId, HostId, InstanceId, InstanceState, Millis, Power, Stamp, SystemUuid, Token};
+use quorumfence_machine::{
+    BootId, HostId, InstanceId, InstanceState, Mailbox, Millis, Power, Stamp, SystemUuid, Token,
+};
 use tokio::sync::watch;
 
 use super::fact::{Cause, Fact, FactKind};
@@ -26,6 +29,10 @@ pub(super) struct World {
     storage: Storage,
     /// The storage heartbeat files.
     stamps: BTreeMap<HostId, Stamp>,
+    /// The mailboxes, each with whether it is revoked.
+    mailboxes: BTreeMap<Mailbox, bool>,
+    /// The hosts that Ceph refuses.
+    blocklist: BTreeSet<HostId>,
     /// Scheduled events, by time and then by insertion. They run even if the caller has stopped waiting.
     due: BTreeMap<(Millis, u64), Due>,
     orders: u64,
@@ -49,6 +56,8 @@ enum Due {
     Booted { host: HostId, boot: BootId },
     /// A watchdog runs out, if the host is still in this boot.
     Expiry { host: HostId, boot: BootId },
+    /// The same for the watchdog that a feeder has armed.
+    Reset { host: HostId, boot: BootId },
     /// A hypervisor starts an instance, if the host is still in this boot.
     Start { host: HostId, boot: BootId, domain: Domain, plan: StartPlan, token: Token },
     /// A hypervisor gives up starting an instance, in this boot.
@@ -88,6 +97,7 @@ struct Machine {
     deferred: BTreeSet<InstanceId>,
     disk: defined::Disk,
     health: health::Health,
+    fallbacks: fallbacks::Hardware,
 }
 
 impl Machine {
@@ -128,6 +138,7 @@ impl World {
             deferred: BTreeSet::new(),
             disk: defined::Disk::default(),
             health: health::Health::default(),
+            fallbacks: fallbacks::Hardware::default(),
         };
         self.hosts.insert(host, machine);
     }
@@ -172,7 +183,7 @@ impl World {
                         self.finish_boot(&host);
                     }
                 }
-                Due::Expiry { host, boot } => {
+                Due::Expiry { host, boot } | Due::Reset { host, boot } => {
                     if self.boot(&host) == Some(boot) {
                         self.power_off(&host, Cause::Watchdog);
                     }
@@ -248,7 +259,12 @@ impl World {
             Due::Start { host, boot, domain, .. } | Due::GiveUp { host, boot, domain } => {
                 (host == at && Some(*boot) == present).then_some(domain)
             }
-            Due::Off(_) | Due::On(_) | Due::Booted { .. } | Due::Expiry { .. } | Due::Stop { .. } => None,
+            Due::Off(_)
+            | Due::On(_)
+            | Due::Booted { .. }
+            | Due::Expiry { .. }
+            | Due::Reset { .. }
+            | Due::Stop { .. } => None,
         })
     }
 
@@ -305,6 +321,7 @@ impl World {
         machine.deferred.clear();
         machine.listed_then.clear();
         machine.health = health::Health::default();
+        machine.fallbacks.lose_power();
         let ended = std::mem::take(&mut machine.running);
         self.note(FactKind::PowerOff { host: host.clone(), cause });
         for instance in ended.into_keys() {
@@ -328,9 +345,14 @@ impl World {
         if machine.running.insert(instance, domain).is_none() {
             machine.changes.send_modify(|changes| *changes += 1);
             self.note(FactKind::Started { instance, host: host.clone(), token });
-            if let Some(other) = self.storage.open(instance, host) {
-                self.note(FactKind::Corrupted { instance, writers: [other, host.clone()] });
-            }
+            self.open_volume(instance, host);
+            self.block_writes(host, &[instance]);
+        }
+    }
+
+    fn open_volume(&mut self, instance: InstanceId, host: &HostId) {
+        if let Some(other) = self.storage.open(instance, host) {
+            self.note(FactKind::Corrupted { instance, writers: [other, host.clone()] });
         }
     }
 

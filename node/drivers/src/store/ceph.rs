@@ -1,4 +1,4 @@
-//! Ceph driver: checks of pools, removal of locks, and heartbeats on RADOS.
+//! Ceph driver: checks of pools, removal of locks, heartbeats on RADOS, and the blocklist.
 //!
 //! ```text
 //! agent ──▶ Connection ──lines of JSON──▶ quorumfence agent ceph-client ──▶ librbd, loaded at run time ──▶ Ceph
@@ -7,6 +7,7 @@
 //! The library runs in a child process, so it can be killed when it hangs and takes nothing along when it crashes. Keys
 //! reach it through its standard input.
 
+mod blocklist;
 mod client;
 mod connection;
 mod library;
@@ -21,7 +22,8 @@ use async_trait::async_trait;
 use quorumfence_machine::{CephPool, HostId, Stamp, StoreReading, StoreStatus};
 use tokio::time::Instant;
 
-pub use self::client::serve;
+pub use self::blocklist::CephBlocklists;
+pub use self::client::{BLOCKLISTED, serve};
 pub(crate) use self::connection::Connection;
 use crate::order::HeartbeatDirectory;
 use crate::route::LinkFinder;

@@ -8,7 +8,7 @@ use crate::lab::FactKind;
 impl Machine {
     /// Returns whether its operating system runs.
     pub(super) fn is_up(&self) -> bool {
-        self.boot.is_some() && !self.is_booting
+        self.boot.is_some() && !self.is_booting && !self.fallbacks.is_hung
     }
 }
 

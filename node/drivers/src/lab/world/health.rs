@@ -16,7 +16,7 @@ pub(super) struct Health {
     pub(super) guests: BTreeMap<InstanceId, GuestMode>,
     service: ServiceMode,
     service_failures: u64,
-    mount_hangs: bool,
+    pub(super) mount_hangs: bool,
 }
 
 impl Machine {

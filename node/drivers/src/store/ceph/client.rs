@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorumfence_machine::{CephPool, HostId, StoreReading, StoreStatus};
+use quorumfence_machine::{CephPool, HostId, StoreReading, StoreStatus, ceph_identity};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,9 @@ const ABSENT_OBJECT: &str = "quorumfence.absent";
 /// The monitor checks the capability first, and then finds that this is no address. So nobody is blocklisted.
 const BLOCKLIST_TRIAL: &str = r#"{"prefix":"osd blocklist","blocklistop":"add","addr":"quorumfence-check/0"}"#;
 
+/// The problem of a pool whose cluster refuses this host.
+pub const BLOCKLISTED: &str = "Ceph has blocklisted this host; see 'ceph osd blocklist ls'";
+
 /// A result, or what its failure says about the pool.
 pub(super) type Answer<T> = Result<T, StoreReading>;
 
@@ -35,6 +38,9 @@ pub(super) struct Login {
     pub(super) pool: CephPool,
     /// In base64. Without it Ceph looks for a keyring.
     pub(super) key: Option<String>,
+    /// It is a controller's login to the monitors. Each request is then one of their commands.
+    #[serde(default)]
+    pub(super) is_for_monitors: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,7 +63,11 @@ struct Session {
 pub fn serve() -> io::Result<()> {
     let mut lines = io::stdin().lines();
     let Some(login) = lines.next() else { return Ok(()) };
-    let session = Session::open(serde_json::from_str(&login?)?);
+    let login: Login = serde_json::from_str(&login?)?;
+    if login.is_for_monitors {
+        return serve_commands(&login, lines);
+    }
+    let session = Session::open(login);
     answer(&session.as_ref().map(|session| &session.reading))?;
     let Ok(mut session) = session else { return Ok(()) };
     for line in lines {
@@ -73,6 +83,17 @@ pub fn serve() -> io::Result<()> {
     Ok(())
 }
 
+/// Answers the login with the cluster's fsid, and each command with its output or its error number.
+fn serve_commands(login: &Login, lines: impl Iterator<Item = io::Result<String>>) -> io::Result<()> {
+    let cluster = login.connect();
+    answer(&cluster.clone().and_then(|cluster| cluster.fsid().map_err(|error| login.explain(error))))?;
+    let Ok(cluster) = cluster else { return Ok(()) };
+    for line in lines {
+        answer(&Answer::Ok(cluster.query(&line?).map_err(Errno::raw_os_error)))?;
+    }
+    Ok(())
+}
+
 fn answer(result: &impl Serialize) -> io::Result<()> {
     writeln!(io::stdout(), "{}", serde_json::to_string(result)?)
 }
@@ -84,6 +105,11 @@ pub(super) fn monitors_silent() -> StoreReading {
 impl Login {
     fn user(&self) -> &str {
         if self.pool.user.is_empty() { "admin" } else { &self.pool.user }
+    }
+
+    /// Returns the daemon that logs in.
+    fn actor(&self) -> &'static str {
+        if self.is_for_monitors { "the controller" } else { "the agent" }
     }
 
     fn connect(&self) -> Answer<Cluster> {
@@ -102,13 +128,16 @@ impl Login {
             if !config.is_empty() && is_visible && std::fs::exists(path).is_ok_and(|exists| !exists) {
                 return Err(StoreReading::with_problem(StoreStatus::Missing, format!("{path} does not exist")));
             }
-            return Err(unchecked(format!("the agent cannot read {path}: {error}")));
+            return Err(unchecked(format!("{} cannot read {path}: {error}", self.actor())));
         }
         self.configure(cluster).map_err(|error| unchecked(format!("Ceph's library refuses a setting: {error}")))?;
         let user = self.user();
         match cluster.connect() {
             Ok(()) => Ok(cluster),
             Err(Errno::TIMEDOUT) => Err(monitors_silent()),
+            Err(error) if self.is_for_monitors => Err(failed(format!(
+                "the login as client.{user} fails ({error}); let the controller read /etc/ceph/ceph.client.{user}.keyring"
+            ))),
             // QEMU may be able to read a keyring that the agent cannot.
             Err(error) if self.key.is_none() => Err(unchecked(format!(
                 "the agent cannot log in as client.{user} with this host's keyring ({error}); let it read the keyring, or \
@@ -150,7 +179,7 @@ impl Login {
     fn explain(&self, error: Errno) -> StoreReading {
         failed(match error {
             Errno::ACCESS | Errno::PERM => self.lacks("use it"),
-            Errno::SHUTDOWN => "Ceph has blocklisted this host; see 'ceph osd blocklist ls'".into(),
+            Errno::SHUTDOWN => BLOCKLISTED.into(),
             other => other.to_string(),
         })
     }
@@ -167,7 +196,7 @@ impl Session {
             other => login.explain(other),
         })?;
         let client_address = cluster.address().ok().and_then(|address| ip_of(&address)).unwrap_or_default();
-        let reading = StoreReading { client_address, ..StoreReading::identified(format!("Ceph cluster {fsid}")) };
+        let reading = StoreReading { client_address, ..StoreReading::identified(ceph_identity(&fsid)) };
         Ok(Self { login, cluster, pool, reading, reads: PeerReads::default() })
     }
 

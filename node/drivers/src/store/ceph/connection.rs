@@ -1,4 +1,4 @@
-//! The agent's side of a Ceph client process.
+//! The daemon's side of a Ceph client process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,7 +28,7 @@ pub(crate) struct Connection {
 }
 
 #[derive(Debug)]
-struct Process {
+pub(super) struct Process {
     _child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
@@ -39,7 +39,11 @@ impl Connection {
     pub(crate) async fn open(pool: &CephPool, keys: &dyn Keys) -> Answer<Self> {
         let secret = if pool.secret.is_empty() { Ok(None) } else { keys.key(&pool.secret).await.map(Some) };
         let key = secret.clone().unwrap_or_default();
-        let login = Login { pool: pool.clone(), key: key.as_ref().map(|key| BASE64_STANDARD.encode(key.expose())) };
+        let login = Login {
+            pool: pool.clone(),
+            key: key.as_ref().map(|key| BASE64_STANDARD.encode(key.expose())),
+            is_for_monitors: false,
+        };
         let mut process =
             Process::spawn().map_err(|error| unchecked(format!("the agent cannot start its Ceph client: {error}")))?;
         match process.ask(&login, LOGIN_TIMEOUT).await.unwrap_or_else(|| Err(monitors_silent())) {
@@ -92,7 +96,7 @@ impl Connection {
 }
 
 impl Process {
-    fn spawn() -> io::Result<Self> {
+    pub(super) fn spawn() -> io::Result<Self> {
         // This is the running program even after a package upgrade has replaced its file.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("quorumfence").args(["agent", "ceph-client"]).kill_on_drop(true);
@@ -104,7 +108,7 @@ impl Process {
     }
 
     /// Returns `None` if there is no answer in time.
-    async fn ask<T: DeserializeOwned>(
+    pub(super) async fn ask<T: DeserializeOwned>(
         &mut self,
         request: &(impl Serialize + Sync),
         limit: Duration,
@@ -117,6 +121,6 @@ impl Process {
             io::Result::Ok(serde_json::from_str(&line)?)
         };
         let answer = tokio::time::timeout(limit, exchange).await.ok()?;
-        Some(answer.unwrap_or_else(|_| Err(unchecked("the agent's Ceph client ended unexpectedly"))))
+        Some(answer.unwrap_or_else(|_| Err(unchecked("the Ceph client ended unexpectedly"))))
     }
 }

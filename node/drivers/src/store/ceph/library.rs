@@ -139,14 +139,37 @@ impl Cluster {
 
     /// Sends a command to the monitors, and drops its output.
     pub(super) fn command(self, json: &str) -> Result<(), Errno> {
+        self.query(json).map(drop)
+    }
+
+    /// Sends a command to the monitors, and returns its output.
+    pub(super) fn query(self, json: &str) -> Result<String, Errno> {
         let json = text(json)?;
         let commands = [json.as_ptr()];
         let call = self.library.rados_mon_command;
-        // SAFETY: there is one command and no input; outputs that are not wanted may be null.
-        let code = unsafe {
-            call(self.handle, commands.as_ptr(), 1, c"".as_ptr(), 0, null_mut(), null_mut(), null_mut(), null_mut())
-        };
-        checked(code).map(drop)
+        let mut buffer: Buffer = null_mut();
+        let mut length = 0;
+        // SAFETY: there is one command and no input; outputs that are not wanted may be null. The call leaves null, or a
+        // buffer of that length which is ours to free.
+        unsafe {
+            let code = call(
+                self.handle,
+                commands.as_ptr(),
+                1,
+                c"".as_ptr(),
+                0,
+                &raw mut buffer,
+                &raw mut length,
+                null_mut(),
+                null_mut(),
+            );
+            let mut output = String::new();
+            if !buffer.is_null() {
+                output = String::from_utf8_lossy(std::slice::from_raw_parts(buffer.cast(), length)).into_owned();
+                (self.library.rados_buffer_free)(buffer);
+            }
+            checked(code).map(|_| output)
+        }
     }
 
     pub(super) fn pool(self, name: &str, namespace: &str) -> Result<Pool, Errno> {
