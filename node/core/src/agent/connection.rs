@@ -254,6 +254,7 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
                 }
                 self.take_custody(ack);
             }
+            ControllerMessage::Lease(answer) => self.shared.lease_answered(answer),
             ControllerMessage::Order(order) => {
                 tracing::info!(host = %self.shared.host, %from, instance = %order.instance, token = %order.token, "order received");
                 // An order's token is always a committed index.

@@ -109,6 +109,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     shared.handle(Input::Inventory(Inventory { as_of, running, moving }));
     shared.report.send_if_modified(|last| {
         details.monitors = shared.monitor_report();
+        *details.feeder = shared.feeder_report();
         *details.writing = shared.writing_guests();
         *details.storage = shared.storage_report(details.storage.take());
         let report = AgentReport {

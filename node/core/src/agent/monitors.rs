@@ -2,6 +2,7 @@
 //!
 //! They only report. Every restart comes back from the log, as a request or in the custody.
 
+mod feeder;
 pub(super) mod guests;
 mod locks;
 mod services;
@@ -15,7 +16,9 @@ use std::sync::{Arc, MutexGuard};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorumfence_drivers::order::{GuestProbe, HeartbeatDirectory, StateReader, StorageAccess, UnitControl, UnitGroup};
+use quorumfence_drivers::order::{
+    FeederLink, GuestProbe, HeartbeatDirectory, StateReader, StorageAccess, UnitControl, UnitGroup,
+};
 use quorumfence_machine::{AgentReport, InstanceId, Millis, MonitorReport, StorageReport, UnitFault};
 
 use super::Shared;
@@ -34,6 +37,8 @@ pub struct Monitors {
     pub storage: Option<Arc<dyn StorageAccess>>,
     /// The TPM state and UEFI variables of guests.
     pub state: Option<Arc<dyn StateReader>>,
+    /// The feeder of the host's watchdog.
+    pub feeder: Option<Arc<dyn FeederLink>>,
     /// The agent has died several times in a row, and says so until this time.
     pub crash_looping_until: Option<Millis>,
     /// What is wrong with the configuration of these.
@@ -56,6 +61,7 @@ pub struct GuestChecks {
 /// What the monitors have found.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
+    feeder: feeder::Findings,
     guests: guests::Findings,
     state_copies: state_copies::Findings,
     storage: storage::Findings,
@@ -69,7 +75,11 @@ pub(super) struct Findings {
 impl Monitors {
     pub(super) fn has_work(&self) -> bool {
         let watches_storage = !self.directories.is_empty() || self.storage.is_some();
-        self.guests.is_some() || self.services.is_some() || self.state.is_some() || watches_storage
+        self.guests.is_some()
+            || self.services.is_some()
+            || self.state.is_some()
+            || self.feeder.is_some()
+            || watches_storage
     }
 }
 
@@ -82,8 +92,10 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     loops.extend(guests.iter().map(|checks| writes::run(&shared, &*checks.probe).boxed()));
     loops.extend(services.iter().map(|(control, groups)| services::run(&shared, &**control, groups).boxed()));
     loops.extend(shared.monitors.state.iter().map(|reader| state_copies::run(&shared, &**reader).boxed()));
+    loops.extend(shared.monitors.feeder.iter().map(|link| feeder::run(&shared, &**link).boxed()));
     if let Some(access) = &shared.monitors.storage {
         loops.push(stores::run(&shared, &**access).boxed());
+        loops.push(stores::stop_cut_off_guests(&shared).boxed());
         loops.push(locks::run(&shared, &**access).boxed());
         loops.push(storage::follow_segment(&shared, &**access).boxed());
         loops.extend(directories.iter().map(|directory| storage::watch_link(&shared, &**directory).boxed()));
@@ -127,7 +139,7 @@ impl<E: AgentEnvironment> Shared<E> {
         })
     }
 
-    /// Updates services and storage in the last report. A new inventory would wait for libvirt, which may be what has
+    /// Updates services, storage and the feeder in the last report. A new inventory would wait for libvirt, which may be what has
     /// failed.
     fn amend_report(&self) {
         self.report.send_if_modified(|last| {
@@ -135,7 +147,8 @@ impl<E: AgentEnvironment> Shared<E> {
             let Some(details) = report.details.as_ref() else { return false };
             let monitors = MonitorReport { guests: details.monitors.guests.clone(), ..self.monitor_report() };
             let storage = self.storage_report(details.storage.0.clone());
-            if monitors == details.monitors && storage == *details.storage {
+            let feeder = self.feeder_report();
+            if monitors == details.monitors && storage == *details.storage && feeder == *details.feeder {
                 return false;
             }
             // The later time keeps a delayed copy of the earlier report from replacing this one in the log.
@@ -143,6 +156,7 @@ impl<E: AgentEnvironment> Shared<E> {
             if let Some(details) = amended.details.as_mut().map(Arc::make_mut) {
                 details.monitors = monitors;
                 *details.storage = storage;
+                *details.feeder = feeder;
             }
             *report = Arc::new(amended);
             true

@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(20);
 
 impl<E: AgentEnvironment> Agent<E> {
     /// Announces a stop, and waits until every connected controller knows of it and the log has it, for two seconds at
-    /// most. Returns how many controllers acknowledged it. [`Self::shutdown`] MUST follow.
+    /// most. A host that shuts down also waits that long for the release of its watchdog. Returns how many controllers acknowledged it. [`Self::shutdown`] MUST follow.
     pub async fn announce_stop(&self, kind: StopKind) -> usize {
         let shared = &self.shared;
         let until = shared.clock.now() + DEADLINE;
@@ -29,7 +29,9 @@ impl<E: AgentEnvironment> Agent<E> {
                 .filter(|handle| handle.acknowledged.is_some())
                 .map(|handle| handle.stop_logged)
                 .collect();
-            if (answers.contains(&Some(true)) && !answers.contains(&None)) || shared.clock.now() >= until {
+            let is_logged = answers.contains(&Some(true)) && !answers.contains(&None);
+            let awaits_release = kind == StopKind::Host && shared.has_armed_watchdog();
+            if (is_logged && !awaits_release) || shared.clock.now() >= until {
                 return answers.iter().flatten().count();
             }
             E::Runtime::sleep(POLL).await;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use quorumfence_drivers::order::{Domain, StorageAccess};
+use quorumfence_drivers::order::{Domain, GuestControl, Operation, StorageAccess};
+use quorumfence_drivers::store::ceph::BLOCKLISTED;
 use quorumfence_machine::{
     GuestFile, HeartbeatStore, InstanceId, InstanceState, Millis, STORES_MAX, SegmentStorage, Store, StoreReading,
     StoreStatus,
@@ -21,6 +22,9 @@ const INTERVAL: Millis = Millis(5000);
 
 /// How often new stores of the segment are picked up, and changed readings are reported together.
 const TICK: Millis = Millis(500);
+
+/// How often the readings are searched for a blocklisting.
+const CUT_OFF_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Longest time for which an inventory waits for the first readings of its new stores.
 const FIRST_READING_WAIT: Millis = Millis(1000);
@@ -43,6 +47,12 @@ impl Findings {
     /// Returns whether a guest may be waiting for its storage.
     pub(super) fn is_failing_for(&self, guest: InstanceId) -> bool {
         self.in_use.get(&guest).is_some_and(|stores| !stores.is_disjoint(&self.failing))
+    }
+
+    /// Returns whether a running guest has a disk in a Ceph cluster that refuses this host.
+    fn is_blocklisted_for(&self, guest: InstanceId) -> bool {
+        let mut readings = self.in_use.get(&guest).into_iter().flatten().filter_map(|store| self.readings.get(store));
+        readings.any(|reading| reading.problem == BLOCKLISTED)
     }
 
     /// Notes which guests run, and returns the folders and devices of those that did not before.
@@ -175,6 +185,24 @@ pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, access: &dyn St
         }
         if std::mem::take(&mut has_news) {
             shared.amend_report();
+        }
+    }
+}
+
+/// Stops the guests that are being recovered elsewhere, when only Ceph's refusal can tell this host of its fence. They
+/// cannot write any more, but would keep answering on their addresses. Never returns.
+pub(super) async fn stop_cut_off_guests<E: AgentEnvironment>(shared: &Shared<E>) {
+    loop {
+        E::Runtime::sleep(CUT_OFF_INTERVAL).await;
+        // Controllers that it hears say themselves what is to be stopped.
+        if shared.machine().lease_left(shared.clock.now()) > Millis::ZERO {
+            continue;
+        }
+        for &instance in &shared.guests.custody().behind_blocklist {
+            if shared.findings().stores.is_blocklisted_for(instance) {
+                let outcome = shared.hypervisor.operate(instance, Operation::Destroy, INTERVAL.into()).await;
+                tracing::warn!(host = %shared.host, %instance, ?outcome, "stopping a guest: Ceph has blocklisted this host");
+            }
         }
     }
 }
