@@ -12,6 +12,7 @@
 mod agent_session;
 mod backlog;
 mod blocked;
+mod ceph_checks;
 mod counters;
 mod dry_run;
 mod executor;
@@ -23,6 +24,7 @@ mod local_state;
 mod observation;
 mod phases;
 mod probes;
+mod renewals;
 mod segment_storage;
 mod servers;
 mod state_copies;
@@ -152,8 +154,10 @@ impl<E: Environment> Controller<E> {
     pub fn start(setup: Setup<E>) -> Self {
         let Setup { replica, devices, probes, clock, boot, nova } = setup;
         let (uploads, waiting_uploads) = mpsc::channel(state_copies::QUEUE_MAX);
+        let (renewals, waiting_renewals) = mpsc::channel(renewals::QUEUE_MAX);
         let shared = Arc::new(Shared {
             uploads,
+            renewals,
             replica,
             devices,
             probes,
@@ -183,6 +187,10 @@ impl<E: Environment> Controller<E> {
             E::Runtime::spawn(
                 shared.stop.clone().guard("state_copies", state_copies::run(Arc::clone(&shared), waiting_uploads)),
             ),
+            E::Runtime::spawn(
+                shared.stop.clone().guard("renewals", renewals::run(Arc::clone(&shared), waiting_renewals)),
+            ),
+            E::Runtime::spawn(shared.stop.clone().guard("ceph_checks", ceph_checks::run(Arc::clone(&shared)))),
         ];
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
@@ -208,6 +216,11 @@ impl<E: Environment> Controller<E> {
     /// fences.
     pub fn knows_boot(&self) -> bool {
         self.shared.boot.is_some()
+    }
+
+    /// Returns the boot of its machine.
+    pub fn boot(&self) -> Option<BootId> {
+        self.shared.boot
     }
 
     /// Returns the replica.
@@ -370,6 +383,7 @@ pub struct Shared<E: Environment> {
     pub(crate) stop: Stop,
     /// The state copies that agents have sent.
     uploads: mpsc::Sender<state_copies::Upload>,
+    renewals: mpsc::Sender<renewals::Renewal>,
     local: Mutex<LocalState>,
     /// The sequence number of the last logged event.
     followed: Mutex<u64>,

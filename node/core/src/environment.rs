@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorumfence_drivers::order::{
-    ComputeServices, Consent, Evacuator, FenceDevice, GuestControl, Hypervisor, Locator, Restarter,
+    Blocklists, ComputeServices, Consent, Evacuator, FenceDevice, GuestControl, Hypervisor, Locator, Restarter,
 };
 use quorumfence_drivers::secret::NONCE_BYTES;
 use quorumfence_machine::{Device, Holding, HostId, InstanceId, Outcome, RequestId};
@@ -60,6 +60,11 @@ pub trait Devices: Clone + Send + Sync + 'static {
     ///
     /// What only this controller lacks, such as the key or a fence agent, is `Unknown`, here or at the login.
     fn device(&self, host: &HostId, device: &Device) -> Outcome<Self::Device>;
+
+    /// Returns the driver for Ceph's blocklist, if there is one.
+    fn blocklists(&self) -> Option<&dyn Blocklists> {
+        None
+    }
 }
 
 /// Ping and health probes.

@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod controller;
 pub mod environment;
+pub mod feeder;
 pub mod message;
 #[cfg(any(test, feature = "sample"))]
 pub mod sample;

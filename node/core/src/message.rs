@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, Custody, HostId, LogIndex, Millis, Order, PeerReading, StateUpload, StopKind,
+    AgentReport, Answer, BootId, Custody, HostId, LeaseAnswer, LogIndex, Millis, Order, PeerReading, StateUpload,
+    StopKind,
 };
 use quorumfence_raft::Peer;
 
@@ -20,6 +21,8 @@ pub enum AgentMessage {
     Peers(Vec<PeerReading>),
     /// A copy of a guest's TPM state or UEFI variables.
     State(Arc<StateUpload>),
+    /// Asks for the lease of the host's watchdog, at this time on its feeder's clock.
+    Renew(Millis),
 }
 
 /// One heartbeat.
@@ -54,6 +57,8 @@ pub enum ControllerMessage {
     Ack(Ack),
     /// An order to start or stop an instance.
     Order(Order),
+    /// The answer to [`AgentMessage::Renew`], which a quorum has confirmed.
+    Lease(LeaseAnswer),
 }
 
 /// The controller membership.

@@ -15,6 +15,7 @@ use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
 
 use super::local_state::{Disconnect, OrderKey, OutboundMessage, share_definitions};
+use super::renewals::Renewal;
 use super::{Backlog, Shared};
 use crate::environment::Environment;
 use crate::message::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
@@ -96,6 +97,7 @@ impl<E: Environment> AgentSession<E> {
         loop {
             match self.outbound.recv().await? {
                 OutboundMessage::Order(order) => return Some(ControllerMessage::Order(*order)),
+                OutboundMessage::Lease(answer) => return Some(ControllerMessage::Lease(*answer)),
                 OutboundMessage::RepeatAck => {
                     if let Some(ack) = self.repeat_ack() {
                         return Some(ControllerMessage::Ack(ack));
@@ -112,6 +114,10 @@ impl<E: Environment> AgentSession<E> {
             AgentMessage::Report(report) => self.report(report),
             AgentMessage::Answer(answer) => self.answer(answer),
             AgentMessage::Peers(readings) => self.peers(&readings),
+            AgentMessage::Renew(asked) => {
+                let renewal = Renewal { host: self.host.clone(), boot: self.last?.boot, asked };
+                drop(self.shared.renewals.try_send(renewal));
+            }
             // If the queue is full, the agent sends it again.
             AgentMessage::State(upload) => drop(self.shared.uploads.try_send((self.host.clone(), upload))),
         }

@@ -53,6 +53,9 @@ fn reason_name(reason: &Reason) -> &'static str {
         Reason::Host(Hold::PeersReturning) => "peers_returning",
         Reason::Host(Hold::NotOff) => "not_off",
         Reason::Host(Hold::Dumping) => "dumping",
+        Reason::Host(Hold::MailboxOpen) => "mailbox_open",
+        Reason::Host(Hold::LeaseRunsOut) => "lease_runs_out",
+        Reason::Host(Hold::Blocklisted) => "blocklisted",
     }
 }
 

@@ -4,6 +4,7 @@
 //! the loop that started them: dropping the loop drops every driver call, so nothing acts for a deposed leader.
 
 mod assignment;
+pub(crate) mod blocklist;
 mod cloud;
 mod device;
 pub(crate) mod evacuate;
@@ -22,7 +23,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{Millis, Work, WorkId};
 
-pub(crate) use self::assignment::{ExecutorRole, assigned_attempts, leader_work};
+pub(crate) use self::assignment::{ExecutorRole, assigned_attempts, assigned_power_offs, leader_work};
 pub(crate) use self::cloud::Cloud;
 
 /// Concurrent tasks. The settings limit fences and starts; this limits stops after a large storm.
@@ -84,6 +85,7 @@ impl Tasks {
             | WorkId::Evacuate { .. }
             | WorkId::Service { .. }
             | WorkId::Power { .. }
+            | WorkId::Blocklist { .. }
             | WorkId::Restart { .. } => !self.running.contains_key(id),
         };
         let room = TASKS_MAX.saturating_sub(self.running.len());

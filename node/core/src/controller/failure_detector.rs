@@ -273,6 +273,8 @@ impl<E: Environment> FailureDetector<E> {
             bmc.extend(self.bmc.sweep(state, rank, now));
             for request in &mut bmc {
                 request.heard = view.hosts.get(&request.host).and_then(|seen| Some(seen.heartbeat?.boot));
+                let options = state.host(&request.host).and_then(|host| state.fencing_options(host));
+                request.reads_timer = options.is_some_and(|options| options.bmc_heartbeat);
                 request.paces = local.paces.get(&request.host).cloned().unwrap_or_default();
             }
             let (network, findings) = (self.network.due(state, view, now), self.trust.contradicted(state, view, now));
@@ -348,8 +350,10 @@ impl<E: Environment> FailureDetector<E> {
         self.bmc.ended(result, now);
         let findings = self.shared.replica.read(|state| self.trust.read(result, state, &self.shared.local().view, now));
         self.propose_findings(findings);
+        let settings = self.shared.replica.read(State::settings);
         {
             let mut local = self.shared.local();
+            result.record_timer(&mut local, &settings, now);
             local.paces.insert(host.clone(), result.paces());
             if let Some(reading) = result.reading() {
                 local.view.read_power(host, reading);

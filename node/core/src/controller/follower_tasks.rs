@@ -18,11 +18,11 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorumfence_machine::{Actor, AgentReport, Change, ClusterTime, FenceWork, HostId, Millis, Work, WorkId};
+use quorumfence_machine::{Actor, AgentReport, Change, ClusterTime, HostId, Millis, Work, WorkId};
 use quorumfence_raft::{Clock, Failpoint, Replica, Runtime};
 
 use self::agents::TakeoverTimers;
-use super::executor::{ExecutorRole, Tasks, assigned_attempts, fence, start, stop};
+use super::executor::{ExecutorRole, Tasks, assigned_attempts, assigned_power_offs, fence, power, start, stop};
 use super::failure_detector::rank;
 use crate::controller::Shared;
 use crate::environment::Environment;
@@ -67,9 +67,14 @@ async fn serve<E: Environment>(shared: Arc<Shared<E>>) {
             );
             next_poll = now + if reports.len() == REPORTS_MAX { TICK } else { POLL_INTERVAL };
         }
+        let leads = shared.replica.leadership().borrow().lead_term.is_some();
         let (attempts, clock) = shared.replica.read(|state| {
             let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-            (assigned_attempts(state, me, boot), clock)
+            let fences =
+                assigned_attempts(state, me, boot).into_iter().map(|work| (work.not_before, Work::Fence(work)));
+            let power_offs = if leads { Vec::new() } else { assigned_power_offs(state, me, boot) };
+            let power_offs = power_offs.into_iter().map(|work| (work.not_before, Work::Power(work)));
+            (Vec::from_iter(fences.chain(power_offs)), clock)
         });
         let pause = if attempts.is_empty() { next_poll - now } else { TICK.min(next_poll - now) };
         let mut wanted = assignments.take(attempts, clock, now);
@@ -134,14 +139,12 @@ fn forward<E: Environment>(replica: Replica<E>, host: HostId, report: Arc<AgentR
 struct Assignments(BTreeMap<WorkId, Millis>);
 
 impl Assignments {
-    /// Records the current assignments at cluster time `clock`, and returns them as work.
-    fn take(&mut self, attempts: Vec<FenceWork>, clock: ClusterTime, now: Millis) -> Vec<Work> {
-        let due = |work: &FenceWork| now + work.not_before.since(clock);
+    /// Records the current assignments, each with its earliest time, at cluster time `clock`. Returns them as work.
+    fn take(&mut self, attempts: Vec<(ClusterTime, Work)>, clock: ClusterTime, now: Millis) -> Vec<Work> {
         let known = std::mem::take(&mut self.0);
         let mut wanted = Vec::new();
-        for work in attempts {
-            let seen = due(&work);
-            let work = Work::Fence(work);
+        for (not_before, work) in attempts {
+            let seen = now + not_before.since(clock);
             let id = work.id();
             let due = known.get(&id).copied().unwrap_or(seen);
             self.0.insert(id, due);
@@ -162,12 +165,13 @@ fn execute<E: Environment>(shared: Arc<Shared<E>>, due: Millis, work: Work) -> B
             Work::Fence(work) => fence::run(shared, ExecutorRole::Assignee { due }, work).await,
             Work::Start(work) => start::run(shared, work).await,
             Work::Stop(work) => stop::run(shared, work).await,
-            // Only the leader calls Nova and runs power jobs.
+            Work::Power(work) => power::run(shared, ExecutorRole::Assignee { due }, work).await,
+            // Only the leader calls Nova and Ceph.
             Work::Survey(_)
             | Work::Tags(_)
             | Work::Evacuate(_)
             | Work::Service(_)
-            | Work::Power(_)
+            | Work::Blocklist(_)
             | Work::Restart(_) => {}
         }
     }
@@ -176,7 +180,7 @@ fn execute<E: Environment>(shared: Arc<Shared<E>>, due: Millis, work: Work) -> B
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::{ControllerId, LogIndex, Token};
+    use quorumfence_machine::{ControllerId, FenceWork, LogIndex, Token};
 
     use super::*;
     use crate::sample::host;
@@ -199,7 +203,8 @@ mod tests {
         let mut assignments = Assignments::default();
         let work = |number, not_before| Work::Fence(attempt(number, not_before));
         let take = |assignments: &mut Assignments, number, clock, now| {
-            let wanted = assignments.take(vec![attempt(number, 10_000)], ClusterTime(clock), Millis(now));
+            let wanted =
+                assignments.take(vec![(ClusterTime(10_000), work(number, 10_000))], ClusterTime(clock), Millis(now));
             assert_eq!(wanted, [work(number, 10_000)]);
             assignments.due(&wanted[0], Millis(0))
         };

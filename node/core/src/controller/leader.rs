@@ -25,7 +25,9 @@ use quorumfence_raft::{Clock, Failpoint, Leadership, ProposeError, Replica, Runt
 use tokio::sync::watch::Receiver;
 
 use self::proposals::{ProposalKey, ProposalResult, Proposals};
-use super::executor::{ExecutorRole, Tasks, evacuate, fence, leader_work, power, restart, service, start, stop};
+use super::executor::{
+    ExecutorRole, Tasks, blocklist, evacuate, fence, leader_work, power, restart, service, start, stop,
+};
 use crate::controller::{Shared, newly_blocked};
 use crate::environment::Environment;
 
@@ -344,7 +346,8 @@ fn execute<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> Bo
         match work {
             Work::Fence(work) => fence::run(shared, ExecutorRole::Leader(term), work).await,
             Work::Start(work) => start::run(shared, work).await,
-            Work::Power(work) => power::run(shared, work).await,
+            Work::Power(work) => power::run(shared, ExecutorRole::Leader(term), work).await,
+            Work::Blocklist(work) => blocklist::run(shared, work).await,
             Work::Stop(work) => stop::run(shared, work).await,
             Work::Survey(work) => evacuate::survey(shared, work).await,
             Work::Tags(work) => evacuate::read_tags(shared, work).await,

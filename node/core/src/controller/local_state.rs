@@ -8,8 +8,8 @@ use super::observation::LevelChecks;
 use super::probes::bmc::Pace;
 use super::segment_storage::SegmentStorageCache;
 use quorumfence_machine::{
-    AgentReport, Answer, Event, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Millis, Order, Outcome, State,
-    Token, View,
+    AgentReport, Answer, CephAccess, Event, GuestEvent, HostEvent, HostId, InstanceId, LeaseAnswer, LogIndex, Millis,
+    Order, Outcome, State, Token, View,
 };
 use tokio::sync::mpsc;
 
@@ -44,6 +44,10 @@ pub struct LocalState {
     /// Result of the periodic check of each host's fencing devices.
     pub readiness: BTreeMap<HostId, Readiness>,
     pub(crate) level_checks: LevelChecks,
+    /// Why each Ceph cluster's blocklist cannot be used; empty if it can.
+    pub(crate) ceph_checks: BTreeMap<CephAccess, String>,
+    /// Why the last reading of each host's BMC heartbeat did not count; empty if it did.
+    pub(crate) timer_problems: BTreeMap<HostId, String>,
     /// How fast each host's fencing devices are, by name.
     pub(crate) paces: BTreeMap<HostId, BTreeMap<String, Pace>>,
     /// Hosts whose devices are to be checked at once.
@@ -97,6 +101,8 @@ pub(crate) struct Disconnect {
 pub(crate) enum OutboundMessage {
     /// Execute an order. Boxed, because every session reserves room for many messages.
     Order(Box<Order>),
+    /// Answer a renewal.
+    Lease(Box<LeaseAnswer>),
     /// Repeat the last acknowledgement with current values, without waiting for the next heartbeat.
     RepeatAck,
 }
@@ -276,6 +282,7 @@ impl LocalState {
             self.readiness.remove(host);
             self.level_checks.forget(host);
             self.paces.remove(host);
+            self.timer_problems.remove(host);
             self.addresses.remove(host);
             self.probes.remove(host);
             self.sessions.remove(host);

@@ -6,10 +6,14 @@
 //!               the leader, taking over      ─ the same ─ TAKEOVER_DELAY ─ voter's permit ended ─▶ permit
 //! ```
 //!
+//! The attempts to power off a host that is only blocklisted rotate in the same way.
+//!
 //! Two executors at one BMC steal each other's sessions, so each waits for the others' permits to end. Safety does not
 //! depend on this: every executor holds its own permit.
 
-use quorumfence_machine::{BootId, ClusterTime, ControllerId, FenceWork, LogIndex, Millis, Permit, State, Work};
+use quorumfence_machine::{
+    BootId, ClusterTime, ControllerId, FenceWork, Host, LogIndex, Millis, Permit, Power, PowerWork, State, Work,
+};
 use quorumfence_raft::{Clock, Runtime, Term};
 
 use super::log;
@@ -18,6 +22,9 @@ use crate::environment::Environment;
 
 /// The leader takes over a due attempt if its voter has not requested a permit within this time.
 const TAKEOVER_DELAY: Millis = Millis(2000);
+
+/// How often the leader looks whether a voter's power-off has ended.
+const RESULT_POLL: Millis = Millis(250);
 
 /// The role in which a controller runs an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +54,56 @@ pub(crate) fn assigned_attempts(state: &State, me: ControllerId, boot: Option<Bo
         fenced.is_some() && fenced == boot
     };
     attempts.filter(|work| work.executor == Some(me) && !is_own_host(work)).collect()
+}
+
+/// Returns the voter whose turn it is to power off a host that is only blocklisted, and the permit of that attempt.
+fn power_turn<'a>(state: &'a State, host: &Host) -> Option<(ControllerId, Option<&'a Permit>)> {
+    let job = host.life.power.filter(|job| job.power == Power::Off && host.is_only_blocklisted())?;
+    let fence = state.fence(&host.fence()?)?;
+    let ended = fence.attempt.saturating_sub(job.permit.is_some().into()) as usize;
+    let voters = &state.cluster()?.voters;
+    let voter = voters.iter().nth(ended.checked_rem(voters.len())?)?;
+    Some((*voter, fence.permits.iter().find(|permit| Some(permit.at) == job.permit)))
+}
+
+/// Returns the power-offs that it is a follower's turn to try, except those against its own machine (`boot`).
+pub(crate) fn assigned_power_offs(state: &State, me: ControllerId, boot: Option<BootId>) -> Vec<PowerWork> {
+    let fences = state.fences().filter(|fence| fence.boot != boot);
+    let hosts = fences.filter_map(|fence| state.host(&fence.host).filter(|host| host.fence() == Some(fence.token)));
+    let is_mine = |(voter, permit): (ControllerId, Option<&Permit>)| {
+        voter == me && permit.is_none_or(|permit| permit.executor == me)
+    };
+    hosts
+        .filter(|host| power_turn(state, host).is_some_and(is_mine))
+        .filter_map(|host| state.power_work(host))
+        .collect()
+}
+
+/// Waits until this controller may ask for a power job's permit. Returns false if another has made the attempt.
+pub(super) async fn wait_for_power<E: Environment>(shared: &Shared<E>, role: ExecutorRole, work: &PowerWork) -> bool {
+    if let ExecutorRole::Assignee { due } = role {
+        sleep_until(shared, due).await;
+        return true;
+    }
+    log::wait_for_cluster_time(shared, work.not_before).await;
+    let turn = || {
+        shared.replica.read(|state| {
+            let (voter, permit) = power_turn(state, state.host(&work.host)?)?;
+            Some((voter, permit.map(|permit| permit.ends)))
+        })
+    };
+    if turn().is_none_or(|(voter, _)| voter == shared.replica.id()) {
+        return true;
+    }
+    E::Runtime::sleep(TAKEOVER_DELAY.into()).await;
+    let permit_ends = turn().and_then(|(_, ends)| ends);
+    while shared.replica.read(|state| state.power_work(state.host(&work.host)?)).as_ref() == Some(work) {
+        if permit_ends <= shared.replica.cluster_time() {
+            return true;
+        }
+        E::Runtime::sleep(RESULT_POLL.into()).await;
+    }
+    false
 }
 
 /// Waits until this controller may ask for the attempt's permit.

@@ -334,7 +334,7 @@ async fn follow<E: Environment>(
         let pause =
             match for_log(shared, seen) {
                 Outcome::Observed(EvacuationStatus::Arriving(attempt))
-                    if shared.replica.read(|state| state.is_proven_dead(&attempt.target)) =>
+                    if shared.replica.read(|state| state.is_proven_dead_for(&attempt.target, work.instance)) =>
                 {
                     return Some(Ending::Stranded(attempt.into()));
                 }

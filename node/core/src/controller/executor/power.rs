@@ -1,4 +1,4 @@
-//! Power job attempt: obtains a permit, switches the level's devices, and commits the result. Leader only.
+//! Power job attempt: obtains a permit, switches the level's devices, and commits the result.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -9,13 +9,16 @@ use quorumfence_drivers::order::{FenceDevice, SendDeadline};
 use quorumfence_machine::{Actor, Change, Device, HostStep, Level, Millis, Outcome, Power, PowerWork, Refusal, Trust};
 use quorumfence_raft::Clock;
 
-use super::{device, log};
+use super::assignment::ExecutorRole;
+use super::{assignment, device, log};
 use crate::controller::Shared;
 use crate::environment::{Devices, Environment};
 
 /// Carries out one attempt. Ends early, and changes nothing, when the permit is not granted.
-pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: PowerWork) {
-    log::wait_for_cluster_time(&shared, work.not_before).await;
+pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, role: ExecutorRole, work: PowerWork) {
+    if !assignment::wait_for_power(&shared, role, &work).await {
+        return;
+    }
     let (executor, settings) = (shared.replica.id(), shared.replica.read(|state| state.settings()));
     let change = |step| Change::Host { host: work.host.clone(), step };
     // An order at the last moment still has its answer's deadline inside the permit.

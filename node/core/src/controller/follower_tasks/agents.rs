@@ -38,6 +38,7 @@ impl TakeoverTimers {
             | Work::Evacuate(_)
             | Work::Service(_)
             | Work::Power(_)
+            | Work::Blocklist(_)
             | Work::Restart(_) => false,
             Work::Start(start) => local.sessions.contains_key(&start.host),
             Work::Stop(stop) => local.sessions.contains_key(&stop.host),

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::agent::too_slow;
 use quorumfence_drivers::fencing::sequence::{Latency, OffOrder, read_timed};
-use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT};
+use quorumfence_drivers::order::{DeviceNotes, FenceDevice, OFF_IN_DOUBT, TimerReading};
 use quorumfence_machine::protection::describe_check;
 use quorumfence_machine::{
     BootId, Device, Doubt, HostId, Level, Millis, Outcome, Power, PowerReading, Refusal, Settings, SystemUuid, Version,
@@ -19,7 +19,7 @@ use quorumfence_machine::{
 
 pub(crate) use self::schedule::Scheduler;
 use crate::controller::observation::LevelResult;
-use crate::controller::{DeviceCheck, Readiness};
+use crate::controller::{DeviceCheck, LocalState, Readiness};
 use crate::environment::Devices;
 
 /// How long a device takes for a request.
@@ -51,6 +51,8 @@ pub(crate) struct ProbeRequest {
     /// The accounts that are tried again, with the other way to log in.
     pub(crate) varied: BTreeSet<Account>,
     pub(crate) inspects: bool,
+    /// The host's segment has the BMC heartbeat.
+    pub(crate) reads_timer: bool,
     pub(crate) paces: BTreeMap<String, Pace>,
     pub(crate) identity: Option<SystemUuid>,
     /// The boot of the host's last heartbeat before the probe.
@@ -140,6 +142,8 @@ pub(crate) async fn probe<D: Devices>(
             };
             let order = OffOrder {
                 inspects: request.inspects,
+                // Only a device that names the machine is certainly this host's BMC.
+                reads_timer: request.reads_timer && device.identity.is_some(),
                 ..OffOrder::of(device, request.identity, timeouts, retry_for.into())
             };
             let driver = if request.refused.contains(&account(device)) {
@@ -155,7 +159,11 @@ pub(crate) async fn probe<D: Devices>(
             read(driver, order, device, &settings)
         });
         let readings = join_all(asked).await;
-        let is_known = matches!(power(&evidence(level, &readings)), Some(Outcome::Observed(_)));
+        let is_known = match power(&evidence(level, &readings)) {
+            Some(Outcome::Observed(Power::On)) => !request.reads_timer || level.names_its_machine(),
+            Some(Outcome::Observed(Power::Off)) => true,
+            Some(Outcome::Refused(_) | Outcome::Unknown(_)) | None => false,
+        };
         levels.push(readings);
         match request.trigger {
             Trigger::Suspect if is_known => break,
@@ -219,6 +227,32 @@ impl ProbeResult {
         let mut levels = self.evidence().filter_map(|outcomes| power(&outcomes));
         let known = levels.clone().find(|power| matches!(power, Outcome::Observed(_)));
         known.or_else(|| levels.next_back())
+    }
+
+    /// Records what the BMC heartbeat showed. The probe ended just now.
+    pub(crate) fn record_timer(&self, local: &mut LocalState, settings: &Settings, now: Millis) {
+        let host = &self.request.host;
+        if !self.request.reads_timer {
+            local.timer_problems.remove(host);
+            return;
+        }
+        let answered =
+            self.devices().filter(|(device, reading)| reading.believed(device) == Outcome::Observed(Power::On));
+        let problem = match answered.filter_map(|(_, reading)| reading.notes.timer.clone()).next() {
+            Some(TimerReading::RunDown(run_down)) => {
+                local.view.read_timer(host, now, Some(run_down), settings);
+                "its BMC's timer has not been seen to count down and be restarted".into()
+            }
+            Some(TimerReading::Unusable(why)) => {
+                local.view.read_timer(host, now, None, settings);
+                why
+            }
+            Some(TimerReading::NoAnswer) | None => {
+                "no BMC that names its machine has answered Get Watchdog Timer".into()
+            }
+        };
+        let is_trusted = local.view.hosts.get(host).is_some_and(|observed| observed.trusts_timer());
+        local.timer_problems.insert(host.clone(), if is_trusted { String::new() } else { problem });
     }
 
     /// Returns what the reading means as evidence.

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use quorumfence_machine::{
     Host, HostId, HostState, Level, LogIndex, Millis, Outcome, PasswordRetry, Power, PowerReading, Refusal, State,
-    Verdict,
+    TIMER_STOPPED_AFTER, Verdict,
 };
 
 use super::{Account, DeviceReading, ProbeRequest, ProbeResult, Trigger, account};
@@ -26,6 +26,9 @@ const PAUSE_MIN: Millis = Millis(1000);
 
 /// Pause after a sweep probe, which runs once a minute. Short, so that a host failing just then is probed promptly.
 const PAUSE_AFTER_SWEEP: Millis = Millis(100);
+
+/// Pause while a BMC heartbeat is about to show whether a silent host hangs.
+const TIMER_PAUSE: Millis = Millis(500);
 
 /// Longest pause between probes of a host that stays suspect.
 const PAUSE_MAX: Millis = Millis(8000);
@@ -160,7 +163,12 @@ impl Scheduler {
     pub(crate) fn ended(&mut self, result: &ProbeResult, now: Millis) {
         self.in_flight.remove(&result.request.host);
         let Some(schedule) = self.hosts.get_mut(&result.request.host) else { return };
+        let is_new_suspect = schedule.suspect_since.is_some_and(|since| now - since < TIMER_STOPPED_AFTER);
         schedule.not_before = match result.request.trigger {
+            Trigger::Suspect if result.request.reads_timer && is_new_suspect => {
+                schedule.pause = Millis::ZERO;
+                now + TIMER_PAUSE
+            }
             Trigger::Suspect => now + schedule.pause,
             Trigger::Sweep => now + PAUSE_AFTER_SWEEP,
         };
@@ -227,6 +235,7 @@ impl Scheduler {
             refused,
             varied,
             inspects: trigger == Trigger::Sweep && now >= schedule.next_inspection,
+            reads_timer: false,
             paces: BTreeMap::new(),
             heard: None,
             identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
