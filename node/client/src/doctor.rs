@@ -19,6 +19,7 @@ mod sample;
 mod storage;
 mod times;
 mod wiring;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -91,6 +92,8 @@ struct ControllerObservation {
     knows_boot: Option<bool>,
     /// The protected guest that it runs in.
     inside_guest: Option<String>,
+    /// The host that it runs on, directly or in a guest.
+    runs_on: Option<String>,
     /// Whether it can use OpenStack, if a segment needs that.
     cloud: Option<pb::CloudContact>,
     /// How long each other member takes to answer it, or why it does not.
@@ -268,6 +271,7 @@ impl Diagnosis {
             capacity::check(cluster),
             probes::check(cluster),
         ];
+        checks.extend(witness::check(cluster));
         checks.extend(cloud::check(cluster));
         checks.extend(storage::check(cluster));
         let protection = protection::check(cluster, &mut checks);

@@ -132,6 +132,7 @@ fn observation(asked: TimedReply) -> Result<ControllerObservation, Failure> {
         clock,
         knows_boot: asked.reply.knows_boot,
         inside_guest: asked.reply.inside_guest,
+        runs_on: asked.reply.runs_on,
         cloud: asked.reply.cloud,
         members,
         hosts,
