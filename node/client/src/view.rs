@@ -13,6 +13,7 @@ pub mod enrolment;
 pub mod event;
 pub mod event_filter;
 pub mod explanation;
+pub mod fallbacks;
 pub mod fence;
 pub mod fence_test;
 pub mod fetch;

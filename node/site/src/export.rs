@@ -12,8 +12,8 @@ use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 
 use crate::file::{
-    Device, Driver, HeartbeatPlace, Host, List, Location, Name, Ratio, Rule, Rules, Scalar, SecretRef, Segment,
-    Settings, Site, Target, Time, TimeOrOff, VcpuRatio,
+    CephCluster, Device, Driver, HeartbeatPlace, Host, List, Location, MailboxDirectory, Name, Ratio, Rule, Rules,
+    Scalar, SecretRef, Segment, Settings, Site, Target, Time, TimeOrOff, VcpuRatio,
 };
 
 /// What the cluster has of the things that a site file describes.
@@ -91,6 +91,10 @@ pub(crate) fn segment(segment: &machine::Segment) -> Segment {
         stop_grace: Some(Time(policy.stop_grace)),
         recover_after_shutdown: Some(*policy.recover_after_shutdown),
         storage_heartbeat: Some(HeartbeatPlace(policy.storage_heartbeat.0.clone())),
+        ceph_fencing: Some(CephCluster(policy.fencing.ceph.clone())),
+        watchdog_fencing: Some(MailboxDirectory(policy.fencing.watchdog.clone())),
+        watchdog_lease: Some(Time(policy.fencing.lease)),
+        bmc_heartbeat: Some(policy.fencing.bmc_heartbeat),
         overcommit: Some(Ratio(segment.placement.overcommit_percent)),
         shared_storage: Some(List(Vec::from_iter(segment.placement.shared_storage.clone()))),
         vcpu_ratio: Some(VcpuRatio(policy.planning.vcpu_percent)),

@@ -13,7 +13,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::values::{
-    Driver, HeartbeatPlace, List, Method, Name, Platform, Protocol, Ratio, Scalar, SecretRef, TimeOrOff, VcpuRatio,
+    CephCluster, Driver, HeartbeatPlace, List, MailboxDirectory, Method, Name, Platform, Protocol, Ratio, Scalar,
+    SecretRef, TimeOrOff, VcpuRatio,
 };
 use crate::{FILE_BYTES_MAX, refused, yaml};
 
@@ -93,6 +94,15 @@ mapping! {
         recover_after_shutdown: bool,
         /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or off.
         storage_heartbeat: HeartbeatPlace,
+        /// The Ceph cluster in which a host is blocklisted when no level works: FSID, USER@FSID, or off. Its guests may then
+        /// still run and use the network.
+        ceph_fencing: CephCluster,
+        /// A directory that all hosts share, or off. With it, watchdogs reset hosts that no level can switch off; and also
+        /// healthy ones that reach neither a quorum nor that directory for a whole lease.
+        watchdog_fencing: MailboxDirectory,
+        watchdog_lease: Time,
+        /// Whether hosts restart a timer of their BMC, so that one that hangs is fenced within seconds.
+        bmc_heartbeat: bool,
         /// Guests may be given this multiple of a host's memory.
         overcommit: Ratio,
         /// Paths below which all of its hosts see the same storage.

@@ -78,6 +78,12 @@ fn patch(segment: &Segment) -> SegmentPatch {
         stop_grace: segment.stop_grace.map(Into::into),
         recover_after_shutdown: segment.recover_after_shutdown,
         storage_heartbeat: segment.storage_heartbeat.clone().map(|place| place.0),
+        fencing: machine::Added(machine::FencingPatch {
+            ceph: segment.ceph_fencing.clone().map(|cluster| cluster.0),
+            watchdog: segment.watchdog_fencing.clone().map(|directory| directory.0),
+            lease: segment.watchdog_lease.map(Into::into),
+            bmc_heartbeat: segment.bmc_heartbeat,
+        }),
         planning: machine::Added(machine::PlanningPatch {
             vcpu_percent: segment.vcpu_ratio.map(|ratio| ratio.0),
             losses_wanted: segment.tolerate,

@@ -152,7 +152,9 @@ impl Command {
         matches!(
             self,
             Self::Controller(controller::Verb::Run(_))
-                | Self::Agent(agent::Verb::Run(_) | agent::Verb::StateService | agent::Verb::CephClient)
+                | Self::Agent(
+                    agent::Verb::Run(_) | agent::Verb::StateService | agent::Verb::Feeder | agent::Verb::CephClient
+                )
                 | Self::Bench(_)
                 | Self::Demo(_)
         )

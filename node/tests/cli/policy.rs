@@ -54,6 +54,27 @@ fn set_takes_every_value_that_create_takes() {
 }
 
 #[test]
+fn an_opt_in_against_dark_hosts_names_its_risk_once_and_refuses_wrong_values() {
+    let (lab, _) = Lab::with_one_controller();
+    let fsid = "0a1b2c3d-0000-4000-8000-00000000abcd";
+    let said = change(&lab, &format!("segment create a --ceph-fencing {fsid} --bmc-heartbeat on"));
+    assert!(said.contains("may still run its guests"), "{said}");
+    let said = change(&lab, "segment set a --watchdog-fencing /srv/mailboxes --watchdog-lease 2m");
+    assert!(said.contains("all of them reset") && !said.contains("may still run"), "{said}");
+    let segment = &segments(&lab)[0];
+    let values = ["cephFencing", "watchdogFencing", "watchdogLeaseMs", "bmcHeartbeat"].map(|key| &segment[key]);
+    assert_eq!(json!(values), json!([fsid, "/srv/mailboxes", 120_000, true]));
+    for (options, why) in [
+        ("--watchdog-lease 10s", "from 20 s to 30 min"),
+        ("--watchdog-fencing on", "the absolute path of a directory"),
+        ("--ceph-fencing vms", "'ceph fsid' prints"),
+    ] {
+        let refusal = lab.run(&words(&format!("segment set a {options}"))).err;
+        assert!(refusal.contains(why), "{refusal}");
+    }
+}
+
+#[test]
 fn a_refused_or_rehearsed_change_of_a_segment_changes_nothing() {
     let lab = lab_with_a_host();
     change(&lab, "host enrol host1 --segment default");

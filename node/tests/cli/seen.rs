@@ -22,7 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 26] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 27] = [
     (
         "site schema",
         "it is for an editor to read",
@@ -37,6 +37,12 @@ const ELSEWHERE: [(&str, &str, &str, &str); 26] = [
         LIBVIRT,
         "guests/drain",
         "a_guest_on_shared_storage_moves_there_and_back_with_its_tpm_and_uefi_variables",
+    ),
+    (
+        "agent feeder",
+        NO_END,
+        "storage/watchdog",
+        "a_watchdog_resets_an_isolated_and_a_panicked_host_and_no_host_that_has_one_channel",
     ),
     (
         "agent state-service",

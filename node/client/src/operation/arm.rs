@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{Change, Millis, Version};
+use quorumfence_machine::{Change, Host, Millis, Version};
 use quorumfence_proto::pb::foresee_request::Wish;
 use tokio::time::timeout;
 
@@ -125,6 +125,32 @@ impl Disarm {
             Ok(_) => "are carried out, because pausing them needs cluster version 4",
             Err(_) => "are paused from cluster version 4 on; check with 'quorumfence fence status'",
         };
-        context.done(format!("the cluster starts no new fence{lasts}; those that are decided {decided}"))
+        let watchdogs =
+            if context.is_dry_run() { String::new() } else { armed_watchdogs(context.client.clone()).await };
+        context.done(format!("the cluster starts no new fence{lasts}; those that are decided {decided}{watchdogs}"))
     }
+}
+
+/// Waits briefly for the hosts to disarm their watchdogs, and names those that have not, as the end of a message.
+async fn armed_watchdogs(mut client: Client) -> String {
+    const POLLS: u32 = 10;
+    const PAUSE: Duration = Duration::from_millis(500);
+
+    client.set_limit(client.limit().min(PAUSE * POLLS));
+    let mut armed = Vec::new();
+    for _ in 0..POLLS {
+        let Ok(hosts) = read::hosts(&mut client).await else {
+            return "; 'quorumfence status' says whether any watchdog is still armed".into();
+        };
+        armed = Vec::from_iter(hosts.into_iter().filter(Host::has_armed_watchdog).map(|host| host.id.to_string()));
+        if armed.is_empty() {
+            return String::new();
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    format!(
+        "; these hosts have not confirmed that their watchdog is disarmed, and reset if they lose both the controllers and \
+         their mailbox: {}",
+        armed.join(", ")
+    )
 }

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU8;
 
-use quorumfence_machine::{Change, HostId, HostStep, InstanceId, ServiceStep};
+use quorumfence_machine::{Change, FallbackStep, HostId, HostStep, InstanceId, ServiceStep};
 
 use super::{Context, Outcome, read};
 use crate::Failure;
@@ -25,6 +25,8 @@ pub enum HostOperation {
     },
     /// Fences it, waits until this guest writes on another host, and powers it on.
     RecoveryDrill(InstanceId),
+    /// Lets its lease run out, and waits for its next boot.
+    WatchdogDrill,
     /// Takes it out of its segment.
     Release,
     Remove,
@@ -32,7 +34,7 @@ pub enum HostOperation {
 
 async fn is_drilled(client: &mut Client, name: &HostId) -> Result<bool, Failure> {
     let host = read::host_record(&read::host(client, name).await?)?;
-    Ok(host.life.drill.is_some() || host.open_recovery_drill().is_some())
+    Ok(host.life.drill.is_some() || host.watchdog_drill().is_some() || host.open_recovery_drill().is_some())
 }
 
 impl HostOperation {
@@ -61,6 +63,7 @@ impl HostOperation {
                 Change::Host { host, step: HostStep::Drill { level: level.map(|level| level.get() - 1), assume_empty } }
             }
             Self::RecoveryDrill(guest) => Change::Host { host, step: HostStep::RecoveryDrill { guest } },
+            Self::WatchdogDrill => Change::Host { host, step: HostStep::Fallback(FallbackStep::Drill) },
             Self::Release => Change::HostRelease { host },
             Self::Remove => Change::Host { host, step: HostStep::Remove },
         }
@@ -75,6 +78,7 @@ impl HostOperation {
             Self::RecoveryDrill(_) => Some(format!(
                 "The power of host {host} will be cut without a shutdown. Its test guest crashes, and starts on another host."
             )),
+            Self::WatchdogDrill => Some(format!("The watchdog of host {host} will reset it without a shutdown.")),
             Self::Release => Some(format!(
                 "When host {host} dies, it will not be fenced and its instances will not be recovered. Its fencing \
                  devices and their passwords are forgotten."
@@ -104,6 +108,7 @@ impl HostOperation {
             ),
             Self::Drill { .. } => format!("drill of host {host} begun"),
             Self::RecoveryDrill(_) => format!("recovery drill of host {host} begun"),
+            Self::WatchdogDrill => format!("drill of the watchdog of host {host} begun"),
             Self::Release => format!("host {host} is in no segment, and is no longer monitored"),
             Self::Remove => format!("host {host} removed; stop and disable its agent"),
         })

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Added, Change, HeartbeatSetting, HostId, Inheritable, Placement, Planning, PolicyChange, PolicyField,
-    RecoveryMethod, Rejected, Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch, SegmentPolicy,
-    ServiceStep, Settings, Version,
+    Added, Change, FencingOptions, HeartbeatSetting, HostId, Inheritable, Placement, Planning, PolicyChange,
+    PolicyField, RecoveryMethod, Rejected, Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch,
+    SegmentPolicy, ServiceStep, Settings, Version,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -43,6 +43,7 @@ fn patched(usual: Segment, given: SegmentPatch) -> Segment {
         stop_grace: given.stop_grace.unwrap_or(usual.policy.stop_grace),
         storage_heartbeat: Added(given.storage_heartbeat.unwrap_or_default()),
         recover_after_shutdown: Added(given.recover_after_shutdown.unwrap_or(*usual.policy.recover_after_shutdown)),
+        fencing: Added(usual.policy.fencing.patched(&given.fencing)),
         planning: Added(usual.policy.planning.patched(&given.planning)),
     };
     Segment {
@@ -183,16 +184,18 @@ async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) ->
         return Err(Failure::new(Exit::Usage, "a new segment has no hosts to reserve").at("reservedHosts"));
     }
     let segment = values.checked(context, Segment { id: id.clone(), ..Segment::default() }).await?;
+    let risks = risks(&Segment::default(), &segment);
     let change = Change::SegmentCreate { segment };
     require_version(&mut context.client, &change).await?;
     context.commit(change).await?;
     let in_force = in_force(context.client.clone(), id).await;
-    context.done(format!("segment {id} created{in_force}"))
+    context.done(format!("segment {id} created{in_force}{risks}"))
 }
 
 /// Repeating that a setting is off must work at every cluster version, also at one that does not have the setting.
 async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> Result<(), Failure> {
-    if patch.storage_heartbeat.is_none() && patch.recover_after_shutdown.is_none() && patch.planning.is_unset() {
+    let has_switches = patch.storage_heartbeat.is_some() || patch.recover_after_shutdown.is_some();
+    if !has_switches && patch.planning.is_unset() && patch.fencing.is_unset() {
         return Ok(());
     }
     let version = read::cluster(client).await?.version;
@@ -203,7 +206,19 @@ async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> R
     if version < Version::PLANS_PLACEMENT && Planning::default().patched(&patch.planning) == Planning::default() {
         patch.planning = Added::default();
     }
+    if version < Version::HAS_FALLBACKS
+        && FencingOptions::default().patched(&patch.fencing) == FencingOptions::default()
+    {
+        patch.fencing = Added::default();
+    }
     Ok(())
+}
+
+/// Returns the risks of what a change newly switches on, as the end of a message.
+fn risks(before: &Segment, after: &Segment) -> String {
+    let accepted = Vec::from_iter(before.policy.fencing.risks());
+    let new = Vec::from_iter(after.policy.fencing.risks().filter(|risk| !accepted.contains(risk)));
+    if new.is_empty() { String::new() } else { format!(". {}", new.join(" ").trim_end_matches('.')) }
 }
 
 async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -> Result<Outcome, Failure> {
@@ -223,7 +238,7 @@ async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -
         context.refuse_repetition().await?;
     }
     let known = read::segment(&mut context.client, id).await?;
-    let result = values.checked(context, known).await?;
+    let result = values.checked(context, known.clone()).await?;
     let mut changes = values.clone().changes(&result);
     for change in &changes {
         require_version(&mut context.client, change).await?;
@@ -239,7 +254,11 @@ async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -
     for change in &changes {
         sentences.push(describe(&context.client, change, &result).await);
     }
-    context.done(if sentences.is_empty() { format!("segment {id} is as before") } else { sentences.join("; ") })
+    context.done(if sentences.is_empty() {
+        format!("segment {id} is as before")
+    } else {
+        sentences.join("; ") + &risks(&known, &result)
+    })
 }
 
 /// An older controller would drop the values that it does not know instead of refusing them.
@@ -305,7 +324,9 @@ pub fn wait(segment: &Segment, settings: &Settings) -> String {
     } else {
         format!(", or after {} if its storage heartbeat stops too", written(STORAGE_SILENCE.0))
     };
-    format!("a silent host is fenced after {} ({why}){sooner}", written(limit.0))
+    let hung =
+        if segment.policy.fencing.bmc_heartbeat { ", or within seconds if its BMC shows that it hangs" } else { "" };
+    format!("a silent host is fenced after {} ({why}){sooner}{hung}", written(limit.0))
 }
 
 /// Says what is in force for a segment that was just changed, as the end of a sentence. Empty if it cannot be read.

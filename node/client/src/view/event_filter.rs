@@ -151,6 +151,7 @@ pub fn type_of(event: &Event) -> EventType {
         | Event::RecoveryChanged { .. }
         | Event::PlacementChanged { .. }
         | Event::PolicyChanged(_) => EventType::Segment,
+        Event::HostChanged { what: HostEvent::Fallback(what), .. } if what.is_of_fence() => EventType::Fence,
         Event::StormBrakeClosed { .. }
         | Event::HostChanged {
             what:
@@ -188,6 +189,7 @@ pub fn status_of(event: &Event) -> EventStatus {
         Event::HostChanged { what: HostEvent::RecoveryDrill(drill), .. } if drill.failure.is_some() => {
             EventStatus::Failed
         }
+        Event::HostChanged { what: HostEvent::Fallback(what), .. } if what.is_failure() => EventStatus::Failed,
         Event::HostLost { .. }
         | Event::HostFenced { .. }
         | Event::Disarmed { .. }

@@ -127,6 +127,8 @@ fn class(proof: &Proof) -> &'static str {
         Proof::PowerOffVerified { .. } => "power off verified",
         Proof::NewBootId { .. } => "new boot id",
         Proof::Human { .. } => "human",
+        Proof::StorageBlocked { .. } => "storage blocked",
+        Proof::LeaseExpired { .. } => "lease expired",
     }
 }
 

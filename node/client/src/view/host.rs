@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use super::super::Failure;
 use super::super::client::from_proto;
 use super::super::output::{Printed, facts};
+use super::fallbacks::{BlocklistView, WatchdogView};
 use super::problem::{HostProblemView, span};
 use super::recovery_drill::RecoveryDrillView;
 use super::{age, dash, device, instant, required_field};
@@ -47,6 +48,12 @@ pub struct HostView {
     /// Its last recovery drill.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery_drill: Option<RecoveryDrillView>,
+    /// Its watchdog, if its segment has self-fencing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watchdog: Option<WatchdogView>,
+    /// Its entries in Ceph's blocklist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocklist: Option<BlocklistView>,
     /// Whether a monitor last reported its nova-compute as stopped.
     pub compute_stopped: bool,
     pub agent_joined: bool,
@@ -150,6 +157,8 @@ impl HostView {
     /// Returns the view of a controller's report.
     pub fn of(report: pb::HostReport) -> Result<Self, Failure> {
         let host: Host = from_proto(required_field(report.host)?)?;
+        let watchdog = WatchdogView::of(&host);
+        let blocklist = BlocklistView::of(&host);
         let reported_bmc = host.reported_bmc().map(|address| address.to_string());
         let reasons: Vec<Reason> = convert::list(report.reasons, "reasons")
             .map_err(|error| Failure::of(super::super::Exit::Failed, &error))?;
@@ -174,6 +183,8 @@ impl HostView {
             labels: quorumfence_machine::HostLabel::written(&host.life.labels),
             relocation: host.life.relocation.as_ref().map(|relocation| relocation.describe()),
             recovery_drill: host.life.recovery_drill.as_deref().map(Into::into),
+            watchdog,
+            blocklist,
             compute_stopped: host.service.is_stopped,
             reported_bmc,
             agent_joined: host.agent_joined,
@@ -362,6 +373,8 @@ pub fn host_facts(host: &HostView) -> String {
     lines.extend((!host.labels.is_empty()).then(|| ("labels", host.labels.join(", "))));
     lines.extend(host.relocation.clone().map(|state| ("moves", state)));
     lines.extend(host.recovery_drill.as_ref().map(|drill| ("recovery drill", drill.description())));
+    lines.extend(host.watchdog.as_ref().map(|watchdog| ("watchdog", watchdog.description())));
+    lines.extend(host.blocklist.as_ref().map(|entries| ("Ceph blocklist", entries.description())));
     lines.extend(host.compute_name.clone().map(|name| ("compute service", name)));
     lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
     lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));

@@ -50,6 +50,16 @@ pub struct SegmentView {
     pub restore_uri: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore_tls: Option<bool>,
+    /// The Ceph cluster in which its hosts are blocklisted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ceph_fencing: Option<String>,
+    /// The directory of its watchdogs' mailboxes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watchdog_fencing: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watchdog_lease_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bmc_heartbeat: Option<bool>,
     #[schema(value_type = Option<String>)]
     pub location: Option<LocationId>,
     /// The values that come from the location.
@@ -67,7 +77,12 @@ impl From<Segment> for SegmentView {
             INHERITABLE.iter().filter(|(_, field)| policy.location.is_some() && !policy.own.contains(field));
         let planning = &policy.planning;
         let restores = planning.restore_after.0 > 0;
+        let fencing = &policy.fencing;
         Self {
+            ceph_fencing: fencing.ceph.0.as_ref().map(ToString::to_string),
+            watchdog_fencing: fencing.watchdog.0.clone(),
+            watchdog_lease_ms: fencing.watchdog.0.as_ref().map(|_| fencing.lease.0),
+            bmc_heartbeat: fencing.bmc_heartbeat.then_some(true),
             vcpu_percent: Some(planning.vcpu_percent).filter(|percent| *percent > 0),
             tolerate: Some(planning.losses_wanted).filter(|losses| *losses > 0),
             restore_after_ms: restores.then_some(planning.restore_after.0),
@@ -120,6 +135,10 @@ impl Listed for SegmentView {
         Column::wide("VCPU RATIO", |segment| dash(segment.vcpu_percent.map(|percent| f64::from(percent) / 100.0))),
         Column::wide("TOLERATE", |segment| dash(segment.tolerate)),
         Column::wide("RESTORE AFTER", |segment| dash(segment.restore_after_ms.map(threshold))),
+        Column::wide("CEPH FENCING", |segment| dash(segment.ceph_fencing.as_ref())),
+        Column::wide("WATCHDOG FENCING", |segment| dash(segment.watchdog_fencing.as_ref())),
+        Column::wide("LEASE", |segment| dash(segment.watchdog_lease_ms.map(threshold))),
+        Column::wide("BMC HEARTBEAT", |segment| switch(segment.bmc_heartbeat.is_some())),
     ];
     const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";
 }

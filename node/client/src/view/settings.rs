@@ -70,6 +70,8 @@ fn proof(class: ProofClass) -> &'static str {
         ProofClass::PowerOffVerified => "power off verified",
         ProofClass::NewBootId => "new boot id",
         ProofClass::Human => "human",
+        ProofClass::StorageBlocked => "storage blocked",
+        ProofClass::LeaseExpired => "lease expired",
     }
 }
 

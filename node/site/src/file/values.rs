@@ -74,25 +74,45 @@ pub struct Scalar(pub String);
 
 schema!(Scalar, { "type": ["string", "number", "boolean"] });
 
-/// Where storage heartbeats go.
-#[derive(Debug, Clone, PartialEq)]
-pub struct HeartbeatPlace(pub machine::HeartbeatSetting);
+/// Declares a setting that is `off` or a text which the machine parses.
+macro_rules! text_or_off {
+    ($(#[$doc:meta])* $name:ident($inner:ty), $pattern:literal) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, PartialEq)]
+        pub struct $name(pub $inner);
 
-schema!(HeartbeatPlace, { "type": "string", "pattern": "^(off$|rados:.|/.)" });
-from_text!(HeartbeatPlace);
+        schema!($name, { "type": "string", "pattern": $pattern });
+        from_text!($name);
 
-impl FromStr for HeartbeatPlace {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Self, String> {
-        let text = if is_off(text) { "off" } else { text };
-        text.parse().map(Self)
-    }
+        impl FromStr for $name {
+            type Err = String;
+            fn from_str(text: &str) -> Result<Self, String> {
+                let text = if is_off(text) { "off" } else { text };
+                text.parse().map(Self)
+            }
+        }
+
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(&self.0)
+            }
+        }
+    };
 }
 
-impl Serialize for HeartbeatPlace {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&self.0)
-    }
+text_or_off! {
+    /// Where storage heartbeats go.
+    HeartbeatPlace(machine::HeartbeatSetting), "^(off$|rados:.|/.)"
+}
+
+text_or_off! {
+    /// The Ceph cluster in which hosts are blocklisted.
+    CephCluster(machine::CephFencing), "^(off|(.+@)?[0-9a-fA-F-]{36})$"
+}
+
+text_or_off! {
+    /// The directory of watchdogs' mailboxes.
+    MailboxDirectory(machine::WatchdogFencing), "^(off$|/.)"
 }
 
 /// A list of texts. A single one needs no brackets.

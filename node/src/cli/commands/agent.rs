@@ -24,7 +24,9 @@ pub enum Verb {
     Guard(guard::Verb),
     /// Read and restore guests' TPM state and UEFI variables for this host's agent. Needs root; the package starts it.
     StateService,
-    /// Talk to Ceph for the agent, which starts this command itself.
+    /// Feed this host's watchdog and restart its BMC's timer, if its segment asks for that. Needs root; the package starts it.
+    Feeder,
+    /// Talk to Ceph for an agent or a controller, which starts this command itself.
     #[command(hide = true)]
     CephClient,
 }
@@ -37,6 +39,13 @@ impl Verb {
             Self::Release(args) => release::run(args, globals).await,
             Self::Guard(verb) => verb.run(globals),
             Self::StateService => state_service::run(),
+            Self::Feeder => quorumfence_node_server::daemon::feeder::run().await.map_err(|error| {
+                Failure::new(
+                    Exit::Failed,
+                    "cannot open the socket in /run/quorumfence-feeder; run this once, and as root",
+                )
+                .because(Some(&error))
+            }),
             Self::CephClient => {
                 quorumfence_drivers::store::ceph::serve().map_err(|error| Failure::of(Exit::Failed, &error))
             }

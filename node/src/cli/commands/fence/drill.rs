@@ -3,7 +3,7 @@
 use std::num::NonZeroU8;
 use std::time::Duration;
 
-use quorumfence_machine::{Event, HostEvent, HostId};
+use quorumfence_machine::{Event, FallbackEvent, HostEvent, HostId};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::guest::Guest;
 use quorumfence_node_client::operation::host::HostOperation;
@@ -44,6 +44,9 @@ pub struct Args {
     /// Drill the whole recovery with this test guest or server of Nova, which crashes.
     #[arg(long, value_name = "GUEST", conflicts_with_all = ["level", "assume_empty"])]
     recover: Option<Guest>,
+    /// Drill its watchdog: let its lease run out, and wait for its next boot. Self-fencing needs that once for each host.
+    #[arg(long, conflicts_with_all = ["level", "assume_empty", "recover"])]
+    watchdog: bool,
     /// Return once the drill has begun.
     #[arg(long)]
     no_wait: bool,
@@ -61,6 +64,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut context = args.change.context(globals, args.why.as_str())?.patient();
     let drill = match &args.recover {
         Some(guest) => HostOperation::RecoveryDrill(read::instance_view(&mut context.client, guest, false).await?.id),
+        None if args.watchdog => HostOperation::WatchdogDrill,
         None => HostOperation::Drill { level: args.level.and_then(NonZeroU8::new), assume_empty: args.assume_empty },
     };
     let outcome = drill.run(&mut context, host).await?;
@@ -69,6 +73,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     if args.recover.is_some() {
         follow_recovery(&mut context.client, globals, host, at).await?;
+    } else if args.watchdog {
+        follow_watchdog(&mut context.client, globals, host, at).await?;
     } else {
         follow(&mut context.client, globals, host, at).await?;
     }
@@ -98,6 +104,29 @@ async fn follow_recovery(client: &mut Client, globals: &Globals, name: &HostId, 
             }
             output::remark(globals.output, &format!("{event}\n"))?;
             if !drill.is_open() {
+                return Ok(());
+            }
+            printed += 1;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Prints the steps of a watchdog's drill until it ends, which the leader bounds.
+async fn follow_watchdog(client: &mut Client, globals: &Globals, name: &HostId, at: u64) -> Result<(), Failure> {
+    let mut printed = 0;
+    loop {
+        let events = events_from(client, at).await.map_err(|failure| unreadable(at, failure))?;
+        let steps = events.iter().filter_map(|event| {
+            let Event::HostChanged { host, what: HostEvent::Fallback(what) } = event else { return None };
+            (host == name).then_some((event, what))
+        });
+        for (event, what) in steps.skip(printed) {
+            if let FallbackEvent::DrillFailed(_) = what {
+                return Err(Failure::new(Exit::Failed, event.to_string()));
+            }
+            output::remark(globals.output, &format!("{event}\n"))?;
+            if let FallbackEvent::DrillPassed(_) = what {
                 return Ok(());
             }
             printed += 1;

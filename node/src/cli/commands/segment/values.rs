@@ -1,6 +1,8 @@
 //! The policy options that `segment create` and `segment set` share.
 
-use quorumfence_machine::{HeartbeatSetting, LocationId, Millis, Platform, SegmentPatch};
+use quorumfence_machine::{
+    Added, CephFencing, FencingPatch, HeartbeatSetting, LocationId, Millis, Platform, SegmentPatch, WatchdogFencing,
+};
 use quorumfence_node_client::duration;
 
 use super::super::policy::{InheritableArgs, Switch};
@@ -30,6 +32,20 @@ pub(super) struct ValueArgs {
     /// that stops writing them is fenced after 15s, unless you have changed the wait. Initially off.
     #[arg(long, value_name = "PLACE")]
     storage_heartbeat: Option<HeartbeatSetting>,
+    /// The Ceph cluster in which a host is blocklisted when no fencing level works: FSID, USER@FSID, or off. Its guests may
+    /// then still run and use the network. Initially off.
+    #[arg(long, value_name = "CLUSTER")]
+    ceph_fencing: Option<CephFencing>,
+    /// A directory that all hosts share, or off. With it, watchdogs reset hosts that no fencing level can switch off; and
+    /// also healthy ones that reach neither a quorum nor that directory for a whole lease. Initially off.
+    #[arg(long, value_name = "DIR")]
+    watchdog_fencing: Option<WatchdogFencing>,
+    /// That lease. Keep it longer than a reboot of your switches. Initially 100s.
+    #[arg(long, value_name = "TIME", value_parser = duration::millis)]
+    watchdog_lease: Option<Millis>,
+    /// Whether hosts restart a timer of their BMC, so that one that hangs is fenced within seconds. Initially off.
+    #[arg(long, value_enum, value_name = "SWITCH")]
+    bmc_heartbeat: Option<Switch>,
     /// The location from which it inherits --ha, --failure-threshold and --evacuation, unless it sets them itself.
     #[arg(long, value_name = "LOCATION")]
     location: Option<LocationId>,
@@ -51,6 +67,12 @@ impl ValueArgs {
             stop_grace: self.stop_grace,
             recover_after_shutdown: self.recover_after_shutdown.map(Switch::is_on),
             storage_heartbeat: self.storage_heartbeat.clone(),
+            fencing: Added(FencingPatch {
+                ceph: self.ceph_fencing.clone(),
+                watchdog: self.watchdog_fencing.clone(),
+                lease: self.watchdog_lease,
+                bmc_heartbeat: self.bmc_heartbeat.map(Switch::is_on),
+            }),
             platform: self.instances.map(Into::into),
             ..SegmentPatch::default()
         }
