@@ -72,6 +72,8 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
         echo "The agent stops. Put this host in maintenance or run 'quorumfence host remove': otherwise it may be fenced."
     fi
     systemctl --no-reload disable --now quorumfence-controller.service quorumfence-agent.service
+    # A feeder with an armed watchdog goes on, so that the host does not reset.
+    systemctl stop quorumfence-feeder.service || true
 fi
 
 %postun

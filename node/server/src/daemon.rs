@@ -2,6 +2,7 @@
 
 pub mod agent;
 pub mod controller;
+pub mod feeder;
 pub mod process;
 mod renewal;
 mod systemd;

@@ -29,6 +29,7 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
         }),
         AgentMessage::Report(report) => FromAgent::Report(Arc::unwrap_or_clone(report).into()),
         AgentMessage::State(upload) => FromAgent::State(Arc::unwrap_or_clone(upload).into()),
+        AgentMessage::Renew(asked) => FromAgent::RenewMs(asked.0),
         AgentMessage::Answer(answer) => FromAgent::Answer(answer.into()),
         AgentMessage::Peers(readings) => {
             FromAgent::Peers(pb::PeerReadings { readings: readings.into_iter().map(Into::into).collect() })
@@ -54,6 +55,7 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
         })),
         Some(FromAgent::Report(report)) => Some(AgentMessage::Report(Arc::new(report.try_into()?))),
         Some(FromAgent::State(upload)) => Some(AgentMessage::State(Arc::new(upload.try_into()?))),
+        Some(FromAgent::RenewMs(asked)) => Some(AgentMessage::Renew(Millis(asked))),
         Some(FromAgent::Answer(answer)) => Some(AgentMessage::Answer(answer.try_into()?)),
         Some(FromAgent::Peers(peers)) => Some(AgentMessage::Peers(convert::list(peers.readings, "peers.readings")?)),
         None => None,
@@ -77,6 +79,7 @@ pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
             custody: ack.custody.map(|custody| Arc::unwrap_or_clone(custody).into()),
             watch: ack.watch.into_iter().map(Into::into).collect(),
         }),
+        ControllerMessage::Lease(answer) => FromController::Lease(answer.into()),
         ControllerMessage::Order(order) => FromController::Order(order.into()),
     };
     pb::ControllerMessage { kind: Some(kind) }
@@ -105,6 +108,7 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
                 watch: ack.watch.into_iter().map(|host| convert::name(host, "ack.watch")).collect::<Result<_, _>>()?,
             }))
         }
+        Some(FromController::Lease(answer)) => Some(ControllerMessage::Lease(answer.try_into()?)),
         Some(FromController::Order(order)) => Some(ControllerMessage::Order(order.try_into()?)),
         None => None,
     })
@@ -113,7 +117,8 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
 #[cfg(test)]
 mod tests {
     use quorumfence_machine::{
-        Added, Answer, Custody, CustodyMode, Doubt, InstanceId, Location, Order, Outcome, Ownership, PeerReading, Token,
+        Added, Answer, Custody, CustodyMode, Doubt, FeederOrders, Grant, InstanceId, LeaseAnswer, LeaseStanding,
+        Location, Mailbox, Order, Outcome, Ownership, PeerReading, Token,
     };
 
     use super::*;
@@ -145,7 +150,12 @@ mod tests {
             wrote_within: Some(sent),
             stopped_for: lease_left,
         };
-        for message in [AgentMessage::Beat(beat), AgentMessage::Answer(answer), AgentMessage::Peers(vec![reading])] {
+        for message in [
+            AgentMessage::Beat(beat),
+            AgentMessage::Answer(answer),
+            AgentMessage::Peers(vec![reading]),
+            AgentMessage::Renew(sent),
+        ] {
             assert_eq!(agent_from_wire(agent_to_wire(message.clone())), Ok(Some(message)));
         }
     }
@@ -172,6 +182,8 @@ mod tests {
                     stores: [quorumfence_machine::Store::Device("/dev/a".into())].into(),
                     heartbeat: Some(quorumfence_machine::HeartbeatStore::Directory("/s".into())),
                 })),
+                feeder: FeederOrders::default(),
+                behind_blocklist: [InstanceId([6; 16])].into(),
                 mode: CustodyMode::Guard,
                 takes_details: true,
                 watched_state: [((InstanceId([1; 16]), quorumfence_machine::StateKind::Tpm), Some([2; 32]))].into(),
@@ -205,6 +217,25 @@ mod tests {
         for message in [ControllerMessage::Ack(ack), ControllerMessage::Order(order)] {
             assert_eq!(controller_from_wire(controller_to_wire(message.clone())), Ok(Some(message)));
         }
+    }
+
+    #[test]
+    fn leases_and_the_feeders_orders_survive_the_wire() {
+        let mailbox =
+            Mailbox { directory: "/m".into(), host: "a".parse().unwrap(), boot: BootId([3; 16]), epoch: LogIndex(4) };
+        let granted = LeaseStanding::Granted(Grant { mailbox: mailbox.clone(), length: Millis(100) });
+        for standing in [LeaseStanding::Released, granted, LeaseStanding::Revoked] {
+            let message = ControllerMessage::Lease(LeaseAnswer { asked: Millis(1), as_of: LogIndex(5), standing });
+            assert_eq!(controller_from_wire(controller_to_wire(message.clone())), Ok(Some(message)));
+        }
+        let feeder = FeederOrders {
+            directory: Some("/m".into()),
+            epoch: Some(LogIndex(2)),
+            revocations: [mailbox].into(),
+            bmc_heartbeat: true,
+        };
+        let custody = Custody { feeder, ..Custody::default() };
+        assert_eq!(pb::Custody::from(custody.clone()).try_into(), Ok(custody));
     }
 
     #[test]

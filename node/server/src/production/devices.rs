@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use quorumfence_drivers::fencing::ipmi::SUITE_OPTION;
 use quorumfence_drivers::fencing::{self, DeviceConfig, LocalSettings, Registration};
+use quorumfence_drivers::order::Blocklists;
 use quorumfence_drivers::secret::{self, ClusterKey, Purpose, SealedSecret, SecretPart};
+use quorumfence_drivers::store::ceph::CephBlocklists;
 use quorumfence_machine::{Device, Doubt, Driver, HostId, Outcome, Refusal};
 use quorumfence_node_core::environment::Devices;
 
@@ -40,6 +42,10 @@ impl Devices for SealedDevices {
         config.options.extend(device.suite.map(|suite| (SUITE_OPTION.into(), suite.to_string())));
         let built = Registration::find(device.driver_name()).and_then(|driver| (driver.build)(&config, &self.local));
         Outcome::Observed(built.unwrap_or_else(fencing::Device::unusable))
+    }
+
+    fn blocklists(&self) -> Option<&dyn Blocklists> {
+        Some(&CephBlocklists)
     }
 }
 

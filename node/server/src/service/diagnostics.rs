@@ -30,8 +30,15 @@ pub async fn collect<E: Environment>(
     others.sort();
     let (members, cloud) = join(join_all(others.iter().map(|peer| contact(node, peer))), cloud(node)).await;
     let addresses = own_guest::own_addresses();
-    let inside_guest = node.controller.replica().read(|state| {
-        own_guest::find(state, &addresses).filter(|guest| guest.ha_enabled).map(|guest| guest.name.clone())
+    let (inside_guest, runs_on) = node.controller.replica().read(|state| {
+        let guest = own_guest::find(state, &addresses);
+        let boot = node.controller.boot();
+        let host = state
+            .hosts()
+            .find(|host| boot.is_some() && host.agent.as_ref().map(|agent| agent.boot) == boot)
+            .map(|host| &host.id);
+        let host = host.or(guest.map(|guest| &guest.owner));
+        (guest.filter(|guest| guest.ha_enabled).map(|guest| guest.name.clone()), host.map(ToString::to_string))
     });
     Ok(pb::ExamineReply {
         controller: raft.id.0,
@@ -40,6 +47,7 @@ pub async fn collect<E: Environment>(
         cloud,
         knows_boot: Some(node.controller.knows_boot()),
         inside_guest,
+        runs_on,
         hosts: hosts::reports(node),
         answered_ms: node.clock.wall().0,
     })

@@ -28,7 +28,9 @@ impl MessageRateLimiter {
     pub(super) fn wait(&mut self, message: &AgentMessage, now: Millis) -> Millis {
         let cost = match message.kind {
             Some(Kind::Report(_)) => REPORT_COST,
-            Some(Kind::Heartbeat(_) | Kind::Answer(_) | Kind::Peers(_) | Kind::State(_)) | None => MESSAGE_COST,
+            Some(Kind::Heartbeat(_) | Kind::Answer(_) | Kind::Peers(_) | Kind::State(_) | Kind::RenewMs(_)) | None => {
+                MESSAGE_COST
+            }
         };
         self.taken_until = self.taken_until.max(now) + cost;
         self.taken_until - (now + BURST)

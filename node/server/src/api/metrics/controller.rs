@@ -372,11 +372,12 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Counter,
         help: "Fences that ended, by their proof. Counted from the replicated events since this controller's start.",
         read: |scrape, samples| {
-            // IPMI is the one driver that this program has.
             let proofs = [
                 ("ipmi", "power_off", ProofClass::PowerOffVerified),
                 ("none", "new_boot", ProofClass::NewBootId),
                 ("none", "human", ProofClass::Human),
+                ("ceph", "storage_blocked", ProofClass::StorageBlocked),
+                ("watchdog", "lease_expired", ProofClass::LeaseExpired),
             ];
             for (driver, result, class) in proofs {
                 let count = scrape.event_counters.proven.get(&class).copied().unwrap_or(0);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorumfence_drivers::feeder::FeederClient;
 use quorumfence_drivers::hypervisor::libvirt::GuestAgents;
 use quorumfence_drivers::monitor::heartbeat_files::HeartbeatFiles;
 use quorumfence_drivers::monitor::services;
@@ -42,6 +43,9 @@ pub(super) fn configured(config: &config::Agent, hypervisor: &HostHypervisor, is
             HostHypervisor::Laboratory(_) => None,
         },
         state: super::guard_files(config).map(|files| Arc::new(files.state_client()) as _),
+        // A simulated host has no watchdog, and must never arm that of the machine on which it runs.
+        feeder: matches!(hypervisor, HostHypervisor::Libvirt(_))
+            .then(|| Arc::new(FeederClient::new(Path::new("/"))) as _),
         crash_looping_until: is_crash_looping.then(|| SystemClock.now() + STABLE_AFTER),
         errors,
     }

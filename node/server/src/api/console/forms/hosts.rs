@@ -73,6 +73,8 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
             .says(cut + " It must be in maintenance, and run one protected test guest and nothing else.")
             .says("It is powered on once that guest has written to a disk on another host.")
             .fields([Field::new("recover", "Test guest", Kind::Text).required().help("Its name or UUID. It crashes.")]),
+        "watchdog-drill" => Form::new(format!("Drill the watchdog of {name}"), back, hosts::drill_watchdog)
+            .says("Its lease runs out, and its watchdog resets it without a shutdown. It must be empty and in maintenance."),
         "cancel" => Form::new(format!("Cancel the fence of {name}"), back, hosts::cancel)
             .says("No new attempt starts. If the host stays silent, its guests stay down until you fence it or confirm it dead."),
         "confirm-dead" => Form::new(format!("Confirm {name} dead"), back, hosts::confirm_dead)

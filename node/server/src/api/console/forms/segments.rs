@@ -1,6 +1,6 @@
 //! Forms for segments.
 
-use quorumfence_machine::{LOSSES_MAX, RecoveryMethod, Reserve, Segment};
+use quorumfence_machine::{FencingOptions, LOSSES_MAX, RecoveryMethod, Reserve, Segment};
 use quorumfence_node_client::Failure;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
@@ -40,6 +40,21 @@ fn policy(segment: &Segment) -> [Field; 9] {
     ]
 }
 
+fn fencing(options: &FencingOptions) -> [Field; 4] {
+    [
+        Field::new("cephFencing", "Ceph fencing: off, or the cluster's fsid", Kind::Text)
+            .value(&options.ceph)
+            .help(FencingOptions::CEPH_RISK),
+        Field::new("watchdogFencing", "Self-fencing: off, or a shared directory", Kind::Text)
+            .value(&options.watchdog)
+            .help(FencingOptions::WATCHDOG_RISK),
+        Field::duration("watchdogLeaseMs", "Watchdog lease", options.lease.0)
+            .help("Keep it longer than a reboot of your switches."),
+        Field::switch("bmcHeartbeat", "BMC heartbeat", options.bmc_heartbeat)
+            .help("A silent host that has also stopped restarting its BMC's timer is fenced within seconds."),
+    ]
+}
+
 /// Nova places its own servers.
 fn planning(segment: &Segment) -> Vec<Field> {
     let planning = &segment.policy.planning;
@@ -76,6 +91,7 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
     Ok(match request.parameter("action") {
         "edit" => Form::new(format!("Edit segment {}", segment.id), BACK, segments::set)
             .edits(policy(segment))
+            .fields(fencing(&segment.policy.fencing))
             .fields(planning(segment))
             .fields([reserved, reason()]),
         "delete" => Form::new(format!("Delete segment {}", segment.id), BACK, segments::delete).dangerous(&segment.id),

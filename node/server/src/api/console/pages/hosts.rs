@@ -121,6 +121,7 @@ fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
     let (is_enrolled, is_up, rests) = (host.enrolment.is_some(), host.up_boot().is_some(), host.maintenance.is_some());
     let is_open = matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. });
     let has_device = host.devices().next().is_some();
+    let has_watchdog = host.feeder().is_some_and(|feeder| !feeder.driver.is_empty());
     let can_migrate = request.web.playground.is_none();
     let has_guests_away =
         request.snapshot.state.instances_away().any(|row| row.tracking.home.as_ref() == Some(&host.id));
@@ -137,16 +138,20 @@ fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
         (has_device && !is_up, Form, "Power on", "power-on"),
         (has_device && is_up && rests, Danger, "Drill", "drill"),
         (has_device && is_up && rests, Danger, "Recovery drill", "recovery-drill"),
+        (has_watchdog && is_up && rests, Danger, "Watchdog drill", "watchdog-drill"),
         (has_device && is_up, Danger, "Power off", "power-off"),
-        (has_device && host.fence().is_none(), Danger, "Fence", "fence"),
+        ((has_device || host.lease().is_some()) && host.fence().is_none(), Danger, "Fence", "fence"),
         (
-            is_open || host.life.drill.is_some() || host.open_recovery_drill().is_some(),
+            is_open
+                || host.life.drill.is_some()
+                || host.watchdog_drill().is_some()
+                || host.open_recovery_drill().is_some(),
             Danger,
             "Cancel fence",
             "cancel",
         ),
         (
-            host.state != HostState::New && !matches!(host.state, HostState::Fenced { .. }),
+            host.is_only_blocklisted() || !matches!(host.state, HostState::New | HostState::Fenced { .. }),
             Danger,
             "Confirm dead",
             "confirm-dead",
@@ -222,6 +227,16 @@ fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
         }
         .cell(format!("It {}.", drill.message))
         .advise(format!("It began at {}.", drill.date))
+    }));
+    notes.extend(view.watchdog.iter().map(|watchdog| {
+        let tone = if watchdog.problem.is_none() && watchdog.drilled.is_some() { Tone::Ok } else { Tone::Warn };
+        tone.cell(format!("Watchdog: {}.", watchdog.description()))
+            .advise("It counts once it has passed a drill, and is armed while the host has a protected guest.")
+    }));
+    notes.extend(view.blocklist.iter().map(|entries| {
+        Tone::Warn
+            .cell(format!("Ceph blocklist: {}.", entries.description()))
+            .advise("The cluster removes the entries once the host has rebooted or is proven off.")
     }));
     notes
 }

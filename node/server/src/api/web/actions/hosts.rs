@@ -109,13 +109,20 @@ pub(crate) struct Drill {
     assume_empty: bool,
     /// Drills the whole recovery with this test guest, by name or UUID. It is the only one that the host runs.
     recover: Option<String>,
+    /// Drills its watchdog instead of its fencing levels.
+    #[serde(default)]
+    watchdog: bool,
 }
 
 pub(crate) async fn drill(
     mut call: Call,
-    Drill { reason, level, assume_empty, recover }: Drill,
+    Drill { reason, level, assume_empty, recover, watchdog }: Drill,
 ) -> Result<Outcome, Failure> {
+    if watchdog && (recover.is_some() || level.is_some() || assume_empty) {
+        return Err(invalid("watchdog", "it uses no fencing level and no guest"));
+    }
     let drill = match recover {
+        None if watchdog => HostOperation::WatchdogDrill,
         Some(_) if level.is_some() || assume_empty => {
             return Err(invalid("recover", "it uses every level, on a host that is not empty"));
         }
@@ -125,6 +132,10 @@ pub(crate) async fn drill(
         None => HostOperation::Drill { level, assume_empty },
     };
     drill.run(&mut call.context(&reason.0), &call.path("host")?).await
+}
+
+pub(crate) async fn drill_watchdog(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
+    drill(call, Drill { reason, level: None, assume_empty: false, recover: None, watchdog: true }).await
 }
 
 pub(crate) async fn confirm_dead(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Added, Inheritable, Millis, PlanningPatch, Platform, RecoveryMethod, SegmentPatch};
+use quorumfence_machine::{
+    Added, FencingPatch, Inheritable, Millis, PlanningPatch, Platform, RecoveryMethod, SegmentPatch,
+};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::location::LocationOperation;
@@ -35,6 +37,12 @@ pub(crate) struct SegmentRequest {
     recover_after_shutdown: Option<bool>,
     /// rados:POOL, rados:USER@POOL, a shared directory, or off.
     storage_heartbeat: Option<String>,
+    /// The Ceph cluster in which hosts are blocklisted: FSID, USER@FSID, or off.
+    ceph_fencing: Option<String>,
+    /// The shared directory for self-fencing, or off.
+    watchdog_fencing: Option<String>,
+    watchdog_lease_ms: Option<u64>,
+    bmc_heartbeat: Option<bool>,
     /// libvirt, nova or nova-shared-disks.
     instances: Option<String>,
     /// auto, reserved_host, auto_priority or rh_priority.
@@ -90,6 +98,12 @@ impl SegmentRequest {
                 .as_ref()
                 .map(|place| parse("storageHeartbeat", place))
                 .transpose()?,
+            fencing: Added(FencingPatch {
+                ceph: self.ceph_fencing.as_ref().map(|cluster| parse("cephFencing", cluster)).transpose()?,
+                watchdog: self.watchdog_fencing.as_ref().map(|path| parse("watchdogFencing", path)).transpose()?,
+                lease: self.watchdog_lease_ms.map(Millis),
+                bmc_heartbeat: self.bmc_heartbeat,
+            }),
             planning: Added(PlanningPatch {
                 vcpu_percent: self.vcpu_percent,
                 losses_wanted: self.tolerate,
