@@ -27,15 +27,18 @@
 mod action;
 mod agents;
 mod beginning;
+pub mod blocklist;
 mod bootstrap;
 mod facts;
 mod guard;
+pub mod lease;
 mod lifted;
 mod log;
 mod numbers;
 mod promise;
 mod scenario;
 mod step;
+pub mod verdict;
 mod world;
 
 use std::collections::BTreeMap;

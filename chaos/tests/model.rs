@@ -104,6 +104,30 @@ fn no_scenario_is_left_over() {
     assert!(left.is_empty(), "no guard has these: {left:?}");
 }
 
+#[test]
+#[expect(clippy::print_stdout, reason = "a test run shows how far the model went")]
+fn a_host_is_reset_before_its_lease_is_a_proof() {
+    let verdict = lease::check(None);
+    println!("{} states", verdict.states);
+    assert_eq!((verdict.broken, verdict.unreached), Default::default());
+}
+
+#[test]
+fn every_weakened_lease_lets_a_host_outlive_its_proof() {
+    for weakening in lease::Weakening::ALL {
+        assert_eq!(lease::check(Some(weakening)).broken, [lease::NEVER_ALIVE].into(), "{weakening:?}");
+    }
+}
+
+#[test]
+fn the_blocklist_keeps_its_promises_and_needs_each_of_its_rules() {
+    let verdict = blocklist::check(None);
+    assert_eq!((verdict.broken, verdict.unreached), Default::default());
+    for (weakening, promise) in blocklist::Weakening::ALL {
+        assert!(blocklist::check(Some(weakening)).broken.contains(promise), "{weakening:?}");
+    }
+}
+
 fn folder() -> PathBuf {
     std::env::current_dir().expect("tests run in their package").join("scenarios/model")
 }

@@ -114,7 +114,7 @@ impl Facts {
                 // Without autostart there is no stray copy.
                 Work::Stop(_) => {}
                 // The model has no operator and no power-on policy, and its proofs are true.
-                Work::Power(_) => {}
+                Work::Power(_) | Work::Blocklist(_) => {}
                 // The instance is its agent's.
                 Work::Survey(_) | Work::Tags(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
             }
