@@ -11,7 +11,7 @@ use quorumfence_machine::{ControllerId, Millis};
 
 use crate::fault::{Blow, Fault, Which};
 use crate::script::{Action, Script};
-use crate::swarm::{Profile, Shape, Workload};
+use crate::swarm::{Means, Profile, Shape, Workload};
 use crate::world::sim::Run;
 
 /// What the world does that no correct product survives.
@@ -47,6 +47,7 @@ impl Guilt {
             monitors: false,
             versions: false,
             forecast: false,
+            means: Means::default(),
             lifecycle: None,
             profile: Profile::Fast,
             drift: Vec::new(),

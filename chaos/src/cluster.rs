@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::fault::{Gear, Levels};
 use crate::script::Cast;
-use crate::swarm::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB, Profile, Shape};
+use crate::swarm::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB, Means, Profile, Shape};
 
 /// The first byte of a scenario's instances: no host's boot begins so, so that a log can name both.
 pub const INSTANCES: u8 = 0x80;
@@ -38,6 +38,8 @@ pub struct Scene {
     pub guests: Guests,
     /// Whether its agents have monitors.
     pub monitors: bool,
+    /// What its segment opts in to against dark and hung hosts.
+    pub means: Means,
     /// Whether clients write and read meanwhile.
     pub clients: bool,
     /// Whether the log tells how the cluster was founded, too.
@@ -90,6 +92,8 @@ pub struct Vm {
     pub autostart: bool,
     /// It has a TPM and a shared disk, both with versions, if it is defined.
     pub tpm: bool,
+    /// It has a second disk, which Ceph fencing does not cover.
+    pub outside_ceph: bool,
 }
 
 /// What is wrong with a `cluster.toml`.
@@ -151,6 +155,8 @@ struct File {
     #[serde(default)]
     host: BTreeMap<HostId, HostRow>,
     #[serde(default)]
+    means: Means,
+    #[serde(default)]
     settings: toml::Table,
     #[serde(default)]
     segment: toml::Table,
@@ -186,6 +192,8 @@ struct InstanceRow {
     local_disk: bool,
     #[serde(default)]
     tpm: bool,
+    #[serde(default)]
+    outside_ceph: bool,
 }
 
 fn three() -> u8 {
@@ -230,6 +238,7 @@ impl Scene {
             upgraded,
             guests,
             monitors: file.monitors,
+            means: file.means,
             clients: file.clients,
             founding: file.founding,
             drift: file.drift,
@@ -239,7 +248,8 @@ impl Scene {
             only_simulated: file
                 .only_simulated
                 .or((guests != Guests::Transient).then(|| "its guests are defined".into()))
-                .or(file.monitors.then(|| "its agents have monitors".into())),
+                .or(file.monitors.then(|| "its agents have monitors".into()))
+                .or((!file.means.is_none()).then(|| "it has Ceph, watchdogs or BMC timers".into())),
         })
     }
 }
@@ -284,6 +294,7 @@ impl Scene {
         };
         Self {
             monitors: shape.monitors,
+            means: shape.means,
             seed,
             controllers: shape.controllers,
             settings,
@@ -379,6 +390,7 @@ impl Vm {
             local_disk: false,
             autostart: true,
             tpm: false,
+            outside_ceph: false,
         }
     }
 }
@@ -392,6 +404,7 @@ impl From<&InstanceRow> for Vm {
             ha: row.ha.unwrap_or(usual.ha),
             local_disk: row.local_disk,
             tpm: row.tpm,
+            outside_ceph: row.outside_ceph,
             autostart: row.autostart.unwrap_or(usual.autostart),
             name: usual.name,
         }

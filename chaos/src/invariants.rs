@@ -23,6 +23,7 @@ pub(crate) mod ballot;
 mod brakes_hold;
 pub(crate) mod committed;
 mod drills;
+mod fallbacks;
 mod fence_first;
 pub(crate) mod fleet;
 mod fresh_reads;
@@ -34,6 +35,7 @@ mod once;
 mod one_home;
 mod quorum_only;
 mod replicas_agree;
+mod resets;
 mod restarts;
 #[cfg(test)]
 pub(crate) mod sample;

@@ -6,6 +6,7 @@
 
 mod ambush;
 mod drill;
+mod fallbacks;
 mod lifecycle;
 mod monitored;
 mod nova;
@@ -159,6 +160,7 @@ impl Nemesis {
             Kind::Orders => self.order(now, sight),
             Kind::GuestFaults => self.guest_fault(now, sight),
             Kind::HostFaults => self.host_fault(now, sight),
+            Kind::Fallbacks => self.fallback_fault(now, sight),
             Kind::Nova => Some(self.nova()),
             Kind::Guests => {
                 self.rng.pick(&sight.homes).map(|(name, _)| (Fault::Instance(name.clone(), OperatorAction::End), None))

@@ -132,6 +132,8 @@ pub enum HostFact {
     Probed { networks: u8 },
     /// Its agent has monitors, and writes storage heartbeats.
     Monitored,
+    /// Ceph begins or ceases to refuse it.
+    Blocklist { is_listed: bool },
     /// It has begun a slow boot, which lasts until its agent starts.
     Booting,
     /// Its agent started.
@@ -151,6 +153,8 @@ impl HostFact {
         match self {
             Self::Probed { networks } => write!(f, "{host} is probed on {networks} network(s)"),
             Self::Monitored => write!(f, "{host} has monitors"),
+            Self::Blocklist { is_listed: true } => write!(f, "Ceph refuses {host}"),
+            Self::Blocklist { is_listed: false } => write!(f, "Ceph accepts {host} again"),
             Self::Booting => write!(f, "{host} is booting"),
             Self::AgentStarted => write!(f, "the agent of {host} starts"),
             Self::StopAnnounced { kind, acknowledged } => {

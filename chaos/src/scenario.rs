@@ -27,7 +27,7 @@ use crate::world::sim::scenario::{Told, tell};
 
 pub use crate::cluster::{Error as ClusterError, INSTANCES, Machine, SNAPSHOT_AFTER, Scene, Vm, changed};
 pub use crate::script::Ending;
-pub use crate::swarm::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB};
+pub use crate::swarm::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB, Means};
 pub use deadline::Deadline;
 pub use prompter::{Cue, Prompter};
 
@@ -41,7 +41,7 @@ pub const BLESS: &str = "QUORUMFENCE_BLESS";
 const UPGRADED_LOG: &str = "upgraded.expect";
 
 /// Rules in deploy/docs/safety.md.
-pub const RULES: u8 = 55;
+pub const RULES: u8 = 56;
 
 /// Promises in deploy/docs/safety.md.
 const PROMISES: [&str; 16] =

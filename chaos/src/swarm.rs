@@ -6,7 +6,10 @@ use std::fmt;
 use quorumfence_machine::{Millis, Platform, Rules, Segment, Settings};
 use serde::{Deserialize, Serialize};
 
+pub use self::means::Means;
 use crate::rng::Rng;
+
+mod means;
 
 /// Memory of a host for instances, unless the scenario says otherwise.
 pub const MEMORY_MIB: u64 = 4096;
@@ -62,6 +65,9 @@ pub struct Shape {
     /// Nothing is healed at the end: the run compares a forecast with what follows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forecast: bool,
+    /// What the segment opts in to against dark and hung hosts.
+    #[serde(default, skip_serializing_if = "Means::is_none")]
+    pub means: Means,
     /// The settings profile.
     pub profile: Profile,
     /// Clock rate of each controller, in parts per million off the world's; others after these have none.
@@ -214,6 +220,8 @@ pub enum Kind {
     GuestFaults,
     /// Services fail, mounts hang, and hosts save crash dumps.
     HostFaults,
+    /// Hosts go dark or hang, feeders die, mailboxes are lost, and Ceph refuses changes.
+    Fallbacks,
     /// Guests write to their TPMs and get snapshots, often right before they move or die.
     Writes,
 }
@@ -269,6 +277,7 @@ impl Plan {
             versions: false,
             monitors: false,
             forecast: false,
+            means: Means::default(),
             lifecycle: None,
             profile: if rng.percent(60) { Profile::Fast } else { Profile::Default },
             drift: (0..controllers).map(|_| drift(&mut rng)).collect(),
@@ -440,6 +449,7 @@ impl fmt::Display for Shape {
         if self.monitors {
             f.write_str("; agents have monitors")?;
         }
+        self.means.fmt(f)?;
         match self.outage {
             None => {}
             Some(Outage::OneHost(length)) => write!(f, "; once all is well, one host loses the network for {length}")?,

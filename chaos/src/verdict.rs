@@ -7,7 +7,7 @@ use quorumfence_machine::{Event, Millis, Version};
 
 use crate::invariants::{self, Promise, QuorumOnly};
 use crate::liveness::{self, Fenced};
-use crate::observation::{Observation, Seen};
+use crate::observation::{GuestChange, Observation, Seen};
 
 #[doc(hidden)]
 pub use self::Checker as Court;
@@ -59,10 +59,13 @@ impl Checker {
         }
         let with_version = self.with_version(observation);
         let observation = with_version.as_ref().unwrap_or(observation);
-        for promise in &mut self.promises {
-            let heard = promise.see(observation);
-            if let (Err(why), None) = (heard, &self.first) {
-                self.first = Some(Broken { promise: promise.id(), at: observation.at, why });
+        let implied = implied(observation);
+        for observation in [observation].into_iter().chain(&implied) {
+            for promise in &mut self.promises {
+                let heard = promise.see(observation);
+                if let (Err(why), None) = (heard, &self.first) {
+                    self.first = Some(Broken { promise: promise.id(), at: observation.at, why });
+                }
             }
         }
         self.first.clone()
@@ -86,6 +89,21 @@ impl Checker {
     pub fn judged(&self) -> BTreeMap<&'static str, u64> {
         self.promises.iter().map(|promise| (promise.id(), promise.judged())).collect()
     }
+}
+
+/// For the promises, a copy that can write to none of its disks does not run (S1 in deploy/docs/safety.md).
+fn implied(observation: &Observation) -> Option<Observation> {
+    let Seen::Changed { instance, host, change } = &observation.seen else { return None };
+    let seen = if *change == GuestChange::WritesBlocked {
+        Seen::Ended { instance: *instance, host: host.clone() }
+    } else {
+        (*change == GuestChange::WritesAllowed).then(|| Seen::Started {
+            instance: *instance,
+            host: host.clone(),
+            token: None,
+        })?
+    };
+    Some(Observation { at: observation.at, seen })
 }
 
 impl fmt::Display for Broken {

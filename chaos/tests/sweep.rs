@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 const TRANSIENT_SEEDS: u64 = 10;
 const DEFINED_SEEDS: u64 = 10;
 const MONITORED_SEEDS: u64 = 50;
+const FALLBACK_SEEDS: u64 = 10;
 
 /// Seeds of the `soak` lane, which nobody has played before. More of them: `quorumfence-chaos soak --hours 1`.
 const SEEDS: u64 = 300;
@@ -49,6 +50,7 @@ fn every_promise_holds_under_a_fixed_range_of_seeds() {
 fn every_promise_holds_under_further_fixed_seeds() {
     sweep(100 - TRANSIENT_SEEDS, &["--from", &(TRANSIENT_SEEDS + 1).to_string()]);
     sweep(20, &["--nova"]);
+    sweep(60 - FALLBACK_SEEDS, &["--fallbacks", "--from", &(FALLBACK_SEEDS + 1).to_string()]);
     sweep(60 - DEFINED_SEEDS, &["--defined", "--from", &(DEFINED_SEEDS + 1).to_string()]);
     sweep(60 - SEEDS_AROUND, &["--around", "seeds", "--around", "mutants", "--from", &(SEEDS_AROUND + 1).to_string()]);
 }
@@ -57,6 +59,7 @@ fn every_promise_holds_under_further_fixed_seeds() {
 #[ignore = "needs several minutes"]
 fn every_promise_holds_under_seeds_that_are_fresh() {
     sweep(SEEDS / 3, &["--fresh"]);
+    sweep(SEEDS / 3, &["--fresh", "--fallbacks"]);
     let said = sweep(SEEDS, &["--fresh", "--monitors"]);
     assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");
 }
@@ -81,6 +84,11 @@ fn every_promise_holds_where_guests_are_defined_and_monitored() {
     for shown in ["InstanceChanged", "instance save", "instance start", "instance request-stop"] {
         assert!(said.contains(shown), "{shown}: {said}");
     }
+}
+
+#[test]
+fn every_promise_holds_with_ceph_fencing_and_watchdogs() {
+    sweep(FALLBACK_SEEDS, &["--fallbacks"]);
 }
 
 /// Seeds around what is known, the same in each run. Others: `--from`.

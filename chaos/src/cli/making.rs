@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use quorumfence_chaos::nemesis::CHAOS_MIN;
-use quorumfence_chaos::swarm::{Kind, Plan, Shape};
+use quorumfence_chaos::swarm::{Kind, Means, Plan, Shape};
 use quorumfence_chaos::world::sim::Run;
 use quorumfence_machine::Millis;
 
@@ -25,6 +25,9 @@ pub(crate) struct Making {
     /// Gives the fleet random defects, reads the forecast, fails a host and compares. Simulator only.
     #[arg(long, conflicts_with_all = ["nova", "defined", "monitors", "around", "seconds"])]
     pub(crate) forecast: bool,
+    /// Switches on Ceph fencing, self-fencing or the BMC heartbeat, and adds dark and hung hosts. Simulator only.
+    #[arg(long, conflicts_with_all = ["nova", "defined", "forecast", "around"])]
+    pub(crate) fallbacks: bool,
     /// Runs variations of the cases in this directory; may be repeated. Simulator only.
     #[arg(long, value_name = "DIR", conflicts_with = "nova")]
     pub(crate) around: Vec<PathBuf>,
@@ -44,13 +47,15 @@ impl Making {
             places => Run::around(seed, &known(places)?).context("--around found no case that can be varied")?,
         };
         let chaos = self.seconds.map(|seconds| Millis(seconds * 1000).max(CHAOS_MIN));
-        let versions = self.has_defined_guests() || run.shape.versions;
-        let shape = Shape { monitors: self.monitors || run.shape.monitors, versions, ..run.shape };
+        // A disk with versions is a file, which Ceph fencing does not cover.
+        let versions = (self.has_defined_guests() && !self.fallbacks) || run.shape.versions;
+        let means = if self.fallbacks { Means::of(seed) } else { run.shape.means };
+        let shape = Shape { monitors: self.monitors || run.shape.monitors, versions, means, ..run.shape };
         Ok(Run { chaos: chaos.unwrap_or(run.chaos), shape, ..run })
     }
 
     pub(crate) fn has_defined_guests(&self) -> bool {
-        self.defined || (self.monitors && !self.nova)
+        self.defined || self.fallbacks || (self.monitors && !self.nova)
     }
 
     /// Returns the arguments that say the same to another process, and to people.
@@ -59,6 +64,7 @@ impl Making {
         arguments.extend(self.defined.then(|| "--defined".into()));
         arguments.extend(self.monitors.then(|| "--monitors".into()));
         arguments.extend(self.forecast.then(|| "--forecast".into()));
+        arguments.extend(self.fallbacks.then(|| "--fallbacks".into()));
         for place in &self.around {
             arguments.extend(["--around".into(), readable(place)?.into()]);
         }
@@ -76,14 +82,18 @@ impl Making {
     /// Returns the kinds of trouble that its seeds draw from.
     pub(crate) fn kinds(&self) -> Vec<Kind> {
         let all = Plan { kinds: [&Kind::ALL[..], &[Kind::Lifecycle, Kind::Orders]].concat(), ..Plan::of(0) };
-        let all = if self.has_defined_guests() { all.with_defined_guests().with_versions() } else { all };
+        let all = match (self.fallbacks, self.has_defined_guests()) {
+            (true, _) => all.with_defined_guests().with_means(Means::of(0)),
+            (false, true) => all.with_defined_guests().with_versions(),
+            (false, false) => all,
+        };
         let all = if self.monitors { all.with_monitors() } else { all };
         if self.nova { all.on_nova().kinds } else { all.kinds }
     }
 
     /// Whether something is asked for that only the simulation has.
     pub(crate) fn needs_the_simulation(&self) -> bool {
-        self.nova || self.defined || self.monitors || self.forecast || !self.around.is_empty()
+        self.nova || self.defined || self.monitors || self.forecast || self.fallbacks || !self.around.is_empty()
     }
 }
 

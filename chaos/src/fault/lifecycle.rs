@@ -41,6 +41,20 @@ pub enum HostAction {
     MountWorks,
     /// A kdump message from its address reaches every controller.
     Kdump,
+    /// Its kernel stops until it is reset or loses its power.
+    KernelHangs,
+    /// Its feeder is killed, and started again.
+    KillFeeder,
+    /// Its watchdog does not fire any more.
+    WatchdogBreaks,
+    /// Somebody deletes its mailbox.
+    LoseMailbox,
+    /// Ceph refuses to change its entry in the blocklist.
+    CephFails,
+    /// Ceph accepts that again.
+    CephWorks,
+    /// Somebody removes that entry, unless the host has power.
+    CephUnlists,
 }
 
 impl HostAction {
@@ -62,6 +76,13 @@ impl HostAction {
             ["mount-hangs"] => Some(Self::MountHangs),
             ["mount-works"] => Some(Self::MountWorks),
             ["kdump"] => Some(Self::Kdump),
+            ["kernel-hangs"] => Some(Self::KernelHangs),
+            ["kill-feeder"] => Some(Self::KillFeeder),
+            ["watchdog-breaks"] => Some(Self::WatchdogBreaks),
+            ["lose-mailbox"] => Some(Self::LoseMailbox),
+            ["ceph-fails"] => Some(Self::CephFails),
+            ["ceph-works"] => Some(Self::CephWorks),
+            ["ceph-unlists"] => Some(Self::CephUnlists),
             _ => None,
         }
     }
@@ -86,6 +107,13 @@ impl fmt::Display for HostAction {
             Self::MountHangs => f.write_str("mount-hangs"),
             Self::MountWorks => f.write_str("mount-works"),
             Self::Kdump => f.write_str("kdump"),
+            Self::KernelHangs => f.write_str("kernel-hangs"),
+            Self::KillFeeder => f.write_str("kill-feeder"),
+            Self::WatchdogBreaks => f.write_str("watchdog-breaks"),
+            Self::LoseMailbox => f.write_str("lose-mailbox"),
+            Self::CephFails => f.write_str("ceph-fails"),
+            Self::CephWorks => f.write_str("ceph-works"),
+            Self::CephUnlists => f.write_str("ceph-unlists"),
         }
     }
 }
@@ -107,6 +135,8 @@ pub enum HostDeed {
     Remove,
     /// `fence drill`.
     Drill,
+    /// `fence drill --watchdog`.
+    WatchdogDrill,
     /// `fence vouch` for its last level, right or wrong.
     Vouch,
 }
@@ -120,6 +150,7 @@ impl HostDeed {
             "power-on" => Some(Self::PowerOn),
             "end-quarantine" => Some(Self::EndQuarantine),
             "drill" => Some(Self::Drill),
+            "watchdog-drill" => Some(Self::WatchdogDrill),
             "vouch" => Some(Self::Vouch),
             "remove" => Some(Self::Remove),
             _ => None,
@@ -136,6 +167,7 @@ impl fmt::Display for HostDeed {
             Self::PowerOn => f.write_str("power-on"),
             Self::EndQuarantine => f.write_str("end-quarantine"),
             Self::Drill => f.write_str("drill"),
+            Self::WatchdogDrill => f.write_str("watchdog-drill"),
             Self::Vouch => f.write_str("vouch"),
             Self::Remove => f.write_str("remove"),
         }

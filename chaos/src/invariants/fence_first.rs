@@ -21,7 +21,7 @@ use quorumfence_machine::{
 use super::Promise;
 use super::committed::{Committed, Entry};
 use super::wrong_proof::WrongProofs;
-use crate::observation::{Observation, Seen};
+use crate::observation::{HostFact, Observation, Seen};
 
 /// Judges S2 in its early forms: it does not wait for a second copy to run, but detects the proof, the plan or the
 /// start that would allow one.
@@ -61,6 +61,7 @@ struct Host {
     /// The boot that its agent reported since it was last fenced, while it is not admitted.
     returned: Option<BootId>,
     is_fenced: bool,
+    is_blocklisted: bool,
     /// The entry that admitted it last.
     admitted_at: Option<LogIndex>,
     /// The entry that last proved a boot of it over.
@@ -123,6 +124,8 @@ impl Promise for FenceFirst {
                 host.boots.push(*boot);
             }
             host.off = false;
+        } else if let Seen::Host { host, fact: HostFact::Blocklist { is_listed } } = &observation.seen {
+            self.hosts.entry(host.clone()).or_default().is_blocklisted = *is_listed;
         } else if let Seen::Ended { instance, host } = &observation.seen {
             if self.runs.get(instance) == Some(host) {
                 self.runs.remove(instance);
@@ -288,6 +291,7 @@ impl FenceFirst {
         let fence = self.fences.remove(&token).filter(|fence| fence.host == *host);
         let fence = fence.ok_or_else(|| format!("and token {token} is no open decision about it"))?;
         let row = self.hosts.entry(host.clone()).or_default();
+        let is_over = fence.off_since || row.boots.last().is_some_and(|boot| row.is_newer(*boot));
         match proof {
             Proof::PowerOffVerified { .. } if !fence.off_since => {
                 Err(format!("and it has had power ever since its fence, token {token}, was decided"))
@@ -302,7 +306,15 @@ impl FenceFirst {
             Proof::Human { .. } if !row.off && !row.boots.last().is_some_and(|boot| row.is_newer(*boot)) => {
                 Err("and the boot that was given up for dead still has its power".into())
             }
-            Proof::PowerOffVerified { .. } | Proof::NewBootId { .. } | Proof::Human { .. } => Ok(()),
+            Proof::StorageBlocked { .. } if !row.is_blocklisted && !is_over => {
+                Err("and Ceph does not refuse it".into())
+            }
+            Proof::LeaseExpired { .. } if !is_over => Err("and its watchdog has not reset it".into()),
+            Proof::PowerOffVerified { .. }
+            | Proof::NewBootId { .. }
+            | Proof::Human { .. }
+            | Proof::StorageBlocked { .. }
+            | Proof::LeaseExpired { .. } => Ok(()),
         }
     }
 

@@ -53,6 +53,8 @@ struct Host {
     is_down: bool,
     agent_runs: bool,
     agent_may_stall: bool,
+    /// It has stopped restarting its BMC's timer, which shortens the wait.
+    may_seem_hung: bool,
     is_isolated: bool,
     storage_is_down: bool,
     probed_networks: u8,
@@ -168,7 +170,7 @@ impl HealthyHosts {
             Some(format!("it has been reachable for {}", at - host.since))
         } else if !host.is_reachable && is_writing && self.has_witness(name, host.since - NOTICED) {
             Some("it writes storage heartbeats that its peers can read".into())
-        } else if !host.is_reachable && host.was_heard && is_within(host.since, threshold) {
+        } else if !host.is_reachable && host.was_heard && !host.may_seem_hung && is_within(host.since, threshold) {
             Some(format!("it has been silent for only {} of {threshold}", at - host.since))
         } else if let Some((since, why)) = host.grace.filter(|(since, _)| is_within(*since, self.grace)) {
             Some(format!("{why} {} ago", at - since))
@@ -199,7 +201,11 @@ impl HealthyHosts {
                 host.agent_runs = false;
                 host.grace = (is_up && *acknowledged >= voters).then_some((at, "it announced a stop"));
             }
-            HostFact::Booting | HostFact::WrongOutlet { .. } | HostFact::OnSent { .. } | HostFact::Shown { .. } => {}
+            HostFact::Blocklist { .. }
+            | HostFact::Booting
+            | HostFact::WrongOutlet { .. }
+            | HostFact::OnSent { .. }
+            | HostFact::Shown { .. } => {}
         });
     }
 
@@ -214,6 +220,10 @@ impl HealthyHosts {
             self.change(host, at, |host| {
                 (host.agent_runs, host.grace) = (false, host.grace.filter(|_| !host.agent_runs))
             });
+        } else if let Fault::Lifecycle(host, HostAction::KernelHangs) = fault {
+            self.change(host, at, |host| (host.is_down, host.agent_runs, host.may_seem_hung) = (true, false, true));
+        } else if let Fault::Lifecycle(host, HostAction::KillFeeder) = fault {
+            self.change(host, at, |host| host.may_seem_hung = true);
         } else if let Fault::Host(host, HostBlow::Stall(..)) = fault {
             self.change(host, at, |host| host.agent_may_stall = true);
         } else if let Fault::Lifecycle(host, action @ (HostAction::StorageDown | HostAction::StorageUp)) = fault {

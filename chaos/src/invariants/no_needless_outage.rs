@@ -1,4 +1,4 @@
-//! S10: the cluster powers no healthy host off ([`HealthyHosts`]), resets no healthy guest ([`Restarts`]), and
+//! S10: the cluster powers no healthy host off ([`HealthyHosts`], [`Resets`]), resets no healthy guest ([`Restarts`]), and
 //! stops neither the only running copy of a guest, nor one that did not opt in.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,6 +8,7 @@ use quorumfence_machine::{Destination, Event, HostId, InstanceId};
 use super::Promise;
 use super::committed::Committed;
 use super::healthy_hosts::HealthyHosts;
+use super::resets::Resets;
 use super::restarts::Restarts;
 use crate::observation::{GuestChange, Observation, Seen};
 
@@ -17,6 +18,9 @@ pub struct NoNeedlessOutage {
     committed: Committed,
     hosts: HealthyHosts,
     restarts: Restarts,
+    resets: Resets,
+    /// The copies that Ceph has cut off from their disks. Stopping one loses nothing.
+    cut_off: BTreeSet<(InstanceId, HostId)>,
     copies: BTreeSet<(InstanceId, HostId)>,
     /// Whether each defined guest has opted in.
     opted_in: BTreeMap<InstanceId, bool>,
@@ -34,12 +38,24 @@ impl Promise for NoNeedlessOutage {
 
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
         self.hosts.see(observation)?;
+        self.resets.see(observation)?;
+        if let Seen::Changed { instance, host, change } = &observation.seen {
+            let copy = (*instance, host.clone());
+            if *change == GuestChange::WritesBlocked {
+                self.cut_off.insert(copy);
+            } else if self.cut_off.contains(&copy)
+                && matches!(change, GuestChange::CopyStopped | GuestChange::Destroyed)
+            {
+                return Ok(());
+            }
+        }
         self.restarts.see(&observation.seen)?;
         if let Some(entry) = self.committed.entry(observation) {
             entry.events.iter().for_each(|event| self.take(event));
             entry.events.iter().try_for_each(|event| self.restarts.take(event))?;
         } else if let Seen::Started { instance, host, .. } = &observation.seen {
             self.copies.insert((*instance, host.clone()));
+            self.cut_off.remove(&(*instance, host.clone()));
         } else if let Seen::Ended { instance, host } = &observation.seen {
             self.copies.remove(&(*instance, host.clone()));
         } else if let Seen::PowerOn { host, .. } = &observation.seen {
@@ -64,7 +80,7 @@ impl Promise for NoNeedlessOutage {
     }
 
     fn judged(&self) -> u64 {
-        self.judged + self.hosts.judged() + self.restarts.judged
+        self.judged + self.resets.judged + self.hosts.judged() + self.restarts.judged
     }
 }
 

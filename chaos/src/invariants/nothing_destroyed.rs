@@ -63,6 +63,8 @@ impl NothingDestroyed {
             | GuestChange::Hung
             | GuestChange::Paused
             | GuestChange::Working
+            | GuestChange::WritesBlocked
+            | GuestChange::WritesAllowed
             | GuestChange::Destroyed => return None,
             GuestChange::Booted(_) | GuestChange::Wrote(_) | GuestChange::Recorded(_) => {
                 self.versions.violation(instance, host, change)

@@ -8,6 +8,7 @@ use super::Promise;
 use super::ballot::Ballot;
 use super::committed::{Committed, Entry};
 use super::drills::Drills;
+use super::fallbacks::Fallbacks;
 use super::hearing::Hearing;
 use crate::observation::{Cause, Observation, Seen};
 
@@ -25,6 +26,7 @@ pub struct QuorumOnly {
     committed: Committed,
     ballot: Ballot,
     drills: Drills,
+    fallbacks: Fallbacks,
     hearing: Hearing,
     permit_life: Millis,
     hosts: BTreeMap<HostId, Leave>,
@@ -49,6 +51,7 @@ impl Promise for QuorumOnly {
 
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
         self.hearing.see(observation);
+        self.fallbacks.see(observation)?;
         if let Seen::OffSent { host, .. } | Seen::OffTaken { host } | Seen::PowerOff { host, .. } = &observation.seen
             && self.drills.has(host)
         {
@@ -75,7 +78,7 @@ impl Promise for QuorumOnly {
     }
 
     fn judged(&self) -> u64 {
-        self.judged + self.hearing.judged()
+        self.judged + self.fallbacks.judged + self.hearing.judged()
     }
 }
 

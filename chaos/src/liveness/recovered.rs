@@ -305,6 +305,9 @@ impl Recovered {
                         .filter(|home| self.on.get(*home).is_some_and(|since| healed.max(*since) + TIMEOUT <= at))?;
                     Some(format!("for want of an eligible host, and its own, {home}, has been on for long"))
                 }
+                Parking::MayStillWrite => {
+                    (healed + TIMEOUT <= at).then(|| "as if it could still write, long after all was healed".into())
+                }
                 Parking::NoRoom => {
                     Some(format!("for want of room, and {} has it", self.with_room_for(*id, at, healed)?))
                 }

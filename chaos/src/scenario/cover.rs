@@ -49,7 +49,7 @@ kinds! {
 
 kinds! {
     /// Why an instance may be parked.
-    PARKINGS, parking, Parking: NoHost NoRoom Refused EvacuationDisabled NoEligibleHost
+    PARKINGS, parking, Parking: NoHost NoRoom Refused EvacuationDisabled NoEligibleHost MayStillWrite
 }
 
 /// What logs show.

@@ -27,6 +27,7 @@ fn a_plan_tells_every_choice() {
         monitors: false,
         versions: false,
         forecast: false,
+        means: Means::default(),
         lifecycle: None,
     };
     let plan = Plan { shape, kinds: vec![Kind::Hosts, Kind::Cuts], pause: Millis(1500), chaos: CHAOS };

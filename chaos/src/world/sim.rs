@@ -8,6 +8,7 @@ pub mod disk;
 mod durable_stores;
 mod duties;
 pub mod environment;
+mod fallbacks;
 mod forecast;
 mod guilt;
 mod hosts;
@@ -43,7 +44,7 @@ use tokio::time::Instant;
 use crate::nemesis::Sight;
 use crate::observation::{HostFact, Seen};
 use crate::rng::Rng;
-use crate::swarm::{Guests, MEMORY_MIB, Profile};
+use crate::swarm::{Guests, MEMORY_MIB, Means, Profile};
 use asides::Asides;
 use controllers::{ControllerNode, address};
 use hosts::{HostNode, stands};
@@ -92,6 +93,10 @@ pub struct Sim {
     monitors: bool,
     /// Whether guests have versions of their disks and state.
     versions: bool,
+    means: Means,
+    feeders: fallbacks::Feeders,
+    /// Guests that start once the watchdogs are drilled.
+    waiting_guests: Vec<(HostId, Domain)>,
     members: members::Members,
     /// How fast the clocks of controllers go; true where nothing is said.
     rates: BTreeMap<ControllerId, Rate>,
@@ -177,6 +182,9 @@ impl Sim {
             guests: Guests::Transient,
             monitors: false,
             versions: false,
+            means: Means::default(),
+            feeders: fallbacks::Feeders::default(),
+            waiting_guests: Vec::new(),
             members: members::Members::default(),
             rates: BTreeMap::new(),
             host_rates: BTreeMap::new(),
@@ -291,7 +299,7 @@ impl Sim {
         })
         .await?;
         self.propose(Change::Arm { reason: "the simulation starts".into() }).await?;
-        Ok(())
+        self.opt_in().await
     }
 
     /// Opens a Nova where a segment's instances are its.
@@ -313,7 +321,7 @@ impl Sim {
 
     /// Whether a state knows all instances that the cluster begins with. It keeps none of Nova's.
     fn knows(&self, state: &State, instances: usize) -> bool {
-        self.nova.is_some() || state.instances().count() == instances
+        self.nova.is_some() || state.instances().count() + self.waiting_guests.len() == instances
     }
 
     async fn first_controller(&mut self, settings: Settings) -> anyhow::Result<()> {

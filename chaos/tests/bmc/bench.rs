@@ -75,6 +75,7 @@ impl BmcBench {
             | FactKind::OffOrdered { .. }
             | FactKind::Started { .. }
             | FactKind::Ended { .. }
+            | FactKind::Blocklist { .. }
             | FactKind::Corrupted { .. }
             | FactKind::Changed { .. } => None,
         };

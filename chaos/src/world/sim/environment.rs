@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
 use quorumfence_drivers::lab::LaboratoryHypervisor;
+use quorumfence_drivers::order::Blocklists;
 use quorumfence_machine::{ControllerId, Device, Doubt, Driver, HostId, Millis, Outcome, Refusal, WallMillis};
 use quorumfence_node_core::environment::{AgentEnvironment, Devices, Environment, Probes};
 use quorumfence_raft::{Clock, Failpoint};
@@ -105,6 +106,10 @@ impl Devices for SimDevices {
             Driver::Laboratory => Outcome::Observed(SimBmc::behind(Arc::clone(&self.network), self.me, host, device)),
             Driver::Ipmi | Driver::Named => Outcome::Refused(Refusal::Unsupported),
         }
+    }
+
+    fn blocklists(&self) -> Option<&dyn Blocklists> {
+        Some(self)
     }
 }
 

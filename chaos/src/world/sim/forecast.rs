@@ -52,6 +52,7 @@ impl Sim {
         let faults = match failure {
             HostFailure::PowerLoss => vec![power_cut],
             HostFailure::Dark => vec![Fault::Bmc(host.clone(), BmcTrouble::Silent), power_cut],
+            HostFailure::Hang if self.has_feeders() => vec![Fault::Lifecycle(host.clone(), HostAction::KernelHangs)],
             HostFailure::Hang => vec![
                 Fault::Isolate(Place::Host(host.clone())),
                 Fault::Lifecycle(host.clone(), HostAction::StorageDown),

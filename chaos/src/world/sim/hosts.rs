@@ -83,7 +83,9 @@ impl Sim {
         let autostart = |which: u8| self.guests != Guests::Transient && (number + which).is_multiple_of(2);
         let guest = |which: u8| {
             let plain = Domain { autostart: autostart(which), ..domain(number, which) };
-            if self.versions { with_versions(plain, (number / 2 + which).is_multiple_of(2)) } else { plain }
+            let domain =
+                if self.versions { with_versions(plain, (number / 2 + which).is_multiple_of(2)) } else { plain };
+            self.with_ceph_disk(domain, (number + which).is_multiple_of(4))
         };
         let domains = (0..instances).map(guest).collect();
         let levels = Levels(vec![vec![Gear::Bmc]]);
@@ -104,7 +106,8 @@ impl Sim {
         let mut domains = Vec::new();
         for vm in &machine.instances {
             let id = InstanceId([INSTANCES + u8::try_from(self.domains.len() + domains.len())?; 16]);
-            domains.push(if self.guests == Guests::Transient { described(id, vm) } else { defined(id, vm) });
+            let domain = if self.guests == Guests::Transient { described(id, vm) } else { defined(id, vm) };
+            domains.push(self.with_ceph_disk(domain, vm.outside_ceph));
         }
         self.add_host_node(machine, domains).await
     }
@@ -123,11 +126,10 @@ impl Sim {
         }
         for domain in domains {
             self.domains.insert(domain.name.clone(), domain.clone());
-            if self.guests == Guests::Transient {
-                self.laboratory().seed_instance(&host, domain);
+            if self.means.lease.is_some() {
+                self.waiting_guests.push((host.clone(), domain));
             } else {
-                self.laboratory().define_instance(&host, domain.clone());
-                self.laboratory().start_by_hand(&host, domain);
+                self.start_first_copy(&host, domain);
             }
         }
         if self.guests == Guests::Guarded || self.nova.is_some() {
@@ -160,12 +162,22 @@ impl Sim {
         Ok(())
     }
 
+    pub(super) fn start_first_copy(&self, host: &HostId, domain: Domain) {
+        if self.guests == Guests::Transient {
+            self.laboratory().seed_instance(host, domain);
+        } else {
+            self.laboratory().define_instance(host, domain.clone());
+            self.laboratory().start_by_hand(host, domain);
+        }
+    }
+
     /// Lets agents follow their hosts: none without power, and a new one in each boot.
     pub(super) fn tend(&mut self) {
         self.tend_members();
         self.tend_moves();
         self.tend_servers();
         self.tend_lifecycle();
+        self.tend_feeders();
         let changed: Vec<(HostId, Option<BootId>)> = self
             .hosts
             .iter()
@@ -442,7 +454,7 @@ fn with_versions(domain: Domain, has_tpm: bool) -> Domain {
     Domain { autostart: domain.autostart, ..running(&domain.definition.replace("</domain>", &devices)) }
 }
 
-fn running(definition: &str) -> Domain {
+pub(super) fn running(definition: &str) -> Domain {
     let domain =
         describe(definition, None, &HostView::default()).expect("a scenario's names and sizes make a definition");
     Domain { state: InstanceState::Running, ..domain }

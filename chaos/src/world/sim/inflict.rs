@@ -21,8 +21,8 @@ use super::workload::hand_over;
 use super::{Person, Sim};
 use crate::cluster;
 use crate::fault::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Impairment, Kept, Place, ProtectionDeed,
-    Which,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostAction, HostBlow, HypervisorTrouble, Impairment, Kept, Place,
+    ProtectionDeed, Which,
 };
 use crate::observation::Seen;
 use crate::swarm::Profile;
@@ -82,6 +82,8 @@ impl Sim {
             Fault::Bmc(host, BmcTrouble::Stale) => !self.laboratory().is_on(host),
             // A person who confirms a living host breaks every promise by hand; this one looks first.
             Fault::Operator(Deed::ConfirmDead(host)) => self.laboratory().is_on(host),
+            // So does one who lets a running host back to its disks.
+            Fault::Lifecycle(host, HostAction::CephUnlists) => self.laboratory().is_on(host),
             Fault::Disk(..)
             | Fault::WallClock(..)
             | Fault::Cut { .. }
@@ -270,6 +272,7 @@ impl Sim {
     /// Mends everything, starts whoever stopped, and opens the brakes.
     fn heal(&mut self) {
         self.network.heal_all();
+        self.heal_fallbacks();
         self.heal_lifecycle();
         self.heal_monitored();
         self.network.set_impairment(Sky::FAIR);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorumfence_drivers::lab::ServiceMode;
 use quorumfence_machine::{
-    BootId, Change, HostId, HostStep, Inheritable, LocationId, LocationPolicy, Millis, PolicyChange, PolicyField,
-    Segment, SegmentPatch, State, StopKind,
+    BootId, Change, FallbackStep, HostId, HostStep, Inheritable, LocationId, LocationPolicy, Millis, PolicyChange,
+    PolicyField, Segment, SegmentPatch, State, StopKind,
 };
 
 use super::Sim;
@@ -62,6 +62,16 @@ impl Sim {
             HostAction::MountHangs => self.laboratory().set_mount(host, true),
             HostAction::MountWorks => self.laboratory().set_mount(host, false),
             HostAction::Kdump => self.send_kdump(host),
+            HostAction::KernelHangs => {
+                self.laboratory().hang(host);
+                self.tend();
+            }
+            HostAction::KillFeeder => self.kill_feeder(host),
+            HostAction::WatchdogBreaks => self.laboratory().set_watchdog_broken(host, true),
+            HostAction::LoseMailbox => self.laboratory().lose_mailboxes(host),
+            HostAction::CephFails => self.laboratory().set_entry_stuck(host, true),
+            HostAction::CephWorks => self.laboratory().set_entry_stuck(host, false),
+            HostAction::CephUnlists => drop(self.laboratory().set_blocklisted(host, false)),
         }
     }
 
@@ -122,7 +132,11 @@ impl Sim {
         for (place, _) in self.pending.links.extract_if(.., |_, until| *until <= now).collect::<Vec<_>>() {
             self.inflict(&Fault::Rejoin(place));
         }
-        for host in self.hosts.keys().filter(|host| !self.network.laboratory.is_up(host)) {
+        for host in self
+            .hosts
+            .keys()
+            .filter(|host| !self.network.laboratory.is_up(host) && !self.network.laboratory.is_hung(host))
+        {
             if self.network.laboratory.boot(host).is_some_and(|boot| self.pending.boots.insert(boot)) {
                 self.record.see(Seen::Host { host: host.clone(), fact: HostFact::Booting });
             }
@@ -158,6 +172,7 @@ impl Sim {
             }
             HostDeed::Cancel => HostStep::Cancel { reason },
             HostDeed::Drill => HostStep::Drill { level: None, assume_empty: false },
+            HostDeed::WatchdogDrill => HostStep::Fallback(FallbackStep::Drill),
             HostDeed::Vouch => {
                 let last = self
                     .leader()

@@ -15,11 +15,12 @@ impl Sim {
     pub(super) fn monitors_of(&self, host: &HostId) -> Monitors {
         let drivers = Arc::new(self.laboratory().monitors(host));
         let state = self.versions.then(|| drivers.clone() as _);
+        let storage = self.means.ceph.then(|| Arc::new(self.laboratory().ceph(host)) as _);
+        let always = Monitors { state, storage, feeder: self.feeder_link(host), ..Monitors::default() };
         if !self.monitors {
-            return Monitors { state, ..Monitors::default() };
+            return always;
         }
         Monitors {
-            state,
             guests: Some(GuestChecks {
                 probe: drivers.clone(),
                 interval: Millis(2000),
@@ -28,7 +29,7 @@ impl Sim {
             }),
             services: Some((drivers.clone(), vec![UnitGroup { name: SERVICE.into(), units: vec![SERVICE.into()] }])),
             directories: vec![drivers],
-            ..Monitors::default()
+            ..always
         }
     }
 

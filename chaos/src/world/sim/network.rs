@@ -3,6 +3,7 @@
 //! What was sent is the network's: it arrives even when its sender dies, or stopped waiting, meanwhile.
 
 mod bmc;
+mod ceph;
 mod link;
 mod nova;
 mod overload;

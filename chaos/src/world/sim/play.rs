@@ -11,6 +11,7 @@ use quorumfence_raft::{Expect, Failpoint, Options};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+use super::fallbacks::are_watchdogs_settled;
 use super::runtime::Rate;
 use super::workload::Clients;
 use super::{Sim, run};
@@ -102,6 +103,7 @@ impl Run {
         let plan = if self.shape.defined { plan.with_defined_guests() } else { plan };
         let plan = if self.shape.monitors { plan.with_monitors() } else { plan };
         let plan = if self.shape.versions { plan.with_versions() } else { plan };
+        let plan = plan.with_means(self.shape.means);
         Plan { shape: self.shape.clone(), chaos: self.chaos, ..plan }.with_lifecycle(self.shape.lifecycle)
     }
 
@@ -183,6 +185,7 @@ impl Sim {
         self.upgraded = shape.lifecycle.is_some();
         self.guests = shape.guests();
         self.monitors = shape.monitors;
+        self.means = shape.means;
         self.versions = shape.versions;
         for (drift, id) in shape.drift.iter().zip(1..) {
             self.rates.insert(ControllerId(id), Rate::new(*drift));
@@ -347,7 +350,9 @@ impl Sim {
             && ids.len() == self.nodes.len()
             && self.hosts.keys().all(stands)
             && self.leader().is_some()
-            && ids.iter().all(|id| self.read(*id, |state| is_settled(state, stays_off)).unwrap_or(false))
+            && ids.iter().all(|id| {
+                self.read(*id, |state| is_settled(state, stays_off) && are_watchdogs_settled(state)).unwrap_or(false)
+            })
             && ids.iter().all(|id| {
                 self.network.station(*id).is_some_and(|station| Some(*station.replica.applied().borrow()) == last)
             })

@@ -192,6 +192,9 @@ pub(in crate::world) fn told(fact: FactKind) -> Seen {
         FactKind::PowerOff { host, cause: lab::Cause::Outside } => Seen::PowerOff { host, cause: Cause::Outside },
         FactKind::PowerOff { host, cause: lab::Cause::Watchdog } => Seen::PowerOff { host, cause: Cause::Watchdog },
         FactKind::PowerOn { host, boot } => Seen::PowerOn { host, boot },
+        FactKind::Blocklist { host, is_listed } => {
+            Seen::Host { host, fact: crate::observation::HostFact::Blocklist { is_listed } }
+        }
         FactKind::OffOrdered { host } => Seen::OffTaken { host },
         FactKind::Started { instance, host, token } => Seen::Started { instance, host, token },
         FactKind::Ended { instance, host } => Seen::Ended { instance, host },

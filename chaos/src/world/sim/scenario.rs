@@ -89,6 +89,7 @@ impl Sim {
         self.host_nova(&segment);
         self.guests = scene.guests;
         self.monitors = scene.monitors;
+        self.means = scene.means;
         self.versions = scene.machines.iter().flat_map(|machine| &machine.instances).any(|vm| vm.tpm);
         self.first_controller(settings).await?;
         for number in 2..=scene.controllers {
@@ -118,7 +119,7 @@ impl Sim {
         if scene.armed {
             self.propose(Change::Arm { reason: "the story begins".into() }).await?;
         }
-        Ok(())
+        self.opt_in().await
     }
 
     async fn perform(&mut self, script: Script, until: Millis) {

@@ -1,10 +1,10 @@
 //! BMCs over the simulated network.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use quorumfence_drivers::order::{FenceDevice, FenceSession, SendDeadline};
+use quorumfence_drivers::order::{DeviceNotes, FenceDevice, FenceSession, SendDeadline};
 use quorumfence_machine::{ControllerId, Device, Doubt, HostId, Outcome, Power, SystemUuid};
 use quorumfence_raft::Runtime;
 
@@ -31,13 +31,15 @@ pub struct SimBmc {
     host: HostId,
     device: Wired,
     is_agent: bool,
+    /// Shared with its sessions.
+    notes: Arc<Mutex<DeviceNotes>>,
 }
 
 impl SimBmc {
     #[cfg(test)]
     pub(in crate::world::sim) fn new(network: Arc<SimNetwork>, controller: ControllerId, host: HostId) -> Self {
         let device = Wired::Bmc(network.laboratory.bmc(&host));
-        Self { network, controller, place: host.clone(), host, device, is_agent: false }
+        Self { network, controller, place: host.clone(), host, device, is_agent: false, notes: Arc::default() }
     }
 
     /// Returns the device of a host that is behind an enrolled device's address.
@@ -49,7 +51,7 @@ impl SimBmc {
     ) -> Self {
         let is_agent = device.address.starts_with("agent");
         let (place, device) = Wired::behind(&network.laboratory, host, device);
-        Self { network, controller, place, host: host.clone(), device, is_agent }
+        Self { network, controller, place, host: host.clone(), device, is_agent, notes: Arc::default() }
     }
 
     async fn ask<T, F>(&self, what: &str, deadline: Duration, serve: impl Fn(Wired) -> F + Send + Sync) -> Outcome<T>
@@ -82,6 +84,10 @@ impl FenceDevice for SimBmc {
 
     fn off_can_mean_unknown(&self) -> bool {
         self.is_agent
+    }
+
+    fn notes(&self) -> DeviceNotes {
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     async fn open(&self, deadline: Duration) -> Outcome<Self> {
@@ -126,6 +132,12 @@ impl FenceSession for SimBmc {
     async fn power_on(&mut self, _: &SendDeadline, deadline: Duration) -> Outcome<()> {
         self.network.tell(NetworkEvent::OnSent { controller: self.controller, host: self.host.clone() });
         self.ask("on", deadline, |bmc| async move { bmc.power_on(TIMEOUT).await }).await
+    }
+
+    async fn read_timer(&mut self, deadline: Duration) {
+        if let Outcome::Observed(reading) = self.ask("timer", deadline, |bmc| bmc.timer(TIMEOUT)).await {
+            self.notes.lock().unwrap_or_else(PoisonError::into_inner).timer = Some(reading);
+        }
     }
 
     async fn close(self) {}

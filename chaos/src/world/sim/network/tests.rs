@@ -148,6 +148,7 @@ fn offs(sim: &Sim) -> Vec<HostId> {
             | FactKind::OffOrdered { .. }
             | FactKind::Started { .. }
             | FactKind::Ended { .. }
+            | FactKind::Blocklist { .. }
             | FactKind::Corrupted { .. }
             | FactKind::Changed { .. } => None,
         })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_drivers::lab::{Feed, Laboratory, LaboratoryBmc};
-use quorumfence_drivers::order::{FenceDevice, FenceSession};
+use quorumfence_drivers::order::{FenceDevice, FenceSession, TimerReading};
 use quorumfence_machine::{Device, HostId, Outcome, Power, SystemUuid};
 
 use crate::world::sim::hosts::STRANGER;
@@ -67,6 +67,13 @@ impl Wired {
             }
             Self::Feed(laboratory, host, feed) => Outcome::Observed(laboratory.outlet(&host, feed)),
             Self::Stranger => Outcome::Observed(Power::Off),
+        }
+    }
+
+    pub(super) async fn timer(self, deadline: Duration) -> Outcome<TimerReading> {
+        match self {
+            Self::Bmc(bmc) => bmc.timer(deadline).await,
+            Self::Outlet(..) | Self::Feed(..) | Self::Stranger => Outcome::Observed(TimerReading::NoAnswer),
         }
     }
 

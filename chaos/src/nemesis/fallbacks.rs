@@ -1,0 +1,34 @@
+//! Faults that only Ceph fencing, self-fencing or the BMC heartbeat can answer, and faults of those means.
+
+use quorumfence_machine::Millis;
+
+use super::{Blowing, Nemesis, Sight, host};
+use crate::fault::{BmcTrouble, Fault, HostAction, HostBlow, Place};
+
+impl Nemesis {
+    pub(super) fn fallback_fault(&mut self, now: Millis, sight: &Sight) -> Option<Blowing> {
+        let host = host(&mut self.rng, sight)?;
+        let act = |action| Fault::Lifecycle(host.clone(), action);
+        // Around the time that a lease takes to run out.
+        let lasts = self.rng.time(Millis(5000), Millis(110_000));
+        let choice = self.rng.below(12);
+        if choice < 6 {
+            self.pending.push((now, Fault::Bmc(host.clone(), BmcTrouble::Silent)));
+            self.pending.push((now + lasts, Fault::Bmc(host.clone(), BmcTrouble::Works)));
+        }
+        Some(match choice {
+            0..=3 => {
+                (Fault::Isolate(Place::Host(host.clone())), Some((lasts, Fault::Rejoin(Place::Host(host.clone())))))
+            }
+            4 => {
+                self.pending.push((now + self.rng.time(Millis(5000), Millis(30_000)), act(HostAction::CephUnlists)));
+                (Fault::Host(host.clone(), HostBlow::PowerCut), None)
+            }
+            5 | 6 => (act(HostAction::KernelHangs), None),
+            7 => (act(HostAction::KillFeeder), None),
+            8 => (act(HostAction::LoseMailbox), None),
+            9 => (act(HostAction::CephFails), Some((lasts, act(HostAction::CephWorks)))),
+            _ => (act(HostAction::MountHangs), Some((lasts, act(HostAction::MountWorks)))),
+        })
+    }
+}
