@@ -36,6 +36,15 @@ fn with_the_default_timing_guests_on_ceph_write_again_after_a_power_cut() {
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
+fn ceph_refuses_a_host_that_is_cut_off_with_its_bmc_before_its_guests_write_elsewhere() {
+    let run = run::Run::on_storage("ceph", "real", "fast", "storage-fence");
+    run.assert_order(&["decision", "attempt-failed", "fenced", "start-ordered", "first-line"]);
+    assert_eq!(run.places("chassis-off").len(), 0, "{run}");
+    run.assert_one_start_each(GUESTS);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn nothing_moves_while_no_bmc_answers_until_a_person_vouches() {
     run::bmc_dead("real", GUESTS);
 }

@@ -60,6 +60,8 @@ pub enum Lesson {
     GuestCrash,
     /// A guest's kernel hangs: it stops answering and doing I/O, and is restarted.
     GuestHang,
+    /// A host and its BMC are cut off while its guests go on writing: Ceph refuses them first. Needs --storage ceph.
+    StorageFence,
 }
 
 impl Lesson {
@@ -72,6 +74,9 @@ impl Lesson {
             Self::Pdu => "pdu: a host and its BMC lose their power; two simulated PDU outlets prove it off",
             Self::GuestCrash => "guest-crash: a guest's QEMU is killed; it is restarted on its host",
             Self::GuestHang => "guest-hang: a guest's kernel hangs; it is restarted once it is silent and does no I/O",
+            Self::StorageFence => {
+                "storage-fence: a host and its BMC are cut off; Ceph refuses its writes before anything starts elsewhere"
+            }
             Self::HostReturns => {
                 "host-returns: libvirt-guests resumes guests that run elsewhere; the start guard refuses"
             }

@@ -21,7 +21,7 @@ pub(super) const CONTROLLERS: u64 = 3;
 /// Longest wait for one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
-const SEGMENT: &str = "demo";
+pub(super) const SEGMENT: &str = "demo";
 
 /// Builds the cluster on a testbed, and returns a client for it.
 pub(super) async fn bootstrap<S: Testbed>(

@@ -1,7 +1,7 @@
 //! Processes that run for as long as the demo does.
 
 use std::fs::OpenOptions;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use quorumfence_node_client::{Exit, Failure};
@@ -21,7 +21,12 @@ pub(super) const SETPRIV: (&str, &str) = ("setpriv", "util-linux");
 
 impl Daemon {
     /// Starts `program`, whose log lines go to the end of `log`.
-    pub(super) fn start(program: &Path, arguments: &[&str], log: &Path) -> Result<Self, Failure> {
+    pub(super) fn start(
+        program: &Path,
+        arguments: &[&str],
+        environment: &[(&str, PathBuf)],
+        log: &Path,
+    ) -> Result<Self, Failure> {
         let failed = |error: std::io::Error| {
             Failure::new(Exit::Failed, format!("{} cannot be started as a process of the demo", program.display()))
                 .because(Some(&error))
@@ -32,6 +37,7 @@ impl Daemon {
             .args(["--pdeathsig", "KILL"])
             .arg(program)
             .args(arguments)
+            .envs(environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(also)

@@ -387,6 +387,7 @@ impl Testbed for Embedded {
                 FactKind::PowerOff { .. }
                 | FactKind::PowerOn { .. }
                 | FactKind::OffOrdered { .. }
+                | FactKind::Blocklist { .. }
                 | FactKind::Corrupted { .. }
                 | FactKind::Changed { .. } => {}
             }

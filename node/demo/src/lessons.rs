@@ -9,6 +9,7 @@ use quorumfence_node_client::{Exit, Failure};
 use tokio::time::sleep;
 
 use super::args::Lesson;
+use super::bootstrap::SEGMENT;
 use super::console::Console;
 use super::pdu;
 use super::remote::{Committed, Remote, until};
@@ -48,6 +49,8 @@ pub(super) struct LessonRecord {
     pub(super) notes: Vec<Entry>,
     /// When a person released the host's guests, where one had to.
     pub(super) released: Option<WallMillis>,
+    /// Whether the failed host runs on, so that only the disks can show that it was fenced.
+    pub(super) is_left_running: bool,
     /// From the leader's death to the next commit, where the leader died.
     pub(super) next_commit_ms: Option<u64>,
     /// The guest that failed, where no host did.
@@ -65,12 +68,16 @@ pub(super) async fn play<S: Testbed>(demo: &mut Demo<S>, lesson: Lesson) -> Resu
             .print(&format!("\n{} has two power supplies. Their outlets become its second level:", demo.victim))?;
         pdu::add_outlets(&demo.shell, &demo.victim).await?;
     }
+    if lesson == Lesson::StorageFence {
+        opt_in_to_ceph_fencing(demo).await?;
+    }
     let forecasts = forecast(demo, lesson).await?;
     let mut record = match lesson {
         Lesson::PowerCut => power_cut(demo).await,
         Lesson::Partition => partition(demo).await,
         Lesson::BmcDead => bmc_dead(demo).await,
         Lesson::Pdu => go_dark(demo).await,
+        Lesson::StorageFence => storage_fence(demo).await,
         Lesson::HostReturns => shutdown(demo).await,
         Lesson::LeaderDies => leader_dies(demo).await,
         Lesson::GuestCrash => guest_crash(demo).await,
@@ -106,7 +113,7 @@ async fn forecast<S: Testbed>(
     let outlook: fn(ForecastView) -> OutlookView = match lesson {
         Lesson::PowerCut | Lesson::HostReturns => |forecast| forecast.power_loss,
         Lesson::Partition | Lesson::LeaderDies => |forecast| forecast.hang,
-        Lesson::BmcDead | Lesson::Pdu => |forecast| forecast.dark,
+        Lesson::BmcDead | Lesson::Pdu | Lesson::StorageFence => |forecast| forecast.dark,
         Lesson::GuestCrash | Lesson::GuestHang => return Ok(BTreeMap::new()),
     };
     let mut outlooks = BTreeMap::new();
@@ -196,6 +203,26 @@ async fn go_dark<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure
     demo.testbed.cut_power(&victim).await?;
     record.note(format!("{victim} and its BMC are dead"));
     Ok(record)
+}
+
+async fn opt_in_to_ceph_fencing<S: Testbed>(demo: &mut Demo<S>) -> Result<(), Failure> {
+    let fsid = demo.testbed.ceph_fsid()?.expect("the lesson is refused without Ceph");
+    demo.console.print("\nThe segment opts in to Ceph fencing:")?;
+    demo.shell.show(&["segment", "set", SEGMENT, "--ceph-fencing", &fsid]).await?;
+    until("the controllers' check of their access to Ceph", STEP_TIMEOUT, async || {
+        let guests = demo.remote.what_if(&demo.victim).await?.guests;
+        Ok(guests.iter().all(|guest| guest.forecast.as_ref().is_some_and(|forecast| forecast.dark.is_ok())))
+    })
+    .await
+}
+
+async fn storage_fence<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    let victim = demo.victim.clone();
+    let what = format!("{victim} and its BMC are cut off from the controllers; its guests go on writing to Ceph");
+    let record = begin(demo, &what)?;
+    demo.testbed.kill_bmc(&victim).await?;
+    demo.testbed.cut_off_from_controllers(&victim).await?;
+    Ok(LessonRecord { is_left_running: true, ..record })
 }
 
 async fn bmc_dead<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {

@@ -116,6 +116,9 @@ fn mode(args: &Args, console: Console) -> Result<Mode, Failure> {
             "--storage ceph needs real hosts; run it as root and without --embedded",
         ));
     }
+    if args.lesson == Lesson::StorageFence && args.storage != Storage::Ceph {
+        return Err(Failure::new(Exit::Usage, "this lesson fences a host in Ceph; add --storage ceph"));
+    }
     if args.embedded {
         return Ok(Mode::Embedded);
     }

@@ -22,12 +22,18 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) struct Processes {
     running: BTreeMap<ControllerId, Daemon>,
     directory: PathBuf,
+    environment: Vec<(&'static str, PathBuf)>,
 }
 
 impl Processes {
     /// Creates an empty set whose logs go to `directory`.
     pub(super) fn of(directory: &Path) -> Self {
-        Self { running: BTreeMap::new(), directory: directory.into() }
+        Self { running: BTreeMap::new(), directory: directory.into(), environment: Vec::new() }
+    }
+
+    /// Lets the controllers find a Ceph cluster by this file.
+    pub(super) fn with_ceph_config(self, file: PathBuf) -> Self {
+        Self { environment: vec![("CEPH_CONF", file)], ..self }
     }
 
     /// Returns the file with what a controller's processes wrote.
@@ -50,7 +56,7 @@ impl Processes {
     ) -> Result<(), Failure> {
         let (config, log) = (config.to_string_lossy(), self.log(id));
         let arguments = ["controller", "run", "--config", &config, "--log", "json"];
-        let mut daemon = Daemon::start(shell.program(), &arguments, &log)?;
+        let mut daemon = Daemon::start(shell.program(), &arguments, &self.environment, &log)?;
         until(&format!("the start of {id} (see {})", log.display()), START_TIMEOUT, async || {
             if daemon.has_ended() {
                 let output = fs::read_to_string(&log).unwrap_or_default();

@@ -12,6 +12,7 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config;
 use tokio::task::block_in_place;
 
+use super::bootstrap::CONTROLLERS;
 use super::console::Console;
 use super::daemon::SETPRIV;
 use super::hosts::ceph::Ceph;
@@ -102,7 +103,7 @@ impl Real {
         made.map_err(|error| failed(&error))?;
         let plain = guests.iter().map(|(guest, _)| guest.clone()).collect();
         Ok(Self {
-            controllers: Processes::of(directory),
+            controllers: Processes::of(directory).with_ceph_config(Ceph::config_of(&rig)),
             rig,
             ceph: None,
             guests,
@@ -299,6 +300,15 @@ impl Testbed for Real {
 
     async fn isolate(&mut self, host: &HostId) -> Result<(), Failure> {
         block_in_place(|| self.host(host).isolate()).map_err(|error| failed(&error))
+    }
+
+    fn ceph_fsid(&self) -> Result<Option<String>, Failure> {
+        self.ceph.as_ref().map(|ceph| block_in_place(|| ceph.fsid())).transpose().map_err(|error| failed(&error))
+    }
+
+    async fn cut_off_from_controllers(&mut self, host: &HostId) -> Result<(), Failure> {
+        let ports = format!("{}-{}", PORT_BASE + 1, PORT_BASE + CONTROLLERS);
+        block_in_place(|| self.host(host).drop_packets(&ports, true)).map_err(|error| failed(&error))
     }
 
     async fn kill_bmc(&mut self, host: &HostId) -> Result<(), Failure> {

@@ -70,6 +70,14 @@ pub(super) trait Testbed: ControllerLauncher {
     async fn cut_power(&mut self, host: &HostId) -> Result<(), Failure>;
     /// Pulls a host's network cable; its BMC stays reachable.
     async fn isolate(&mut self, host: &HostId) -> Result<(), Failure>;
+    /// Cuts a host off from the controllers, and leaves it its storage. Only hosts on Ceph have that.
+    async fn cut_off_from_controllers(&mut self, host: &HostId) -> Result<(), Failure> {
+        self.isolate(host).await
+    }
+    /// Returns the fsid of the Ceph cluster that has the guests' disks.
+    fn ceph_fsid(&self) -> Result<Option<String>, Failure> {
+        Ok(None)
+    }
     /// Kills a host's BMC for good.
     async fn kill_bmc(&mut self, host: &HostId) -> Result<(), Failure>;
     /// Makes a host's BMC answer nothing.

@@ -90,13 +90,24 @@ pub(super) fn judge<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result
     let runs_of = |guest: &Guest| all.get(&guest.instance).map(Vec::as_slice).unwrap_or_default();
     let guests: Vec<GuestHistory<'_>> =
         demo.testbed.guests().iter().map(|guest| GuestHistory { guest, runs: runs_of(guest) }).collect();
-    let fences = demo.remote.committed(record.fault);
-    let fences = fences.iter().filter(|entry| matches!(entry.event, Event::FenceDecided { .. })).count();
-    let mut checks =
-        vec![check("S1", "no guest ever ran twice at the same time", guests.iter().filter_map(GuestHistory::twice))];
+    let mut decisions = demo.remote.committed(record.fault);
+    decisions.retain(|entry| matches!(entry.event, Event::FenceDecided { .. }));
+    let fences = decisions.len();
+    let (victim, off) = (&demo.victim, demo.testbed.off_at(&demo.victim)?);
+    let mut checks = Vec::new();
+    if record.is_left_running {
+        checks.push(still_writing(&guests, victim, decisions.first().map(|entry| entry.wall)));
+    } else {
+        checks.push(check(
+            "S1",
+            "no guest ever ran twice at the same time",
+            guests.iter().filter_map(GuestHistory::twice),
+        ));
+        checks.extend(record.guest.is_none().then(|| off_first(&guests, victim, off)));
+    }
     checks.extend(match &record.guest {
         Some(failed) => of_restart(&guests, failed, fences),
-        None => of_recovery(&guests, &demo.victim, demo.testbed.off_at(&demo.victim)?, record, fences),
+        None => of_recovery(&guests, victim, record, fences),
     });
     checks.extend(of_disks(&demo.testbed, &guests)?);
     let rows = guests.iter().flat_map(|history| history.runs.iter().map(|run| history.row(run, record.fault)));
@@ -140,20 +151,24 @@ fn of_restart(guests: &[GuestHistory<'_>], failed: &Guest, fences: usize) -> Vec
     ]
 }
 
-fn of_recovery(
-    guests: &[GuestHistory<'_>],
-    victim: &HostId,
-    off: Option<WallMillis>,
-    record: &LessonRecord,
-    fences: usize,
-) -> Vec<Check> {
+/// Without this, the disks would show nothing about a fence that leaves its host running.
+fn still_writing(guests: &[GuestHistory<'_>], victim: &HostId, decided: Option<WallMillis>) -> Check {
+    let ran_on =
+        |run: &GuestRun| run.host == *victim && decided.is_some_and(|decided| wall_at(run.last_at).0 > decided.0);
+    let ended = guests.iter().filter(|history| history.guest.home == *victim && !history.runs.iter().any(ran_on));
+    let promise = format!("the guests of {victim} were still writing when its fence was decided");
+    check("alive", &promise, ended.map(|history| format!("{} had ended by then", history.guest.name)))
+}
+
+fn off_first(guests: &[GuestHistory<'_>], victim: &HostId, off: Option<WallMillis>) -> Check {
+    let lost = guests.iter().filter(|history| history.guest.home == *victim);
+    let promise = format!("nothing of {victim} started elsewhere before {victim} was off");
+    check("S2", &promise, lost.flat_map(|history| history.early(victim, off, "was off")))
+}
+
+fn of_recovery(guests: &[GuestHistory<'_>], victim: &HostId, record: &LessonRecord, fences: usize) -> Vec<Check> {
     let (lost, others): (Vec<_>, Vec<_>) = guests.iter().partition(|history| history.guest.home == *victim);
     let mut checks = vec![
-        check(
-            "S2",
-            &format!("nothing of {victim} started elsewhere before {victim} was off"),
-            lost.iter().flat_map(|history| history.early(victim, off, "was off")),
-        ),
         check(
             "L2",
             &format!("every protected guest of {victim} runs again"),

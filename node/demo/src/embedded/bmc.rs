@@ -77,7 +77,7 @@ impl Bmc {
         }
         let (lan_file, emulation) = (lan_file.to_string_lossy(), emulation.to_string_lossy());
         let arguments = ["-c", &lan_file, "-f", &emulation, "-s", &state.to_string_lossy(), "-n"];
-        let process = Daemon::start(Path::new("ipmi_sim"), &arguments, &directory.join("bmc.log"))?;
+        let process = Daemon::start(Path::new("ipmi_sim"), &arguments, &[], &directory.join("bmc.log"))?;
         Ok(Self { access: BmcAccess { address, user: USER.into(), password }, process: Some(process) })
     }
 

@@ -15,7 +15,11 @@ pub const SECRET_NAME: &str = "client.libvirt secret";
 /// The UUID of that secret.
 pub const SECRET_UUID: &str = "5ec4e700-0000-4000-8000-000000000001";
 
-/// One monitor and one OSD with cephx. The user `libvirt` has Ceph's usual capabilities for the pool `vms`.
+const DIRECTORY: &str = "ceph";
+const CONFIG: &str = "ceph.conf";
+
+/// One monitor and one OSD with cephx. The user `libvirt` has Ceph's usual capabilities for the pool `vms`, and
+/// `quorumfence` those for Ceph fencing.
 #[derive(Debug)]
 pub struct Ceph {
     directory: PathBuf,
@@ -30,7 +34,7 @@ impl Ceph {
             let advice = "Ceph is not installed: apt-get install ceph-mon ceph-osd ceph-common qemu-block-extra";
             return Err(Error::Missing { what: vec![advice.into()] });
         }
-        let directory = rig.directory().join("ceph");
+        let directory = rig.directory().join(DIRECTORY);
         make_directory(&directory)?;
         let script = directory.join("ceph.sh");
         write(&script, include_str!("ceph.sh"))?;
@@ -64,9 +68,19 @@ impl Ceph {
         Err(Error::Failed { command: "ceph.sh".into(), stderr: format!("see {}/start.log", self.directory.display()) })
     }
 
+    /// Returns where the cluster of a rig has its configuration file, once it is started.
+    pub(crate) fn config_of(rig: &Rig) -> PathBuf {
+        rig.directory().join(DIRECTORY).join(CONFIG)
+    }
+
+    /// Returns its fsid.
+    pub fn fsid(&self) -> Result<String, Error> {
+        Ok(self.run("ceph", &["fsid"])?.trim().into())
+    }
+
     /// Returns the administrator's configuration file.
     pub fn config(&self) -> PathBuf {
-        self.directory.join("ceph.conf")
+        self.directory.join(CONFIG)
     }
 
     /// Runs `ceph`, `rbd` or `rados` as the administrator, and returns its output.

@@ -50,6 +50,7 @@ for name in mon. osd.0 mds.a client.admin; do
     add_key "$name" 'allow *' 'allow *' 'allow *'
 done
 add_key client.libvirt 'profile rbd' 'profile rbd pool=vms'
+ceph-authtool keyring --name client.quorumfence --gen-key --cap mon 'allow r, allow command "osd blocklist"'
 
 monmaptool --create --fsid "$fsid" --addv a "$monitor" monmap
 ceph-mon --id a --mkfs --monmap monmap

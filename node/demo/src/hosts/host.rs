@@ -173,6 +173,15 @@ impl Host {
         self.set_link("down")
     }
 
+    /// Drops its packets to these TCP ports until it reboots, and its answers to pings if `is_silent`.
+    pub fn drop_packets(&self, ports: &str, is_silent: bool) -> Result<(), Error> {
+        let pings = if is_silent { "ip protocol icmp drop;" } else { "" };
+        let rules = format!("type filter hook output priority 0; tcp dport {{ {ports} }} drop; {pings}");
+        let mut nft = self.inside("nft")?;
+        let nft = nft.arg(format!("table ip test {{ chain out {{ {rules} }}; }}"));
+        command("nsenter", nft.get_args()).map(drop)
+    }
+
     /// Plugs its network cable in.
     pub fn heal(&self) -> Result<(), Error> {
         let file = self.directory.join("isolated");
