@@ -84,6 +84,22 @@ install_guest_kernel() {
     install_packages "$guest_kernel_package"
 }
 
+# Only the full kernel has drivers for watchdogs and IPMI. It is unpacked, so this machine never boots it.
+take_full_kernel() {
+    place="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/full-kernel"
+    if [ -e "$place/complete" ]; then
+        return 0
+    fi
+    echo "packages: unpacking Debian's full kernel into $place"
+    apt_update_once
+    package=$(LC_ALL=C apt-cache depends linux-image-amd64 | sed -n 's/^ *Depends: //p')
+    rm -rf "$place"
+    mkdir -p "$place"
+    (cd "$place" && apt-get download -q "$package" && dpkg-deb --extract "$package"_*.deb . && rm "$package"_*.deb)
+    depmod --basedir "$place" "${package#linux-image-}"
+    touch "$place/complete"
+}
+
 install_nextest() {
     if command -v cargo-nextest >/dev/null 2>&1; then
         return 0
@@ -177,6 +193,7 @@ ceph)
     ;;
 storage)
     install_packages $ceph_packages $storage_packages
+    take_full_kernel
     ;;
 cloud)
     install_packages $ceph_packages $cloud_packages

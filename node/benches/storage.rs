@@ -7,6 +7,8 @@
 #![expect(clippy::print_stdout, reason = "the figures are its output")]
 #![expect(dead_code, reason = "the tests use the rest of their modules")]
 
+#[path = "../tests/storage/emulated_host.rs"]
+mod emulated_host;
 #[path = "../tests/storage/servers.rs"]
 mod servers;
 #[path = "../tests/guests/site.rs"]
@@ -19,14 +21,16 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use quorumfence_node_demo::cluster::Cluster;
+use quorumfence_node_demo::hosts::ceph::Ceph;
 use quorumfence_node_server::config::Profile;
 
+use self::emulated_host::EmulatedHost;
 use self::servers::{IMAGES, emulate, is_emulated};
 use self::site::{PROGRAM, Site};
 use self::writer::{file_disk, raw_disk, writer};
 
 const STORAGES: [&str; 5] = ["rbd", "iscsi", "cephfs", "nfs4", "folder"];
-const FAILURES: [&str; 4] = ["power-cut", "hang-with-heartbeats", "hang", "guest-crash"];
+const FAILURES: [&str; 5] = ["power-cut", "hang-with-heartbeats", "hang", "guest-crash", "dark"];
 
 const RECOVERY_LIMIT: Duration = Duration::from_secs(400);
 const GUESTS: usize = 200;
@@ -51,8 +55,13 @@ fn main() {
     for storage in chosen(&STORAGES, &names).into_iter().filter(|_| names != ["cost"]) {
         // A LUN has no place for heartbeats, and a host without its cable still writes to the rig's folder.
         let has_heartbeats = !["iscsi", "folder"].contains(&storage);
-        for failure in chosen(&FAILURES, &names).into_iter().filter(|failure| has_heartbeats || *failure != FAILURES[1])
-        {
+        let is_measured = |failure: &&str| match *failure {
+            "hang-with-heartbeats" => has_heartbeats,
+            // By Ceph fencing, and by a watchdog.
+            "dark" => ["rbd", "iscsi"].contains(&storage),
+            _ => true,
+        };
+        for failure in chosen(&FAILURES, &names).into_iter().filter(is_measured) {
             let mut times = Vec::from_iter((0..runs).map(|_| measure(storage, failure)));
             times.sort_by(f64::total_cmp);
             println!("{storage:<7} {failure:<21} median {:.1} s of {times:.1?}", times[runs / 2]);
@@ -99,15 +108,26 @@ fn provide(site: &Site, storage: &str) -> (Box<dyn Any>, String, String) {
 fn recover(storage: &str, failure: &str) -> f64 {
     let site = Site(Cluster::open_unarmed(PROGRAM.as_ref(), Profile::Default).unwrap());
     site.arm();
-    let (_server, disk, heartbeats) = provide(&site, storage);
-    site.start_writer("db", &disk);
-    if failure == "hang-with-heartbeats" {
+    let (server, disk, mut heartbeats) = provide(&site, storage);
+    if (storage, failure) == ("iscsi", "dark") {
+        heartbeats = start_under_watchdog(&site, &disk);
+    } else {
+        site.start_writer("db", &disk);
+    }
+    if let Some(ceph) = server.downcast_ref::<Ceph>().filter(|_| failure == "dark") {
+        site.run(&format!("segment set demo --ceph-fencing {}", ceph.fsid().unwrap()));
+    }
+    if ["hang-with-heartbeats", "dark"].contains(&failure) {
         site.run(&format!("segment set demo --storage-heartbeat {heartbeats}"));
     }
     sleep(Duration::from_secs(8));
     let began = Instant::now();
     match failure {
         "power-cut" => site.host(2).power_off().unwrap(),
+        "dark" => {
+            site.host(2).bmc().silence();
+            site.host(2).power_off().unwrap();
+        }
         "guest-crash" => drop(site.sh(2, "kill -KILL $(cat /run/libvirt/qemu/db.pid)")),
         // To all others, a host without its cable is one whose kernel hangs.
         _ => site.host(2).isolate().unwrap(),
@@ -117,6 +137,22 @@ fn recover(storage: &str, failure: &str) -> f64 {
         sleep(Duration::from_millis(20));
     }
     began.elapsed().as_secs_f64()
+}
+
+/// Starts the guest on a host with a drilled watchdog and the default lease. Returns a place for heartbeats.
+fn start_under_watchdog(site: &Site, disk: &str) -> String {
+    let machine = EmulatedHost::boot(site);
+    machine.drill();
+    site.run("segment set demo --watchdog-lease 100s");
+    machine.start("db", &writer("db", disk));
+    let applied = || site.items("status")[0]["applied"].as_u64().unwrap();
+    let before = applied();
+    sleep(WINDOW / 2);
+    println!("log entries in six renewals: {}", applied() - before);
+    print!("the feeder's {}", machine.sh("grep RssAnon /proc/$(cat /run/feeder.pid)/status").replace("status 0\n", ""));
+    let heartbeats = site.shared("heartbeats");
+    std::fs::create_dir(&heartbeats).unwrap();
+    heartbeats
 }
 
 /// host3 checks the same stores as the guests' own host, and has nothing else to do.

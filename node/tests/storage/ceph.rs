@@ -20,9 +20,7 @@ impl Site {
 
     /// Drops a host's packets to these TCP ports, and its answers to pings if `is_silent`.
     pub(crate) fn block(&self, host: u8, ports: &str, is_silent: bool) {
-        let pings = if is_silent { "ip protocol icmp drop;" } else { "" };
-        let rules = format!("type filter hook output priority 0; tcp dport {{ {ports} }} drop; {pings}");
-        self.sh(host, &format!("echo 'table ip test {{ chain out {{ {rules} }}; }}' | nft -f -"));
+        self.host(host).drop_packets(ports, is_silent).unwrap();
     }
 
     pub(crate) fn agent_log(&self, host: u8) -> String {

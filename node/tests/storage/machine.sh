@@ -4,19 +4,23 @@
 # usage: machine.sh DIRECTORY COMMAND [QEMU_ARGUMENT...]   (in mount and PID namespaces of its own)
 #
 # The machine sees this one's files under an overlay in its memory, and has no network. Its last line is "status N".
+# KERNEL_ROOT names a directory into which another kernel is unpacked.
 set -eu
 
 directory=$1
 command=$2
 shift 2
-for kernel in /boot/vmlinuz-*-cloud-amd64; do :; done
-release=${kernel#/boot/vmlinuz-}
+root=${KERNEL_ROOT:-}
+flavour=${root:+amd64}
+for kernel in "$root"/boot/vmlinuz-*-"${flavour:-cloud-amd64}"; do :; done
+release=${kernel##*/vmlinuz-}
 
 mkdir -p "$directory/initrd" "$directory/files"
 printf 'cd "%s"\n%s\n' "$PWD" "$command" >"$directory/initrd/command"
 cd "$directory/initrd"
 cp "$(command -v busybox)" .
-modprobe --set-version "$release" --show-depends --all virtio_pci virtiofs overlay | sed -n 's/^insmod //p' >modules
+modprobe --dirname "$root/" --set-version "$release" --show-depends --all virtio_pci virtiofs overlay |
+    sed -n 's/^insmod //p' >modules
 sort -u modules | xargs cp --parents --target-directory .
 cat >init <<'END'
 #!/busybox sh

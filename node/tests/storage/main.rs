@@ -5,8 +5,10 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
 
 mod agent;
+mod blocklist;
 mod ceph;
 mod devices;
+mod emulated_host;
 mod feeds;
 mod folders;
 mod heartbeats;
@@ -15,4 +17,5 @@ mod servers;
 #[expect(dead_code, reason = "the tests of guests use the rest")]
 #[path = "../guests/site.rs"]
 mod site;
+mod watchdog;
 mod writer;
