@@ -26,6 +26,12 @@ quorumfence_agent_config: {}
 # For a libvirt whose socket only root may use, as in Kolla's container. The agent still has no capabilities.
 quorumfence_agent_as_root: false
 
+# For Ceph fencing: the controllers' keyring, its user, and a ceph.conf for those that lack one. The files are on the machine
+# that runs Ansible.
+quorumfence_ceph_keyring: ""
+quorumfence_ceph_user: quorumfence
+quorumfence_ceph_config: ""
+
 # An administrator's clouds.yaml on the machine that runs Ansible, and the cloud's name in it. Segments then belong to Nova.
 quorumfence_openstack_clouds: ""
 quorumfence_openstack_cloud: ""

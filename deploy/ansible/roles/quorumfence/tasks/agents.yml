@@ -58,6 +58,9 @@
     daemon_reload: true
   when: quorumfence_unit.changed
 
+- name: Prepare the watchdog and the BMC heartbeat
+  ansible.builtin.include_tasks: feeder.yml
+
 - name: Start the agent
   ansible.builtin.include_tasks: configure.yml
   vars:

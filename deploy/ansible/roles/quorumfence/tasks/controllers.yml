@@ -33,6 +33,10 @@
   ansible.builtin.include_tasks: credential.yml
   when: quorumfence_openstack_clouds != ''
 
+- name: Give the controllers access to Ceph's blocklist
+  ansible.builtin.include_tasks: ceph.yml
+  when: quorumfence_ceph_keyring != ''
+
 - name: Look for this controller's files
   ansible.builtin.stat:
     path: "{{ item }}"

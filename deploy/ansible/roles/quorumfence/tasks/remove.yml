@@ -30,10 +30,11 @@
     name: quorumfence
     state: absent
 
-- name: Delete the unit's drop-in and, if wanted, the keys and the history
+- name: Delete the drop-ins and, if wanted, the keys and the history
   ansible.builtin.file:
     path: "{{ item }}"
     state: absent
   loop: >-
-    {{ [quorumfence_agent_drop_in] + (['/etc/quorumfence', '/var/lib/quorumfence', '/var/lib/quorumfence-agent', quorumfence_context_file]
+    {{ [quorumfence_agent_drop_in, quorumfence_systemd_drop_in, quorumfence_modules_file]
+    + (['/etc/quorumfence', '/var/lib/quorumfence', '/var/lib/quorumfence-agent', quorumfence_context_file]
     if quorumfence_remove_data | bool else []) }}

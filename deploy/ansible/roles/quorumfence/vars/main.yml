@@ -21,3 +21,7 @@ quorumfence_generated: >-
   {{ groups['quorumfence_hypervisors'] | default([]) | quorumfence.ha.site(hostvars,
   settings=quorumfence_settings, locations=quorumfence_locations, segments=quorumfence_segments,
   notifications=quorumfence_notifications, instances='nova' if quorumfence_openstack_clouds != '' else '') }}
+
+quorumfence_own_segment: "{{ quorumfence_segments[quorumfence_segment | default('default')] | default({}, true) }}"
+quorumfence_systemd_drop_in: /etc/systemd/system.conf.d/quorumfence.conf
+quorumfence_modules_file: /etc/modules-load.d/quorumfence.conf
