@@ -308,6 +308,20 @@ async fn a_late_stop_takes_effect_though_nobody_waits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_migration_to_a_host_that_hangs_meanwhile_leaves_the_guest_at_its_source() {
+    let laboratory = laboratory();
+    let target: HostId = "kvm2".parse().unwrap();
+    laboratory.add_host(target.clone(), SystemUuid([2; 16]), BootId([2; 16]));
+    let started = laboratory.hypervisor(&host()).start(start_order(), DEADLINE).await;
+    assert_eq!(started, Outcome::Observed(InstanceState::Running));
+
+    laboratory.begin_move(VM, &target);
+    laboratory.hang(&target);
+    laboratory.finish_move(VM);
+    assert_eq!(laboratory.runs_on(VM), [host()]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_instance_that_is_moved_is_listed_at_its_target_before_it_runs_there() {
     let (laboratory, other) = (laboratory(), "kvm2".parse().unwrap());
     laboratory.add_host(HostId::clone(&other), SystemUuid([2; 16]), BootId([2; 16]));

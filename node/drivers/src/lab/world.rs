@@ -105,9 +105,10 @@ impl Machine {
         if self.boot.is_some() { Power::On } else { Power::Off }
     }
 
+    /// Returns whether it could take part in a live migration.
     fn can_move(&self) -> bool {
         match self.hypervisor {
-            HypervisorMode::Works | HypervisorMode::LosesAnswer | HypervisorMode::Stale => true,
+            HypervisorMode::Works | HypervisorMode::LosesAnswer | HypervisorMode::Stale => !self.fallbacks.is_hung,
             HypervisorMode::Fails
             | HypervisorMode::Hangs
             | HypervisorMode::Late(_)
