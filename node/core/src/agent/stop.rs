@@ -17,7 +17,8 @@ const POLL: Duration = Duration::from_millis(20);
 
 impl<E: AgentEnvironment> Agent<E> {
     /// Announces a stop, and waits until every connected controller knows of it and the log has it, for two seconds at
-    /// most. A host that shuts down also waits that long for the release of its watchdog. Returns how many controllers acknowledged it. [`Self::shutdown`] MUST follow.
+    /// most. A host that shuts down also waits that long for the release of its watchdog. Returns how many controllers
+    /// acknowledged it. [`Self::shutdown`] MUST follow.
     pub async fn announce_stop(&self, kind: StopKind) -> usize {
         let shared = &self.shared;
         let until = shared.clock.now() + DEADLINE;

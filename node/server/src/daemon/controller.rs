@@ -203,8 +203,8 @@ async fn bind_kdump(config: &config::Controller) -> Result<Option<UdpSocket>, Er
     UdpSocket::bind(address).await.map(Some).map_err(|error| Error::Kdump(address.clone(), error))
 }
 
-/// Starts the notifier, the assessment and, where they are configured, the watchers of Nova, the receiver of kdump messages and the
-/// reports to the test harness.
+/// Starts the notifier, the assessment and, where they are configured, the watchers of Nova, the receiver of kdump
+/// messages and the reports to the test harness.
 fn start_tasks<E: DaemonEnvironment>(
     node: &Arc<Node<E>>,
     config: &config::Controller,
