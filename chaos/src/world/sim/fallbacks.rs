@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::ensure;
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use quorumfence_drivers::lab::{CEPH_FSID, LaboratoryFeeder};
-use quorumfence_drivers::order::{Domain, FeederLink, FeederRequest, FeederStatus};
+use quorumfence_drivers::order::{Domain, FeederLink, FeederRequest, FeederStatus, WatchdogDevice};
 use quorumfence_machine::{
     Added, BootId, Change, FallbackStep, FencingPatch, Host, HostId, HostStep, InstanceState, LeaseStage, Millis,
     PolicyChange, Segment, SegmentPatch, State, WatchdogFencing,
@@ -137,6 +138,12 @@ impl Sim {
             feeder.node.kill();
             feeder.devices.close();
         }
+    }
+
+    /// Returns whether a host is about to be reset, because its feeder was killed while the watchdog was armed.
+    pub(super) fn awaits_reset(&self) -> bool {
+        let feeders = self.feeders.lock();
+        feeders.values().any(|feeder| feeder.devices.examine().now_or_never().is_some_and(|device| device.is_err()))
     }
 
     /// Repairs Ceph, and presses the reset button of each host that hangs.

@@ -346,6 +346,7 @@ impl Sim {
                 })
         };
         self.members_are_settled()
+            && !self.awaits_reset()
             && self.nova.as_ref().is_none_or(|nova| nova.is_well(stays_off.map(|dark| &dark.host)))
             && ids.len() == self.nodes.len()
             && self.hosts.keys().all(stands)
