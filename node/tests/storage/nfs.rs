@@ -23,6 +23,9 @@ fn a_guest_says_that_it_waits_for_a_dead_hosts_nfs_lock_and_starts_when_that_end
     until_within(Duration::from_secs(180), || site.output(1, "db"), |output| output.ends_with('2'));
     assert_eq!(site.events("refused"), 0);
 
+    site.run(&format!("segment set demo --watchdog-fencing {IMAGES}/beats"));
+    site.doctor_says(&format!("host1 reaches both the controllers and its mailbox in {IMAGES}/beats"));
+
     sh(&format!("exportfs -i -o rw,root_squash,no_subtree_check,fsid=0 {}:/srv; exportfs -f", site.host(3).address()));
     site.run(&format!("segment set demo --storage-heartbeat {IMAGES}/beats"));
     site.doctor_says(&format!("On host3, storage heartbeat directory {IMAGES}/beats: permission denied"));

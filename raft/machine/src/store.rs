@@ -95,7 +95,7 @@ pub struct StorageReport {
     pub io_errors: BTreeMap<InstanceId, String>,
     /// The guests whose start waits for another host's lock on a disk.
     pub lock_waits: BTreeSet<InstanceId>,
-    /// The storage heartbeats that leave the host by the same link as its heartbeats to the controllers, with the link.
+    /// The places of storage heartbeats and mailboxes that it reaches by the same link as the controllers, with the link.
     pub shared_links: BTreeMap<String, String>,
 }
 

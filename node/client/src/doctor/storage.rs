@@ -27,7 +27,9 @@ pub(super) fn check(cluster: &ClusterView) -> Option<Check> {
                     report.stores.get(&need.store).and_then(|reading| of_reading(&host.id, need, reading, guests)),
                 );
             }
-            findings.extend(report.shared_links.iter().map(|(place, link)| shared_link(&host.id, place, link)));
+            for (place, link) in &report.shared_links {
+                findings.extend(shared_link(segment, &host.id, place, link));
+            }
         }
         findings.extend(unshared_heartbeats(segment, &members));
         stores.extend(needs.into_keys().map(|need| need.store));
@@ -133,7 +135,26 @@ fn unshared_heartbeats(segment: &Segment, members: &BTreeMap<&HostId, &Host>) ->
     ))
 }
 
-fn shared_link(host: &HostId, place: &str, link: &str) -> Finding {
+/// Returns what follows from a place that a host reaches over the same link as the controllers.
+fn shared_link(segment: &Segment, host: &HostId, place: &str, link: &str) -> Vec<Finding> {
+    let has_mailboxes = segment.policy.fencing.watchdog.0.as_deref() == Some(place);
+    let heartbeats = &*segment.policy.storage_heartbeat;
+    let has_heartbeats = !has_mailboxes || matches!(heartbeats, HeartbeatSetting::Directory(path) if path == place);
+    let mut findings = Vec::from_iter(has_mailboxes.then(|| lease_over_one_link(host, place, link)));
+    findings.extend(has_heartbeats.then(|| heartbeats_over_one_link(host, place, link)));
+    findings
+}
+
+fn lease_over_one_link(host: &HostId, place: &str, link: &str) -> Finding {
+    Finding::warning(
+        format!("{host} reaches both the controllers and its mailbox in {place} over {link}"),
+        "An outage of that link closes both channels of its lease. If that outlasts the lease, the healthy host resets.",
+        "Give the storage a network of its own, or bond the link over two switches.",
+    )
+    .grouped_as("hosts renew their watchdog's lease over a single link", host)
+}
+
+fn heartbeats_over_one_link(host: &HostId, place: &str, link: &str) -> Finding {
     Finding::warning(
         format!("{host} reaches both the controllers and {place} over {link}"),
         "An outage of that link stops both kinds of heartbeat, so 15 s of it can get a healthy host powered off.",
@@ -141,4 +162,26 @@ fn shared_link(host: &HostId, place: &str, link: &str) -> Finding {
          reboot of a switch.",
     )
     .grouped_as("hosts send network and storage heartbeats over one link", host)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sample::cluster;
+    use super::*;
+
+    #[test]
+    fn a_shared_link_is_explained_by_what_the_place_is_used_for() {
+        let mut segment = cluster().segments.remove(0);
+        let host: HostId = "a".parse().unwrap();
+        let found = |segment: &Segment| {
+            Vec::from_iter(shared_link(segment, &host, "/srv/ha", "eno1").into_iter().map(|finding| finding.what))
+        };
+        let heartbeats = "a reaches both the controllers and /srv/ha over eno1";
+        let mailbox = "a reaches both the controllers and its mailbox in /srv/ha over eno1";
+        assert_eq!(found(&segment), [heartbeats]);
+        segment.policy.fencing.watchdog.0 = Some("/srv/ha".into());
+        assert_eq!(found(&segment), [mailbox]);
+        *segment.policy.storage_heartbeat = HeartbeatSetting::Directory("/srv/ha".into());
+        assert_eq!(found(&segment), [mailbox, heartbeats]);
+    }
 }

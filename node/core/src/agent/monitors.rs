@@ -99,6 +99,9 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
         loops.push(locks::run(&shared, &**access).boxed());
         loops.push(storage::follow_segment(&shared, &**access).boxed());
         loops.extend(directories.iter().map(|directory| storage::watch_link(&shared, &**directory).boxed()));
+        if shared.monitors.feeder.is_some() {
+            loops.push(storage::watch_mailbox_link(&shared, &**access).boxed());
+        }
     }
     tokio::select! {
         biased;
@@ -134,13 +137,13 @@ impl<E: AgentEnvironment> Shared<E> {
         let found = self.findings();
         Some(StorageReport {
             stores: found.stores.readings.clone(),
-            shared_links: found.storage.shared_links.clone(),
+            shared_links: found.storage.shared_links(),
             ..of_hypervisor.unwrap_or_default()
         })
     }
 
-    /// Updates services, storage and the feeder in the last report. A new inventory would wait for libvirt, which may be what has
-    /// failed.
+    /// Updates services, storage and the feeder in the last report. A new inventory would wait for libvirt, which may
+    /// be what has failed.
     fn amend_report(&self) {
         self.report.send_if_modified(|last| {
             let Some(report) = last else { return false };

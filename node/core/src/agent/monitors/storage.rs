@@ -28,11 +28,18 @@ pub(super) struct Findings {
     /// Why the others have not.
     pub(super) errors: BTreeMap<String, String>,
     /// The directories that are reached over the same link as the controllers.
-    pub(super) shared_links: BTreeMap<String, String>,
+    shared_links: BTreeMap<String, String>,
+    /// The same for the directory of the mailboxes.
+    mailbox_link: Option<(String, String)>,
     peers: BTreeMap<HostId, Peer>,
 }
 
 impl Findings {
+    /// Returns each place that is reached over the same link as the controllers, with that link.
+    pub(super) fn shared_links(&self) -> BTreeMap<String, String> {
+        self.shared_links.clone().into_iter().chain(self.mailbox_link.clone()).collect()
+    }
+
     fn forget(&mut self, path: &str) {
         self.directories.remove(path);
         self.errors.remove(path);
@@ -105,13 +112,33 @@ pub(super) async fn watch_link<E: AgentEnvironment>(shared: &Shared<E>, director
     // The path to Ceph is known only after a write.
     E::Runtime::sleep(STORAGE_INTERVAL.into()).await;
     loop {
-        let controllers = shared.controllers.borrow().peers.iter().map(|peer| peer.address.clone()).collect();
-        match directory.shared_link(controllers).await {
+        match shared_link(shared, directory).await {
             Some(link) => shared.findings().storage.shared_links.insert(directory.path().into(), link),
             None => shared.findings().storage.shared_links.remove(directory.path()),
         };
         E::Runtime::sleep(LINK_INTERVAL.into()).await;
     }
+}
+
+/// Notes whether one link's failure would close both channels of the watchdog's lease. Never returns.
+pub(super) async fn watch_mailbox_link<E: AgentEnvironment>(shared: &Shared<E>, access: &dyn StorageAccess) {
+    loop {
+        E::Runtime::sleep(LINK_INTERVAL.into()).await;
+        let link = mailbox_link(shared, access).await;
+        shared.findings().storage.mailbox_link = link;
+        shared.amend_report();
+    }
+}
+
+async fn mailbox_link<E: AgentEnvironment>(shared: &Shared<E>, access: &dyn StorageAccess) -> Option<(String, String)> {
+    let path = shared.guests.custody().feeder.directory.clone()?;
+    let directory = access.heartbeats(&HeartbeatStore::Directory(path.clone()), &shared.host).ok()?;
+    Some((path, shared_link(shared, &*directory).await?))
+}
+
+async fn shared_link<E: AgentEnvironment>(shared: &Shared<E>, directory: &dyn HeartbeatDirectory) -> Option<String> {
+    let controllers = shared.controllers.borrow().peers.iter().map(|peer| peer.address.clone()).collect();
+    directory.shared_link(controllers).await
 }
 
 /// Serves one directory. Never returns.
