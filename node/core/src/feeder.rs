@@ -159,14 +159,19 @@ impl<E: AgentEnvironment> FeederService<E> {
         .await;
     }
 
+    /// Returns whether the end of this process would reset the host.
+    pub fn is_armed(&self) -> bool {
+        self.state().armed.is_some()
+    }
+
     /// Waits until the process can end without resetting the host, and stops the BMC's timer. [`Self::run`] MUST go on
     /// meanwhile.
     pub async fn prepare_to_end(&self) {
         self.state().is_ending = true;
-        if self.state().armed.is_some() {
+        if self.is_armed() {
             tracing::warn!("the watchdog is armed, so the feeder ends only once the cluster has released its lease");
         }
-        while self.state().armed.is_some() {
+        while self.is_armed() {
             E::Runtime::sleep(FEED_INTERVAL.into()).await;
         }
         self.drivers.timer.stop().await;

@@ -33,6 +33,6 @@ echo 'C /run/boot_id 0444 - - - /proc/sys/kernel/random/boot_id' >root/etc/tmpfi
 if [ -L shared ]; then set -- "--bind=$(readlink shared):/shared"; else set --; fi
 while read -r _; do
     systemd-nspawn --quiet --register=no --keep-unit --console=pipe --link-journal=no --resolv-conf=off --directory=root \
-        --private-network "$@" --boot -- --unit=package.target --show-status=false </dev/null ||
+        --private-network --capability=CAP_IPC_LOCK "$@" --boot -- --unit=package.target --show-status=false </dev/null ||
         echo "the machine ended with status $?"
 done

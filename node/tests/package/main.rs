@@ -5,6 +5,7 @@
 mod agents;
 mod ansible;
 mod by_hand;
+mod feeder;
 mod fleet;
 mod formats;
 mod libvirt;

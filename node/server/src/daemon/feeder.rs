@@ -1,8 +1,10 @@
 //! Feeder daemon: connects the watchdog, the mailboxes, the BMC and the agent's socket to the feeder's loops.
 
-use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
 
 use quorumfence_drivers::feeder::{FeederSocket, InBandTimer, LinuxWatchdog, MailboxFiles, lock_memory};
 use quorumfence_node_core::feeder::{FeederDrivers, FeederService};
@@ -12,7 +14,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::process::notify_ready;
 use crate::production::Production;
 
-/// Runs the feeder until it has been told to stop and its watchdog is disarmed.
+/// How often the feeder looks for a newer program.
+const UPGRADE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs the feeder until it has been told to stop or its program was replaced, and its watchdog is disarmed.
 pub async fn run() -> io::Result<()> {
     let root = Path::new("/");
     let socket = FeederSocket::listen(root)?;
@@ -34,6 +39,7 @@ pub async fn run() -> io::Result<()> {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
+            () = upgraded(&feeder) => tracing::info!("the program was replaced, so the feeder ends to be started anew"),
         }
         feeder.prepare_to_end().await;
     };
@@ -43,4 +49,23 @@ pub async fn run() -> io::Result<()> {
         () = ended => {}
     }
     Ok(())
+}
+
+/// Waits until another program is installed in the place of this one, and the watchdog is not armed. Only systemd would
+/// start that program, so without it this never returns.
+async fn upgraded(feeder: &FeederService<Production>) {
+    let is_supervised = std::env::var_os("NOTIFY_SOCKET").is_some();
+    let Some(program) = std::env::current_exe().ok().filter(|_| is_supervised) else {
+        return std::future::pending().await;
+    };
+    while feeder.is_armed() || !is_replaced(&program) {
+        tokio::time::sleep(UPGRADE_INTERVAL).await;
+    }
+}
+
+fn is_replaced(program: &Path) -> bool {
+    match (fs::metadata(program), fs::metadata("/proc/self/exe")) {
+        (Ok(installed), Ok(running)) => installed.ino() != running.ino(),
+        _ => false,
+    }
 }
