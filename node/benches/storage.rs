@@ -7,6 +7,8 @@
 #![expect(clippy::print_stdout, reason = "the figures are its output")]
 #![expect(dead_code, reason = "the tests use the rest of their modules")]
 
+#[path = "../tests/storage/counting_bmc.rs"]
+mod counting_bmc;
 #[path = "../tests/storage/emulated_host.rs"]
 mod emulated_host;
 #[path = "../tests/storage/servers.rs"]
@@ -24,13 +26,15 @@ use quorumfence_node_demo::cluster::Cluster;
 use quorumfence_node_demo::hosts::ceph::Ceph;
 use quorumfence_node_server::config::Profile;
 
+use self::counting_bmc::CountingBmc;
 use self::emulated_host::EmulatedHost;
 use self::servers::{IMAGES, emulate, is_emulated};
 use self::site::{PROGRAM, Site};
 use self::writer::{file_disk, raw_disk, writer};
 
 const STORAGES: [&str; 5] = ["rbd", "iscsi", "cephfs", "nfs4", "folder"];
-const FAILURES: [&str; 5] = ["power-cut", "hang-with-heartbeats", "hang", "guest-crash", "dark"];
+const FAILURES: [&str; 6] =
+    ["power-cut", "hang-with-bmc-heartbeat", "hang-with-heartbeats", "hang", "guest-crash", "dark"];
 
 const RECOVERY_LIMIT: Duration = Duration::from_secs(400);
 const GUESTS: usize = 200;
@@ -57,6 +61,7 @@ fn main() {
         let has_heartbeats = !["iscsi", "folder"].contains(&storage);
         let is_measured = |failure: &&str| match *failure {
             "hang-with-heartbeats" => has_heartbeats,
+            "hang-with-bmc-heartbeat" => storage == "iscsi",
             // By Ceph fencing, and by a watchdog.
             "dark" => ["rbd", "iscsi"].contains(&storage),
             _ => true,
@@ -64,7 +69,7 @@ fn main() {
         for failure in chosen(&FAILURES, &names).into_iter().filter(is_measured) {
             let mut times = Vec::from_iter((0..runs).map(|_| measure(storage, failure)));
             times.sort_by(f64::total_cmp);
-            println!("{storage:<7} {failure:<21} median {:.1} s of {times:.1?}", times[runs / 2]);
+            println!("{storage:<7} {failure:<24} median {:.1} s of {times:.1?}", times[runs / 2]);
         }
     }
 }
@@ -75,6 +80,9 @@ fn chosen(all: &[&'static str], names: &[&str]) -> Vec<&'static str> {
 }
 
 fn measure(storage: &str, failure: &str) -> f64 {
+    if failure == "hang-with-bmc-heartbeat" {
+        return recover_from_panic();
+    }
     if storage != "nfs4" {
         return recover(storage, failure);
     }
@@ -106,8 +114,7 @@ fn provide(site: &Site, storage: &str) -> (Box<dyn Any>, String, String) {
 }
 
 fn recover(storage: &str, failure: &str) -> f64 {
-    let site = Site(Cluster::open_unarmed(PROGRAM.as_ref(), Profile::Default).unwrap());
-    site.arm();
+    let site = armed_site();
     let (server, disk, mut heartbeats) = provide(&site, storage);
     if (storage, failure) == ("iscsi", "dark") {
         heartbeats = start_under_watchdog(&site, &disk);
@@ -132,6 +139,29 @@ fn recover(storage: &str, failure: &str) -> f64 {
         // To all others, a host without its cable is one whose kernel hangs.
         _ => site.host(2).isolate().unwrap(),
     }
+    seconds_until_write(&site, began)
+}
+
+/// The host is an emulated machine whose kernel panics, and its BMC a mock.
+fn recover_from_panic() -> f64 {
+    let site = armed_site();
+    let (_target, disk) = site.iscsi();
+    let _bmc = CountingBmc::start(&site);
+    let machine = EmulatedHost::boot(&site);
+    machine.start("db", &writer("db", &disk));
+    site.use_bmc_heartbeat();
+    machine.panic();
+    seconds_until_write(&site, Instant::now())
+}
+
+/// Unlike the tests' sites, it has no setting changed.
+fn armed_site() -> Site {
+    let site = Site(Cluster::open_unarmed(PROGRAM.as_ref(), Profile::Default).unwrap());
+    site.arm();
+    site
+}
+
+fn seconds_until_write(site: &Site, began: Instant) -> f64 {
     while !(1..=3).any(|host| site.output(host, "db").contains('2')) {
         assert!(began.elapsed() < RECOVERY_LIMIT, "the guest does not write again");
         sleep(Duration::from_millis(20));
@@ -145,6 +175,7 @@ fn start_under_watchdog(site: &Site, disk: &str) -> String {
     machine.drill();
     site.run("segment set demo --watchdog-lease 100s");
     machine.start("db", &writer("db", disk));
+    machine.wait_until_armed("db");
     let applied = || site.items("status")[0]["applied"].as_u64().unwrap();
     let before = applied();
     sleep(WINDOW / 2);

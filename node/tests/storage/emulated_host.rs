@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::site::{PROGRAM, Site, has, until, until_within};
 
@@ -21,7 +21,8 @@ impl<'a> EmulatedHost<'a> {
         let directory = host.directory().join("machine");
         fs::create_dir_all(directory.join("jobs")).unwrap();
         let tests = std::env::current_dir().unwrap().join("tests/storage");
-        let (tests, rig) = (tests.display(), site.0.rig().directory().display());
+        let tests = tests.display();
+        let rig = site.0.rig().directory().display();
         let command = format!("sh {tests}/emulated_host.sh {rig} {} {PROGRAM}", host.directory().display());
         host.set_command(&format!("exec unshare --pid --fork --kill-child --mount-proc {command}\n")).unwrap();
         site.stop_libvirtd(2);
@@ -86,13 +87,25 @@ impl<'a> EmulatedHost<'a> {
         assert_eq!(self.resets(), 1);
     }
 
-    /// Defines and starts a guest, and waits until the watchdog protects it.
+    /// Makes the kernel panic, and returns when that begins.
+    pub(crate) fn panic(&self) {
+        // The namespace around the machine would answer pings for it.
+        self.site.host(2).drop_packets("1", true).unwrap();
+        let marker = self.directory.join("jobs/panics");
+        self.spawn(": >panics; echo c >/proc/sysrq-trigger");
+        let deadline = Instant::now() + LONG;
+        while fs::remove_file(&marker).is_err() {
+            assert!(Instant::now() < deadline, "the machine runs no job");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    /// Defines and starts a guest, and waits until it writes.
     pub(crate) fn start(&self, name: &str, xml: &str) {
         let file = self.site.shared("definition.xml");
         fs::write(&file, xml).unwrap();
         self.sh(&format!("virsh define {file}; virsh start {name}"));
         until_within(LONG, || self.site.output(2, name), |output| output.ends_with('1'));
-        self.wait_until_armed(name);
     }
 
     pub(crate) fn wait_until_armed(&self, guest: &str) {

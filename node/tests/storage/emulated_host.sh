@@ -46,10 +46,16 @@ rm -rf "${machine:?}/boot" "$machine/socket"
 for _ in $(seq 100); do
     [ -S "$machine/socket" ] || sleep 0.1
 done
+if [ -S "$host/bmc/in-band" ]; then
+    # QEMU 7.2 crashes if this socket is connected before the interface exists. With "reconnect" that happens later.
+    set -- -chardev "socket,id=bmc,path=$host/bmc/in-band,reconnect=1" -device ipmi-bmc-extern,id=bmc,chardev=bmc
+else
+    set -- -device ipmi-bmc-sim,id=bmc
+fi
 # After a panic the kernel stays as it is.
 sh "$(dirname "$0")/machine.sh" "$machine/boot" "sh -e $machine/init.sh" -smp 1 \
     -append 'console=ttyS0 quiet panic=0 mitigations=off' \
     -chardev "socket,id=rig,path=$machine/socket" -device vhost-user-fs-pci,chardev=rig,tag=rig \
     -netdev user,id=net -device virtio-net-pci,netdev=net,romfile= \
-    -device i6300esb -action watchdog=reset -device ipmi-bmc-sim,id=bmc -device isa-ipmi-kcs,bmc=bmc
+    -device i6300esb -action watchdog=reset "$@" -device isa-ipmi-kcs,bmc=bmc
 echo "the machine was reset"

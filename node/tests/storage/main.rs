@@ -7,6 +7,7 @@
 mod agent;
 mod blocklist;
 mod ceph;
+mod counting_bmc;
 mod devices;
 mod emulated_host;
 mod feeds;

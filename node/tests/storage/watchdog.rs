@@ -3,13 +3,15 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use quorumfence_machine::ControllerId;
+use quorumfence_machine::{ControllerId, Power};
 
+use crate::counting_bmc::CountingBmc;
 use crate::emulated_host::{EmulatedHost, LONG};
 use crate::site::{Site, has, until, until_within};
 use crate::writer::writer;
 
 const THREE_LEASES: Duration = Duration::from_secs(60);
+const SWITCH_REBOOT: Duration = Duration::from_secs(60);
 
 /// Waits until the guest writes on another host, and asserts that the machine was reset before.
 fn assert_recovered_after_reset(site: &Site, machine: &EmulatedHost<'_>, boots: char, resets: usize) {
@@ -41,6 +43,7 @@ fn a_watchdog_resets_an_isolated_and_a_panicked_host_and_no_host_that_has_one_ch
     check_bmc_timer(&site, &machine);
     machine.drill();
     machine.start("db", &writer("db", &disk));
+    machine.wait_until_armed("db");
 
     let fences = site.events("decided");
     let controllers = [1, 2, 3].map(ControllerId);
@@ -67,8 +70,29 @@ fn a_watchdog_resets_an_isolated_and_a_panicked_host_and_no_host_that_has_one_ch
     site.run("instance start db --timeout 3m");
     until_within(LONG, || site.output(2, "db"), |output| output.ends_with('3'));
     machine.wait_until_armed("db");
-    // The namespace around the machine would answer pings for it.
-    site.block(2, "1", true);
-    machine.spawn("echo c >/proc/sysrq-trigger");
+    machine.panic();
     assert_recovered_after_reset(&site, &machine, '4', 3);
+}
+
+#[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
+fn the_bmc_heartbeat_tells_a_panic_from_the_reboot_of_a_switch() {
+    let site = Site::armed();
+    let (_target, disk) = site.iscsi();
+    let _bmc = CountingBmc::start(&site);
+    let machine = EmulatedHost::boot(&site);
+    machine.start("db", &writer("db", &disk));
+    site.use_bmc_heartbeat();
+
+    let fences = site.events("decided");
+    site.host(2).isolate().unwrap();
+    sleep(SWITCH_REBOOT);
+    site.host(2).heal().unwrap();
+    until(|| site.show("db")["forecast"]["overall"].take(), |outlook| outlook["result"] == "ok");
+    assert_eq!(site.events("decided"), fences);
+
+    // Without the timer the fence would take 90 s, which is longer than the test waits.
+    machine.panic();
+    until(|| [1, 3].map(|host| site.output(host, "db")), |all| all.concat().contains('2'));
+    assert_eq!(site.host(2).power().unwrap(), Power::Off);
 }
