@@ -19,7 +19,9 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
             HostState::Fenced { .. } => false,
         })
         .collect();
-    let can = watched.iter().filter(|host| readings(cluster, host).is_some_and(|seen| seen.fenceable)).count();
+    // A reading may be of a device that has since been removed.
+    let with_devices = watched.iter().filter(|host| !host.levels().is_empty());
+    let can = with_devices.filter(|host| readings(cluster, host).is_some_and(|seen| seen.fenceable)).count();
     let findings = watched.iter().flat_map(|host| findings(cluster, host)).collect();
     Check {
         name: "fencing",

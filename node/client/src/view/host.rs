@@ -391,7 +391,13 @@ pub fn host_facts(host: &HostView) -> String {
         lines.push(("refusals", description.into()));
     }
     if host.levels.is_empty() {
-        lines.push(("fencing", "no level: only a new boot or a person can prove this host dead".into()));
+        let has_fallback = host.bounds.as_ref().is_some_and(|bounds| bounds.silent_fenced_within_ms.is_some());
+        let description = if has_fallback {
+            format!("no level: its segment's fallback fences it; 'quorumfence whatif {}' says how well", host.name)
+        } else {
+            "no level: only a new boot or a person can prove this host dead".into()
+        };
+        lines.push(("fencing", description));
     } else {
         let description = host.readiness.as_ref().map_or_else(|| "not known yet".into(), ReadinessView::description);
         lines.push(("fenceable", description));

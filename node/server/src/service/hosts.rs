@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Host, HostId, Instance, Millis, Outcome, Presence, Refusal, Rejected, Report, State, Timeouts, failure_timeout,
+    Host, HostId, Instance, Lease, Millis, Outcome, Presence, Refusal, Rejected, Report, State, Timeouts,
+    WATCHDOG_TIMEOUTS, failure_timeout,
 };
 use quorumfence_node_core::controller::{DeviceCheck, HostHealth};
 use quorumfence_node_core::environment::Environment;
@@ -115,13 +116,27 @@ fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     let slow_rounds = (settings.human_retry_pause + attempt.times(levels)).times(slow_rounds);
     let fence = FENCE_OVERHEAD + (attempt.times(attempts) + pauses + settle).times(levels) + slow_rounds;
     let silence = failure_timeout(state, host);
+    let fallback = fallback_time(state, host);
     Some(pb::FenceBounds {
         suspect_ms: settings.suspect_after.0,
         silence_ms: silence.0,
         dead_ms: (levels > 0).then(|| ((settings.suspect_after + reading.times(2 * levels)).min(silence) + fence).0),
-        silent_ms: (levels > 0).then(|| (silence + fence).0),
+        silent_ms: (levels > 0 || fallback.is_some()).then(|| (silence + fence + fallback.unwrap_or_default()).0),
         stop_grace_ms: state.protects_hosts().then(|| state.stop_grace(host).0),
     })
+}
+
+/// Returns how long Ceph fencing or self-fencing may take after the levels; `None` if the host has neither. Whether
+/// they would work is for the forecast to say.
+pub(super) fn fallback_time(state: &State, host: &Host) -> Option<Millis> {
+    let options = state.fencing_options(host)?;
+    let attempt = state.cluster()?.settings.permit_life + ATTEMPT_OVERHEAD;
+    let by_ceph = options.ceph.0.is_some().then_some(attempt);
+    let has_watchdog = options.watchdog.0.is_some() && host.has_drilled_watchdog();
+    // A device tells its timeout only when it is armed.
+    let armed = host.lease().filter(|lease| lease.timeout > Millis::ZERO);
+    let wait = armed.map_or_else(|| Lease::wait_for(options.lease, *WATCHDOG_TIMEOUTS.end()), Lease::wait);
+    by_ceph.max(has_watchdog.then_some(ATTEMPT_OVERHEAD + wait))
 }
 
 pub(super) fn host_report(

@@ -17,6 +17,7 @@ use quorumfence_proto::pb;
 use quorumfence_raft::Clock;
 
 use super::Node;
+use super::hosts::fallback_time;
 
 /// Hosts that a group names. `host list` has all.
 const HOSTS_NAMED: usize = 5;
@@ -183,7 +184,9 @@ pub(crate) fn grouped(problems: &Problems) -> Vec<pb::HostProblemGroup> {
 fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &HostHealth, now: Now) -> Vec<Problem> {
     // A host that a site file declared is silent until its agent joins, which is no failure.
     let condition = condition.filter(|_| host.agent_joined || host.agent.is_some());
-    let Some(enrolment) = &host.enrolment else { return Vec::new() };
+    if host.enrolment.is_none() {
+        return Vec::new();
+    }
     let logged = condition.map(|condition| Problem {
         kind: ProblemKind::Condition(condition.kind),
         lasted: Some(now.cluster.since(condition.since)),
@@ -217,7 +220,7 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
         let advice = "Run 'virsh list' on {host}, and restart libvirtd if that fails.";
         add(ProblemKind::HypervisorDown, Some(lasted), lasted > HYPERVISOR_RESTART, advice);
     }
-    if enrolment.levels.is_empty() {
+    if has_no_means_of_fencing(state, host) {
         let advice = "Add one with 'quorumfence host enrol {host} --bmc ADDRESS --user USER --password-file FILE'.";
         add(ProblemKind::NoFencingDevice, None, false, advice);
     } else if let Some(since) = health.readiness.as_ref().and_then(|readiness| readiness.unfenceable_since) {
@@ -241,6 +244,10 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
     problems.extend(of_monitors(host, is_planned).into_iter().filter(|_| has_heartbeats));
     problems.sort_by_key(|problem| (!problem.needs_person, problem.kind));
     problems
+}
+
+fn has_no_means_of_fencing(state: &State, host: &Host) -> bool {
+    host.levels().is_empty() && fallback_time(state, host).is_none()
 }
 
 /// A failed service or lost storage needs a person once the restarts have had their time.
@@ -360,7 +367,7 @@ fn advice_for_silence(state: &State, host: &Host, needs_person: bool) -> &'stati
             "The cluster is disarmed; 'quorumfence arm --reason TEXT --dry-run' shows what arming would do."
         }
         None if !state.is_armed_for(&host.id) => "HA is off for its segment, so it is not fenced. Check the host.",
-        None if host.enrolment.as_ref().is_some_and(|enrolment| enrolment.levels.is_empty()) => {
+        None if has_no_means_of_fencing(state, host) => {
             "The cluster cannot fence it. If it does not come back, power it off by hand, then run 'quorumfence host \
              confirm-dead {host} --reason TEXT'."
         }

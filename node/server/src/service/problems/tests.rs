@@ -1,8 +1,8 @@
 #![expect(clippy::print_stdout, reason = "figures for the one who runs it")]
 
 use quorumfence_machine::{
-    Actor, Announcement, Change, Evidence, LogIndex, Maintenance, Reason, Record, Refusal, Rejected, Segment, StopKind,
-    Uncertainty, Verdict, Vote,
+    Actor, Added, Announcement, Change, Evidence, FencingPatch, LogIndex, Maintenance, PolicyChange, Reason, Record,
+    Refusal, Rejected, Segment, SegmentPatch, StopKind, Uncertainty, Verdict, Vote,
 };
 use quorumfence_node_core::controller::Readiness;
 use quorumfence_node_core::sample::{Log, ME, boot, host, report};
@@ -147,4 +147,26 @@ fn the_advice_names_a_cancelled_fence() {
     host.life.cancelled = true;
     let found = of_host(&log.state, &host, &HostHealth::default(), after(200));
     assert!(found[0].advice.starts_with("An operator cancelled its fence"), "{found:?}");
+}
+
+#[test]
+fn a_host_without_a_device_is_unfenceable_only_if_it_has_no_fallback_either() {
+    let is_unfenceable = |fencing: FencingPatch| {
+        let mut log = admitted(&["a"]);
+        let patch = SegmentPatch { fencing: Added(fencing), ..SegmentPatch::default() };
+        let opt_in = Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch });
+        log.apply(Actor::Controller(ME), opt_in).expect("the values are valid");
+        vote(&mut log, "a", Verdict::CannotTell(Uncertainty::Waiting));
+        let mut host = log.state.hosts().next().unwrap().clone();
+        host.enrolment.as_mut().unwrap().levels.clear();
+        let found = of_host(&log.state, &host, &HostHealth::default(), after(2));
+        let has_problem = found.iter().any(|problem| problem.kind == ProblemKind::NoFencingDevice);
+        assert_eq!(found[0].advice.starts_with("The cluster cannot fence it"), has_problem, "{found:?}");
+        has_problem
+    };
+    let ceph = "0a1b2c3d-0000-4000-8000-00000000abcd".parse().ok();
+    assert!(!is_unfenceable(FencingPatch { ceph, ..FencingPatch::default() }));
+    assert!(is_unfenceable(FencingPatch { bmc_heartbeat: Some(true), ..FencingPatch::default() }));
+    let undrilled = FencingPatch { watchdog: "/srv/mailboxes".parse().ok(), ..FencingPatch::default() };
+    assert!(is_unfenceable(undrilled));
 }

@@ -38,7 +38,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return Ok(());
     }
     let message = match tests.len() {
-        0 => format!("host {} has no fencing level, so only a new boot or a person can prove it dead", args.host),
+        0 => {
+            format!("host {0} has no fencing level; 'quorumfence host show {0}' says what can prove it dead", args.host)
+        }
         _ => format!(
             "no fencing level of host {} has all its devices answering, so it cannot be fenced now; see the answers above",
             args.host

@@ -318,7 +318,7 @@ pub(super) fn device_table(snapshot: &Snapshot, devices: &[DeviceView], names_ho
     let columns =
         ["Host", "Device", "Driver", "Address", "User", "Trust", "Wiring", "Last check", "Last drill", "Actions"];
     let columns = if names_hosts { &columns[..9] } else { &columns[1..] };
-    Block::table("Fencing devices", columns, rows, "There is no fencing device, so only a person can prove a host off.")
+    Block::table("Fencing devices", columns, rows, "There is no fencing device.")
 }
 
 fn relocation(host: &Host) -> Option<Block> {
