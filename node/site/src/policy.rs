@@ -47,7 +47,10 @@ pub(crate) fn segment(declared: &Segment, known: Option<&machine::Segment>) -> (
     };
     let declared = Segment { shared_storage: paths.map(List), ..declared.clone() };
     let current = known.map(export::segment);
-    let described = differences(current.as_ref(), &declared);
+    let mut described = differences(current.as_ref(), &declared);
+    let accepted = known.map(|known| known.policy.fencing.0.clone()).unwrap_or_default();
+    let risks = accepted.patched(&values.policy.fencing).risks_beyond(&accepted);
+    described.extend(risks.into_iter().map(|risk| format!("risk: {risk}")));
     let Some(current) = current else { return (described, Call::Segment(Box::new(SegmentOperation::Create(values)))) };
 
     // What is in force already gets no entry.

@@ -64,6 +64,11 @@ fn an_opt_in_against_dark_hosts_names_its_risk_once_and_refuses_wrong_values() {
     let segment = &segments(&lab)[0];
     let values = ["cephFencing", "watchdogFencing", "watchdogLeaseMs", "bmcHeartbeat"].map(|key| &segment[key]);
     assert_eq!(json!(values), json!([fsid, "/srv/mailboxes", 120_000, true]));
+    let site = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&site, format!("segments: [{{name: b, watchdog_fencing: /srv/b, ceph_fencing: {fsid}}}]")).unwrap();
+    let plan = lab.run(&words(&format!("site apply {} --dry-run", site.path().display())));
+    let plan = plan.out + &plan.err;
+    assert!(plan.contains("all of them reset") && plan.contains("may still run"), "{plan}");
     for (options, why) in [
         ("--watchdog-lease 10s", "from 20 s to 30 min"),
         ("--watchdog-fencing on", "the absolute path of a directory"),

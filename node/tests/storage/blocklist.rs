@@ -65,9 +65,11 @@ fn another_clusters_fsid_and_a_key_without_the_capability_are_named() {
     let other = "0a1b2c3d-0000-4000-8000-00000000abcd";
     site.run(&format!("segment set demo --ceph-fencing {other}"));
     site.doctor_says(&format!("and its segment names {other}"));
+    site.doctor_says("controller-2 could not blocklist a host in Ceph: its ceph.conf leads to cluster");
 
     ceph.run("ceph", &["auth", "caps", "client.quorumfence", "mon", "allow r"]).unwrap();
     site.run(&format!("segment set demo --ceph-fencing {}", ceph.fsid().unwrap()));
     site.doctor_says("client.quorumfence may not use the blocklist");
     site.forecasts_dark("db", "blocked");
+    assert_eq!(site.show("db")["forecast"]["dark"]["code"], "ceph_unusable");
 }

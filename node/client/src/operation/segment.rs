@@ -216,8 +216,10 @@ async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> R
 
 /// Returns the risks of what a change newly switches on, as the end of a message.
 fn risks(before: &Segment, after: &Segment) -> String {
-    let accepted = Vec::from_iter(before.policy.fencing.risks());
-    let new = Vec::from_iter(after.policy.fencing.risks().filter(|risk| !accepted.contains(risk)));
+    let mut new = after.policy.fencing.risks_beyond(&before.policy.fencing);
+    if new.contains(&FencingOptions::WATCHDOG_RISK) {
+        new.push("A watchdog counts once its host has passed 'quorumfence fence drill HOST --watchdog'.");
+    }
     if new.is_empty() { String::new() } else { format!(". {}", new.join(" ").trim_end_matches('.')) }
 }
 

@@ -77,9 +77,14 @@ impl FencingOptions {
         resets, although it is healthy. If one failure takes both from all hosts, all of them reset.";
 
     /// Returns the risks of what is switched on.
-    pub fn risks(&self) -> impl Iterator<Item = &'static str> + use<> {
+    fn risks(&self) -> impl Iterator<Item = &'static str> + use<> {
         let ceph = self.ceph.0.as_ref().map(|_| Self::CEPH_RISK);
         ceph.into_iter().chain(self.watchdog.0.as_ref().map(|_| Self::WATCHDOG_RISK))
+    }
+
+    /// Returns the risks that come with a change from other options to these.
+    pub fn risks_beyond(&self, before: &Self) -> Vec<&'static str> {
+        self.risks().filter(|risk| before.risks().all(|accepted| accepted != *risk)).collect()
     }
 
     /// Returns these options after a change.
@@ -101,7 +106,8 @@ impl FencingOptions {
         if let Err(why) = self.watchdog.to_string().parse::<WatchdogFencing>() {
             return Some(("watchdogFencing", why));
         }
-        let why = "the watchdog's lease is a time from 20 s to 30 min; a shorter one would reset healthy hosts";
+        let why =
+            "the watchdog's lease must be from 20 s to 30 min; choose one that outlasts a reboot of your switches";
         (!LEASES.contains(&self.lease)).then(|| ("watchdogLeaseMs", why.into()))
     }
 }
@@ -122,7 +128,7 @@ impl FromStr for CephFencing {
             Ok(fsid) if is_name && (1..=CEPH_USER_BYTES_MAX).contains(&user.len()) => {
                 Ok(Self(Some(CephAccess { fsid: fsid.to_string(), user: user.into() })))
             }
-            Ok(_) | Err(_) => Err("Ceph fencing is off, FSID or USER@FSID; 'ceph fsid' prints the cluster's".into()),
+            Ok(_) | Err(_) => Err("Ceph fencing must be 'off', FSID or USER@FSID; 'ceph fsid' prints the FSID".into()),
         }
     }
 }
@@ -134,11 +140,11 @@ impl FromStr for WatchdogFencing {
         match text.parse() {
             Ok(HeartbeatSetting::Off) => Ok(Self(None)),
             Ok(HeartbeatSetting::Directory(path)) => Ok(Self(Some(path))),
-            Ok(HeartbeatSetting::Rados { .. }) | Err(_) => {
-                Err("self-fencing is off, or the absolute path of a directory that all hosts share; without one, the \
-                     loss of the controllers would reset every host"
-                    .into())
-            }
+            Ok(HeartbeatSetting::Rados { .. }) | Err(_) => Err(
+                "self-fencing must be 'off', or the absolute path of a directory that all hosts share, other than / \
+                     and without '..'"
+                    .into(),
+            ),
         }
     }
 }

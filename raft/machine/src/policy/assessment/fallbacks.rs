@@ -5,14 +5,21 @@ use std::collections::BTreeMap;
 use super::devices::Lack;
 use super::voters::Voter;
 use super::{Findings, is_assessed};
-use crate::protection::{Code, Finding, Observations};
-use crate::{BlocklistStage, CephAccess, FeederReport, Host, HostId, InstanceId, Lease, LeaseStage, Millis, State};
+use crate::protection::{Code, Finding, Observations, Outlook};
+use crate::{
+    BlocklistStage, CephAccess, ControllerId, FeederReport, Host, HostId, InstanceId, Lease, LeaseStage, Millis, State,
+};
 
 /// From the permit until the entries are read back, or from a revocation until a peer has reported the mailbox closed.
 const ORDER_TIME: Millis = Millis(3000);
 
 /// The timeout that a feeder asks its device for.
 const USUAL_TIMEOUT: Millis = Millis(10_000);
+
+const NO_FEEDER: &str = "its agent reaches no feeder";
+const START_FEEDER: &str = "Run 'systemctl start quorumfence-feeder' on the host.";
+const MOUNT_DIRECTORY: &str =
+    "Mount the same directory on all hosts of the segment. The feeder cannot see /home, /root and /tmp.";
 
 /// What the forecasts of all fallbacks have in common.
 pub(super) struct FallbackForecaster<'a> {
@@ -57,7 +64,11 @@ impl<'a> FallbackForecaster<'a> {
         let id = &host.id;
         let sharer = |address: &str| self.ceph_users.get(address)?.iter().copied().find(|other| *other != id);
         if let Err(why) = self.state.blockable_unless_shared(host, sharer) {
-            let advice = "Give each host an address of its own, and compare the segment's fsid with 'ceph fsid'.";
+            let advice = if host.ceph_clients().is_empty() {
+                "It does so once a protected guest of its segment has an RBD disk. If none will, switch Ceph fencing off."
+            } else {
+                "Give each host an address of its own, and compare the segment's fsid with 'ceph fsid'."
+            };
             let text = format!("host {id} cannot be blocklisted in Ceph: {why}");
             return Some(Err(Lack::certain(Finding::new(Code::NotBlockable, id, text, advice))));
         }
@@ -65,17 +76,16 @@ impl<'a> FallbackForecaster<'a> {
         for voter in surviving {
             let Some(seen) = voter.seen() else { continue };
             let controller = voter.id();
-            let advice = "Give it librbd, a ceph.conf and a keyring, as deploy/docs/dark-hosts.md shows.";
-            let finding = |text| Finding::new(Code::CephUnusable, controller, text, advice);
             match seen.ceph_checks.get(&access.to_string()) {
                 Some(why) if why.is_empty() => {}
                 Some(why) => {
-                    let finding = finding(format!("{controller} could not blocklist a host in Ceph: {why}"));
+                    let finding = ceph_unusable(controller, why);
                     let leads = self.observations.leader == Some(controller);
                     return Some(Err(if leads { Lack::certain(finding) } else { Lack::possible(finding) }));
                 }
                 None => {
-                    let finding = finding(format!("{controller} has not checked its access to Ceph yet"));
+                    let text = format!("{controller} has not checked its access to Ceph yet");
+                    let finding = Finding::new(Code::CephUnusable, controller, text, "That takes some seconds.");
                     return Some(Err(Lack::possible(finding.needs_person_if(false))));
                 }
             }
@@ -106,14 +116,12 @@ impl<'a> FallbackForecaster<'a> {
 
     /// Returns a feeder's report, or what is wrong and what to do.
     fn check_feeder(&self, host: &'a Host, lost: &[&Host]) -> Result<&'a FeederReport, (String, String)> {
-        let journal = || "'journalctl -u quorumfence-feeder' on the host says more.".to_string();
-        let mount = || "Mount the same directory on all hosts of the segment.".to_string();
-        let feeder = host.feeder().ok_or_else(|| ("its agent reaches no feeder".into(), journal()))?;
+        let feeder = host.feeder().ok_or_else(|| (NO_FEEDER.into(), START_FEEDER.into()))?;
         if !feeder.problem.is_empty() {
-            return Err((feeder.problem.clone(), journal()));
+            return Err((feeder.problem.clone(), "Follow the setup in deploy/docs/dark-hosts.md.".into()));
         }
         if !feeder.directory_problem.is_empty() {
-            return Err((feeder.directory_problem.clone(), mount()));
+            return Err((feeder.directory_problem.clone(), MOUNT_DIRECTORY.into()));
         }
         if !host.has_drilled_watchdog() {
             let id = &host.id;
@@ -124,7 +132,7 @@ impl<'a> FallbackForecaster<'a> {
         let directory_id = host.lease().map(|lease| &lease.directory_id).filter(|id| !id.is_empty());
         let mut peers = self.state.mailbox_peers(host, directory_id.unwrap_or(&feeder.directory_id));
         if !peers.any(|peer| lost.iter().all(|other| other.id != peer.id)) {
-            return Err(("no other host that is up sees its mailbox directory".into(), mount()));
+            return Err(("no other host that is up sees its mailbox directory".into(), MOUNT_DIRECTORY.into()));
         }
         Ok(feeder)
     }
@@ -134,10 +142,13 @@ impl<'a> FallbackForecaster<'a> {
         self.state.fencing_options(host).filter(|options| options.bmc_heartbeat)?;
         let id = &host.id;
         let notes = Vec::from_iter(surviving.iter().filter_map(|voter| voter.seen()?.timers.get(id)));
-        let of_host = host.feeder().map_or("its agent reaches no feeder", |feeder| &feeder.timer_problem);
+        let of_host = host.feeder().map_or(NO_FEEDER, |feeder| &feeder.timer_problem);
         let of_voters = notes.iter().map(|note| note.as_str()).find(|note| !note.is_empty());
         let why = Some(of_host).filter(|why| !why.is_empty()).or(of_voters).unwrap_or("it has not been read yet");
-        let advice = "It needs /dev/ipmi0 on the host, and the driver ipmi for its BMC.";
+        let advice = match host.feeder() {
+            Some(_) => "It needs /dev/ipmi0 on the host, and the driver ipmi for its BMC.",
+            None => START_FEEDER,
+        };
         let text = format!("the BMC heartbeat of host {id} does not count: {why}");
         let readers = notes.iter().filter(|note| note.is_empty() && of_host.is_empty()).count();
         Some((readers, Finding::new(Code::BmcHeartbeatUnused, id, text, advice).needs_person_if(false)))
@@ -146,6 +157,14 @@ impl<'a> FallbackForecaster<'a> {
     /// Lists what is the matter with a host's fallbacks right now.
     pub(super) fn list_present(&self, host: &Host, findings: &mut Findings) {
         let id = &host.id;
+        // The forecast stops at a host's own obstacle, and would name these only once that is removed.
+        if let Some(access) = self.access(host).map(ToString::to_string) {
+            for (controller, seen) in &self.observations.controllers {
+                if let Some(why) = seen.ceph_checks.get(&access).filter(|why| !why.is_empty()) {
+                    findings.add(ceph_unusable(*controller, why));
+                }
+            }
+        }
         if host.has_armed_watchdog() && host.lease().is_none() {
             let text = format!("host {id} has not confirmed that its watchdog is disarmed");
             let advice = "Let its agent reach a quorum. Until then, do not take its mailbox directory away.";
@@ -168,4 +187,23 @@ impl<'a> FallbackForecaster<'a> {
             findings.add(Finding::new(Code::OnlyBlocklisted, id, text, advice));
         }
     }
+}
+
+fn ceph_unusable(controller: ControllerId, why: &str) -> Finding {
+    let text = format!("{controller} could not blocklist a host in Ceph: {why}");
+    let advice = "Give it librbd, a ceph.conf and a keyring, as deploy/docs/dark-hosts.md shows.";
+    Finding::new(Code::CephUnusable, controller, text, advice)
+}
+
+/// Returns the outlook of a host's levels with a fallback behind them. If both are blocked and the host merely has no
+/// such level, the obstacle is the fallback's, since that is what its operator relies on.
+pub(super) fn after_levels(by_power: &Outlook, fallback: &Outlook) -> Outlook {
+    match (by_power, fallback) {
+        (Outlook::Blocked(lack), Outlook::Blocked(_)) if is_absent_level(lack) => fallback.clone(),
+        _ => by_power.or(fallback),
+    }
+}
+
+pub(super) fn is_absent_level(finding: &Finding) -> bool {
+    [Code::NoFencingDevice, Code::NoOutlets].contains(&finding.code)
 }

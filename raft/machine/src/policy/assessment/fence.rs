@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::cluster::{self, Switches};
 use super::devices::{Lack, Levels, Retries};
-use super::fallbacks::FallbackForecaster;
+use super::fallbacks::{FallbackForecaster, after_levels, is_absent_level};
 use super::voters::{Voter, Voters};
 use super::{Findings, is_assessed};
 use crate::policy::recovery::loss;
@@ -206,9 +206,7 @@ impl<'a> FenceForecaster<'a> {
         let until_hung = self.until_hung(host, &surviving, findings);
         let mut outlook = |result: Result<Millis, Lack>| match result {
             Ok(time) => Outlook::After(time),
-            Err(Lack::Certain(finding))
-                if needs_no_device && [Code::NoFencingDevice, Code::NoOutlets].contains(&finding.code) =>
-            {
+            Err(Lack::Certain(finding)) if needs_no_device && is_absent_level(&finding) => {
                 Outlook::Blocked(Arc::new(*finding))
             }
             Err(Lack::Certain(finding)) => Outlook::Blocked(self.list(host, *finding, findings)),
@@ -223,7 +221,8 @@ impl<'a> FenceForecaster<'a> {
         let silences = [self.silence(host), until_hung, self.silence(host)].map(Outlook::After);
         let with = |fallback: Option<&Outlook>| {
             let mut proofs = [0, 1, 2].map(|failure| {
-                let proof = fallback.map_or_else(|| by_power[failure].clone(), |other| by_power[failure].or(other));
+                let proof =
+                    fallback.map_or_else(|| by_power[failure].clone(), |other| after_levels(&by_power[failure], other));
                 proof.then(&ordered).then(&silences[failure])
             });
             if let Some(level) = reads_off {

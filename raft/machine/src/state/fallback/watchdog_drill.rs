@@ -28,10 +28,7 @@ pub(super) fn start(state: &mut State, at: LogIndex, host: &Host) -> Result<Vec<
     access::check_armed(state, host).map_err(Rejected::Held)?;
     let refuse = |why: &str| Err(Rejected::Conflict(format!("the watchdog of host {name} cannot be drilled: {why}")));
     if state.fencing_options(host).is_none_or(|options| options.watchdog.0.is_none()) {
-        return refuse("its segment has no self-fencing; see 'quorumfence segment set --watchdog-fencing'");
-    }
-    if host.maintenance.is_none() || !host.is_without_guests() {
-        return refuse(&format!("it must be in maintenance and run no guest; run 'quorumfence host drain {name}'"));
+        return refuse("its segment has no self-fencing; run 'quorumfence segment set SEGMENT --watchdog-fencing DIR'");
     }
     let is_idle = host.life.power.is_none() && VoteCount::of(state, host, state.clock()).is_heard();
     let Some(boot) = host.up_boot().filter(|_| is_idle) else { return refuse("it must be up and sending heartbeats") };
@@ -46,6 +43,13 @@ pub(super) fn start(state: &mut State, at: LogIndex, host: &Host) -> Result<Vec<
     }
     if state.mailbox_peers(host, &feeder.directory_id).next().is_none() {
         return refuse("no other host that is up sees the same mailbox directory; mount it on all hosts");
+    }
+    // These come last, so that nobody empties a host whose watchdog cannot be used anyway.
+    if !host.is_without_guests() {
+        return refuse(&format!("it runs a guest; move it with 'quorumfence host drain {name}', or stop it"));
+    }
+    if host.maintenance.is_none() {
+        return refuse(&format!("it is not in maintenance; run 'quorumfence host drain {name}'"));
     }
     let drill = WatchdogDrill { at, began: state.clock(), boot, driver: feeder.driver.clone() };
     update(state, name, |fallbacks| (fallbacks.drill, fallbacks.lease) = (Some(drill), None));
