@@ -70,8 +70,9 @@ pub(super) fn are_watchdogs_settled(state: &State) -> bool {
         Some(lease) => lease.stage == LeaseStage::Armed,
         None => {
             let mut guests = state.instances_of(&host.id);
-            !host.has_drilled_watchdog()
-                || !guests.any(|guest| guest.ha_enabled && guest.state == InstanceState::Running)
+            // After a reboot the feeder may not have reported its device yet.
+            let was_drilled = host.fallbacks().is_some_and(|fallbacks| fallbacks.drilled.is_some());
+            !was_drilled || !guests.any(|guest| guest.ha_enabled && guest.state == InstanceState::Running)
         }
     })
 }
