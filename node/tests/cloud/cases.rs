@@ -10,7 +10,7 @@ use crate::site::has;
 
 type Case = (&'static str, fn(&Cloud));
 
-pub(crate) const ALL: [Case; 9] = [
+pub(crate) const ALL: [Case; 10] = [
     ("ordinary", ordinary_operations_set_nothing_off),
     ("doctor", doctor_claims_only_what_it_has_tested),
     ("list", operating::servers_are_shown_with_their_protection),
@@ -18,6 +18,7 @@ pub(crate) const ALL: [Case; 9] = [
     ("queue", orders_that_were_sent_to_a_dead_host_do_no_harm),
     ("reset", servers_run_again_after_a_reset),
     ("drill", a_recovery_drill_moves_a_server_and_sees_it_write),
+    ("dark", a_server_leaves_a_host_that_is_only_blocklisted),
     ("cinder", an_evacuation_is_tried_again_when_its_cause_has_passed),
     ("target", an_evacuation_whose_target_dies_goes_to_the_third_host),
 ];
@@ -173,6 +174,33 @@ fn servers_run_again_after_a_reset(cloud: &Cloud) {
     cloud.is_green();
     assert_eq!((cloud.qemus(&stopped), cloud.boots(&stopped)), (vec![], 1));
     [db, stopped].iter().for_each(|server| cloud.delete(server));
+}
+
+fn a_server_leaves_a_host_that_is_only_blocklisted(cloud: &Cloud) {
+    let db = cloud.create("db", 3, &Disk::Volume);
+    cloud.site.run(&format!("segment set north --ceph-fencing {}", cloud.ceph.fsid().unwrap()));
+    eventually(|| cloud.site.show(&db.id)["forecast"]["dark"].take(), |outlook| outlook["result"] == "ok");
+    let host = cloud.site.host(3);
+    host.bmc().silence();
+    host.drop_packets("7421-7423", true).unwrap();
+    eventually(|| cloud.boots(&db), |boots| *boots == 2);
+    cloud.settles(&db, "ACTIVE");
+    cloud.says("status", "host host3 is blocklisted in Ceph, and is not proven off");
+    // The agent reaches no controller, and learns of the fence from Ceph.
+    let log = || std::fs::read_to_string(host.command_log()).unwrap();
+    eventually(log, |log| log.contains("stopping a guest: Ceph has blocklisted this host"));
+    assert_ne!(cloud.is_recovered(&db), 3);
+
+    host.bmc().wake();
+    host.reset().unwrap();
+    cloud.site.wait_for_admission(3);
+    cloud.bring_back(&[3]);
+    assert!(
+        !cloud.ceph.run("ceph", &["osd", "blocklist", "ls"]).unwrap().contains(&format!("{}:0/0 ", host.address()))
+    );
+    cloud.site.run("segment set north --ceph-fencing off");
+    cloud.is_green();
+    cloud.delete(&db);
 }
 
 fn an_evacuation_is_tried_again_when_its_cause_has_passed(cloud: &Cloud) {

@@ -18,7 +18,7 @@ const STEP: Duration = Duration::from_secs(400);
 pub(crate) struct Cloud {
     pub(crate) plane: ControlPlane,
     pub(crate) site: Site,
-    ceph: Ceph,
+    pub(crate) ceph: Ceph,
     pub(crate) admin: User,
     pub(crate) tenant: User,
     /// The guest, as a file and as an image in Glance.
