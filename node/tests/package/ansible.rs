@@ -180,6 +180,38 @@ fn one_switch_deploys_a_cluster_that_recovers_a_guest_and_one_play_removes_it() 
     }
 }
 
+/// The kernel here loads no module, so `modprobe` only records its argument.
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
+fn machines_are_prepared_for_the_means_against_dark_and_hung_hosts() {
+    let control = Control::new();
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let package = package(built.path());
+    let fleet = Fleet::boot(&package);
+    let host = fleet.host(1);
+    host.must("cd /usr/sbin && rm modprobe && printf '#!/bin/sh\\necho $1 >/loaded\\n' >modprobe && chmod +x modprobe");
+    control.describe(&package, "host1");
+    control.write("keyring", "[client.quorumfence]\n");
+    control.write("ceph.conf", "[global]\nmon_host = 192.0.2.3\n");
+    let directory = control.0.path().display();
+    let means = "ceph_fencing: 0a1b2c3d-0000-4000-8000-00000000abcd, watchdog_fencing: /shared, bmc_heartbeat: true";
+    let variables = format!(
+        "quorumfence_arm: false\nquorumfence_segments: {{default: {{{means}}}}}\n\
+         quorumfence_ceph_keyring: {directory}/keyring\nquorumfence_ceph_config: {directory}/ceph.conf\n"
+    );
+    control.write("means.yml", &variables);
+    control.play(&fleet.machines, "deploy", &["-e", "@means.yml"]);
+
+    assert_eq!(host.must("systemctl show --property RebootWatchdogUSec --value"), "0\n");
+    assert_eq!(host.must("systemctl show --property LoadState --value sleep.target"), "masked\n");
+    assert_eq!(host.must("cat /loaded /etc/modules-load.d/quorumfence.conf"), "ipmi_devintf\nipmi_devintf\n");
+    host.must("systemctl is-active quorumfence-feeder && test -s /shared/.quorumfence-mailboxes");
+    for machine in &fleet.machines {
+        machine.must("runuser --user quorumfence -- cat /etc/ceph/ceph.conf /etc/ceph/ceph.client.quorumfence.keyring");
+        machine.must("! runuser --user nobody -- cat /etc/ceph/ceph.client.quorumfence.keyring");
+    }
+}
+
 /// Makes the package of release 0.1.0 with that release's own script.
 fn released_package(place: &Path) -> String {
     let program = std::env::var_os("QUORUMFENCE_TEST_RELEASED")
