@@ -30,9 +30,9 @@ fn report(term: u64, without: Option<Millis>, seen: &[Leadership], now: Millis) 
     // Otherwise this controller was only cut off from the quorum.
     let is_just_elected = seen.iter().filter_map(|one| one.leads_since).any(|since| now - since < ELECTION);
     let were_all_restarted = seen.iter().all(|one| one.first_term.is_none_or(|first| first == term));
-    let was_lost = without.map_or(were_all_restarted, |lasted| lasted >= ELECTION);
-    (is_just_elected && was_lost && term > FOUNDING_TERM)
-        .then_some(FindingChange::QuorumRegained { term, lasted: without })
+    // A leader whose followers come back goes on in its term, which may still be the first.
+    let was_lost = without.map_or(were_all_restarted && term > FOUNDING_TERM, |lasted| lasted >= ELECTION);
+    (is_just_elected && was_lost).then_some(FindingChange::QuorumRegained { term, lasted: without })
 }
 
 /// Never returns.
@@ -84,5 +84,10 @@ mod tests {
         assert!(!is_reported(None, 2000, 3), "only this one was restarted");
         let founder = Leadership { first_term: Some(1), leads_since: Some(Millis::ZERO) };
         assert_eq!(report(1, None, &[founder], Millis(2000)), None);
+        let lasted = Some(Millis(12_000));
+        assert_eq!(
+            report(1, lasted, &[founder], Millis(2000)),
+            Some(FindingChange::QuorumRegained { term: 1, lasted })
+        );
     }
 }
