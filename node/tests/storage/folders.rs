@@ -64,7 +64,8 @@ fn a_declaration_that_is_false_is_named_beforehand_and_starts_nothing() {
     }
     site.start_writer("db", &file_disk(&format!("{IMAGES}/db")));
     site.doctor_says(&format!("host1 does not see the same folder {IMAGES}"));
-    site.says("status", "db stays on host2: no other host can use its storage");
+    site.says("status", "db would find no host that can start it if host2 died: host1 does not see the same folder");
+    assert_ne!(site.attempt("status --check").0, 0);
     site.run(&format!("segment set demo --storage-heartbeat {IMAGES}"));
     site.doctor_says("host1 and host2 do not see the same heartbeat directory");
     site.kill(2);
