@@ -1,8 +1,10 @@
 //! Importers: write a site file and its secrets from another tool's inventory, and list what they leave behind.
 
 mod bmc;
+mod cib;
 mod instanceha;
 mod ironic;
+mod nodes;
 mod pacemaker;
 mod spreadsheet;
 mod table;
@@ -27,9 +29,9 @@ pub const INVENTORY_BYTES_MAX: u64 = 32 << 20;
 pub enum Source {
     /// A spreadsheet with one row for each host.
     Csv,
-    /// The output of 'openstack baremetal node list --long -f json', or of Ironic's API.
+    /// The output of 'openstack baremetal node list --long -f json' or of Ironic's API, or Bifrost's inventory.
     Ironic,
-    /// TripleO's instackenv.json.
+    /// TripleO's instackenv.json, or the same as YAML.
     Instackenv,
     /// instanceha's fencing.yaml, or the Kubernetes Secret with it as stringData.
     Instanceha,
@@ -140,6 +142,7 @@ fn convert(
         }
         hosts.push((place, Host { fencing: Some(fencing), ..host }));
     }
+    passwords.sort_by_key(|account| account.row);
     for account in passwords.iter().filter(|account| !account.is_used) {
         remarks.add(&format_args!("row {} of the passwords", account.row), "no device needed it");
     }

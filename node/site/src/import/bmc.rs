@@ -20,14 +20,19 @@ impl Fields {
 
     /// A JSON number with a fraction or an exponent has lost its spelling, which matters for a password.
     pub(super) fn of_json(object: &Value) -> Result<Self, String> {
-        let fields = object.as_object().ok_or("it is not a JSON object")?.iter().map(|(name, value)| match value {
-            Value::Null => Ok((name.clone(), String::new())),
-            Value::String(text) => Ok((name.clone(), text.clone())),
-            Value::Number(number) if number.is_f64() && name.contains("passw") => Err(format!("{name} needs quotes")),
-            Value::Number(_) | Value::Bool(_) | Value::Array(_) | Value::Object(_) => {
-                Ok((name.clone(), value.to_string()))
-            }
-        });
+        let fields =
+            object.as_object().ok_or("it is not a mapping of keys to values")?.iter().map(
+                |(name, value)| match value {
+                    Value::Null => Ok((name.clone(), String::new())),
+                    Value::String(text) => Ok((name.clone(), text.clone())),
+                    Value::Number(number) if number.is_f64() && name.contains("passw") => {
+                        Err(format!("{name} needs quotes"))
+                    }
+                    Value::Number(_) | Value::Bool(_) | Value::Array(_) | Value::Object(_) => {
+                        Ok((name.clone(), value.to_string()))
+                    }
+                },
+            );
         Ok(Self::of(fields.collect::<Result<Vec<_>, _>>()?))
     }
 
@@ -53,9 +58,16 @@ pub(super) fn flag(text: &str) -> Option<bool> {
     }
 }
 
+/// Returns the Redfish System that a URL names.
+pub(super) fn system_in(url: &str) -> Option<&str> {
+    let mut parts = url.trim().split(['/', '?', '#']).skip_while(|part| !part.eq_ignore_ascii_case("systems"));
+    parts.nth(1).filter(|id| !id.is_empty())
+}
+
 impl FoundDevice {
-    /// `address` may be a URL, whose path is ignored.
+    /// `address` may be a URL. Of its path, only a Redfish System counts.
     pub(super) fn new(driver: Driver, address: Option<String>, port: Option<String>) -> Self {
+        let system = address.as_deref().and_then(system_in).filter(|_| driver == Driver::Redfish).map(String::from);
         let address = address.map(|address| {
             let host = address.trim().split_once("://").map_or(address.trim(), |(_, rest)| rest);
             let host = host.split('/').next().unwrap_or(host);
@@ -65,7 +77,8 @@ impl FoundDevice {
             let has_port = host.contains(':') && !host.ends_with(']');
             port.filter(|_| !has_port).map_or_else(|| host.clone(), |port| format!("{host}:{}", port.trim()))
         });
-        Self { device: Device { driver: Some(driver), address, ..Device::default() }, secrets: BTreeMap::new() }
+        let device = Device { driver: Some(driver), address, ..Device::default() };
+        Self { device, secrets: BTreeMap::new() }.option("system", system)
     }
 
     pub(super) fn account(mut self, user: Option<String>, password: Option<String>) -> Self {

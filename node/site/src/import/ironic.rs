@@ -1,24 +1,45 @@
-//! Importer for Ironic's nodes, as its API or its command line prints them.
+//! Importer for Ironic's nodes, as its API or its command line prints them, or as Bifrost's inventory has them.
 
 use serde_json::Value;
 
 use super::bmc::Fields;
-use super::{Found, FoundDevice, Remarks};
+use super::{Found, FoundDevice, Remarks, nodes};
 use crate::file::{Driver, Name};
 
-/// Returns the records of a JSON list, of its key `nodes`, or the single one that it is.
-pub(super) fn nodes(text: &str) -> Result<Vec<Value>, String> {
-    let mut document: Value = serde_json::from_str(text).map_err(|error| format!("it is not valid JSON: {error}"))?;
-    let nodes = document.get_mut("nodes").map(Value::take).unwrap_or(document);
-    Ok(if let Value::Array(nodes) = nodes { nodes } else { vec![nodes] })
+/// Returns the nodes of Bifrost's inventory in the form of Ironic's API; `None` if it is no such inventory.
+fn of_bifrost(document: &Value, remarks: &mut Remarks) -> Option<Vec<Value>> {
+    let entries = document.as_object()?;
+    if !entries.values().any(|entry| entry["driver_info"].is_object()) {
+        return None;
+    }
+    let mut nodes = Vec::new();
+    for (key, entry) in entries {
+        let Some(mut info) = entry["driver_info"].as_object().cloned() else {
+            remarks.add(&format_args!("entry {key}"), "not imported, because it has no driver_info");
+            continue;
+        };
+        // Older inventories have the BMC one level down.
+        if let Some(Value::Object(power)) = info.remove("power") {
+            info.extend(power);
+        }
+        let mut node = entry.clone();
+        node["driver_info"] = info.into();
+        if node["name"].is_null() {
+            node["name"] = key.as_str().into();
+        }
+        nodes.push(node);
+    }
+    Some(nodes)
 }
 
 pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, String> {
-    if serde_json::from_str::<Value>(text).is_ok_and(|document| document["next"].is_string()) {
+    let document = nodes::document(text)?;
+    if document["next"].is_string() {
         return Err("it is one page of a longer listing; use 'openstack baremetal node list --long -f json'".into());
     }
+    let nodes = of_bifrost(&document, remarks).unwrap_or_else(|| nodes::records(document));
     let mut found = Vec::new();
-    for (number, node) in (1..).zip(nodes(text)?) {
+    for (number, node) in (1..).zip(nodes) {
         let place = format!("node {number}");
         // The command line writes "Driver Info" for driver_info.
         let get = |key: &str| {

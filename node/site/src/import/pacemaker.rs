@@ -6,11 +6,9 @@ use quorumfence_drivers::fencing::agent::{check_option_name, is_secret_option};
 use roxmltree::{Document, Node};
 
 use super::bmc::{Fields, flag};
+use super::cib::{self, elements, id};
 use super::{Found, FoundDevice, Remarks};
 use crate::file::{Driver, Name};
-
-/// A CIB has about ten levels of elements. The parser recurses.
-const DEPTH_MAX: usize = 64;
 
 /// Agents that speak IPMI, for which there is a native driver.
 const IPMI: [&str; 8] = [
@@ -35,39 +33,71 @@ struct Resource {
     devices: BTreeMap<String, Vec<FoundDevice>>,
 }
 
-pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, String> {
-    check_depth(text)?;
-    let document = Document::parse(text).map_err(|error| format!("it is not valid XML at line {}", error.pos().row))?;
-    let elements = |tag: &'static str| document.descendants().filter(move |node| node.has_tag_name(tag));
-    let is_fencing = |node: &Node<'_, '_>| node.attribute("class") == Some("stonith");
-    let resources: BTreeMap<&str, Resource> =
-        elements("primitive").filter(is_fencing).map(|node| (id(node), resource(node, remarks))).collect();
-    for template in elements("template").filter(is_fencing) {
-        remarks.add(&id(template), "resources that use this template are not imported");
-    }
-    let (mut topology, mut by_pattern) = (BTreeMap::<String, BTreeMap<u32, Vec<&str>>>::new(), BTreeSet::new());
-    for level in elements("fencing-level") {
-        let ids = level.attribute("devices").unwrap_or_default().split(',').map(str::trim);
-        match level.attribute("target").zip(level.attribute("index").and_then(|index| index.parse().ok())) {
-            Some((host, index)) => {
-                topology.entry(host.to_ascii_lowercase()).or_default().entry(index).or_default().extend(ids)
-            }
-            None => {
+/// The fencing levels of a CIB.
+#[derive(Default)]
+struct Topology<'a> {
+    /// The resources of each level, by host and index.
+    levels: BTreeMap<String, BTreeMap<u32, Vec<&'a str>>>,
+    /// The hosts whose levels name each resource.
+    users: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    /// The resources of levels that name their hosts by a pattern or an attribute.
+    by_pattern: BTreeSet<&'a str>,
+}
+
+impl<'a> Topology<'a> {
+    fn read(document: &'a Document<'a>, remarks: &mut Remarks) -> Self {
+        let mut topology = Self::default();
+        for level in elements(document, "fencing-level") {
+            let ids = level.attribute("devices").unwrap_or_default().split(',').map(str::trim);
+            let index = level.attribute("index").and_then(|index| index.parse().ok());
+            let Some((host, index)) = level.attribute("target").zip(index) else {
                 remarks.add(&id(level), "this level names no single host, so it and its devices are not imported");
-                by_pattern.extend(ids);
+                topology.by_pattern.extend(ids);
+                continue;
+            };
+            for id in ids {
+                topology.levels.entry(host.to_ascii_lowercase()).or_default().entry(index).or_default().push(id);
+                topology.users.entry(id).or_default().insert(host);
             }
         }
+        topology
     }
-    let nodes = elements("node").filter_map(|node| node.attribute("uname")).map(str::to_ascii_lowercase);
-    let targets = resources.values().flat_map(|resource| resource.devices.keys().cloned());
-    let mut found = Vec::new();
-    for host in BTreeSet::from_iter(nodes.chain(targets).chain(topology.keys().cloned())) {
-        let name: Name = host.parse().map_err(|error| format!("node {host:?}: {error}"))?;
-        let own = resources.iter().filter(|(_, resource)| resource.devices.contains_key(&host)).map(|(id, _)| *id);
+}
 
-        let levels: Vec<Vec<&str>> = match topology.get(&host) {
+fn is_fencing(node: &Node<'_, '_>) -> bool {
+    node.attribute("class") == Some("stonith")
+}
+
+pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, String> {
+    let document = cib::parse(text)?;
+    let topology = Topology::read(&document, remarks);
+    let disabled = cib::disabled(&document);
+    let mut resources = BTreeMap::new();
+    for node in elements(&document, "primitive").filter(is_fencing) {
+        let is_disabled = node.ancestors().any(|ancestor| disabled.contains(&ancestor));
+        resources.insert(id(node), resource(node, is_disabled, &topology, remarks));
+    }
+    for template in elements(&document, "template").filter(is_fencing) {
+        remarks.add(&id(template), "resources that use this template are not imported");
+    }
+    let mut hosts = BTreeMap::<String, Vec<&str>>::new();
+    for host in cib::node_names(&document, remarks).into_iter().chain(topology.levels.keys().cloned()) {
+        hosts.entry(host).or_default();
+    }
+    for (id, resource) in &resources {
+        for host in resource.devices.keys() {
+            hosts.entry(host.clone()).or_default().push(id);
+        }
+    }
+    let mut found = Vec::new();
+    for (host, own) in hosts {
+        let name: Name = host.parse().map_err(|error| format!("node {host:?}: {error}"))?;
+        let own = own.into_iter();
+        let levels: Vec<Vec<&str>> = match topology.levels.get(&host) {
             Some(levels) => levels.values().cloned().collect(),
-            None => without_topology(&resources, own.clone().filter(|id| !by_pattern.contains(id)), &name, remarks),
+            None => {
+                without_topology(&resources, own.clone().filter(|id| !topology.by_pattern.contains(id)), &name, remarks)
+            }
         };
         for unused in own.filter(|id| !levels.iter().flatten().any(|used| used == id)) {
             remarks.add(&name, format!("{unused} is in none of its levels, and is not imported"));
@@ -126,33 +156,25 @@ fn level(
     Some(level).filter(|level| !level.is_empty())
 }
 
-fn id<'a>(node: Node<'a, '_>) -> &'a str {
-    node.attribute("id").unwrap_or("an element without an id")
-}
-
-fn attributes(node: Node<'_, '_>, set: &str) -> Fields {
-    let pairs = node.children().filter(|child| child.has_tag_name(set)).flat_map(|set| set.children());
-    Fields::of(pairs.filter_map(|pair| Some((pair.attribute("name")?.into(), pair.attribute("value")?.into()))))
-}
-
-fn resource(node: Node<'_, '_>, remarks: &mut Remarks) -> Resource {
-    let (id, agent) = (id(node), node.attribute("type").unwrap_or_default());
+fn resource(node: Node<'_, '_>, is_disabled: bool, topology: &Topology<'_>, remarks: &mut Remarks) -> Resource {
+    let id = id(node);
+    let agent = node.attribute("type").unwrap_or_default();
     let switches_power = !NO_POWER.contains(&agent);
-    let is_stopped = |node| {
-        attributes(node, "meta_attributes")
-            .take(&["target-role"])
-            .is_some_and(|role| role.eq_ignore_ascii_case("stopped"))
-    };
     let mut sets =
         node.children().filter(|child| child.has_tag_name("instance_attributes")).flat_map(|set| set.descendants());
     let devices = if !switches_power {
         Err(format!("{agent} switches no power"))
-    } else if node.ancestors().any(is_stopped) {
+    } else if is_disabled {
         Err("it is disabled".into())
     } else if sets.any(|inner| inner.has_tag_name("rule") || inner.has_attribute("id-ref")) {
         Err("its parameters depend on rules or references".into())
     } else {
-        devices(id, agent, attributes(node, "instance_attributes"), remarks)
+        let (fields, overridden) = cib::attributes(node, "instance_attributes");
+        for name in overridden {
+            remarks
+                .add(&id, format!("{name} has several values; as in Pacemaker, the first of the highest score counts"));
+        }
+        devices(id, agent, fields, topology.users.get(id), remarks)
     };
     let devices = devices.inspect_err(|why| remarks.add(&id, format!("not imported: {why}")));
     Resource { switches_power, devices: devices.unwrap_or_default() }
@@ -162,6 +184,7 @@ fn devices(
     id: &str,
     agent: &str,
     mut fields: Fields,
+    users: Option<&BTreeSet<&str>>,
     remarks: &mut Remarks,
 ) -> Result<BTreeMap<String, Vec<FoundDevice>>, String> {
     let words = |text: Option<String>, gaps: &[char]| -> Vec<String> {
@@ -173,9 +196,11 @@ fn devices(
         plugs.insert(host.to_owned(), outlets.to_owned());
     }
     let listed = words(fields.take(&["pcmk_host_list", "hostname"]), &[',', ';', ' ']);
-    let hosts = BTreeSet::from_iter(listed.into_iter().chain(plugs.keys().cloned()));
-    if hosts.is_empty() {
-        return Err("it names its hosts in neither pcmk_host_list nor pcmk_host_map".into());
+    let mut hosts = BTreeSet::from_iter(listed.into_iter().chain(plugs.keys().cloned()));
+    let is_unlisted = hosts.is_empty();
+    if is_unlisted {
+        let users = users.ok_or("neither pcmk_host_list, nor pcmk_host_map, nor a level names its hosts")?;
+        hosts.extend(users.iter().map(ToString::to_string));
     }
     let argument = fields.take(&["pcmk_host_argument"]).filter(|name| name != "port").unwrap_or_else(|| "plug".into());
     let fixed = fields.take(&["plug", "port"]);
@@ -183,6 +208,12 @@ fn devices(
     fields.list_rest(&id, remarks);
     if base.device.driver() != Driver::Agent && hosts.len() > 1 {
         return Err("one BMC cannot switch several hosts".into());
+    }
+    if is_unlisted && fixed.is_some() && hosts.len() > 1 {
+        return Err("the levels of several hosts name it, and it has one plug".into());
+    }
+    if is_unlisted {
+        remarks.add(&id, "it lists no host, so it is given to those whose levels name it");
     }
     let of_host = |host: String| {
         let devices = if base.device.driver() != Driver::Agent || (argument == "none" && fixed.is_none()) {
@@ -246,20 +277,4 @@ fn device(id: &str, agent: &str, fields: &mut Fields, remarks: &mut Remarks) -> 
             Ok(found)
         }
     }
-}
-
-/// Counts open tags.
-fn check_depth(text: &str) -> Result<(), String> {
-    let mut depth = 0_usize;
-    for tag in text.split('<').skip(1).filter(|tag| !tag.starts_with(['!', '?'])) {
-        if tag.starts_with('/') {
-            depth = depth.saturating_sub(1);
-        } else if !tag.trim_end().ends_with("/>") {
-            depth += 1;
-        }
-        if depth > DEPTH_MAX {
-            return Err(format!("its elements are nested more than {DEPTH_MAX} deep"));
-        }
-    }
-    Ok(())
 }

@@ -1,5 +1,6 @@
 //! Importer for a spreadsheet of hosts, and reader of the table of passwords.
 
+use super::bmc::system_in;
 use super::table::{self, Column, Row};
 use super::{Found, FoundDevice, PASSWORD, Remarks};
 use crate::file::{Device, Driver, Host, List, Name};
@@ -13,13 +14,14 @@ const SECRET: Column =
     (PASSWORD, &["password", "passwd", "pass", "bmcpassword", "ipmipassword", "ilopassword", "idracpassword"]);
 
 /// A column "IP" or "address" could be the host's or the BMC's, so it is neither.
-const COLUMNS: [Column; 9] = [
+const COLUMNS: [Column; 10] = [
     HOST,
     (
         "bmc",
         &["bmc", "bmcaddress", "bmcip", "ipmi", "ipmiaddress", "ipmiip", "ilo", "iloip", "idrac", "idracip", "oobip"],
     ),
     ("port", &["port", "bmcport", "ipmiport"]),
+    ("system", &["redfishsystem", "redfishsystemid"]),
     ("driver", &["driver", "bmcdriver", "protocol"]),
     USER,
     SECRET,
@@ -73,13 +75,20 @@ fn host(mut row: Row, place: String, remarks: &mut Remarks) -> Result<Found, Str
         return Err("a fence agent needs options; add it to the site file".into());
     }
     let address = take("bmc").filter(|cell| !PLACEHOLDERS.contains(&cell.to_ascii_lowercase().as_str()));
-    let is_url = address.as_ref().is_some_and(|address| address.contains("://") && !address.starts_with("ipmi"));
+    let is_url = address.as_deref().is_some_and(is_redfish_url);
     if address.is_none() {
         remarks.add(&name, "no BMC address, so the one that its agent reports will be used");
     } else if is_url && driver.is_none() {
         remarks.add(&name, "the BMC is a URL, so it is taken for Redfish over HTTPS");
     }
     let driver = driver.unwrap_or(if is_url { Driver::Redfish } else { Driver::Ipmi });
+    if let Some(path) = address.as_deref().and_then(|address| unused_path(address, driver)) {
+        remarks.add(&name, format!("the path /{path} of its BMC's URL is not carried over"));
+    }
+    let system = take("system");
+    if system.is_some() && driver != Driver::Redfish {
+        return Err("only a Redfish BMC has a System; give the driver redfish".into());
+    }
     // A spreadsheet may show the port 623 as 623.0.
     let port = take("port").map(|port| {
         port.split_once(['.', ','])
@@ -87,7 +96,7 @@ fn host(mut row: Row, place: String, remarks: &mut Remarks) -> Result<Found, Str
             .map_or(&*port, |(whole, _)| whole)
             .into()
     });
-    let device = FoundDevice::new(driver, address, port).account(take("user"), password);
+    let device = FoundDevice::new(driver, address, port).account(take("user"), password).option("system", system);
     let list = |cell: String| {
         List(cell.split([' ', ',', ';', '\n']).filter(|word| !word.is_empty()).map(Into::into).collect())
     };
@@ -96,6 +105,20 @@ fn host(mut row: Row, place: String, remarks: &mut Remarks) -> Result<Found, Str
     let host =
         Host { name, segment, ping: take("ping").map(list), health: take("health").map(list), ..Host::default() };
     Ok(Found { place, host, devices: vec![device] })
+}
+
+fn is_redfish_url(address: &str) -> bool {
+    (address.contains("://") && !address.starts_with("ipmi")) || address.contains("/redfish/")
+}
+
+/// Returns the path of a URL, unless the driver finds the same by itself or takes it as its System.
+fn unused_path(url: &str, driver: Driver) -> Option<&str> {
+    let without_scheme = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let without_query = without_scheme.split(['?', '#']).next()?;
+    let path = without_query.split_once('/')?.1.trim_end_matches('/');
+    let is_root = ["", "redfish", "redfish/v1", "redfish/v1/Systems"].contains(&path);
+    let is_system = driver == Driver::Redfish && system_in(url).is_some();
+    (!is_root && !is_system).then_some(path)
 }
 
 /// Refuses what a spreadsheet makes of a long number, such as 1.23457E+11: the digits are lost, and BMCs lock accounts.
@@ -114,7 +137,7 @@ fn password(row: &mut Row) -> Result<Option<String>, String> {
     Ok(password)
 }
 
-/// Reads a table with the columns host and password, and optionally user.
+/// Reads a table with the columns host and password, and optionally user. The result is sorted by key.
 pub(super) fn passwords(text: &str) -> Result<Vec<Account>, String> {
     let (mut accounts, mut rows) = (Vec::new(), std::collections::BTreeMap::new());
     for mut row in table::read(text, &[HOST, USER, SECRET])?.rows {
@@ -131,6 +154,7 @@ pub(super) fn passwords(text: &str) -> Result<Vec<Account>, String> {
         }
         accounts.push(Account { row: number, key, user: row.cells.remove("user"), password, is_used: false });
     }
+    accounts.sort_by(|one, other| one.key.cmp(&other.key));
     Ok(accounts)
 }
 
@@ -140,7 +164,7 @@ pub(super) fn account<'a>(accounts: &'a mut [Account], host: &Name, device: &Dev
     let bare = address.rsplit_once(':').filter(|_| !address.ends_with(']')).map_or(&*address, |(bare, _)| bare);
     let keys = [&address, bare.trim_matches(['[', ']']), host.as_str(), "*"];
     let keys = if device.driver() == Driver::Agent { &keys[..2] } else { &keys };
-    let at = keys.iter().find_map(|key| accounts.iter().position(|account| account.key == *key))?;
+    let at = keys.iter().find_map(|key| accounts.binary_search_by(|account| account.key.as_str().cmp(key)).ok())?;
     accounts[at].is_used = true;
     Some(&accounts[at])
 }

@@ -99,3 +99,109 @@ fn outlets_that_a_cib_has_in_no_level_must_all_be_off() {
     assert_eq!(Vec::from_iter(devices.iter().map(|device| device.level)), [Some(1); 2]);
     assert!(imported.remarks.iter().any(|remark| remark.starts_with("n1: a and b share a level")));
 }
+
+/// Returns each host with the addresses and options of its devices.
+fn devices_of(imported: &Imported) -> Vec<String> {
+    let mut lines = Vec::new();
+    for host in imported.site.hosts.iter().flatten() {
+        let mut line = host.name.to_string();
+        for device in host.fencing.iter().flatten() {
+            line += &format!(" {}", device.address.as_deref().unwrap_or("-"));
+            for (name, value) in device.options.iter().flatten().filter(|(name, _)| *name != "privilege") {
+                line += &format!(" {name}={}", value.0);
+            }
+        }
+        lines.push(line);
+    }
+    lines
+}
+
+#[track_caller]
+fn assert_remark(imported: &Imported, beginning: &str) {
+    assert!(imported.remarks.iter().any(|remark| remark.starts_with(beginning)), "{:#?}", imported.remarks);
+}
+
+#[test]
+fn of_a_resources_sets_the_first_with_the_highest_score_counts() {
+    for (first, second, outlet) in [("10", "1", 4), ("1", "10", 3), ("", "", 4), ("999", "INFINITY", 3), ("-1", "", 3)]
+    {
+        let cib = format!(
+            "<cib><primitive id='pdu' class='stonith' type='fence_apc'>\
+             <instance_attributes score='{first}'><nvpair name='pcmk_host_map' value='n1:4'/></instance_attributes>\
+             <instance_attributes score='{second}'><nvpair name='pcmk_host_map' value='n1:3'/>\
+             <nvpair name='ip' value='pdu'/></instance_attributes></primitive></cib>"
+        );
+        let imported = import(Source::Pacemaker, &cib, "").unwrap();
+        assert_eq!(devices_of(&imported), [format!("n1 pdu plug={outlet}")], "{first} and {second}");
+        assert_remark(&imported, "pdu: pcmk_host_map has several values");
+    }
+}
+
+#[test]
+fn a_remote_node_is_a_host_and_a_guest_node_is_not() {
+    let cib = "<cib><node uname='control1'/><node uname='vm1' type='remote'/>\
+               <primitive id='Compute1' class='ocf' provider='pacemaker' type='remote'/>\
+               <primitive id='vm' class='ocf' provider='heartbeat' type='VirtualDomain'>\
+               <meta_attributes><nvpair name='remote-node' value='vm1'/></meta_attributes></primitive></cib>";
+    let imported = import(Source::Pacemaker, cib, "").unwrap();
+    assert_eq!(devices_of(&imported), ["compute1", "control1"]);
+    assert_remark(&imported, "vm1: a guest node");
+}
+
+#[test]
+fn a_bmc_without_a_host_list_belongs_to_the_one_host_whose_level_names_it() {
+    let with_levels = |hosts: &[&str]| {
+        let levels = hosts.iter().map(|host| format!("<fencing-level target='{host}' index='1' devices='bmc1'/>"));
+        let cib = format!(
+            "<cib><node uname='n1'/><node uname='n2'/><primitive id='bmc1' class='stonith' type='fence_ipmilan'>\
+             <instance_attributes><nvpair name='ip' value='b1'/></instance_attributes></primitive>{}</cib>",
+            String::from_iter(levels)
+        );
+        import(Source::Pacemaker, &cib, "").unwrap()
+    };
+    for (hosts, devices, remark) in [
+        (&["n1"][..], ["n1 b1", "n2"], "bmc1: it lists no host, so it is given to those"),
+        (&["n1", "n2"][..], ["n1", "n2"], "bmc1: not imported: one BMC cannot switch several hosts"),
+        (&[][..], ["n1", "n2"], "bmc1: not imported: neither pcmk_host_list"),
+    ] {
+        let imported = with_levels(hosts);
+        assert_eq!(devices_of(&imported), devices);
+        assert_remark(&imported, remark);
+    }
+}
+
+#[test]
+fn a_spreadsheet_names_a_redfish_system_in_the_url_or_in_a_column() {
+    let text = "host,bmc,Redfish System\na,https://c/redfish/v1/Systems/1,\nb,c/redfish/v1/Systems/2/,\n\
+                c,https://c/redfish/v1,3\nd,https://d/redfish/v1/Chassis/1,\n";
+    let imported = import(Source::Csv, text, "").unwrap();
+    assert_eq!(devices_of(&imported), ["a c system=1", "b c system=2", "c c system=3", "d d"]);
+    assert_remark(&imported, "d: the path /redfish/v1/Chassis/1 of its BMC's URL is not carried over");
+    assert!(csv("host,bmc,redfish system\na,b1,1\n").unwrap_err().starts_with("row 2: only a Redfish BMC"));
+}
+
+#[test]
+fn instackenv_as_yaml_is_the_same_as_in_json() {
+    let json = r#"{"nodes": [{"name": "a", "pm_addr": "b1", "pm_port": 6230, "pm_user": "u", "pm_password": "0815"}]}"#;
+    let yaml = "nodes:\n  - name: a\n    pm_addr: b1\n    pm_port: 6230\n    pm_user: u\n    pm_password: '0815'\n";
+    let [json, quoted] = [json, yaml].map(|text| import(Source::Instackenv, text, "").unwrap());
+    assert_eq!((quoted.site, quoted.secrets, quoted.remarks), (json.site, json.secrets, json.remarks));
+
+    for password in ["0815", "0x10", "1e5", "1_000", "yes", "12:30", "!abc", ".inf"] {
+        match import(Source::Instackenv, &yaml.replace("'0815'", password), "") {
+            Ok(imported) => assert_eq!(imported.secrets["a/1/password"], password),
+            Err(why) => assert!(why[0].contains("quotes") && !why[0].contains(password), "{why:?}"),
+        }
+    }
+}
+
+#[test]
+fn bifrosts_inventory_is_imported_with_its_passwords() {
+    let text = "a:\n  driver: ipmi\n  driver_info: {ipmi_address: b1, ipmi_username: u, ipmi_password: one}\n\
+                old:\n  name: b\n  driver_info:\n    power: {ipmi_address: b2, ipmi_username: u, ipmi_password: two}\n\
+                spare:\n  driver: manual-management\n";
+    let imported = import(Source::Ironic, text, "").unwrap();
+    assert_eq!(devices_of(&imported), ["a b1", "b b2"]);
+    assert_eq!(Vec::from_iter(imported.secrets.values()), ["one", "two"]);
+    assert_remark(&imported, "entry spare: not imported");
+}

@@ -1,12 +1,12 @@
-//! Importer for TripleO's `instackenv.json`.
+//! Importer for TripleO's `instackenv.json`, which may also be YAML.
 
 use super::bmc::Fields;
-use super::{Found, FoundDevice, Remarks, ironic};
+use super::{Found, FoundDevice, Remarks, nodes};
 use crate::file::{Driver, Name};
 
 pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, String> {
     let mut found = Vec::new();
-    for (number, node) in (1..).zip(ironic::nodes(text)?) {
+    for (number, node) in (1..).zip(nodes::records(nodes::document(text)?)) {
         let place = format!("node {number}");
         let mut fields = Fields::of_json(&node).map_err(|why| format!("{place}: {why}"))?;
         let Some(name) = fields.take(&["name"]).and_then(|name| name.parse::<Name>().ok()) else {
