@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
+use ipnet::IpNet;
 use quorumfence_drivers::fencing::Registration;
 use quorumfence_drivers::fencing::agent::{AGENT_OPTION, is_outlet};
 use quorumfence_machine as machine;
@@ -165,7 +166,7 @@ fn reported_address(device: &Device, known: Option<&machine::Host>) -> Result<St
                 .into(),
         )
     })?;
-    if network.is_some_and(|network| !contains(network, address)) {
+    if network.is_some_and(|network| !network.contains(&address)) {
         return Err(Obstacle::NoAddress(format!(
             "its agent reports the BMC address {address}, which is outside 'network'"
         )));
@@ -173,18 +174,8 @@ fn reported_address(device: &Device, known: Option<&machine::Host>) -> Result<St
     Ok(address.to_string())
 }
 
-fn network(text: &str) -> Result<(IpAddr, u32), String> {
-    let parsed = text.split_once('/').and_then(|(ip, bits)| Some((ip.parse::<IpAddr>().ok()?, bits.parse().ok()?)));
-    let parsed = parsed.filter(|(ip, bits)| *bits <= if ip.is_ipv4() { 32 } else { 128 });
-    parsed.ok_or_else(|| format!("network {text:?} is malformed; write it like 192.0.2.0/24"))
-}
-
-fn contains((network, bits): (IpAddr, u32), address: IpAddr) -> bool {
-    match (network, address) {
-        (IpAddr::V4(network), IpAddr::V4(address)) => (network.to_bits() ^ address.to_bits()).leading_zeros() >= bits,
-        (IpAddr::V6(network), IpAddr::V6(address)) => (network.to_bits() ^ address.to_bits()).leading_zeros() >= bits,
-        (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
-    }
+fn network(text: &str) -> Result<IpNet, String> {
+    text.parse().map_err(|_| format!("network {text:?} is malformed; write it like 192.0.2.0/24"))
 }
 
 /// Names what a device switches. One BMC has the same name over IPMI and over Redfish.
@@ -335,7 +326,7 @@ mod tests {
 
     #[test]
     fn a_network_holds_its_own_addresses_only() {
-        let holds = |text: &str, address: &str| contains(network(text).unwrap(), address.parse().unwrap());
+        let holds = |text: &str, address: &str| network(text).unwrap().contains(&address.parse::<IpAddr>().unwrap());
         assert!(
             holds("192.0.2.0/25", "192.0.2.127")
                 && holds("2001:db8::/32", "2001:db8::1")
