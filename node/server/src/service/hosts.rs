@@ -1,7 +1,9 @@
 //! Host reports: the replicated record together with this controller's observations.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{
     Host, HostId, Instance, Lease, Millis, Outcome, Presence, Refusal, Rejected, Report, State, Timeouts,
     WATCHDOG_TIMEOUTS, failure_timeout,
@@ -11,6 +13,7 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use super::problems::{self, Now, Problem};
+use super::protection::Protection;
 use super::{Caller, Error, Node, instances, status};
 
 /// Allowance for handing an attempt to a voter and for committing its permit and result.
@@ -32,8 +35,10 @@ pub async fn list<E: Environment>(
 
 pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
     let (report, mut health_by_host, now) = (reasons(node), node.controller.health_by_host(), Now::at(node));
+    let protection = node.assessor.latest();
+    let faults = FallbackFaults::of(&protection);
     let (hosts, mut found) = node.controller.replica().read(|state| {
-        let hosts: Vec<_> = state.hosts().map(|host| (host.clone(), FenceFacts::of(state, host))).collect();
+        let hosts: Vec<_> = state.hosts().map(|host| (host.clone(), FenceFacts::of(state, host, &faults))).collect();
         (hosts, problems::of_all(state, &health_by_host, now))
     });
     let reports = hosts.into_iter().map(|(host, fence)| {
@@ -68,7 +73,9 @@ pub async fn show<E: Environment>(
 pub(super) fn report<E: Environment>(node: &Node<E>, host: Host) -> pb::HostReport {
     let health = node.controller.host_health(&host.id);
     let now = Now::at(node);
-    let read = |state: &State| (problems::of_host(state, &host, &health, now), FenceFacts::of(state, &host));
+    let protection = node.assessor.latest();
+    let faults = FallbackFaults::of(&protection);
+    let read = |state: &State| (problems::of_host(state, &host, &health, now), FenceFacts::of(state, &host, &faults));
     let (found, fence) = node.controller.replica().read(read);
     host_report(host, &health, &reasons(node), &found, fence)
 }
@@ -92,16 +99,37 @@ pub(super) struct FenceFacts {
     bounds: Option<pb::FenceBounds>,
 }
 
+/// The hosts whose fallbacks the assessment has found unusable.
+#[derive(Default)]
+pub(super) struct FallbackFaults<'a> {
+    ceph: BTreeSet<&'a str>,
+    watchdog: BTreeSet<&'a str>,
+}
+
+impl<'a> FallbackFaults<'a> {
+    pub(super) fn of(protection: &'a Protection) -> Self {
+        let mut faults = Self::default();
+        for finding in &protection.findings {
+            if finding.code == Code::NotBlockable.name() {
+                faults.ceph.insert(&finding.subject);
+            } else if finding.code == Code::WatchdogUnusable.name() {
+                faults.watchdog.insert(&finding.subject);
+            }
+        }
+        faults
+    }
+}
+
 impl FenceFacts {
-    pub(super) fn of(state: &State, host: &Host) -> Self {
+    pub(super) fn of(state: &State, host: &Host, faults: &FallbackFaults<'_>) -> Self {
         let paused = host.fence().and_then(|token| status::paused(state, state.fence(&token)?));
-        Self { paused, bounds: bounds(state, host) }
+        Self { paused, bounds: bounds(state, host, faults) }
     }
 }
 
 /// Returns the bounds of L1. The worst case is that only the last level works, and only from the voter that tries last.
 /// Each failed attempt has retried for the whole permit, and one at each level has also waited for Off in vain.
-fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
+fn bounds(state: &State, host: &Host, faults: &FallbackFaults<'_>) -> Option<pb::FenceBounds> {
     let (cluster, levels) = (state.cluster()?, host.enrolment.as_ref()?.levels.len() as u64);
     let timeouts = || host.devices().map(|device| device.longest_timeouts(&cluster.settings, cluster.version));
     let reading = timeouts().map(Timeouts::reading).max().unwrap_or_default();
@@ -116,7 +144,7 @@ fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     let slow_rounds = (settings.human_retry_pause + attempt.times(levels)).times(slow_rounds);
     let fence = FENCE_OVERHEAD + (attempt.times(attempts) + pauses + settle).times(levels) + slow_rounds;
     let silence = failure_timeout(state, host);
-    let fallback = fallback_time(state, host);
+    let fallback = fallback_time(state, host, faults);
     Some(pb::FenceBounds {
         suspect_ms: settings.suspect_after.0,
         silence_ms: silence.0,
@@ -126,13 +154,13 @@ fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     })
 }
 
-/// Returns how long Ceph fencing or self-fencing may take after the levels; `None` if the host has neither. Whether
-/// they would work is for the forecast to say.
-pub(super) fn fallback_time(state: &State, host: &Host) -> Option<Millis> {
+/// Returns how long Ceph fencing or self-fencing may take after the levels; `None` if the host can use neither.
+pub(super) fn fallback_time(state: &State, host: &Host, faults: &FallbackFaults<'_>) -> Option<Millis> {
     let options = state.fencing_options(host)?;
     let attempt = state.cluster()?.settings.permit_life + ATTEMPT_OVERHEAD;
-    let by_ceph = options.ceph.0.is_some().then_some(attempt);
-    let has_watchdog = options.watchdog.0.is_some() && host.has_drilled_watchdog();
+    let name = host.id.as_str();
+    let by_ceph = (options.ceph.0.is_some() && !faults.ceph.contains(name)).then_some(attempt);
+    let has_watchdog = options.watchdog.0.is_some() && host.has_drilled_watchdog() && !faults.watchdog.contains(name);
     // A device tells its timeout only when it is armed.
     let armed = host.lease().filter(|lease| lease.timeout > Millis::ZERO);
     let wait = armed.map_or_else(|| Lease::wait_for(options.lease, *WATCHDOG_TIMEOUTS.end()), Lease::wait);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use prost::Message as _;
-use quorumfence_drivers::secret::Secret;
+use quorumfence_drivers::secret::{ClusterKey, Secret};
 use quorumfence_machine::{Added, Change, IntegrationChange, IntegrationId, Millis, NotifyTarget, State};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
@@ -45,7 +45,8 @@ pub(super) fn differences<E: Environment>(
     let (new, clear) = checked(node, request)?;
     let Some(old) = stored(node, &new.id) else { return Ok(vec![format!("sends to {}", new.destination)]) };
     let moved = (old.destination != new.destination).then(|| format!("sends to {}", new.destination));
-    let resealed = (opened(node, &old) != Some(clear)).then(|| "its URL, account or secret changes".into());
+    let resealed =
+        (opened(&node.cluster_key, &old) != Some(clear)).then(|| "its URL, account or secret changes".into());
     let topics = if new.topics.is_empty() { "all".into() } else { Vec::from_iter(new.topics.clone()).join(", ") };
     Ok(moved.or(resealed).into_iter().chain((old.topics != new.topics).then(|| format!("topics: {topics}"))).collect())
 }
@@ -54,8 +55,8 @@ fn stored<E: Environment>(node: &Node<E>, id: &IntegrationId) -> Option<NotifyTa
     node.controller.replica().read(|state| state.notify_targets().find(|row| row.id == *id).cloned())
 }
 
-fn opened<E: Environment>(node: &Node<E>, target: &NotifyTarget) -> Option<pb::ClearTarget> {
-    pb::ClearTarget::decode(node.cluster_key.open_target(target.id.as_str(), &target.sealed).ok()?.expose()).ok()
+pub(super) fn opened(key: &ClusterKey, target: &NotifyTarget) -> Option<pb::ClearTarget> {
+    pb::ClearTarget::decode(key.open_target(target.id.as_str(), &target.sealed).ok()?.expose()).ok()
 }
 
 /// Returns a request's target, as it is stored and in clear.
@@ -64,7 +65,7 @@ fn checked<E: Environment>(
     request: &pb::NotifySetRequest,
 ) -> Result<(NotifyTarget, pb::ClearTarget), Error> {
     let id: IntegrationId = convert::name(request.id.clone(), "id")?;
-    let clear = request.target.clone().or_else(|| opened(node, &stored(node, &id)?)).ok_or_else(|| {
+    let clear = request.target.clone().or_else(|| opened(&node.cluster_key, &stored(node, &id)?)).ok_or_else(|| {
         Error::InvalidArgument(format!("the cluster has no URL for notification target {id}; give one"))
     })?;
     if clear.encoded_len() > TARGET_BYTES_MAX {

@@ -17,7 +17,7 @@ use quorumfence_proto::pb;
 use quorumfence_raft::Clock;
 
 use super::Node;
-use super::hosts::fallback_time;
+use super::hosts::{FallbackFaults, fallback_time};
 
 /// Hosts that a group names. `host list` has all.
 const HOSTS_NAMED: usize = 5;
@@ -246,8 +246,9 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
     problems
 }
 
+/// A fallback that does not work has a finding of its own, which says why.
 fn has_no_means_of_fencing(state: &State, host: &Host) -> bool {
-    host.levels().is_empty() && fallback_time(state, host).is_none()
+    host.levels().is_empty() && fallback_time(state, host, &FallbackFaults::default()).is_none()
 }
 
 /// A failed service or lost storage needs a person once the restarts have had their time.

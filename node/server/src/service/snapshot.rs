@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{
-    ControllerId, GuestProblem, Host, HostId, Instance, LogIndex, Millis, Report, State, WallMillis,
+    ControllerId, GuestProblem, Host, HostId, Instance, LogIndex, Millis, NotifyTarget, Report, State, WallMillis,
 };
 use quorumfence_node_core::controller::HostHealth;
 use quorumfence_node_core::environment::Environment;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::problems::Problems;
 use super::protection::Protection;
 use super::servers::{Listing, Server};
-use super::{Node, hosts, incidents, instances, members, servers};
+use super::{Node, hosts, incidents, instances, members, notify_targets, servers};
 
 /// A quorum that has not confirmed the state within this time counts as lost.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,11 +46,16 @@ pub struct Snapshot {
     key: ClusterKey,
 }
 
+/// Returns whether a quorum confirms this controller's state.
+pub(crate) async fn has_quorum<E: Environment>(node: &Node<E>) -> bool {
+    let has_leader = node.controller.replica().status().leader.is_some();
+    has_leader && matches!(timeout(CONFIRM_TIMEOUT, node.linearizable()).await, Ok(Ok(_)))
+}
+
 impl Snapshot {
     /// Takes a snapshot.
     pub(crate) async fn take<E: Environment>(node: Arc<Node<E>>) -> Self {
-        let has_leader = node.controller.replica().status().leader.is_some();
-        let is_stale = !has_leader || !matches!(timeout(CONFIRM_TIMEOUT, node.linearizable()).await, Ok(Ok(_)));
+        let is_stale = !has_quorum(&node).await;
         let protection = if is_stale { Protection::without_quorum(&node).await } else { Protection::now(&node).await };
         let protection = protection.expect("the assessment does not panic");
         let taken = tokio::task::spawn_blocking(move || Self::of(&node, protection, is_stale)).await;
@@ -85,13 +90,24 @@ impl Snapshot {
     /// Returns a host as `host show` reports it. Only the leader has reasons.
     pub(crate) fn host(&self, host: &Host) -> pb::HostReport {
         let (unseen, found) = (HostHealth::default(), self.problems.get(&host.id).map_or(&[][..], Vec::as_slice));
-        let fence = hosts::FenceFacts::of(&self.state, host);
+        let fence = hosts::FenceFacts::of(&self.state, host, &hosts::FallbackFaults::of(&self.protection));
         hosts::host_report(host.clone(), self.health.get(&host.id).unwrap_or(&unseen), &self.report, found, fence)
     }
 
     /// Returns an instance as `instance show` reports it.
     pub(crate) fn instance(&self, row: &Instance) -> pb::Instance {
         instances::redacted(&self.key, row.clone(), instances::presence(&self.state, &self.hypervisors_down, row))
+    }
+
+    /// Returns the word for an instance's state, as `instance list` shows it.
+    pub(crate) fn instance_state(&self, row: &Instance) -> &'static str {
+        let presence = instances::presence(&self.state, &self.hypervisors_down, row);
+        quorumfence_node_client::view::instance::state(row.state, presence.into())
+    }
+
+    /// Returns a notification target with its secrets; `None` if it was sealed with another key.
+    pub(crate) fn clear_target(&self, target: &NotifyTarget) -> Option<pb::ClearTarget> {
+        notify_targets::opened(&self.key, target)
     }
 
     /// Returns why a guest that runs may stay down if its host died.

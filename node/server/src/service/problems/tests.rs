@@ -170,3 +170,15 @@ fn a_host_without_a_device_is_unfenceable_only_if_it_has_no_fallback_either() {
     let undrilled = FencingPatch { watchdog: "/srv/mailboxes".parse().ok(), ..FencingPatch::default() };
     assert!(is_unfenceable(undrilled));
 }
+
+#[test]
+fn ceph_fencing_adds_one_permit_to_the_bound() {
+    let mut log = admitted(&["a"]);
+    let time = |log: &Log| fallback_time(&log.state, log.state.hosts().next().unwrap(), &FallbackFaults::default());
+    assert_eq!(time(&log), None);
+    let fencing = FencingPatch { ceph: "0a1b2c3d-0000-4000-8000-00000000abcd".parse().ok(), ..FencingPatch::default() };
+    let patch = SegmentPatch { fencing: Added(fencing), ..SegmentPatch::default() };
+    let opt_in = Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch });
+    log.apply(Actor::Controller(ME), opt_in).expect("the values are valid");
+    assert_eq!(time(&log), Some(log.state.settings().permit_life + Millis(4000)));
+}
