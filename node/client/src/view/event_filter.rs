@@ -31,6 +31,27 @@ pub enum EventType {
     Notification,
 }
 
+/// The turning points of an outage, by the names of their notifications.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
+pub enum EventTopic {
+    /// A host was admitted, or is heard again.
+    #[serde(rename = "host.up")]
+    #[value(name = "host.up")]
+    HostUp,
+    /// A majority has lost a host.
+    #[serde(rename = "host.down")]
+    #[value(name = "host.down")]
+    HostDown,
+    /// A host is proven off.
+    #[serde(rename = "host.fenced")]
+    #[value(name = "host.fenced")]
+    HostFenced,
+    /// A recovered instance runs again.
+    #[serde(rename = "instance.evacuated")]
+    #[value(name = "instance.evacuated")]
+    InstanceEvacuated,
+}
+
 /// How an event went.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -49,6 +70,9 @@ pub struct EventFilter {
     /// Only events of this type.
     #[arg(long = "type", value_enum, value_name = "TYPE")]
     pub kind: Option<EventType>,
+    /// Only events of this topic.
+    #[arg(long, value_enum)]
+    pub topic: Option<EventTopic>,
     /// Only events about this host.
     #[arg(long)]
     pub host: Option<HostId>,
@@ -82,6 +106,7 @@ impl EventFilter {
     pub fn matches(&self, record: &EventRecord) -> bool {
         let event = &record.event;
         self.kind.is_none_or(|kind| kind == type_of(event))
+            && self.topic.is_none_or(|topic| Some(topic) == topic_of(event))
             && self.status.is_none_or(|status| status == status_of(event))
             && self.covers(record.wall)
             && self.host.as_ref().is_none_or(|host| hosts_of(event).contains(&Some(host)))
@@ -170,6 +195,18 @@ pub fn type_of(event: &Event) -> EventType {
     }
 }
 
+/// Returns an event's topic.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most events have none")]
+pub fn topic_of(event: &Event) -> Option<EventTopic> {
+    match event {
+        Event::HostAdmitted { .. } | Event::HostRegained { .. } => Some(EventTopic::HostUp),
+        Event::HostLost { .. } => Some(EventTopic::HostDown),
+        Event::HostFenced { .. } => Some(EventTopic::HostFenced),
+        Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. } => Some(EventTopic::InstanceEvacuated),
+        _ => None,
+    }
+}
+
 /// Returns an event's status.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most events are ordinary progress")]
 pub fn status_of(event: &Event) -> EventStatus {
@@ -247,6 +284,7 @@ mod tests {
         };
         let all = EventFilter {
             kind: Some(EventType::Instance),
+            topic: None,
             host: "host2".parse().ok(),
             instance: Some("vm1".into()),
             status: Some(EventStatus::Failed),
@@ -257,6 +295,7 @@ mod tests {
         assert!(EventFilter { instance: Some(instance.to_string().to_uppercase()), ..all.clone() }.matches(&record));
         for other in [
             EventFilter { kind: Some(EventType::Fence), ..all.clone() },
+            EventFilter { topic: Some(EventTopic::InstanceEvacuated), ..all.clone() },
             EventFilter { host: "host1".parse().ok(), ..all.clone() },
             EventFilter { instance: Some("vm".into()), ..all.clone() },
             EventFilter { status: Some(EventStatus::Ok), ..all.clone() },

@@ -10,7 +10,7 @@ use quorumfence_machine::{
 };
 use serde::Serialize;
 
-use crate::service::view::event_filter::{hosts_of, instance_of};
+use crate::service::view::event_filter::{EventTopic, hosts_of, instance_of, topic_of};
 
 const HOST_DOWN: &str = "host.down";
 const HOST_FENCED: &str = "host.fenced";
@@ -163,15 +163,18 @@ pub(crate) fn pending(state: &State, target: &NotifyTarget, cursor: u64, most: u
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "most events are not sent")]
 fn topic(state: &State, event: &Event, by_history: impl Fn() -> Option<&'static str>) -> Option<&'static str> {
+    match topic_of(event) {
+        Some(EventTopic::HostUp | EventTopic::HostDown) => return by_history(),
+        Some(EventTopic::HostFenced) => return Some(HOST_FENCED),
+        Some(EventTopic::InstanceEvacuated) => return Some(EVACUATED),
+        None => {}
+    }
     Some(match event {
-        Event::HostLost { .. } | Event::HostRegained { .. } | Event::HostAdmitted { .. } => by_history()?,
         Event::SegmentChanged { .. } | Event::PolicyChanged(_) => by_history()?,
         Event::Disarmed { .. } => DISARMED,
         Event::Armed { .. } | Event::Rearmed => ARMED,
         Event::FindingChanged(event) => finding_topic(event)?,
-        Event::HostFenced { .. } => HOST_FENCED,
         Event::HostChanged { what: HostEvent::Monitor(MonitorEvent::IoErrors { .. }), .. } => PERSON_NEEDED,
-        Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. } => EVACUATED,
         Event::InstanceChanged { what: GuestEvent::Done(action), .. } if action.is_remedy() => RESTARTED,
         Event::RecoveryPlanned { to: Destination::Parked(_), .. }
         | Event::InstanceChanged { what: GuestEvent::KeepsCrashing(_) | GuestEvent::EvacuationFailed(_), .. } => PARKED,

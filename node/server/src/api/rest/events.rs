@@ -11,7 +11,7 @@ use futures_util::stream;
 use quorumfence_machine::{EventRecord, Version};
 use quorumfence_node_client::client::from_proto;
 use quorumfence_node_client::view::event::EventView;
-use quorumfence_node_client::view::event_filter::{EventFilter, EventStatus, EventType, time};
+use quorumfence_node_client::view::event_filter::{EventFilter, EventStatus, EventTopic, EventType, time};
 use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 use serde::Deserialize;
@@ -38,6 +38,8 @@ pub(super) struct EventQuery {
     #[serde(rename = "type")]
     #[param(inline)]
     kind: Option<EventType>,
+    #[param(inline)]
+    topic: Option<EventTopic>,
     host: Option<String>,
     /// A name or a UUID.
     instance: Option<String>,
@@ -54,6 +56,7 @@ impl EventQuery {
             |field, text: Option<String>| text.map(|text| time(&text).map_err(|why| invalid(field, why))).transpose();
         Ok(EventFilter {
             kind: self.kind,
+            topic: self.topic,
             host: self.host.map(|name| parse("host", &name)).transpose()?,
             instance: self.instance,
             status: self.status,
@@ -99,5 +102,6 @@ pub(super) async fn follow(mut call: Call, query: EventQuery, headers: HeaderMap
         let goes_on = Instant::now() < ends && authenticate(&call.web, headers).is_ok();
         goes_on.then_some((Ok::<_, Infallible>(event), all))
     });
-    Ok(Sse::new(events).into_response())
+    // Without this header nginx holds events back until its buffer is full.
+    Ok(([("x-accel-buffering", "no")], Sse::new(events)).into_response())
 }
