@@ -9,14 +9,13 @@ use quorumfence_machine::{HostId, Instance, InstanceId, MoveState, RelocatedGues
 use quorumfence_proto::pb::host_drain_plan_reply::guest::Step;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
-use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 /// What a drain does, or did, with one guest.
-#[derive(Debug, Clone, Serialize, ToSchema)]
+#[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[schema(as = DrainStep)]
 pub struct Row {
-    #[schema(value_type = String)]
     pub instance: InstanceId,
     pub name: String,
     #[serde(flatten)]
@@ -58,6 +57,37 @@ pub enum Status {
     Stays {
         reason: String,
     },
+}
+
+/// What a drain or a restore does, or did, with one guest.
+// The schema of `Row`. A derived one would have `oneOf` inside `allOf`, which generators of clients cannot read.
+#[derive(ToSchema)]
+#[schema(rename_all = "camelCase")]
+#[expect(dead_code, reason = "it only describes")]
+struct DrainStep {
+    instance: String,
+    name: String,
+    /// planned, migrating, moved, failed, scheduled, leaving, blocked or stays.
+    status: String,
+    /// The target, with planned, migrating, moved and failed.
+    to: Option<String>,
+    /// With failed, blocked and stays.
+    reason: Option<String>,
+    copy_files: Vec<String>,
+    /// The soft rules that it would break on its target.
+    broken_rules: Option<Vec<String>>,
+}
+
+impl PartialSchema for Row {
+    fn schema() -> RefOr<Schema> {
+        DrainStep::schema()
+    }
+}
+
+impl ToSchema for Row {
+    fn name() -> std::borrow::Cow<'static, str> {
+        DrainStep::name()
+    }
 }
 
 impl Printed for Row {
