@@ -11,10 +11,11 @@ function showOffline(isOffline) {
 document.addEventListener("htmx:error", () => showOffline(true));
 
 document.addEventListener("htmx:after:request", (event) => {
-  const status = /** @type {CustomEvent} */ (event).detail.ctx.response.status;
-  if (status === 401) location.reload();
-  // A proxy's error page has nothing to put in the page's place.
-  const hasFailed = status === 401 || status >= 500;
+  const { response, text = "" } = /** @type {CustomEvent} */ (event).detail.ctx;
+  // The login has ended. A proxy's own 401 may pass, and a reload would leave its page there for good.
+  if (response.status === 401 && text.includes('<body class="login">')) location.reload();
+  // Whatever its status, a proxy's page has nothing to put in the page's place.
+  const hasFailed = !text.includes('<div id="live"');
   if (hasFailed) event.preventDefault();
   showOffline(hasFailed);
 });

@@ -74,6 +74,7 @@ mod tests {
             console_certificate: Some("/c".into()),
             console_key: Some("/k".into()),
             console_url: Some("https://c".into()),
+            console_proxies: vec!["192.0.2.1".into()],
             kdump_listen: Some("k:1".into()),
             certificate_life_seconds: Some(60),
             fence_agents: vec!["fence_dummy".into()],
@@ -105,7 +106,7 @@ mod tests {
             "c.toml:2: unknown key 'lisen' (did you mean 'listen'?); the known keys are data_dir, listen, advertise, \
              metrics_listen, otlp_endpoint, masakari_listen, masakari_tokens, masakari_certificate, masakari_key, \
              masakari_client_ca, masakari_keystone, console_listen, console_certificate, console_key, console_url, \
-             kdump_listen, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack"
+             console_proxies, kdump_listen, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack"
         );
         assert_eq!(
             refusal::<Agent>("fence_timeout = 3\n"),

@@ -1,5 +1,6 @@
 //! Web console: its routes. A page is a function from a snapshot to a [`page::Page`], which one template renders.
 
+mod advice;
 mod form;
 mod forms;
 mod page;
@@ -18,7 +19,10 @@ use axum::routing::{MethodRouter, get, post};
 use quorumfence_node_client::{Exit, Failure};
 
 use self::page::Page;
-use self::pages::{PageRequest, cluster, events, findings, hosts, incidents, instances, overview, readiness, rules};
+use self::pages::{
+    PageRequest, cluster, events, findings, hosts, incidents, instances, locations, overview, readiness, rules,
+    segments,
+};
 use super::web::Web;
 
 /// htmx is release 4.0.2 of htmx.org, unchanged, under the Zero-Clause BSD licence.
@@ -44,8 +48,10 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/hosts/{host}/{action}", form(forms::hosts::of))
         .route("/hosts/{host}/devices/{device}/{action}", form(forms::devices::of))
         .route("/hosts/{host}/levels/{level}/vouch", form(forms::devices::vouch))
-        .route("/segments", page(cluster::segments))
+        .route("/segments", page(segments::list))
         .route("/segments/{segment}/{action}", form(forms::segments::of))
+        .route("/locations", page(locations::list))
+        .route("/locations/{location}/{action}", form(forms::locations::of))
         .route("/rules", page(rules::list))
         .route("/rules/{rule}/{action}", form(forms::rules::of))
         .route("/instances", page(instances::list))
@@ -62,7 +68,8 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/controllers", page(cluster::controllers))
         .route("/controllers/{controller}/{action}", form(forms::cluster::of_controller))
         .route("/settings", get(async |request: PageRequest| request.respond(cluster::settings(&request).await)))
-        .route("/targets/{name}/test", form(forms::cluster::of_target))
+        .route("/targets/{name}/{action}", form(forms::targets::of))
+        .route("/new-target/{protocol}", form(forms::targets::create))
         .route("/cluster/{action}", form(forms::cluster::of))
         .route("/demo/{fault}/{subject}", post(submit::break_demo))
         .route("/login/{link}", get(session::offer).post(session::log_in))

@@ -13,7 +13,7 @@ use quorumfence_node_client::view;
 
 use self::endpoint::Api;
 use super::web::Web;
-use super::web::actions::{cluster, devices, findings, hosts, instances, placement, segments};
+use super::web::actions::{cluster, devices, findings, hosts, instances, placement, segments, targets};
 
 pub(super) const PREFIX: &str = "/api/v1";
 
@@ -22,14 +22,14 @@ const PUT: Method = Method::PUT;
 const PATCH: Method = Method::PATCH;
 const DELETE: Method = Method::DELETE;
 
-pub(super) fn routes() -> Router<Arc<Web>> {
+pub(super) fn routes(base: &str) -> Router<Arc<Web>> {
     let mut api = Api::default();
     of_cluster(&mut api);
     of_hosts(&mut api);
     of_policy(&mut api);
     of_placement(&mut api);
     of_access(&mut api);
-    api.finish()
+    api.finish(base)
 }
 
 fn of_cluster(api: &mut Api) {
@@ -82,6 +82,7 @@ fn of_hosts(api: &mut Api) {
 
 fn of_policy(api: &mut Api) {
     api.read("/segments", "List segments", reads::all::<view::segment::SegmentView>);
+    api.read("/segments/{segment}", "Show a segment", reads::segment);
     api.read("/segments/{segment}/recovery", "Show a segment's recovery rules", reads::recovery);
     api.change(POST, "/segments", "Create a segment", segments::create);
     api.change(PATCH, "/segments/{segment}", "Change a segment", segments::set);
@@ -90,7 +91,7 @@ fn of_policy(api: &mut Api) {
     api.change(POST, "/locations", "Create a location", segments::create_location);
     api.change(PATCH, "/locations/{location}", "Change a location", segments::set_location);
     api.change(DELETE, "/locations/{location}", "Delete a location", segments::delete_location);
-    api.read("/instances", "List instances", reads::all::<view::instance::InstanceView>);
+    api.read("/instances", "List instances", reads::instances);
     api.read("/instances/{instance}", "Show an instance", reads::instance);
     api.read("/instances/{instance}/explanation", "Explain an instance", reads::explain_instance);
     api.change(PATCH, "/instances/{instance}", "Change an instance's policy", instances::set);
@@ -121,7 +122,7 @@ fn of_access(api: &mut Api) {
     api.change(POST, "/certificates/{member}/rotate", "Have a certificate renewed", cluster::rotate_certificates);
     api.read("/authority", "Show the certificate authority", reads::all::<view::authority::AuthorityView>);
     api.read("/notify-targets", "List notification targets", reads::all::<view::integration::NotifyTargetView>);
-    api.change(PUT, "/notify-targets/{name}", "Set a notification target", cluster::set_target);
-    api.change(DELETE, "/notify-targets/{name}", "Remove a notification target", cluster::remove_target);
-    api.change(POST, "/notify-targets/{name}/test", "Send a test notification", cluster::send_test);
+    api.change(PUT, "/notify-targets/{name}", "Set a notification target", targets::set);
+    api.change(DELETE, "/notify-targets/{name}", "Remove a notification target", targets::remove);
+    api.change(POST, "/notify-targets/{name}/test", "Send a test notification", targets::send_test);
 }

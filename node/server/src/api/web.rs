@@ -9,15 +9,19 @@ mod backend;
 pub(super) mod call;
 pub(super) mod jobs;
 pub mod playground;
+mod proxy;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::map_response;
 use axum::response::Response;
+use axum::routing::get;
+use ipnet::IpNet;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::read;
 use quorumfence_node_client::{Exit, Failure};
@@ -95,8 +99,20 @@ impl Web {
         })
     }
 
-    pub(crate) fn routes(self: &Arc<Self>) -> Router {
-        console::routes().nest(rest::PREFIX, rest::routes()).layer(map_response(secure)).with_state(Arc::clone(self))
+    /// `proxies` may name the client's address in `X-Forwarded-For`.
+    pub(crate) fn routes(self: &Arc<Self>, proxies: Vec<IpNet>) -> Router {
+        let routes = console::routes()
+            .nest(rest::PREFIX, rest::routes(self.base()))
+            .route("/livez", get(async || "ok\n"))
+            .route("/readyz", get(ready))
+            .layer(map_response(secure))
+            .with_state(Arc::clone(self));
+        proxy::behind(routes, self.base(), proxies)
+    }
+
+    /// Returns the path below which browsers reach the console; empty for the root.
+    pub(super) fn base(&self) -> &str {
+        proxy::path_of(&self.logins.url)
     }
 
     pub(super) fn backend(&self) -> Arc<dyn Backend> {
@@ -138,6 +154,15 @@ impl Web {
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Tells a load balancer whether this console is current and takes changes.
+async fn ready(State(web): State<Arc<Web>>) -> (StatusCode, &'static str) {
+    if web.backend().has_quorum().await {
+        (StatusCode::OK, "ok\n")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "this controller reaches no quorum\n")
+    }
 }
 
 async fn secure(mut response: Response) -> Response {

@@ -1,6 +1,8 @@
 //! The `console_*` configuration keys.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::IpNet;
 
 use super::{Controller, check_address, is_unspecified};
 
@@ -8,7 +10,7 @@ use super::{Controller, check_address, is_unspecified};
 pub(super) fn check(config: &Controller) -> Result<(), String> {
     let (certificate, key) = (config.console_certificate.is_some(), config.console_key.is_some());
     let Some(address) = &config.console_listen else {
-        let is_idle = certificate || key || config.console_url.is_some();
+        let is_idle = certificate || key || config.console_url.is_some() || !config.console_proxies.is_empty();
         return if is_idle { Err("a console_* key is set, but console_listen is not; add it".into()) } else { Ok(()) };
     };
     check_address("console_listen", address)?;
@@ -21,23 +23,44 @@ pub(super) fn check(config: &Controller) -> Result<(), String> {
              console_key, or listen on 127.0.0.1:7422"
         ));
     }
-    let is_origin = |url: &String| {
-        let parsed = reqwest::Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        parsed.is_some_and(|url| url.as_str() == url.origin().ascii_serialization() + "/")
-    };
-    if config.console_url.as_ref().is_some_and(|url| !is_origin(url)) {
-        return Err("console_url must be a URL without a path, such as https://controller1.example.org:7422".into());
+    if config.console_url.as_deref().is_some_and(|url| plain_url(url).is_none()) {
+        return Err(
+            "console_url must be a URL such as https://ha.example.org/quorumfence, without a user or a query. Its \
+                    path may have letters, digits, '-', '_' and '.'"
+                .into(),
+        );
+    }
+    if let Some(entry) = config.console_proxies.iter().find(|entry| network(entry).is_none()) {
+        return Err(format!("console_proxies has {entry:?}; write an IP address, or a network such as 192.0.2.0/24"));
     }
     Ok(())
 }
 
+/// Returns a URL in its usual spelling and without a slash at the end, if it is an origin and a plain path.
+fn plain_url(text: &str) -> Option<String> {
+    let url = reqwest::Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    let origin = url.origin().ascii_serialization();
+    let path = url.as_str().strip_prefix(&origin)?;
+    // The path goes into links and into a cookie as it is.
+    let is_plain = path.chars().all(|c| c.is_ascii_alphanumeric() || "/-_.".contains(c)) && !path.contains("//");
+    is_plain.then(|| url.as_str().trim_end_matches('/').into())
+}
+
+fn network(entry: &str) -> Option<IpNet> {
+    entry.parse().ok().or_else(|| Some(entry.parse::<IpAddr>().ok()?.into()))
+}
+
 impl Controller {
+    pub(crate) fn console_proxy_networks(&self) -> Vec<IpNet> {
+        self.console_proxies.iter().filter_map(|entry| network(entry)).collect()
+    }
+
     /// Returns where browsers reach the console, without a slash at the end.
     pub(crate) fn console_origin(&self) -> Option<String> {
         let listen = self.console_listen.as_ref()?;
         let scheme = if self.console_certificate.is_some() { "https" } else { "http" };
         let host = if is_unspecified(listen) { &self.advertise } else { listen }.rsplit_once(':')?.0;
-        let given = self.console_url.as_ref().map(|url| url.trim_end_matches('/').into());
+        let given = self.console_url.as_deref().and_then(plain_url);
         given.or(Some(format!("{scheme}://{host}:{}", listen.rsplit_once(':')?.1)))
     }
 }
@@ -62,6 +85,19 @@ mod tests {
         assert_eq!(origin("0.0.0.0:7422", true, None).as_deref(), Some("https://c1.example:7422"));
         assert_eq!(origin("127.0.0.1:1", false, Some("https://ha.example/")).as_deref(), Some("https://ha.example"));
         assert_eq!(origin("0.0.0.0:7422", false, None), None);
-        assert_eq!(origin("127.0.0.1:1", false, Some("https://ha.example/console")), None);
+        assert_eq!(
+            origin("127.0.0.1:1", false, Some("https://HA.example/a/b/")).as_deref(),
+            Some("https://ha.example/a/b")
+        );
+        for url in ["https://a/b?c", "https://a/#b", "https://u@a", "https://a//b", "https://a/b;c", "a/b"] {
+            assert_eq!(origin("127.0.0.1:1", false, Some(url)), None, "{url}");
+        }
+    }
+
+    #[test]
+    fn a_proxy_is_an_address_or_a_network() {
+        let found =
+            ["192.0.2.1", "2001:db8::/32", "proxy.example"].map(|entry| network(entry).map(|net| net.to_string()));
+        assert_eq!(found, [Some("192.0.2.1/32".into()), Some("2001:db8::/32".into()), None]);
     }
 }

@@ -85,9 +85,12 @@ pub struct Controller {
     /// Private key (PEM) of `console_certificate`. Both files are reloaded when they change.
     #[serde(default)]
     pub console_key: Option<PathBuf>,
-    /// The URL at which browsers reach this controller's console, if it is not the one that it listens on.
+    /// The URL at which browsers reach this controller's console, if it is not the one that it listens on. It may have a path.
     #[serde(default)]
     pub console_url: Option<String>,
+    /// Addresses or networks of the reverse proxies whose `X-Forwarded-For` header is believed. None by default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub console_proxies: Vec<String>,
     /// The UDP `address:port` that receives messages of `fence_kdump_send`, usually port 7410. Off by default.
     #[serde(default)]
     pub kdump_listen: Option<String>,
@@ -151,6 +154,7 @@ impl Controller {
             console_certificate: None,
             console_key: None,
             console_url: None,
+            console_proxies: Vec::new(),
             kdump_listen: None,
             raft_profile: Profile::default(),
             snapshot_after: default_snapshot_after(),
@@ -254,6 +258,7 @@ impl File for Controller {
         "console_certificate",
         "console_key",
         "console_url",
+        "console_proxies",
         "kdump_listen",
         "raft_profile",
         "snapshot_after",

@@ -27,6 +27,7 @@ impl Reload for Controller {
             console_certificate: read.console_certificate.clone(),
             console_key: read.console_key.clone(),
             console_url: read.console_url.clone(),
+            console_proxies: read.console_proxies.clone(),
             ..self.clone()
         };
         // Keystone may be the only authentication: no cloud would admit anyone, and a stale one the wrong admins.

@@ -51,6 +51,14 @@ pub(super) enum Kind {
     Checkbox,
     /// An empty choice reads "any".
     Choice(Vec<String>),
+    /// An empty choice reads "none", and is sent as it is.
+    OptionalChoice(Vec<String>),
+    /// Checkboxes, each with its value and its label. The field's value has the checked ones, separated by spaces.
+    Checklist(Vec<(String, String)>),
+    /// A text of several lines.
+    Lines,
+    /// One item on each line.
+    LineList,
     /// Separated by commas or spaces.
     List,
     /// `name=value`, one on each line.
@@ -120,7 +128,7 @@ impl Form {
         let mut body = Map::new();
         for field in &mut self.fields {
             let before = field.parsed().ok().flatten();
-            field.value = typed.get(field.name).cloned().unwrap_or_default();
+            field.value = field.typed(typed);
             match field.parsed() {
                 Ok(Some(value)) if !self.is_edit || before.as_ref() != Some(&value) => {
                     body.insert(field.name.into(), value);
@@ -175,6 +183,17 @@ impl Field {
             .value(Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", "))
     }
 
+    /// Returns checkboxes whose labels are their values.
+    pub(super) fn checklist<'a>(
+        name: &'static str,
+        label: &str,
+        all: impl IntoIterator<Item = &'a str>,
+        checked: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
+        let boxes = all.into_iter().map(|value| (value.into(), value.into()));
+        Self::new(name, label, Kind::Checklist(boxes.collect())).value(Vec::from_iter(checked).join(" "))
+    }
+
     #[must_use]
     pub(super) fn value(self, value: impl ToString) -> Self {
         Self { value: value.to_string(), ..self }
@@ -192,14 +211,40 @@ impl Field {
 
     /// Returns the choices of a drop-down list; none for other fields.
     pub(super) fn choices(&self) -> Vec<String> {
-        if let Kind::Choice(choices) = &self.kind {
+        if let Kind::Choice(choices) | Kind::OptionalChoice(choices) = &self.kind {
             return choices.clone();
         }
         if self.kind == Kind::Switch { vec!["on".into(), "off".into()] } else { Vec::new() }
     }
 
     pub(super) fn is_choice(&self) -> bool {
-        matches!(self.kind, Kind::Switch | Kind::Choice(_))
+        matches!(self.kind, Kind::Switch | Kind::Choice(_) | Kind::OptionalChoice(_))
+    }
+
+    pub(super) fn empty_choice(&self) -> &'static str {
+        if matches!(self.kind, Kind::OptionalChoice(_)) { "none" } else { "any" }
+    }
+
+    pub(super) fn has_lines(&self) -> bool {
+        matches!(self.kind, Kind::Pairs | Kind::Lines | Kind::LineList)
+    }
+
+    pub(super) fn is_checklist(&self) -> bool {
+        matches!(self.kind, Kind::Checklist(_))
+    }
+
+    /// Returns the value and the label of each box of a checklist, and whether it is checked.
+    pub(super) fn checkboxes(&self) -> Vec<(&str, &str, bool)> {
+        let Kind::Checklist(boxes) = &self.kind else { return Vec::new() };
+        let checked = Vec::from_iter(self.value.split(' '));
+        boxes.iter().map(|(value, label)| (value.as_str(), label.as_str(), checked.contains(&value.as_str()))).collect()
+    }
+
+    /// Returns what a browser has sent for it.
+    pub(super) fn typed(&self, typed: &Parameters) -> String {
+        let Kind::Checklist(boxes) = &self.kind else { return typed.get(self.name).cloned().unwrap_or_default() };
+        let values = boxes.iter().map(|(value, _)| value.as_str());
+        Vec::from_iter(values.filter(|value| typed.contains_key(&format!("{}.{value}", self.name)))).join(" ")
     }
 
     pub(super) fn is_secret(&self) -> bool {
@@ -215,20 +260,27 @@ impl Field {
         }
         Ok(Some(match &self.kind {
             Kind::List => json!(Vec::from_iter(text.split([',', ' ']).filter(|item| !item.is_empty()))),
+            Kind::LineList => text.lines().map(str::trim).filter(|line| !line.is_empty()).collect(),
             Kind::Checkbox => json!(!text.is_empty()),
+            Kind::Checklist(_) => {
+                self.checkboxes().into_iter().filter(|(.., is_checked)| *is_checked).map(|(value, ..)| value).collect()
+            }
+            Kind::OptionalChoice(_) if text.is_empty() => json!(""),
             _ if text.is_empty() => return Ok(None),
-            Kind::Text | Kind::Password => json!(text),
+            Kind::Text | Kind::Password | Kind::Lines => json!(text),
             Kind::Number(least, most) => {
                 let number = text.parse::<u64>().ok().filter(|number| (least..=most).contains(&number));
                 json!(number.ok_or_else(|| format!("Give a whole number from {least} to {most}."))?)
             }
             Kind::Duration if text.trim_end_matches(['m', 's', 'h', 'd']) == "0" => json!(0),
             Kind::Duration => json!(duration::millis(text).map_err(|why| super::page::sentence(&why))?.0),
-            Kind::Switch | Kind::Choice(_) if !self.choices().iter().any(|choice| choice == text) => {
+            Kind::Switch | Kind::Choice(_) | Kind::OptionalChoice(_)
+                if !self.choices().iter().any(|choice| choice == text) =>
+            {
                 return Err("Choose from the list.".into());
             }
             Kind::Switch => json!(text == "on"),
-            Kind::Choice(_) => json!(text),
+            Kind::Choice(_) | Kind::OptionalChoice(_) => json!(text),
             Kind::Pairs | Kind::SecretPair => {
                 let pair =
                     |line: &str| line.split_once('=').map(|(name, value)| (name.trim().to_string(), json!(value)));

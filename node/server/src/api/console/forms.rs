@@ -5,8 +5,10 @@ pub(super) mod devices;
 pub(super) mod findings;
 pub(super) mod hosts;
 pub(super) mod instances;
+pub(super) mod locations;
 pub(super) mod rules;
 pub(super) mod segments;
+pub(super) mod targets;
 
 use quorumfence_node_client::Failure;
 

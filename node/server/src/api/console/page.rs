@@ -41,6 +41,12 @@ pub(super) struct Cell {
     pub(super) tone: Tone,
     /// Buttons in place of the text.
     pub(super) actions: Vec<Action>,
+    /// What it is sorted by, if that is not its text.
+    pub(super) order: Option<u64>,
+    /// A bar before the text: a part, and the whole.
+    pub(super) meter: Option<(u64, u64)>,
+    /// The commands in its text become links.
+    pub(super) is_advice: bool,
 }
 
 /// A button. Read-only users get none that changes something.
@@ -98,9 +104,18 @@ pub(super) struct Note {
 
 #[derive(Debug)]
 pub(super) struct Table {
-    pub(super) columns: Vec<String>,
+    pub(super) columns: Vec<Column>,
     pub(super) rows: Vec<Vec<Cell>>,
     pub(super) empty: String,
+}
+
+#[derive(Debug)]
+pub(super) struct Column {
+    pub(super) name: String,
+    /// The link that sorts by it.
+    pub(super) href: Option<String>,
+    /// `ascending` or `descending`, if the table is sorted by it.
+    pub(super) direction: Option<&'static str>,
 }
 
 /// A timeline, in the coordinates of its drawing.
@@ -153,6 +168,10 @@ pub(super) fn text(text: impl ToString) -> Cell {
     Tone::Plain.cell(text)
 }
 
+pub(super) fn advice(advice: impl ToString) -> Cell {
+    Cell { is_advice: true, ..text(advice) }
+}
+
 /// Returns a link to the page of a host or an instance.
 pub(super) fn link(folder: &str, name: impl ToString) -> Cell {
     text(name.to_string()).to(format!("/{folder}/{}", encoded(&name.to_string())))
@@ -186,6 +205,11 @@ impl Cell {
         Self { href: Some(href.into()), ..self }
     }
 
+    #[must_use]
+    pub(super) fn sorted_by(self, order: u64) -> Self {
+        Self { order: Some(order), ..self }
+    }
+
     pub(super) fn buttons(actions: Vec<Action>) -> Self {
         Self { actions, ..Self::default() }
     }
@@ -206,13 +230,19 @@ impl ActionKind {
     }
 }
 
+impl Column {
+    fn new(name: impl ToString) -> Self {
+        Self { name: name.to_string(), href: None, direction: None }
+    }
+}
+
 impl Block {
     pub(super) fn new(title: impl Into<String>, body: Body) -> Self {
         Self { title: title.into(), is_half: false, actions: Vec::new(), body, footer: String::new() }
     }
 
     pub(super) fn table(title: &str, columns: &[&str], rows: impl IntoIterator<Item = Vec<Cell>>, empty: &str) -> Self {
-        let columns = columns.iter().map(ToString::to_string).collect();
+        let columns = columns.iter().map(Column::new).collect();
         Self::new(title, Body::Table(Table { columns, rows: Vec::from_iter(rows), empty: empty.into() }))
     }
 
@@ -221,7 +251,7 @@ impl Block {
         let columns = usual::<T>(Format::Table);
         let heading = |name: &str| name[..1].to_string() + name[1..].to_ascii_lowercase().as_str();
         let rows = items.iter().map(|item| columns.iter().map(|column| text(column.cell(item))).collect()).collect();
-        let columns = columns.iter().map(|column| heading(column.name())).collect();
+        let columns = columns.iter().map(|column| Column::new(heading(column.name()))).collect();
         Self::new(title, Body::Table(Table { columns, rows, empty: T::NONE.into() }))
     }
 

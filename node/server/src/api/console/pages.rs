@@ -6,9 +6,12 @@ pub(super) mod findings;
 pub(super) mod hosts;
 pub(super) mod incidents;
 pub(super) mod instances;
+mod listing;
+pub(super) mod locations;
 pub(super) mod overview;
 pub(super) mod readiness;
 pub(super) mod rules;
+pub(super) mod segments;
 mod servers;
 
 use std::sync::Arc;
@@ -21,6 +24,7 @@ use axum::response::{Html, IntoResponse, Response};
 use quorumfence_machine::{Cluster, Host, Instance};
 use quorumfence_node_client::{Exit, Failure};
 
+use super::advice::{self, Part};
 use super::form::{Field, Kind};
 use super::not_found;
 use super::page::{Action, ActionKind, Block, Body, Cell, Page, Tone, sentence, time};
@@ -32,11 +36,12 @@ use crate::service::snapshot::Snapshot;
 /// Rows of a table on one page.
 const ROWS_MAX: usize = 100;
 
-const NAVIGATION: [(&str, &str); 14] = [
+const NAVIGATION: [(&str, &str); 15] = [
     ("Overview", "/"),
     ("Findings", "/findings"),
     ("Hosts", "/hosts"),
     ("Segments", "/segments"),
+    ("Locations", "/locations"),
     ("Instances", "/instances"),
     ("Rules", "/rules"),
     ("Incidents", "/incidents"),
@@ -67,6 +72,8 @@ pub(super) struct PageRequest {
 #[template(path = "page.html")]
 struct Layout<'a> {
     page: Page,
+    /// What stands before each of the console's paths.
+    base: &'a str,
     cluster: &'a str,
     armed: Cell,
     stale: Option<String>,
@@ -82,12 +89,18 @@ struct Layout<'a> {
     pause: Option<Action>,
 }
 
+impl Layout<'_> {
+    fn advice(&self, text: &str) -> Vec<Part> {
+        advice::parts(text, self.may_change)
+    }
+}
+
 impl FromRequestParts<Arc<Web>> for PageRequest {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Response> {
         let session = Session::of(web, &parts.headers).ok_or_else(|| {
-            session::login_page(StatusCode::UNAUTHORIZED, "You are not logged in, or your login has ended.")
+            session::login_page(web, StatusCode::UNAUTHORIZED, "You are not logged in, or your login has ended.")
         })?;
         let parameters =
             Path::<Parameters>::from_request_parts(parts, web).await.map(|path| path.0).unwrap_or_default();
@@ -110,7 +123,7 @@ impl PageRequest {
         self.parameters.get(name).map_or("", String::as_str)
     }
 
-    fn query(&self, name: &str) -> &str {
+    pub(super) fn query(&self, name: &str) -> &str {
         self.query.get(name).map_or("", |value| value.trim())
     }
 
@@ -154,25 +167,11 @@ impl PageRequest {
         self.search(Field::choice(name, label, choices))
     }
 
-    /// Returns this page's address with one value of the query replaced.
-    fn with_query(&self, name: &str, value: &str) -> String {
-        let others = self.query.iter().filter(|(key, _)| *key != name);
-        let query =
-            form_urlencoded::Serializer::new(String::new()).extend_pairs(others).append_pair(name, value).finish();
+    /// Returns this page's address with some values of the query replaced.
+    fn with_query(&self, values: &[(&str, &str)]) -> String {
+        let others = self.query.iter().filter(|(key, _)| values.iter().all(|(name, _)| name != key));
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(others).extend_pairs(values).finish();
         format!("{}?{query}", self.uri.path())
-    }
-
-    /// Builds a table from the items of the page that the query names, with links to the pages beside it.
-    fn paged<T>(&self, items: &[T], table: impl FnOnce(&[T]) -> Block) -> Block {
-        let pages = items.len().div_ceil(ROWS_MAX).max(1);
-        let page = self.query("page").parse().unwrap_or(1).clamp(1, pages);
-        let (from, to) = ((page - 1) * ROWS_MAX, items.len().min(page * ROWS_MAX));
-        let mut block = table(&items[from..to]);
-        for (text, other) in [("Previous", page - 1), ("Next", page + 1)] {
-            let action = ActionKind::Look.to(text, self.with_query("page", &other.to_string()));
-            block.actions.extend((1..=pages).contains(&other).then_some(action));
-        }
-        if pages > 1 { block.footer(format!("{} to {to} of {}", from + 1, items.len())) } else { block }
     }
 
     pub(super) fn respond(&self, page: Result<Page, Failure>) -> Response {
@@ -205,6 +204,7 @@ impl PageRequest {
             snapshot.controller
         );
         let layout = Layout {
+            base: self.web.base(),
             cluster: cluster.map_or("", |cluster| &cluster.name),
             armed: overview::armed(snapshot),
             stale: snapshot.is_stale.then_some(stale),
@@ -214,8 +214,8 @@ impl PageRequest {
             may_change: self.session.user.is_operator(),
             csrf: self.session.csrf(),
             source: format!("{} at {} UTC", snapshot.controller, time(snapshot.taken)),
-            live: (may_update && !is_paused).then(|| self.with_query("live", "on")),
-            pause: may_update.then(|| ActionKind::Look.to(text, self.with_query("live", next))),
+            live: (may_update && !is_paused).then(|| self.with_query(&[("live", "on")])),
+            pause: may_update.then(|| ActionKind::Look.to(text, self.with_query(&[("live", next)]))),
             page,
         };
         (status, Html(layout.render().expect("it only writes text"))).into_response()

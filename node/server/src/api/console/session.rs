@@ -38,6 +38,7 @@ pub(super) struct Session {
 #[derive(Template)]
 #[template(path = "login.html")]
 struct LoginPage<'a> {
+    base: &'a str,
     has_link: bool,
     message: &'a str,
 }
@@ -64,28 +65,39 @@ impl Session {
 
 /// Browsers share cookies between the ports of a host, so the name differs for each console.
 fn cookie_name(web: &Web) -> String {
-    let prefix = if web.logins.url.starts_with("https:") { "__Host-" } else { "" };
+    let prefix = match (web.logins.url.starts_with("https:"), web.base()) {
+        (false, _) => "",
+        // Browsers take this prefix only for a cookie of the whole host.
+        (true, "") => "__Host-",
+        (true, _) => "__Secure-",
+    };
     format!("{prefix}quorumfence-{}", hex::encode(&hash(&web.logins.url)[..4]))
 }
 
 pub(super) fn cookie(web: &Web, secret: Option<&str>) -> [(axum::http::HeaderName, String); 1] {
     let secure = if web.logins.url.starts_with("https:") { "; Secure" } else { "" };
     let (name, ended) = (cookie_name(web), if secret.is_none() { "; Max-Age=0" } else { "" });
-    [(SET_COOKIE, format!("{name}={}; Path=/; HttpOnly; SameSite=Lax{secure}{ended}", secret.unwrap_or_default()))]
+    let path = if web.base().is_empty() { "/" } else { web.base() };
+    [(SET_COOKIE, format!("{name}={}; Path={path}; HttpOnly; SameSite=Lax{secure}{ended}", secret.unwrap_or_default()))]
+}
+
+/// Sends the browser to one of the console's own paths.
+pub(super) fn redirect(web: &Web, path: &str) -> Redirect {
+    Redirect::to(&format!("{}{path}", web.base()))
 }
 
 pub(super) fn is_cross_site(headers: &HeaderMap) -> bool {
     headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin")
 }
 
-pub(super) fn login_page(status: StatusCode, message: &str) -> Response {
-    let page = LoginPage { has_link: status == StatusCode::OK, message };
+pub(super) fn login_page(web: &Web, status: StatusCode, message: &str) -> Response {
+    let page = LoginPage { base: web.base(), has_link: status == StatusCode::OK, message };
     (status, Html(page.render().expect("it only writes text"))).into_response()
 }
 
 /// Only the button uses the link up: chat programs and browsers fetch links ahead of time.
-pub(super) async fn offer() -> Response {
-    login_page(StatusCode::OK, "This link works once.")
+pub(super) async fn offer(State(web): State<Arc<Web>>) -> Response {
+    login_page(&web, StatusCode::OK, "This link works once.")
 }
 
 pub(super) async fn log_in(
@@ -95,26 +107,29 @@ pub(super) async fn log_in(
     headers: HeaderMap,
 ) -> Response {
     if is_cross_site(&headers) {
-        return login_page(StatusCode::FORBIDDEN, "Another site sent this request, so it was refused.");
+        return login_page(&web, StatusCode::FORBIDDEN, "Another site sent this request, so it was refused.");
     }
     let mut failures = lock(&web.failed_logins.0);
     failures.retain(|_, (first, _)| first.elapsed() < FAILURE_WINDOW);
     if failures.get(&from).is_some_and(|(_, count)| *count >= FAILURES_MAX) {
         return login_page(
+            &web,
             StatusCode::TOO_MANY_REQUESTS,
             "Too many wrong links came from your address. Wait a minute.",
         );
     }
     let Some(secret) = web.logins.redeem(&link, SystemTime::now()) else {
+        tracing::warn!(%from, "refused a login: its link was used already, has expired, or is another controller's");
         if failures.len() < ADDRESSES_MAX || failures.contains_key(&from) {
             failures.entry(from).or_insert((Instant::now(), 0)).1 += 1;
         }
         return login_page(
+            &web,
             StatusCode::UNAUTHORIZED,
             "This link was used already, has expired, or is for another controller.",
         );
     };
     let user = web.logins.user(&secret, SystemTime::now()).map(|user| user.peer.to_string());
     tracing::info!(user, %from, "logged in to the console");
-    (cookie(&web, Some(&secret)), Redirect::to("/")).into_response()
+    (cookie(&web, Some(&secret)), redirect(&web, "/")).into_response()
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use quorumfence_node_client::client::secret;
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::view::fence_test::Tested;
@@ -100,7 +100,7 @@ fn stale_page(mut form: Form, typed: &Parameters) -> Page {
     // What was typed is named, but not put back: saving it unseen would undo the other change.
     let mut yours = Vec::new();
     for field in form.fields.iter().filter(|field| !field.is_secret()) {
-        let value = typed.get(field.name).map_or("", String::as_str);
+        let value = field.typed(typed);
         if value != field.value {
             yours.push(format!("{}: {value}", field.label));
         }
@@ -156,7 +156,7 @@ async fn accept(request: &PageRequest, body: Body, needs_operator: bool) -> Resu
 async fn finish(request: &PageRequest, message: &str, back: &str) -> Response {
     request.web.logins.swap_notice(&request.session.secret, Some(sentence(message)));
     request.web.expire_snapshot().await;
-    Redirect::to(back).into_response()
+    session::redirect(&request.web, back).into_response()
 }
 
 pub(super) async fn read_devices(request: PageRequest, body: Body) -> Response {
@@ -210,5 +210,5 @@ pub(super) async fn log_out(request: PageRequest, body: Body) -> Response {
         return *refusal;
     }
     request.web.logins.end(&request.session.secret);
-    (session::cookie(&request.web, None), Redirect::to("/")).into_response()
+    (session::cookie(&request.web, None), session::redirect(&request.web, "/")).into_response()
 }

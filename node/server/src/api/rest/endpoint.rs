@@ -138,8 +138,8 @@ impl Api {
             let all = read(call, query).await?;
             let (from, to) = (offset.min(all.len()), offset.saturating_add(limit).min(all.len()));
             let more = if rest.is_empty() { "" } else { "&" };
-            let next =
-                (to < all.len()).then(|| format!("{PREFIX}{}?{rest}{more}limit={limit}&offset={to}", uri.path()));
+            let next = (to < all.len())
+                .then(|| format!("{}{PREFIX}{}?{rest}{more}limit={limit}&offset={to}", web.base(), uri.path()));
             Ok::<_, Problem>(document(&all[from..to], Some(all.len()), next))
         };
         self.router = std::mem::take(&mut self.router).route(path, get(handler));
@@ -184,11 +184,11 @@ impl Api {
         self.router = std::mem::take(&mut self.router).route(path, get(handler));
     }
 
-    pub(super) fn finish(self) -> Router<Arc<Web>> {
-        let text = axum::body::Bytes::from(self.description.into_json());
+    pub(super) fn finish(self, base: &str) -> Router<Arc<Web>> {
+        let text = axum::body::Bytes::from(self.description.into_json(base));
         let router =
             self.router.route("/openapi.json", get(async move || ([(CONTENT_TYPE, "application/json")], text)));
-        let hint = format!("{PREFIX}/openapi.json lists the operations");
+        let hint = format!("{base}{PREFIX}/openapi.json lists the operations");
         let unknown = format!("there is no such path; {hint}");
         router
             .method_not_allowed_fallback(async move || Problem::new(StatusCode::METHOD_NOT_ALLOWED, hint))

@@ -57,14 +57,17 @@ impl Description {
     }
 
     pub(super) fn change<B: ToSchema>(&mut self, method: &Method, path: &str, summary: &str, shapes: Vec<Shape>) {
-        let answers = shapes.iter().fold(OneOfBuilder::new(), |all, shape| all.item(self.document(shape)));
+        let answers: RefOr<Schema> = match &shapes[..] {
+            [only] => self.document(only).into(),
+            several => several.iter().fold(OneOfBuilder::new(), |all, shape| all.item(self.document(shape))).into(),
+        };
         let key = ParameterBuilder::new().name(IDEMPOTENCY_KEY).parameter_in(ParameterIn::Header);
         let key = key.description(Some("A retry with the same key and body changes nothing more."));
         let key = key.required(Required::False).schema(Some(text().min_length(Some(1)).max_length(Some(255)))).build();
         let parameters = [vec![key], ChangeOptions::into_params(|| None)].concat();
         let body = Content::new(Some(register::<B>(&mut self.schemas)));
         let body = RequestBodyBuilder::new().content("application/json", body).required(Some(Required::True));
-        let operation = self.operation(path, summary, parameters, ("application/json", answers.into()));
+        let operation = self.operation(path, summary, parameters, ("application/json", answers));
         let method = match *method {
             Method::PUT => HttpMethod::Put,
             Method::PATCH => HttpMethod::Patch,
@@ -74,16 +77,21 @@ impl Description {
         self.paths.add_path_operation(path, vec![method], operation.request_body(Some(body.build())));
     }
 
-    fn document(&mut self, shape: &Shape) -> ObjectBuilder {
-        ObjectBuilder::new()
+    /// Registers the document around the items of one type. Generated clients name their classes after it.
+    fn document(&mut self, shape: &Shape) -> Ref {
+        let item = (shape.register)(&mut self.schemas);
+        let name = format!("{}Document", item.ref_location.rsplit('/').next().unwrap_or_default());
+        let document = ObjectBuilder::new()
             .property("apiVersion", text().enum_values(Some([API_VERSION])))
             .property("kind", text().enum_values(Some([shape.kind])))
-            .property("items", ArrayBuilder::new().items((shape.register)(&mut self.schemas)))
+            .property("items", ArrayBuilder::new().items(item))
             .property("total", ObjectBuilder::new().schema_type(Type::Integer).description(Some("Items on all pages.")))
             .property("next", text().description(Some("The path of the next page, if there is one.")))
             .required("apiVersion")
             .required("kind")
-            .required("items")
+            .required("items");
+        self.schemas.push((name.clone(), document.into()));
+        Ref::from_schema_name(name)
     }
 
     fn operation(
@@ -114,12 +122,12 @@ impl Description {
             )
     }
 
-    pub(super) fn into_json(self) -> String {
+    pub(super) fn into_json(self, base: &str) -> String {
         let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
         let components = ComponentsBuilder::new().schemas_from_iter(self.schemas).security_scheme("token", bearer);
         let document = OpenApiBuilder::new()
             .info(Info::new("Quorumfence", env!("CARGO_PKG_VERSION")))
-            .servers(Some([Server::new(PREFIX)]))
+            .servers(Some([Server::new(format!("{base}{PREFIX}"))]))
             .security(Some([SecurityRequirement::new("token", [""; 0])]))
             .paths(self.paths)
             .components(Some(components.build()));

@@ -13,7 +13,7 @@ use quorumfence_node_client::view::fetch::Fetch;
 use quorumfence_node_client::view::host_details::HostDetails;
 use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_node_client::view::power::{Reading, readings};
-use quorumfence_node_client::view::segment::RecoveryRulesView;
+use quorumfence_node_client::view::segment::{RecoveryRulesView, SegmentView};
 use quorumfence_node_client::view::settings::SettingsView;
 use quorumfence_node_client::view::what_if::{self, LossView};
 use quorumfence_node_client::{Exit, Failure, rpc};
@@ -44,6 +44,16 @@ pub(super) struct Consistency {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct OfHost {
+    /// Only those of this host.
+    host: Option<String>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct InstanceQuery {
+    /// Reads from one controller, without a quorum. The result may be out of date.
+    local: Option<bool>,
     /// Only those of this host.
     host: Option<String>,
 }
@@ -139,6 +149,18 @@ pub(super) async fn power(mut call: Call, _: OptionalReason) -> Items<Reading> {
 pub(super) async fn devices(mut call: Call, OfHost { host }: OfHost) -> Items<DeviceView> {
     let host = host.map(|name| parse("host", &name)).transpose()?;
     read::devices(&mut call.client, host.as_ref()).await
+}
+
+pub(super) async fn segment(mut call: Call, _: Nothing) -> Items<SegmentView> {
+    let id: SegmentId = call.path("segment")?;
+    Ok(vec![read::segment(&mut call.client, &id).await?.into()])
+}
+
+pub(super) async fn instances(mut call: Call, InstanceQuery { local, host }: InstanceQuery) -> Items<InstanceView> {
+    let host: Option<HostId> = host.map(|name| parse("host", &name)).transpose()?;
+    let mut instances = InstanceView::fetch(&mut call.client, local == Some(true)).await?;
+    instances.retain(|instance| host.as_ref().is_none_or(|host| instance.owner == *host));
+    Ok(instances)
 }
 
 pub(super) async fn recovery(mut call: Call, _: Nothing) -> Items<RecoveryRulesView> {

@@ -7,6 +7,7 @@ pub(crate) mod hosts;
 pub(crate) mod instances;
 pub(crate) mod placement;
 pub(crate) mod segments;
+pub(crate) mod targets;
 
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -13,13 +13,18 @@ use quorumfence_raft::Clock;
 use sha2::Sha256;
 
 use crate::service::logins::Logins;
-use crate::service::snapshot::Snapshot;
+use crate::service::snapshot::{self, Snapshot};
 use crate::service::{Node, User, api_tokens};
 
 /// What a console needs of its controller.
 pub trait Backend: Debug + Send + Sync {
     /// Takes a snapshot.
     fn snapshot(self: Arc<Self>, earlier: Option<Arc<Snapshot>>) -> BoxFuture<'static, Snapshot>;
+
+    /// Returns whether a quorum confirms this controller's state.
+    fn has_quorum(self: Arc<Self>) -> BoxFuture<'static, bool> {
+        self.snapshot(None).map(|snapshot| !snapshot.is_stale).boxed()
+    }
 
     /// Returns this controller's certificate with the members' addresses, and the leader.
     fn context(&self) -> (Context, Option<ControllerId>);
@@ -46,6 +51,10 @@ pub enum Credential<'a> {
 impl<E: Environment> Backend for Node<E> {
     fn snapshot(self: Arc<Self>, _earlier: Option<Arc<Snapshot>>) -> BoxFuture<'static, Snapshot> {
         Snapshot::take(self).boxed()
+    }
+
+    fn has_quorum(self: Arc<Self>) -> BoxFuture<'static, bool> {
+        async move { snapshot::has_quorum(&self).await }.boxed()
     }
 
     fn context(&self) -> (Context, Option<ControllerId>) {

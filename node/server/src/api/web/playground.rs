@@ -47,7 +47,7 @@ impl Playground {
         let binding = Port::bind(None, Some(address)).await?.expect("an address was given");
         let (sender, faults) = mpsc::channel(QUEUE_MAX);
         let web = Web::new(backend, format!("http://{address}"), Some(sender));
-        let port = binding.serve(None, Site::plain(web.routes(), ClientKind::Web));
+        let port = binding.serve(None, Site::plain(web.routes(Vec::new()), ClientKind::Web));
         Ok((Self { web, _port: port }, faults))
     }
 

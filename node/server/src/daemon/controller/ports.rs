@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_machine::Platform;
 use quorumfence_node_pki::directory::ControllerDescription;
@@ -42,6 +43,7 @@ struct MasakariPort {
 struct ConsolePort {
     binding: Binding,
     url: String,
+    proxies: Vec<IpNet>,
     files: Option<TlsFiles>,
 }
 
@@ -123,11 +125,12 @@ impl<E: DaemonEnvironment> HttpServices<E> {
             binding.serve(masakari, site)
         });
         let (present, web) = self.console.take().unzip();
-        self.console = ports.console.map(|ConsolePort { binding, url, files }| {
+        self.console = ports.console.map(|ConsolePort { binding, url, proxies, files }| {
             // Logins and drains outlast a reload.
             let web = web.filter(|web| web.logins.url == url);
             let web = web.unwrap_or_else(|| Web::new(Arc::<Node<E>>::clone(&self.node), url, None));
-            let (routes, kind) = (web.routes(), http::ClientKind::Web);
+            let routes = web.routes(proxies);
+            let kind = http::ClientKind::Web;
             let site = match files {
                 Some(files) => Site::secured(routes, kind, CertificateReloader::open(files)),
                 None => Site::plain(routes, kind),
@@ -152,7 +155,12 @@ impl ConsolePort {
         let binding = Port::bind(present, config.console_listen.as_deref()).await?;
         let files = config.console_certificate.clone().zip(config.console_key.clone());
         let files = files.map(|(certificate, key)| TlsFiles { certificate, key, client_ca: None });
-        Ok(binding.zip(config.console_origin()).map(|(binding, url)| Self { binding, url, files }))
+        Ok(binding.zip(config.console_origin()).map(|(binding, url)| Self {
+            binding,
+            url,
+            proxies: config.console_proxy_networks(),
+            files,
+        }))
     }
 }
 

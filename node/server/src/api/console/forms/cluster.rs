@@ -32,6 +32,11 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             .fields([Field::new("forMs", "Arm again after", Kind::Duration).help("Such as 2h. Empty stays disarmed.")])
             .asks_why(),
         "settings" => Form::new("Edit settings", "/settings", cluster::set_settings).edits(settings(&row.settings)),
+        "upgrade" => Form::new("Raise the cluster version", "/controllers", cluster::upgrade)
+            .says("The cluster begins to use all that this release adds. No controller can go back to an earlier one then.")
+            .dangerous(&row.name),
+        "protect" => super::instances::protect_several(request),
+        "new-location" => super::locations::create(),
         "new-rule" => super::rules::create(),
         "new-segment" => super::segments::create(),
         _ => return Err(not_found("action")),
@@ -78,13 +83,4 @@ pub(in crate::api::console) fn of_controller(request: &PageRequest) -> Result<Fo
             .dangerous(id),
         _ => return Err(not_found("action")),
     })
-}
-
-pub(in crate::api::console) fn of_target(request: &PageRequest) -> Result<Form, Failure> {
-    let target = request.snapshot.state.notify_targets().find(|target| target.id.as_str() == request.parameter("name"));
-    Ok(Form::new(
-        format!("Send a test to {}", target.ok_or_else(|| not_found("target"))?.id),
-        "/settings",
-        cluster::send_test,
-    ))
 }

@@ -89,13 +89,17 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
 fn enrol(request: &PageRequest, host: &Host, back: String) -> Form {
     let known = host.enrolment.as_ref();
     let segments = request.snapshot.state.segments().map(|segment| &segment.id);
-    let fields = [
+    let mut fields = vec![
         Field::choice("segment", "Segment", segments).value(host.segment().map_or("", |id| id.as_str())).required(),
         Field::list("pings", "Ping", known.iter().flat_map(|known| known.pings()))
             .help("Addresses of the host, one on each of its networks. A host that answers is not fenced."),
         Field::list("healthChecks", "Health", known.iter().flat_map(|known| known.health_checks()))
             .help("Endpoints such as tcp://192.0.2.11:22."),
     ];
+    if request.snapshot.state.segments().any(|segment| segment.platform.is_nova()) {
+        let help = "Only if Nova knows the host by another name. Empty keeps it.";
+        fields.push(Field::new("computeName", "Compute name", Kind::Text).help(help));
+    }
     match known {
         Some(_) => Form::new(format!("Edit {}", host.id), back, hosts::enrol).edits(fields),
         None => Form::new(format!("Enrol {}", host.id), back, hosts::enrol)

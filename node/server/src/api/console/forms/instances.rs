@@ -1,18 +1,56 @@
 //! Forms that act on an instance.
 
-use quorumfence_machine::{PRIORITY_MAX, RESTARTS_MAX};
+use quorumfence_machine::{PRIORITY_MAX, RESTARTS_MAX, StateKind};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::migration::DEFAULT_URI;
 
 use crate::api::console::form::{Field, Form, Kind, reason};
 use crate::api::console::not_found;
 use crate::api::console::pages::PageRequest;
+use crate::api::console::pages::instances::without_protection;
 use crate::api::web::actions::instances;
 
+/// Guests in one form. Each is a log entry, and a box in the request's body.
+const SEVERAL_MAX: usize = 200;
+
+pub(super) fn protect_several(request: &PageRequest) -> Form {
+    let guests = without_protection(request);
+    let shown = &guests[..guests.len().min(SEVERAL_MAX)];
+    let boxes = shown.iter().map(|row| (row.id.to_string(), format!("{} on {}", row.name, row.owner)));
+    let running = shown.iter().filter(|row| row.state.dies_with_its_owner()).map(|row| row.id.to_string());
+    let field = Field::new("guests", "Guests", Kind::Checklist(boxes.collect()));
+    let mut form = Form::new("Protect guests", "/instances", instances::protect_several)
+        .says("The checked guests are recovered when they or their hosts fail. Those that run are checked already.")
+        .fields([field.value(Vec::from_iter(running).join(" ")).required(), reason()])
+        .based_on(Vec::from_iter(shown.iter().map(|row| row.id)));
+    if guests.len() > shown.len() {
+        form = form
+            .says(format!("These are the first {SEVERAL_MAX} of {}; the others follow once you save.", guests.len()));
+    }
+    form
+}
+
+/// It also dismisses a server of Nova, which is not in the registry.
+fn forget(request: &PageRequest) -> Result<Form, Failure> {
+    let id = request.parameter("instance").parse().map_err(|_| not_found("instance"))?;
+    let form = match request.snapshot.state.instance(&id) {
+        Some(row) => Form::new(format!("Forget {}", row.name), "/instances", instances::forget)
+            .says("The cluster deletes its copy of the definition. Nothing is changed on any host."),
+        None => Form::new(format!("Dismiss server {id}"), "/instances", instances::forget)
+            .says("It is not shown as down any more, and is not restarted. Nothing is changed in Nova."),
+    };
+    // The operation itself asks for the name.
+    Ok(form.asks_why())
+}
+
 pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure> {
+    if request.parameter("action") == "forget" {
+        return forget(request);
+    }
     let row = request.instance()?;
     let (name, back, details) = (&row.name, format!("/instances/{}", row.id), row.details.as_deref());
     let restarts = details.and_then(|details| details.max_restarts).map(|most| most.to_string());
+    let may_lose = details.iter().flat_map(|details| &details.may_lose).map(|kind| kind.name());
     Ok(match request.parameter("action") {
         "edit" => Form::new(format!("Edit {name}"), back, instances::set)
             .edits([
@@ -26,6 +64,8 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
                 Field::switch("copyState", "State copies", details.is_none_or(|details| !*details.refuses_copies))
                     .help("The cluster keeps a sealed copy of its TPM state and UEFI variables, so that it can start on other hosts."),
                 Field::switch("clusterAutostart", "Autostart", details.is_some_and(|details| details.autostart)),
+                Field::checklist("mayLose", "A recovery may leave behind", StateKind::ALL.map(StateKind::name), may_lose)
+                    .help("What exists only on its host. Without your consent, such a guest waits for that host."),
                 reason(),
             ])
             .based_on(Vec::from_iter(row.tracking.requests.iter().map(|request| request.token))),

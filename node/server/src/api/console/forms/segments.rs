@@ -1,8 +1,10 @@
 //! Forms for segments.
 
-use quorumfence_machine::{FencingOptions, LOSSES_MAX, RecoveryMethod, Reserve, Segment};
+use quorumfence_machine::{FencingOptions, LOSSES_MAX, RecoveryMethod, Reserve, Segment, State};
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::segment::{INHERITABLE, SegmentView};
 
+use super::locations;
 use crate::api::console::form::{Field, Form, Kind, reason};
 use crate::api::console::not_found;
 use crate::api::console::pages::PageRequest;
@@ -10,17 +12,42 @@ use crate::api::web::actions::segments::{self, PLATFORMS};
 
 const BACK: &str = "/segments";
 
-fn policy(segment: &Segment) -> [Field; 9] {
+/// Returns the values that a location can pass on, and marks those that it does.
+fn inheritable(segment: &Segment) -> [Field; 3] {
+    let view = SegmentView::from(segment.clone());
+    let mut fields = locations::inheritable(view.ha_enabled, view.failure_threshold, view.evacuation_enabled);
+    for (field, (name, _)) in fields.iter_mut().zip(INHERITABLE) {
+        if let Some(location) = view.location.as_ref().filter(|_| view.inherited.contains(&name)) {
+            field.label += &format!(" (from {location}, until you change it)");
+        }
+    }
+    fields
+}
+
+fn location(state: &State, segment: &Segment) -> Vec<Field> {
+    if state.locations().next().is_none() {
+        return Vec::new();
+    }
+    let view = SegmentView::from(segment.clone());
+    let names = std::iter::once(String::new()).chain(state.locations().map(|location| location.id.to_string()));
+    let mut fields = vec![
+        Field::new("location", "Location", Kind::OptionalChoice(names.collect()))
+            .value(view.location.map(|id| id.to_string()).unwrap_or_default())
+            .help("A segment that joins one keeps the values in which it differs from the defaults."),
+    ];
+    let own = Vec::from_iter(INHERITABLE.iter().map(|(name, _)| *name).filter(|name| !view.inherited.contains(name)));
+    if !own.is_empty() {
+        fields.push(Field::checklist("inherit", "Take these from the location", own, []));
+    }
+    fields
+}
+
+fn policy(segment: &Segment) -> [Field; 7] {
     [
-        Field::switch("haEnabled", "High availability", segment.policy.enabled)
-            .help("While it is off, no host is fenced."),
-        Field::new("failureThreshold", "Failure threshold", Kind::Number(1, u32::MAX.into()))
-            .value(segment.failure_threshold)
-            .help("A host that is only silent is fenced after this many check intervals."),
         Field::duration("checkIntervalMs", "Check interval", segment.check_interval.0)
             .help("Keep threshold times interval longer than a reboot of your switches."),
-        Field::switch("evacuationEnabled", "Evacuation", segment.evacuation_enabled)
-            .help("While it is off, the guests of a fenced host stay down."),
+        Field::duration("stopGraceMs", "Stop grace", segment.policy.stop_grace.0)
+            .help("How long a host may take to come back after it announced a stop."),
         Field::choice("method", "Recovery method", RecoveryMethod::ALL.map(RecoveryMethod::name))
             .value(segment.method.name())
             .help("auto uses ordinary hosts, reserved_host reserved ones; the other two try one kind first."),
@@ -62,6 +89,11 @@ fn planning(segment: &Segment) -> Vec<Field> {
         Field::new("tolerate", "Host losses to tolerate", Kind::Number(0, LOSSES_MAX as u64))
             .value(planning.losses_wanted)
             .help("A person is called when the segment could not lose so many hosts."),
+        Field::list("sharedStorage", "Shared storage", &segment.placement.shared_storage)
+            .help("Paths below which all of its hosts see the same storage."),
+        Field::new("overcommitPercent", "Memory limit", Kind::Number(10, 1000))
+            .value(segment.placement.overcommit_percent)
+            .help("In percent of a host's memory."),
         Field::new("vcpuPercent", "vCPU limit", Kind::Number(0, 6400))
             .value(planning.vcpu_percent)
             .help("In percent of a host's logical CPUs. 0 is no limit."),
@@ -77,6 +109,7 @@ pub(super) fn create() -> Form {
     let platform = Field::choice("instances", "Instances", PLATFORMS.map(|(name, _)| name)).value(PLATFORMS[0].0);
     Form::new("Create segment", BACK, segments::create)
         .fields([Field::new("name", "Name", Kind::Text).required(), platform])
+        .fields(inheritable(&Segment::default()))
         .fields(policy(&Segment::default()))
 }
 
@@ -90,7 +123,9 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
         Field::list("reservedHosts", "Reserved hosts", reserved).help("Kept free for the guests of a dead host.");
     Ok(match request.parameter("action") {
         "edit" => Form::new(format!("Edit segment {}", segment.id), BACK, segments::set)
-            .edits(policy(segment))
+            .edits(location(state, segment))
+            .fields(inheritable(segment))
+            .fields(policy(segment))
             .fields(fencing(&segment.policy.fencing))
             .fields(planning(segment))
             .fields([reserved, reason()]),

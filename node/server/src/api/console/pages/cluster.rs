@@ -1,13 +1,8 @@
-//! Segments, controllers and settings.
+//! Controllers and settings.
 
-use std::collections::BTreeMap;
-
-use quorumfence_machine::{Host, Reserve, Segment};
-use quorumfence_node_client::duration::written;
+use quorumfence_machine::Version;
 use quorumfence_node_client::view::integration::{ApiTokenView, NotifyTargetView};
 use quorumfence_node_client::view::member::MemberView;
-use quorumfence_node_client::view::problem::named;
-use quorumfence_node_client::view::segment::SegmentView;
 use quorumfence_node_client::view::{age, dash};
 use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
@@ -15,47 +10,9 @@ use tokio::time::timeout;
 
 use super::PageRequest;
 use crate::api::console::forms;
-use crate::api::console::page::{ActionKind, Block, Cell, Page, Tone, switch, text};
+use crate::api::console::page::{ActionKind, Block, Cell, Page, Tone, text};
 use crate::api::web::LEADER_TIMEOUT;
-use crate::service::{notify_targets, tolerance};
-
-pub(in crate::api::console) fn segments(request: &PageRequest) -> Result<Page, Failure> {
-    let state = &*request.snapshot.state;
-    let losses = BTreeMap::from_iter(
-        tolerance::losses(state, &request.snapshot.tolerances)
-            .into_iter()
-            .map(|(segment, losses)| (&segment.id, losses)),
-    );
-    let row = |segment: &&Segment| {
-        let (id, members) =
-            (&segment.id, Vec::from_iter(state.hosts().filter(|host| host.segment() == Some(&segment.id))));
-        let reserved = members.iter().filter(|host| host.service.reserve == Reserve::Reserved);
-        let reserved = named(&Vec::from_iter(reserved.map(|host: &&Host| host.id.to_string())));
-        let mut buttons = vec![ActionKind::Form.to("Edit", format!("/segments/{id}/edit"))];
-        buttons.extend(members.is_empty().then(|| ActionKind::Danger.to("Delete", format!("/segments/{id}/delete"))));
-        vec![
-            text(id).to(format!("/hosts?segment={id}")),
-            switch(segment.policy.enabled),
-            switch(segment.evacuation_enabled),
-            text(format!("{} x {}", segment.failure_threshold, written(segment.check_interval.0))),
-            text(segment.method),
-            text(SegmentView::from((*segment).clone()).instances),
-            text(members.len()),
-            text(dash(Some(reserved).filter(|names| !names.is_empty()))),
-            text(dash(losses.get(id).map(|losses| losses.figure()))),
-            Cell::buttons(buttons),
-        ]
-    };
-    let columns =
-        ["Segment", "HA", "Evacuation", "Threshold", "Method", "Instances", "Hosts", "Reserved", "May lose", "Actions"];
-    let empty = "There is no segment yet. A segment is a group of hosts that take each other's guests.";
-    let block = request
-        .paged(&Vec::from_iter(state.segments()), |rows| Block::table("", &columns, rows.iter().map(row), empty));
-    Ok(Page {
-        actions: vec![ActionKind::Form.to("Create segment", "/cluster/new-segment")],
-        ..Page::new("Segments", vec![block])
-    })
-}
+use crate::service::notify_targets;
 
 pub(in crate::api::console) fn controllers(request: &PageRequest) -> Result<Page, Failure> {
     let (snapshot, cluster) = (&*request.snapshot, request.cluster()?);
@@ -90,10 +47,11 @@ pub(in crate::api::console) fn controllers(request: &PageRequest) -> Result<Page
         ("Last entry applied", text(cluster.applied)),
     ];
     let columns = ["Controller", "Role", "State", "Last answer", "Entries behind", "Address", "Actions"];
-    Ok(Page::new(
-        "Controllers",
-        vec![Block::table("", &columns, rows, "No controller is known."), Block::facts("Cluster", facts)],
-    ))
+    let mut details = Block::facts("Cluster", facts);
+    if cluster.version < Version::NEWEST {
+        details = details.with(ActionKind::Danger.to("Raise the cluster version", "/cluster/upgrade"));
+    }
+    Ok(Page::new("Controllers", vec![Block::table("", &columns, rows, "No controller is known."), details]))
 }
 
 pub(in crate::api::console) async fn settings(request: &PageRequest) -> Result<Page, Failure> {
@@ -115,7 +73,12 @@ pub(in crate::api::console) async fn settings(request: &PageRequest) -> Result<P
     let rows = targets.into_iter().map(|target| {
         let state = target.trouble().map_or_else(|| Tone::Ok.cell("no failure known"), |why| Tone::Bad.cell(why));
         let topics = target.subscription().replace(',', ", ");
-        let test = Cell::buttons(vec![ActionKind::Post.to("Send test", format!("/targets/{}/test", target.name))]);
+        let path = format!("/targets/{}", target.name);
+        let buttons = Cell::buttons(vec![
+            ActionKind::Post.to("Send test", format!("{path}/test")),
+            ActionKind::Form.to("Edit", format!("{path}/edit")),
+            ActionKind::Danger.to("Remove", format!("{path}/remove")),
+        ]);
         vec![
             text(target.name),
             text(target.protocol),
@@ -123,15 +86,18 @@ pub(in crate::api::console) async fn settings(request: &PageRequest) -> Result<P
             text(topics),
             text(target.pending),
             state,
-            test,
+            buttons,
         ]
     });
     let columns = ["Name", "Protocol", "Destination", "Topics", "Pending", "Delivery", "Actions"];
-    let none = "Nobody is notified of a failure. 'quorumfence notify set --help' shows how to add a target.";
+    let mut targets = Block::table("Notification targets", &columns, rows, "Nobody is notified of a failure.");
+    for (protocol, label, _) in forms::targets::PROTOCOLS {
+        targets = targets.with(ActionKind::Form.to(label, format!("/new-target/{protocol}")));
+    }
     let tokens = Vec::from_iter(snapshot.state.api_tokens().map(|token| ApiTokenView::of(token, snapshot.taken)));
     let blocks = vec![
         settings.with(ActionKind::Form.to("Edit", "/cluster/settings")),
-        Block::table("Notification targets", &columns, rows, none),
+        targets,
         Block::listing("API tokens", &tokens),
     ];
     Ok(Page::new("Settings", blocks))

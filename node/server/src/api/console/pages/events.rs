@@ -4,12 +4,12 @@ use clap::ValueEnum;
 use quorumfence_machine::{Actor, EventRecord, Finding, Notification};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::event_filter::{
-    self, EventFilter, EventStatus, EventType, hosts_of, status_of, type_of,
+    self, EventFilter, EventStatus, EventTopic, EventType, hosts_of, status_of, type_of,
 };
 
 use super::PageRequest;
 use crate::api::console::form::Field;
-use crate::api::console::page::{Block, Cell, Page, Tone, link, sentence, text, time};
+use crate::api::console::page::{ActionKind, Block, Cell, Page, Tone, link, sentence, text, time};
 use crate::api::masakari::notifications as masakari;
 use crate::service::masakari::notifications::{NotificationState, type_name};
 
@@ -28,13 +28,22 @@ pub(super) fn message(record: &EventRecord) -> Cell {
     tone.cell(id.map_or_else(|| record.message(), |id| record.message().replacen(&id, "", 1)))
 }
 
+const COLUMNS: [&str; 5] = ["Time (UTC)", "Type", "Host", "Event", "By"];
+const NONE: &str = "No event matches.";
+
+fn row(record: &EventRecord) -> Vec<Cell> {
+    let host = hosts_of(&record.event).into_iter().flatten().next();
+    vec![
+        text(time(record.wall)).sorted_by(record.sequence),
+        text(name(&type_of(&record.event))),
+        host.map_or_else(|| text("-"), |host| link("hosts", host)),
+        message(record),
+        text(&record.by),
+    ]
+}
+
 pub(super) fn table<'a>(title: &str, records: impl Iterator<Item = &'a EventRecord>) -> Block {
-    let rows = records.map(|record| {
-        let host =
-            hosts_of(&record.event).into_iter().flatten().next().map_or_else(|| text("-"), |host| link("hosts", host));
-        vec![text(time(record.wall)), text(name(&type_of(&record.event))), host, message(record), text(&record.by)]
-    });
-    Block::table(title, &["Time (UTC)", "Type", "Host", "Event", "By"], rows, "No event matches.")
+    Block::table(title, &COLUMNS, records.map(row), NONE)
 }
 
 /// Parses a field of a search. An empty one selects all, and a wrong one gets its error.
@@ -63,19 +72,23 @@ fn results(request: &PageRequest, title: &str, filter: Vec<Field>, is_wanted: im
     let mut records =
         Vec::from_iter(request.snapshot.state.events_from(0).filter(|record| is_valid && is_wanted(record)));
     records.reverse();
-    Page { filter, ..Page::new(title, vec![request.paged(&records, |records| table("", records.iter().copied()))]) }
+    Page { filter, ..Page::new(title, vec![request.sortable("", &COLUMNS, records, |record| row(record), NONE)]) }
 }
 
 pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
     let (filter, fields) = common(request);
     let mut kind = request.search_choice("type", "Type", EventType::value_variants().iter().map(name));
+    let mut topic = request.search_choice("topic", "Topic", EventTopic::value_variants().iter().map(name));
     let mut status = request.search_choice("status", "Status", EventStatus::value_variants().iter().map(name));
     let filter = EventFilter {
         kind: parsed(&mut kind, |word| EventType::from_str(word, true)),
+        topic: parsed(&mut topic, |word| EventTopic::from_str(word, true)),
         status: parsed(&mut status, |word| EventStatus::from_str(word, true)),
         ..filter
     };
-    Ok(results(request, "Events", [kind, status].into_iter().chain(fields).collect(), |record| filter.matches(record)))
+    Ok(results(request, "Events", [topic, kind, status].into_iter().chain(fields).collect(), |record| {
+        filter.matches(record)
+    }))
 }
 
 pub(in crate::api::console) fn audit(request: &PageRequest) -> Result<Page, Failure> {
@@ -134,8 +147,9 @@ pub(in crate::api::console) fn notifications(request: &PageRequest) -> Result<Pa
     };
     let columns = ["Time (UTC)", "Type", "Host", "Instance", "Status", "Result"];
     let title = "Failures as the Masakari API reports them";
-    let block = request
-        .paged(&reports, |reports| Block::table(title, &columns, reports.iter().map(row), "No notification matches."));
+    let empty = "No notification matches. The failure of a libvirt host makes none: it is under Incidents.";
+    let block =
+        request.sortable(title, &columns, reports, row, empty).with(ActionKind::Look.to("Host failures", "/incidents"));
     Ok(Page {
         filter: [kind.clone(), status.clone()].into_iter().chain(fields).collect(),
         ..Page::new("Notifications", vec![block])

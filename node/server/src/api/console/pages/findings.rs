@@ -8,7 +8,7 @@ use quorumfence_node_client::view::protection::{ForecastView, OutlookView};
 use quorumfence_proto::pb;
 
 use super::PageRequest;
-use crate::api::console::page::{Action, ActionKind, Block, Cell, Note, Page, Tone, encoded, sentence, text};
+use crate::api::console::page::{Action, ActionKind, Block, Cell, Note, Page, Tone, advice, encoded, sentence, text};
 use crate::service::snapshot::Snapshot;
 
 fn tone(state: &str) -> Tone {
@@ -52,27 +52,28 @@ fn action(finding: &FindingView) -> Option<Action> {
     Some(ActionKind::Form.to(label, format!("/findings/{}/{verb}{subject}", finding.code)))
 }
 
+fn row(snapshot: &Snapshot, finding: &pb::ProtectionFinding) -> Vec<Cell> {
+    let finding = FindingView::from(finding.clone());
+    let what_to_do = match &finding.accepted {
+        Some(acceptance) => text(acceptance.description()),
+        None => advice(format!("{} {}", finding.meaning, finding.advice)),
+    };
+    vec![
+        tone(finding.state).cell(finding.state.replace("needs_person", "needs a person")),
+        text(&finding.code),
+        text(&finding.message).to(page_of(snapshot, &finding.code, &finding.subject)),
+        what_to_do,
+        Cell::buttons(Vec::from_iter(action(&finding))),
+    ]
+}
+
 pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
     let (snapshot, code) = (&*request.snapshot, request.query("code"));
     let all = snapshot.protection.with_unused_acceptances();
     let codes = std::collections::BTreeSet::from_iter(all.iter().map(|finding| finding.code.clone()));
     let shown = Vec::from_iter(all.into_iter().filter(|finding| code.is_empty() || finding.code == code));
-    let table = request.paged(&shown, |page| {
-        let rows =
-            page.iter().cloned().map(FindingView::from).map(|finding| {
-                vec![
-                    tone(finding.state).cell(finding.state.replace("needs_person", "needs a person")),
-                    text(&finding.code),
-                    text(&finding.message).to(page_of(snapshot, &finding.code, &finding.subject)),
-                    text(finding.accepted.as_ref().map_or_else(
-                        || format!("{} {}", finding.meaning, finding.advice),
-                        AcceptanceView::description,
-                    )),
-                    Cell::buttons(Vec::from_iter(action(&finding))),
-                ]
-            });
-        Block::table("", &["State", "Code", "Finding", "What to do", "Actions"], rows, "There is no finding.")
-    });
+    let columns = ["State", "Code", "Finding", "What to do", "Actions"];
+    let table = request.sortable("", &columns, shown, |finding| row(snapshot, finding), "There is no finding.");
     Ok(Page { filter: vec![request.search_choice("code", "Code", codes)], ..Page::new("Findings", vec![table]) })
 }
 

@@ -1,5 +1,7 @@
 //! The list of hosts, and the page of one host.
 
+use std::collections::BTreeMap;
+
 use quorumfence_machine::{ControllerId, Host, HostState, Reason, RelocationEnd, Reserve, Stage, WallMillis};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::drain::plan::Row;
@@ -8,10 +10,11 @@ use quorumfence_node_client::view::device::{self, DeviceView};
 use quorumfence_node_client::view::event_filter::hosts_of;
 use quorumfence_node_client::view::fence::FenceView;
 use quorumfence_node_client::view::host::{HostView, threshold};
-use quorumfence_node_client::view::problem::span;
+use quorumfence_node_client::view::problem::{named, span};
 use quorumfence_node_client::view::{age, dash};
 use tokio::time::timeout;
 
+use super::instances::Entry;
 use super::{PageRequest, ROWS_MAX, events, findings, instances};
 use crate::api::console::page::{Action, ActionKind, Block, Body, Cell, Note, Page, Tone, link, sentence, text, time};
 use crate::api::web::LEADER_TIMEOUT;
@@ -36,6 +39,26 @@ pub(super) fn condition(snapshot: &Snapshot, host: &Host) -> Cell {
     }
 }
 
+/// Returns a bar of the memory that a host's running guests have, out of its own.
+fn memory(host: &Host, guests: &[Entry<'_>]) -> Cell {
+    let Some(whole) = host.agent.as_ref().map(|agent| agent.memory_mib) else { return text("-") };
+    let used: u64 = guests.iter().filter(|guest| guest.is_running()).map(Entry::memory_mib).sum();
+    let cell = text(format!("{} of {}", size(used), size(whole)));
+    Cell { meter: Some((used, whole)), ..cell.sorted_by(used.saturating_mul(1000) / whole.max(1)) }
+}
+
+fn size(mib: u64) -> String {
+    if mib < 10 * 1024 { format!("{mib} MiB") } else { format!("{} GiB", mib.saturating_add(512) / 1024) }
+}
+
+fn guest_names(host: &Host, guests: &[Entry<'_>]) -> Cell {
+    if guests.is_empty() {
+        return text("-").sorted_by(0);
+    }
+    let names = named(&Vec::from_iter(guests.iter().map(|guest| guest.name().to_string())));
+    text(names).to(format!("/instances?host={}", host.id)).sorted_by(guests.len() as u64)
+}
+
 pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
     let snapshot = &*request.snapshot;
     let (name, segment, state) =
@@ -45,7 +68,12 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
             && (segment.is_empty() || host.segment().is_some_and(|id| id.as_str() == segment))
             && (state.is_empty() || (condition(snapshot, host).tone == Tone::Ok) == (state == "up"))
     };
+    let mut running = BTreeMap::<_, Vec<_>>::new();
+    for guest in Entry::all(snapshot, Entry::is_running) {
+        running.entry(guest.host()).or_default().push(guest);
+    }
     let row = |host: &&Host| {
+        let guests = running.get(&host.id).map_or(&[][..], Vec::as_slice);
         let health = snapshot.health.get(&host.id);
         let fencing = match health.and_then(|health| health.readiness.as_ref()) {
             _ if host.devices().next().is_none() => Tone::Warn.cell("no device"),
@@ -53,17 +81,18 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
             Some(readiness) if readiness.is_fenceable() => Tone::Ok.cell("answers"),
             Some(_) => Tone::Bad.cell("does not answer"),
         };
+        let silence = health.and_then(|health| health.heartbeat_age).map(|age| age.0);
         vec![
             link("hosts", &host.id),
             condition(snapshot, host),
             text(dash(host.segment())),
-            text(age(health.and_then(|health| health.heartbeat_age).map(|age| age.0))),
+            text(age(silence)).sorted_by(silence.unwrap_or(u64::MAX)),
             fencing,
-            text(host.agent.as_ref().map_or(0, |agent| agent.running.len())),
-            text(dash(host.agent.as_ref().map(|agent| format!("{} MiB", agent.memory_mib)))),
+            memory(host, guests),
+            guest_names(host, guests),
         ]
     };
-    let columns = ["Host", "State", "Segment", "Last heartbeat", "Fencing", "Guests", "Memory"];
+    let columns = ["Host", "State", "Segment", "Last heartbeat", "Fencing", "Memory", "Running guests"];
     let empty = "No host matches. A new host joins with a token from 'quorumfence token create --role agent'.";
     let hosts = Vec::from_iter(snapshot.state.hosts().filter(is_wanted));
     let filter = vec![
@@ -71,13 +100,7 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
         request.search_choice("segment", "Segment", snapshot.state.segments().map(|segment| &segment.id)),
         request.search_choice("state", "State", ["up", "troubled"]),
     ];
-    Ok(Page {
-        filter,
-        ..Page::new(
-            "Hosts",
-            vec![request.paged(&hosts, |hosts| Block::table("", &columns, hosts.iter().map(row), empty))],
-        )
-    })
+    Ok(Page { filter, ..Page::new("Hosts", vec![request.sortable("", &columns, hosts, row, empty)]) })
 }
 
 pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page, Failure> {
@@ -92,9 +115,10 @@ pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page,
     let devices = DeviceView::all(host, report.readiness.as_ref(), request.cluster()?)?;
     let paused = report.paused_fence.clone();
     let view = HostView::of(report)?;
+    let guests = Entry::all(snapshot, |entry| *entry.host() == host.id);
     let mut blocks = vec![
         Block::new("Why it is or is not fenced", Body::Notes(verdict(request, host, &view))).half(),
-        facts(host, &view).half(),
+        facts(host, &view, &guests).half(),
         votes(snapshot, &view),
         device_table(snapshot, &devices, false),
     ];
@@ -108,8 +132,8 @@ pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page,
         blocks.insert(2, Block::listing("Fence", &[FenceView::of(fence.clone(), paused.as_slice())]));
     }
     blocks.extend(drain(request, host));
-    let guests = instances::Entry::all(snapshot, |entry| *entry.host() == host.id);
-    blocks.push(request.paged(&guests, |guests| instances::table("Guests", snapshot, guests, "It has no guest.")));
+    let protect = instances::protect_button(snapshot, &guests, &format!("host={}", host.id));
+    blocks.push(protect.into_iter().fold(instances::table(request, "Guests", guests, "It has no guest."), Block::with));
     let own = Vec::from_iter(state.events_from(0).filter(|record| hosts_of(&record.event).contains(&Some(&host.id))));
     let all = ActionKind::Look.to("All", format!("/events?host={}", host.id));
     blocks.push(events::table("Latest events", own.into_iter().rev().take(EVENTS_SHOWN)).with(all));
@@ -241,11 +265,11 @@ fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
     notes
 }
 
-fn facts(host: &Host, view: &HostView) -> Block {
+fn facts(host: &Host, view: &HostView, guests: &[Entry<'_>]) -> Block {
     let mut facts = vec![
         ("Segment", host.segment().map_or_else(|| text("-"), |id| text(id).to(format!("/hosts?segment={id}")))),
         ("Last heartbeat here", text(age(view.heartbeat_age_ms))),
-        ("Memory", text(dash(view.memory_mib.map(|mib| format!("{mib} MiB"))))),
+        ("Memory", memory(host, guests)),
         ("Machine", text(dash(view.system_uuid))),
         ("Boot", text(dash(host.agent.as_ref().map(|agent| agent.boot)))),
     ];

@@ -32,21 +32,24 @@ fn outcome(incident: &Incident<'_>) -> Cell {
     tone.cell(outcome.text())
 }
 
+const COLUMNS: [&str; 4] = ["Incident", "Host", "Opened (UTC)", "Outcome"];
+const NONE: &str = "No host has failed.";
+
+fn row(incident: &Incident<'_>) -> Vec<Cell> {
+    let number = incident.first.sequence;
+    let name = text(format!("Incident {number}")).to(format!("/incidents/{number}"));
+    vec![name, link("hosts", incident.host), text(time(incident.first.wall)), outcome(incident)]
+}
+
 /// Returns the newest of these incidents.
 pub(super) fn table(all: &[Incident<'_>], most: usize) -> Block {
-    let rows = all.iter().rev().take(most).map(|incident| {
-        let number = incident.first.sequence;
-        let name = text(format!("Incident {number}")).to(format!("/incidents/{number}"));
-        vec![name, link("hosts", incident.host), text(time(incident.first.wall)), outcome(incident)]
-    });
-    Block::table("Incidents", &["Incident", "Host", "Opened (UTC)", "Outcome"], rows, "No host has failed.")
+    Block::table("Incidents", &COLUMNS, all.iter().rev().take(most).map(row), NONE)
 }
 
 pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
     let mut all = incidents::all(&request.snapshot.state);
     all.reverse();
-    let block = request.paged(&all, |page| table(&Vec::from_iter(page.iter().rev().cloned()), page.len()));
-    Ok(Page::new("Incidents", vec![Block { title: String::new(), ..block }]))
+    Ok(Page::new("Incidents", vec![request.sortable("", &COLUMNS, all, row, NONE)]))
 }
 
 /// Returns the incident that the path names, and the silence before it if this controller saw that.

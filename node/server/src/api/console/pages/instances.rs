@@ -9,22 +9,24 @@ use quorumfence_node_client::view::event_filter::instance_of;
 use quorumfence_node_client::view::instance::{InstanceView, RecoveryView};
 
 use super::{PageRequest, ROWS_MAX, events, findings, servers};
-use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text};
+use crate::api::console::page::{Action, ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text};
 use crate::service::servers::Server;
 use crate::service::snapshot::Snapshot;
 
 const EVENTS_SHOWN: usize = 15;
 
-fn condition(view: &InstanceView) -> Cell {
-    match (&view.recovery, view.state) {
-        (Some(recovery), _) => {
-            if recovery.stage == "parked" { Tone::Bad } else { Tone::Warn }.cell(RecoveryView::description(recovery))
-        }
-        (None, "running") => Tone::Ok.cell(view.state),
-        (None, "down" | "crashed") => Tone::Bad.cell(view.state),
-        (None, "stopped") => Tone::Idle.cell(view.state),
-        (None, _) => Tone::Warn.cell(view.state),
+fn condition(snapshot: &Snapshot, row: &Instance) -> Cell {
+    if let Some(recovery) = row.recovery.clone().map(RecoveryView::from) {
+        return if recovery.stage == "parked" { Tone::Bad } else { Tone::Warn }.cell(recovery.description());
     }
+    let state = snapshot.instance_state(row);
+    let tone = match state {
+        "running" => Tone::Ok,
+        "down" | "crashed" => Tone::Bad,
+        "stopped" => Tone::Idle,
+        _ => Tone::Warn,
+    };
+    tone.cell(state)
 }
 
 fn protection(snapshot: &Snapshot, row: &Instance) -> Cell {
@@ -57,17 +59,40 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn name(&self) -> &'a str {
+    pub(super) fn name(&self) -> &'a str {
         match self {
             Self::Guest(row) => &row.name,
             Self::Server(server) => server.name,
         }
     }
 
-    pub(super) fn host(&self) -> &HostId {
+    pub(super) fn host(&self) -> &'a HostId {
         match self {
             Self::Guest(row) => &row.owner,
             Self::Server(server) => server.host,
+        }
+    }
+
+    /// Returns whether it takes memory on its host.
+    pub(super) fn is_running(&self) -> bool {
+        match self {
+            Self::Guest(row) => row.recovery.is_none() && row.state.dies_with_its_owner(),
+            Self::Server(server) => server.is_live(),
+        }
+    }
+
+    pub(super) fn memory_mib(&self) -> u64 {
+        match self {
+            Self::Guest(row) => row.memory_mib,
+            Self::Server(server) => server.memory_mib(),
+        }
+    }
+
+    /// Returns a guest whose protection is off. That of a server is set in Nova.
+    fn protectable(&self, snapshot: &Snapshot) -> Option<&'a Instance> {
+        match self {
+            Self::Guest(row) => (!row.ha_enabled && !snapshot.state.platform(&row.owner).is_nova()).then_some(*row),
+            Self::Server(_) => None,
         }
     }
 
@@ -86,28 +111,34 @@ impl<'a> Entry<'a> {
     }
 }
 
-pub(super) fn table(title: &str, snapshot: &Snapshot, rows: &[Entry<'_>], empty: &str) -> Block {
-    let rows = rows.iter().map(|entry| match entry {
+pub(super) fn table(request: &PageRequest, title: &str, entries: Vec<Entry<'_>>, empty: &str) -> Block {
+    let columns = ["Name", "State", "Host", "Protection", "Priority", "Memory"];
+    request.sortable(title, &columns, entries, |entry| cells(&request.snapshot, entry), empty)
+}
+
+fn cells(snapshot: &Snapshot, entry: &Entry<'_>) -> Vec<Cell> {
+    match entry {
         Entry::Guest(row) => vec![
             text(&row.name).to(format!("/instances/{}", row.id)),
-            InstanceView::of(snapshot.instance(row))
-                .map_or_else(|failure| Tone::Bad.cell(failure.message), |view| condition(&view)),
+            condition(snapshot, row),
             link("hosts", &row.owner),
             protection(snapshot, row),
             text(row.priority),
             text(format!("{} MiB", row.memory_mib)),
         ],
         Entry::Server(server) => servers::row(snapshot, server),
-    });
-    Block::table(title, &["Name", "State", "Host", "Protection", "Priority", "Memory"], rows, empty)
+    }
 }
 
-pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
+/// Returns the instances that the query asks for.
+fn search(request: &PageRequest) -> Vec<Entry<'_>> {
     let snapshot = &*request.snapshot;
-    let (name, host) = (request.query("name").to_lowercase(), request.query("host").to_lowercase());
+    let name = request.query("name").to_lowercase();
+    let id = name.parse().ok();
+    let host = request.query("host").to_lowercase();
     let troubled = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
-    let (troubled, id) = (BTreeSet::from_iter(troubled.map(|guest| guest.instance)), name.parse().ok());
-    let rows = Entry::all(snapshot, |entry| {
+    let troubled = BTreeSet::from_iter(troubled.map(|guest| guest.instance));
+    Entry::all(snapshot, |entry| {
         (name.is_empty() || Some(entry.id()) == id || entry.name().to_lowercase().contains(&name))
             && (host.is_empty() || entry.host().as_str() == host)
             && match request.query("protection") {
@@ -116,15 +147,32 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
                 "troubled" => troubled.contains(&entry.id()),
                 _ => true,
             }
-    });
+    })
+}
+
+/// Returns those of the guests that the query asks for whose protection can be switched on here.
+pub(in crate::api::console) fn without_protection(request: &PageRequest) -> Vec<&Instance> {
+    search(request).iter().filter_map(|entry| entry.protectable(&request.snapshot)).collect()
+}
+
+/// Returns the button that protects several of these guests, if one needs it. `query` is the search that found them.
+pub(super) fn protect_button(snapshot: &Snapshot, entries: &[Entry<'_>], query: &str) -> Option<Action> {
+    let is_needed = entries.iter().any(|entry| entry.protectable(snapshot).is_some());
+    is_needed.then(|| ActionKind::Form.to("Protect guests", format!("/cluster/protect?{query}")))
+}
+
+pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
+    let snapshot = &*request.snapshot;
+    let rows = search(request);
+    let actions = Vec::from_iter(protect_button(snapshot, &rows, request.uri.query().unwrap_or_default()));
     let filter = vec![
         request.search_text("name", "Name or UUID"),
         request.search_text("host", "Host"),
         request.search_choice("protection", "Show", ["protected", "unprotected", "troubled"]),
     ];
     let mut blocks = Vec::from_iter(servers::stale_note(snapshot).map(|note| Block::new("", Body::Notes(vec![note]))));
-    blocks.push(request.paged(&rows, |rows| table("", snapshot, rows, "No instance matches.")));
-    Ok(Page { filter, ..Page::new("Instances", blocks) })
+    blocks.push(table(request, "", rows, "No instance matches."));
+    Ok(Page { filter, actions, ..Page::new("Instances", blocks) })
 }
 
 pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {
@@ -200,5 +248,5 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
             .as_ref()
             .map(|_| ActionKind::Post.to("Demo: kill", format!("/demo/kill-guest/{}", row.id))),
     );
-    Ok(Page { badges: vec![condition(&view)], actions, ..Page::new(&row.name, blocks) })
+    Ok(Page { badges: vec![condition(snapshot, row)], actions, ..Page::new(&row.name, blocks) })
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::protection::Outlook;
-use quorumfence_machine::{Cluster, State};
+use quorumfence_machine::{Cluster, Destination, Event, State};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::protection::{ProtectionView, TallyView};
 use quorumfence_proto::pb;
@@ -51,7 +51,7 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
     let rows = rows.chain(server_rows).take(SHOWN);
     let unprotected =
         Block::table("Unprotected guests", &["Guest", "Host", "Reason"], rows, "No running guest is unprotected.");
-    let recent = Vec::from_iter(state.events_from(state.last_event().saturating_sub(SHOWN as u64 - 1)));
+    let recent = Vec::from_iter(state.events_from(0).filter(|record| !is_step(&record.event)));
     let mut blocks = vec![
         Block::new("", Body::Stats(stats)),
         Block::new("Needs a person", Body::Notes(attention(snapshot, summary)))
@@ -64,12 +64,31 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
             .half()
             .with(ActionKind::Look.to("All", "/incidents")),
         unprotected.half().with(ActionKind::Look.to("All", "/instances?protection=unprotected")),
-        events::table("Latest events", recent.into_iter().rev()).with(ActionKind::Look.to("All", "/events")),
+        events::table("What happened", recent.into_iter().rev().take(SHOWN))
+            .with(ActionKind::Look.to("All", "/events")),
     ]);
     let mut actions =
         Vec::from_iter((!cluster.armed || cluster.storm.is_some()).then(|| ActionKind::Form.to("Arm", "/cluster/arm")));
     actions.extend(cluster.armed.then(|| ActionKind::Form.to("Disarm", "/cluster/disarm")));
     Ok(Page { actions, ..Page::new("Overview", blocks) })
+}
+
+/// Returns whether an event is one of many steps towards another, which says what has happened.
+fn is_step(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::VoteCast { .. }
+            | Event::HostBooted { .. }
+            | Event::HostReported { .. }
+            | Event::FenceDecided { .. }
+            | Event::PermitGranted { .. }
+            | Event::RecoveryPlanned { to: Destination::Host { .. }, .. }
+            | Event::InstanceStarted { .. }
+            | Event::EvacuationPlanned { .. }
+            | Event::EvacuationBegun { .. }
+            | Event::InstanceEvacuated { .. }
+            | Event::ReasonGiven { .. }
+    )
 }
 
 pub(super) fn armed(snapshot: &Snapshot) -> Cell {

@@ -4,14 +4,14 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::rule::RuleView;
 
 use super::PageRequest;
-use crate::api::console::page::{ActionKind, Block, Cell, Page, Tone, text};
+use crate::api::console::page::{ActionKind, Cell, Page, Tone, text};
 use crate::service::placement::rule_reports;
 
 pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
     let rules = rule_reports(&request.snapshot.state).into_iter().map(RuleView::of).collect::<Result<Vec<_>, _>>()?;
     let columns = ["Rule", "Kind", "Meaning", "State", "Actions"];
     let empty = "There is no rule yet. Rules keep guests apart, together or on certain hosts, and order their starts.";
-    let block = request.paged(&rules, |rules| Block::table("", &columns, rules.iter().map(row), empty));
+    let block = request.sortable("", &columns, rules, row, empty);
     Ok(Page {
         actions: vec![ActionKind::Form.to("Create rule", "/cluster/new-rule")],
         ..Page::new("Rules", vec![block])

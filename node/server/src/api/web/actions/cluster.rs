@@ -1,15 +1,12 @@
-//! Actions on the cluster: arming, settings, controllers, credentials and notification targets.
+//! Actions on the cluster: arming, settings, controllers, and credentials.
 
 use quorumfence_machine::{ControllerId, Millis, Role};
-use quorumfence_node_client::operation::access::{
-    CreateJoinToken, RenewCertificate, Revoke, SetNotifyTarget, heartbeat_interval,
-};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::access::{CreateJoinToken, RenewCertificate, Revoke};
 use quorumfence_node_client::operation::member::{MemberOperation, TransferLeader, UpgradeCluster};
 use quorumfence_node_client::operation::settings::{SetSettings, SettingsPatch};
 use quorumfence_node_client::operation::{Outcome, arm, read};
 use quorumfence_node_client::view::join_token::Created;
-use quorumfence_node_client::{Failure, rpc, view};
-use quorumfence_proto::pb;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -145,63 +142,4 @@ pub(crate) async fn rotate_certificates(
     OptionalReason { reason }: OptionalReason,
 ) -> Result<Outcome, Failure> {
     RenewCertificate(call.path("member")?).run(&mut call.context(&reason)).await
-}
-
-/// What is left out is empty: a target is replaced as a whole.
-#[derive(Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct NewTarget {
-    protocol: Protocol,
-    url: String,
-    /// A webhook's signing key, or the SMTP password.
-    #[serde(default)]
-    secret: String,
-    #[serde(default)]
-    user: String,
-    #[serde(default)]
-    from: String,
-    #[serde(default)]
-    to: Vec<String>,
-    /// CA certificates (PEM) to trust beside the system's.
-    #[serde(default)]
-    ca_pem: String,
-    /// Empty for all.
-    #[serde(default)]
-    topics: Vec<String>,
-    /// For a heartbeat: the time between two calls. A minute by default.
-    every_ms: Option<u64>,
-}
-
-#[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Protocol {
-    Webhook,
-    Slack,
-    Mail,
-    Heartbeat,
-}
-
-pub(crate) async fn set_target(call: Call, request: NewTarget) -> Result<Outcome, Failure> {
-    call.refuse_dry_run()?;
-    let NewTarget { protocol, url, secret, user, from, to, ca_pem, topics, every_ms } = request;
-    let heartbeat_ms = heartbeat_interval(matches!(protocol, Protocol::Heartbeat), every_ms.map(Millis))?;
-    let kind = match protocol {
-        Protocol::Webhook | Protocol::Heartbeat => pb::TargetKind::Webhook,
-        Protocol::Slack => pb::TargetKind::Slack,
-        Protocol::Mail => pb::TargetKind::Mail,
-    };
-    let target = Some(pb::ClearTarget { kind: kind.into(), url, secret, user, from, to, ca_pem, heartbeat_ms });
-    let request = pb::NotifySetRequest { mutation: None, id: call.path("name")?, target, topics };
-    SetNotifyTarget(request).run(&mut call.context("")).await
-}
-
-pub(crate) async fn remove_target(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
-    Revoke::NotifyTarget(call.path("name")?).run(&mut call.context(&reason)).await
-}
-
-pub(crate) async fn send_test(mut call: Call, _: OptionalReason) -> Result<Outcome, Failure> {
-    call.refuse_dry_run()?;
-    let (id, client): (String, _) = (call.path("name")?, &mut call.client);
-    rpc!(client.read, notify_test, pb::IntegrationRequest { mutation: None, id: id.clone() })?;
-    Ok(Outcome::Committed(view::Change { log_index: 0, message: format!("{id} accepted a test message") }))
 }

@@ -1,10 +1,10 @@
 //! Actions on instances. A request is committed, and the guest's agent carries it out afterwards.
 
 use quorumfence_machine::{Added, GuestAction, Millis, StateKind, TagChange};
-use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::guest::{Forget, Guest, GuestRequest};
 use quorumfence_node_client::operation::migration::{DEFAULT_URI, LiveOptions, Move};
+use quorumfence_node_client::{Failure, view};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -46,6 +46,37 @@ pub(crate) async fn set(call: Call, given: InstancePatch) -> Result<Outcome, Fai
         copy_state: Added(given.copy_state),
     };
     request(call, GuestAction::Tag(change), &given.reason).await
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Several {
+    guests: Vec<String>,
+    #[serde(default)]
+    reason: String,
+}
+
+/// Stops at the first guest that fails, because the next would mostly fail alike.
+pub(crate) async fn protect_several(mut call: Call, Several { guests, reason }: Several) -> Result<Outcome, Failure> {
+    let mut log_index = 0;
+    for (done, name) in guests.iter().enumerate() {
+        let requested = async {
+            let guest = parse::<Guest>("guests", name)?.find(&mut call.client).await?;
+            let action = GuestAction::Tag(TagChange { enabled: Some(true), ..TagChange::default() });
+            GuestRequest { guest: &guest, action }.run(&mut call.context(&reason)).await
+        };
+        match requested.await {
+            Ok(outcome) => log_index = outcome.log_index().unwrap_or_default(),
+            Err(mut failure) => {
+                failure
+                    .causes
+                    .push(format!("protection was requested for the {done} guest(s) before {name}, and for no other"));
+                return Err(failure);
+            }
+        }
+    }
+    let message = format!("requested protection for {} guest(s)", guests.len());
+    Ok(Outcome::Committed(view::Change { log_index, message }))
 }
 
 pub(crate) async fn start(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {

@@ -1,0 +1,222 @@
+//! Advice in the console: a command that the advice quotes becomes a link to the page or form that does the same.
+
+use quorumfence_machine::{HostId, InstanceId, SegmentId};
+
+use super::page::encoded;
+
+/// How a quoted command begins.
+const OPENING: &str = "'quorumfence ";
+
+/// A piece of advice: words, a link, or a command that has no page.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Part {
+    pub(super) text: String,
+    pub(super) href: Option<String>,
+    pub(super) is_command: bool,
+}
+
+/// The words of a command, the text of its link, and its path. `{}` is the command's first argument.
+type Route = (&'static str, &'static str, &'static str);
+
+/// Pages that everybody may open.
+const PAGES: &[Route] = &[
+    ("host show", "the page of {}", "/hosts/{}"),
+    ("host device list", "the page of {}", "/hosts/{}"),
+    ("explain host", "the page of {}", "/hosts/{}"),
+    ("host list", "Hosts", "/hosts"),
+    ("instance show", "the page of {}", "/instances/{}"),
+    ("explain instance", "the page of {}", "/instances/{}"),
+    ("instance list", "Instances", "/instances"),
+    ("whatif", "What if {} died", "/whatif?hosts={}"),
+    ("doctor", "Readiness", "/readiness"),
+    ("status", "the overview", "/"),
+    ("finding list", "Findings", "/findings"),
+    ("event list", "Events", "/events"),
+    ("fence status", "Incidents", "/incidents"),
+    ("member list", "Controllers", "/controllers"),
+    ("rule list", "Rules", "/rules"),
+];
+
+/// Forms, and pages with the button, for operators. Of two that begin alike, the longer comes first.
+const FORMS: &[Route] = &[
+    ("arm", "Arm", "/cluster/arm"),
+    ("disarm", "Disarm", "/cluster/disarm"),
+    ("cluster upgrade", "Raise the cluster version", "/cluster/upgrade"),
+    ("settings set", "Edit settings", "/cluster/settings"),
+    ("host confirm-dead", "Confirm {} dead", "/hosts/{}/confirm-dead"),
+    ("host device add", "Add a device to {}", "/hosts/{}/add-device"),
+    ("host device set", "Edit, beside the device of {}", "/hosts/{}"),
+    ("host device remove", "Remove, beside the device of {}", "/hosts/{}"),
+    ("host drain", "Drain {}", "/hosts/{}/drain"),
+    ("host restore", "Restore {}", "/hosts/{}/restore"),
+    ("host enrol", "Enrol {}", "/hosts/{}/enrol"),
+    ("host fence", "Fence {}", "/hosts/{}/fence"),
+    ("host label", "Labels of {}", "/hosts/{}/labels"),
+    ("host maintenance on", "Start maintenance of {}", "/hosts/{}/maintenance"),
+    ("host maintenance off", "End maintenance of {}", "/hosts/{}/end-maintenance"),
+    ("host power on", "Power on {}", "/hosts/{}/power-on"),
+    ("host power status", "Test, on the page of {}", "/hosts/{}"),
+    ("host set", "Edit {}", "/hosts/{}/enrol"),
+    ("fence cancel", "Cancel the fence of {}", "/hosts/{}/cancel"),
+    ("fence drill", "Drill {}", "/hosts/{}/drill"),
+    ("fence test", "Test, on the page of {}", "/hosts/{}"),
+    ("fence vouch", "Vouch, beside the device of {}", "/hosts/{}"),
+    ("instance forget", "Forget {}", "/instances/{}/forget"),
+    ("instance move", "Move {}", "/instances/{}/move"),
+    ("instance set", "Edit {}", "/instances/{}/edit"),
+    ("instance start", "Start {}", "/instances/{}/start"),
+    ("segment create", "Create segment", "/cluster/new-segment"),
+    ("segment set", "Edit {}", "/segments/{}/edit"),
+    ("location create", "Create location", "/cluster/new-location"),
+    ("rule set", "Rules", "/rules"),
+    ("member", "Change role, under Controllers", "/controllers"),
+    ("notify", "Notification targets", "/settings"),
+];
+
+/// Options that have a form of their own: the command, the option, and the form.
+const OPTION_FORMS: &[(&str, Route)] = &[
+    ("--watchdog", ("fence drill", "Drill the watchdog of {}", "/hosts/{}/watchdog-drill")),
+    ("--recover", ("fence drill", "Drill a recovery from {}", "/hosts/{}/recovery-drill")),
+    ("--bmc", ("host enrol", "Add a device to {}", "/hosts/{}/add-device")),
+    ("--end-quarantine", ("host set", "End quarantine of {}", "/hosts/{}/end-quarantine")),
+    ("--cancel", ("host drain", "Stop moving guests for {}", "/hosts/{}/cancel-moves")),
+    ("--cancel", ("host restore", "Stop moving guests for {}", "/hosts/{}/cancel-moves")),
+];
+
+/// What no page does. A command with one of these words stays a command.
+const COMMAND_LINE_ONLY: [&str; 5] = ["openstack", "replace", "json", "--profile", "--bind-identity"];
+
+/// Options that a link does not mention.
+const UNMENTIONED: [&str; 4] = ["reason", "help", "dry-run", "o"];
+
+/// Splits advice at its quoted commands. Without `may_change`, those of forms stay commands.
+pub(super) fn parts(advice: &str, may_change: bool) -> Vec<Part> {
+    let mut parts = Vec::new();
+    let mut rest = advice;
+    while let Some((before, quoted)) = rest.split_once(OPENING)
+        && let Some((command, after)) = quoted.split_once('\'')
+    {
+        match link(command, may_change) {
+            Some((link, options)) => parts.extend([words(as_link_lead(before)), link, words(options)]),
+            None => {
+                let command = Part { text: format!("quorumfence {command}"), href: None, is_command: true };
+                parts.extend([words(before.into()), command]);
+            }
+        }
+        rest = after;
+    }
+    parts.push(words(rest.into()));
+    parts
+}
+
+fn words(text: String) -> Part {
+    Part { text, href: None, is_command: false }
+}
+
+/// A command is run, and a link is used.
+fn as_link_lead(before: &str) -> String {
+    for (verb, other) in [("Run ", "Use "), (" run ", " use ")] {
+        if let Some(start) = before.strip_suffix(verb) {
+            return format!("{start}{other}");
+        }
+    }
+    before.into()
+}
+
+/// Returns the link for a command, and what its options say.
+fn link(command: &str, may_change: bool) -> Option<(Part, String)> {
+    let all = Vec::from_iter(command.split_whitespace());
+    if all.iter().any(|word| COMMAND_LINE_ONLY.contains(word)) {
+        return None;
+    }
+    let by_option = OPTION_FORMS.iter().filter(|(option, _)| all.contains(option)).map(|(_, route)| (route, true));
+    let forms = by_option.chain(FORMS.iter().map(|route| (route, false))).filter(|_| may_change);
+    let mut routes = forms.chain(PAGES.iter().map(|route| (route, false)));
+    let ((verb, text, path), says_options) =
+        routes.find(|((verb, ..), _)| all.starts_with(&Vec::from_iter(verb.split(' '))))?;
+    let arguments = &all[verb.split(' ').count()..];
+    let subject = arguments.first().copied().filter(|word| !word.starts_with('-') && !is_placeholder(word));
+    let (name, href) = target(path, subject);
+    let link = Part { text: text.replace("{}", &name), href: Some(href), is_command: false };
+    Some((link, if says_options { String::new() } else { options(arguments) }))
+}
+
+/// Returns what a link calls its subject, and its address: that of the list, unless the subject has a page.
+fn target(path: &str, subject: Option<&str>) -> (String, String) {
+    let list = path.split_once("{}").map_or(path, |(list, _)| list.trim_end_matches('/'));
+    let (noun, has_page) = match list {
+        "/instances" => ("the guest", subject.is_some_and(|id| id.parse::<InstanceId>().is_ok())),
+        "/segments" => ("the segment", subject.is_some_and(|id| id.parse::<SegmentId>().is_ok())),
+        _ => ("the host", subject.is_some_and(|id| id.parse::<HostId>().is_ok())),
+    };
+    match (subject, list) {
+        (Some(id), "/instances") if has_page => (noun.into(), path.replace("{}", id)),
+        (Some(name), "/instances") => (name.into(), format!("/instances?name={}", encoded(name))),
+        (Some(name), _) if has_page => (name.into(), path.replace("{}", name)),
+        _ => (noun.into(), list.into()),
+    }
+}
+
+fn is_placeholder(word: &str) -> bool {
+    word.bytes().all(|byte| byte.is_ascii_uppercase())
+}
+
+/// Writes options as words, such as ` (minimum healthy 50)`.
+fn options(arguments: &[&str]) -> String {
+    let mut mentioned = Vec::new();
+    for option in arguments.chunk_by(|_, next| !next.starts_with('-')).filter(|option| option[0].starts_with('-')) {
+        let name = option[0].trim_start_matches('-');
+        if !UNMENTIONED.contains(&name) {
+            let values = option[1..].iter().filter(|value| !is_placeholder(value)).map(|value| format!(" {value}"));
+            mentioned.push(name.replace('-', " ") + String::from_iter(values).as_str());
+        }
+    }
+    if mentioned.is_empty() { String::new() } else { format!(" ({})", mentioned.join(", ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn markdown(advice: &str, may_change: bool) -> String {
+        let written = parts(advice, may_change).into_iter().map(|part| match part.href {
+            Some(href) => format!("[{}]({href})", part.text),
+            None if part.is_command => format!("`{}`", part.text),
+            None => part.text,
+        });
+        written.collect()
+    }
+
+    #[test]
+    fn a_command_becomes_the_link_that_does_the_same() {
+        for (advice, shown) in [
+            (
+                "Run 'quorumfence host drain a', and then 'quorumfence fence drill a --watchdog'.",
+                "Use [Drain a](/hosts/a/drain), and then [Drill the watchdog of a](/hosts/a/watchdog-drill).",
+            ),
+            (
+                "If it hangs, run 'quorumfence host fence a --force --reason TEXT'.",
+                "If it hangs, use [Fence a](/hosts/a/fence) (force).",
+            ),
+            (
+                "'quorumfence segment set rack --minimum-healthy 50 --tolerate COUNT'",
+                "[Edit rack](/segments/rack/edit) (minimum healthy 50, tolerate)",
+            ),
+            ("'quorumfence host power on HOST'", "[Power on the host](/hosts)"),
+            ("'quorumfence instance set db&1 --protection on'", "[Edit db&1](/instances?name=db%261) (protection on)"),
+            ("'quorumfence host show ../logout'", "[the page of the host](/hosts)"),
+            ("'quorumfence doctor -o wide' lists all.", "[Readiness](/readiness) lists all."),
+            ("Run 'quorumfence doctor openstack'.", "Run `quorumfence doctor openstack`."),
+            ("Run 'quorumfence agent guard install' there.", "Run `quorumfence agent guard install` there."),
+            ("Run 'virsh list', or 'quorumfence status", "Run 'virsh list', or 'quorumfence status"),
+        ] {
+            assert_eq!(markdown(advice, true), shown);
+        }
+    }
+
+    #[test]
+    fn a_reader_gets_no_link_to_a_form() {
+        let advice = "See 'quorumfence host show a', and run 'quorumfence arm'.";
+        assert_eq!(markdown(advice, false), "See [the page of a](/hosts/a), and run `quorumfence arm`.");
+    }
+}
