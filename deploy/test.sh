@@ -138,6 +138,7 @@ fi
 if runs web; then
     ./deploy/packages.sh web
     prepare schemathesis ./node/tests/web/install-schemathesis.sh
+    prepare openapi-client ./node/tests/web/install-openapi-client.sh
     prepare webhooks ./node/tests/web/install-webhooks.sh
 fi
 if runs deploy; then

@@ -10,7 +10,7 @@ const axe = require("axe-core").source;
 
 const given = JSON.parse(process.argv[3]);
 const shots = process.env.QUORUMFENCE_TEST_SCREENSHOTS;
-const PAGES = ["Overview", "Hosts", "Segments", "Instances", "Incidents", "Events", "Notifications", "Readiness", "What if", "Controllers", "Settings", "Audit trail"];
+const PAGES = ["Overview", "Findings", "Hosts", "Segments", "Locations", "Instances", "Rules", "Incidents", "Events", "Notifications", "Readiness", "What if", "Controllers", "Settings", "Audit trail"];
 
 const browser = await chromium.launch({
   executablePath: "/usr/bin/chromium",
@@ -90,6 +90,14 @@ const journeys = {
     execFileSync(given.program, ["segment", "create", "rack", "--context", given.context]);
     await sees(page, "segment rack created");
     assert.equal(await page.getByLabel("Host").inputValue(), "half-typed");
+    // A proxy's own page, whatever its status, leaves the last one in place.
+    for (const status of [403, 401, 200]) {
+      await page.route("**/events?*", (route) => route.fulfill({ status, contentType: "text/html", body: "<h1>Refused</h1>" }));
+      await sees(page, "is not being updated");
+      assert.ok(await page.getByText("segment rack created").isVisible());
+      await page.unrouteAll();
+      await page.getByText("is not being updated").waitFor({ state: "hidden" });
+    }
     await page.context().setOffline(true);
     await sees(page, "is not being updated");
   },
@@ -120,6 +128,19 @@ const journeys = {
     await press(page, "Save");
     await sees(page, "Requested priority 900");
     await page.getByText("900", { exact: true }).waitFor();
+    await follow(page, "Locations");
+    await follow(page, "Create location");
+    await type(page, "Name", "dc");
+    await press(page, "Create location");
+    await follow(page, "Segments");
+    await follow(page, "Edit");
+    await page.getByLabel("Location", { exact: true }).selectOption("dc");
+    await inspect(page, "form-segment", ["light"]);
+    await press(page, "Save");
+    await sees(page, "on (inherited)");
+    await follow(page, "Settings");
+    await follow(page, "Add mail");
+    await inspect(page, "form-target", ["light"]);
     await follow(page, "What if");
     await type(page, "Hosts that die at once", "host2");
     await press(page, "Show");

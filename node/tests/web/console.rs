@@ -1,56 +1,13 @@
 //! The console without a browser: access, forms, and what it shows without a quorum.
 
-use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::json;
 
+use crate::form::Form;
 use crate::http::{Answer, Http};
 use crate::lab::write;
 use crate::site::{Site, own_ip, words};
-
-/// The fields of a page's form, as a browser would send them.
-struct Form {
-    path: String,
-    fields: BTreeMap<String, String>,
-}
-
-impl Form {
-    fn open(session: &Http, path: &str) -> Self {
-        let page = session.get(path);
-        assert_eq!(page.status, 200, "{page:?}");
-        let attribute =
-            |tag: &str, name: &str| Some(unescaped(tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0));
-        let (mut fields, mut select) = (BTreeMap::new(), String::new());
-        for tag in page.text.split('<').filter_map(|rest| Some(rest.split_once('>')?.0)) {
-            if tag.starts_with("select") {
-                select = attribute(tag, "name").expect("a name");
-            } else if tag.starts_with("option") && tag.ends_with("selected") {
-                fields.insert(select.clone(), attribute(tag, "value").expect("a value"));
-            } else if tag.starts_with("input") {
-                fields.extend(attribute(tag, "name").zip(attribute(tag, "value")));
-            }
-        }
-        Self { path: path.into(), fields }
-    }
-
-    fn send(&self, session: &Http, typed: &[(&str, &str)]) -> Answer {
-        let mut fields = self.fields.clone();
-        fields.extend(typed.iter().map(|(name, value)| (name.to_string(), value.to_string())));
-        session.send(
-            "POST",
-            &self.path,
-            &[],
-            &form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish(),
-        )
-    }
-}
-
-fn unescaped(html: &str) -> String {
-    ['<', '>', '"', '\'', '&']
-        .iter()
-        .fold(html.into(), |text, c| text.replace(&format!("&#{};", u32::from(*c)), &c.to_string()))
-}
 
 #[test]
 fn a_link_works_once_and_a_login_ends_with_its_certificate_or_a_logout() {

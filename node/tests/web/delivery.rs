@@ -1,7 +1,6 @@
 //! No receiver can jam the notifications: rate limits, refusals and slow servers, played by nginx and aiosmtpd.
 
 use std::collections::BTreeSet;
-use std::net::TcpStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -9,6 +8,7 @@ use serde_json::json;
 
 use crate::http::{Http, eventually};
 use crate::lab::{free_address, write};
+use crate::nginx;
 use crate::receiver::{KEY, Receiver, Request, cached, mails, restart_smtp, start_smtp};
 use crate::site::{Site, own_ip, words};
 
@@ -30,26 +30,8 @@ fn switch(site: &Site, numbers: std::ops::Range<u32>, padding: usize) {
 
 /// Starts nginx in front of a receiver, with these directives, and returns its URL.
 fn behind_nginx(site: &mut Site, receiver: &Receiver, directives: &str) -> String {
-    let (address, to) = (free_address(), &receiver.address);
-    let paths =
-        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {kind};")).concat();
-    let config = format!(
-        "daemon off; master_process off; pid nginx.pid; events {{}}
-         http {{
-             access_log access.log; {paths}
-             limit_req_zone $server_port zone=all:1m rate=5r/s; limit_req_status 429;
-             server {{ listen {address}; location / {{ {directives} proxy_pass http://{to}; }} }}
-         }}"
-    );
-    write(&site.lab.path("nginx.conf"), &config);
-    let prefix = site.lab.path("").display().to_string();
-    site.lab.start_program(
-        &cached("nginx/usr/sbin/nginx"),
-        &["-p", &prefix, "-c", "nginx.conf", "-e", "stderr"],
-        "nginx",
-        &[],
-    );
-    eventually("nginx listens", || TcpStream::connect(&address).ok());
+    let address = free_address();
+    nginx::start(site, &address, &format!("location / {{ {directives} proxy_pass http://{}; }}", receiver.address));
     format!("http://{address}/")
 }
 

@@ -8,12 +8,16 @@ mod console;
 mod dashboard;
 mod delivery;
 mod edits;
+mod form;
 mod http;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]
 mod lab;
+mod nginx;
 mod notify;
+mod pages;
 mod protection;
+mod proxy;
 mod receiver;
 mod rest;
 mod site;

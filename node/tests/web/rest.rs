@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::http::{Http, RUNTIME};
 use crate::lab::write;
+use crate::receiver::cached;
 use crate::site::{GUEST, Site, words};
 
 fn must(api: &Http, method: &str, path: &str, body: &Value) -> Value {
@@ -162,8 +163,45 @@ fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
         .output()
         .expect("'deploy/test.sh web' installs schemathesis");
     let said = String::from_utf8_lossy(&ran.stdout);
-    assert!(ran.status.success() && said.contains("Tested: 73"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
+    assert!(ran.status.success() && said.contains("Tested: 74"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
     assert_eq!(api.get("/settings").status, 200, "the token was valid to the end");
+}
+
+#[test]
+#[ignore = "needs openapi-python-client"]
+fn a_generated_client_has_no_warning_and_gets_named_types() {
+    let site = Site::start(1);
+    let api = site.api(1, "operator");
+    write(&site.lab.path("openapi.json"), &api.get("/openapi.json").text);
+    let programs = cached("openapi-client/bin");
+    let run = |program: &str, arguments: &[&str]| {
+        let mut command = Command::new(programs.join(program));
+        // The generator formats its output with ruff.
+        command.args(arguments).current_dir(site.lab.path("")).env("PATH", &programs).env("NO_PROXY", "*");
+        let ran = command.output().expect("'deploy/test.sh web' installs it");
+        let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
+        assert!(ran.status.success(), "{said}");
+        said.into_owned()
+    };
+    run(
+        "openapi-python-client",
+        &words("generate --path openapi.json --meta none --output-path generated --fail-on-warning"),
+    );
+    let models = std::fs::read_dir(site.lab.path("generated/models")).expect("a folder");
+    let names = Vec::from_iter(models.map(|entry| entry.expect("a file").file_name().to_string_lossy().into_owned()));
+    assert!(
+        names.contains(&"drain_step.py".into()) && !names.iter().any(|name| name.contains("response_")),
+        "{names:?}"
+    );
+
+    let script = "import sys, generated\n\
+        from generated.api.segments import create_a_segment, show_a_segment\n\
+        from generated.models import SegmentRequest\n\
+        client = generated.AuthenticatedClient(sys.argv[1], token=sys.argv[2])\n\
+        print(type(create_a_segment.sync(client=client, body=SegmentRequest(name='rack'))).__name__)\n\
+        print(type(show_a_segment.sync('rack', client=client).items[0]).__name__)";
+    let token = api.credential.1.trim_start_matches("Bearer ");
+    assert_eq!(run("python3", &["-c", script, &api.base, token]), "ChangeDocument\nSegmentView\n");
 }
 
 #[test]

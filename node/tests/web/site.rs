@@ -14,6 +14,8 @@ pub(crate) struct Site {
     /// The processes of those that run.
     pub(crate) controllers: BTreeMap<u64, u32>,
     pub(crate) hosts: BTreeMap<u8, (Bmc, u32)>,
+    /// Where each console listens.
+    pub(crate) consoles: BTreeMap<u64, String>,
     known: String,
 }
 
@@ -30,7 +32,8 @@ impl Site {
     pub(crate) fn start(controllers: u64) -> Self {
         let lab = Lab::empty();
         let known = lab.found();
-        let mut site = Self { lab, controllers: BTreeMap::new(), hosts: BTreeMap::new(), known };
+        let mut site =
+            Self { lab, controllers: BTreeMap::new(), hosts: BTreeMap::new(), consoles: BTreeMap::new(), known };
         site.run_controller(1, "");
         site.lab.eventually(&["status"], |ran| ran.code == 0);
         for id in 2..=controllers {
@@ -47,7 +50,9 @@ impl Site {
 
     pub(crate) fn run_controller(&mut self, id: u64, more: &str) {
         std::fs::create_dir_all(self.lab.path(&format!("c{id}/controller.d"))).expect("a folder");
-        let config = format!("console_listen = '{}'\n{more}", free_address());
+        let listen = free_address();
+        let config = format!("console_listen = '{listen}'\n{more}");
+        self.consoles.insert(id, listen);
         write(&self.lab.path(&format!("c{id}/controller.d/console.toml")), &config);
         self.controllers.insert(id, self.lab.start_controller(&format!("c{id}")));
     }
@@ -66,6 +71,11 @@ impl Site {
 
     /// Joins host1 to host3 and starts their agents and BMCs. None is enrolled.
     pub(crate) fn add_hosts(&mut self) {
+        self.add_hosts_with("");
+    }
+
+    /// The same, with further domains on host2.
+    pub(crate) fn add_hosts_with(&mut self, domains: &str) {
         let token = self.must("token create --role agent --uses 3");
         for number in 1..=3 {
             let (host, machine) = (format!("host{number}"), format!("a1b2c3d4-e5f6-4718-9293-a4b5c6d7e80{number}"));
@@ -77,7 +87,7 @@ impl Site {
             let name = GUEST.replace('&', "&amp;").replace('<', "&lt;");
             let guest = format!(
                 "<domain type='test'><name>{name}</name><memory>65536</memory><os><type>hvm</type></os>\
-                 <metadata><vm xmlns='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata></domain>"
+                 <metadata><vm xmlns='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata></domain>{domains}"
             );
             write(
                 &self.lab.path(&format!("{host}.xml")),
