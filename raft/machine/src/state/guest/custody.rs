@@ -12,7 +12,7 @@ use crate::{
 
 impl State {
     /// Returns what a controller sends to an agent that lists these guests. It looks at other hosts only
-    /// during an evacuation, and so leaves out the [storage of the segment](Self::segment_storage).
+    /// during an evacuation or a migration, and so leaves out the [storage of the segment](Self::segment_storage).
     pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
         let Some(host) = self.host(name) else { return Custody::default() };
         let unit_restarts = monitor::ordered_restarts(self, host);
@@ -49,7 +49,7 @@ impl State {
         Custody {
             mode,
             takes_details: true,
-            guests: listed.iter().map(|id| (*id, self.ownership(host, boot, *id))).collect(),
+            guests: listed.iter().map(|id| (*id, self.guarded_ownership(host, boot, *id))).collect(),
             requests: due.into_iter().map(|(row, request)| (row.id, request.token)).collect(),
             definitions_wanted: outdated.map(|row| row.id).collect(),
             unit_restarts,
@@ -121,6 +121,21 @@ impl State {
         let mut facts = lost.filter_map(|host| host.agent.as_ref());
         facts.any(|facts| facts.ran_before.contains(&id) || facts.came_before.contains(&id))
             || recovery::may_have_died(self, id)
+    }
+
+    /// Returns what the start guard decides by while it reaches no quorum.
+    fn guarded_ownership(&self, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
+        let mut ownership = self.ownership(host, boot, id);
+        // A reboot makes the source forget that a migration has ended, and the target may have fallen silent since.
+        let is_stopped = self.instance(&id).is_some_and(|row| row.state == InstanceState::Stopped);
+        if is_stopped
+            && ownership.location == Location::Here
+            && let Some(target) =
+                self.hosts_receiving().find(|other| other.id != host.id && recovery::may_run(self, other, id))
+        {
+            ownership.location = Location::Elsewhere(target.id.clone());
+        }
+        ownership
     }
 
     fn ownership(&self, host: &Host, boot: BootId, id: InstanceId) -> Ownership {

@@ -31,6 +31,8 @@ pub(in crate::state) enum Group {
     Blocklisted,
     /// Its lease is revoked, and its mailbox is not closed yet.
     WithRevokedLease,
+    /// Its agent lists a guest that is being migrated or started there.
+    Receiving,
 }
 
 impl Grouped<Group> for Host {
@@ -55,15 +57,23 @@ impl Grouped<Group> for Host {
             Reserve::No | Reserve::Reserved => None,
             Reserve::StandsIn(dead) => Some(Group::StandsInFor(dead.clone())),
         };
-        [in_question, in_drill, down, stands_in, self.service.errand.as_ref().map(|_| Group::WithServiceUpdate)]
-            .into_iter()
-            .flatten()
-            .chain(self.has_monitor_work().then_some(Group::WithMonitorWork))
-            .chain(in_recovery_drill)
-            .chain(has_fallback_work.then_some(Group::WithFallbackWork))
-            .chain(self.is_only_blocklisted().then_some(Group::Blocklisted))
-            .chain(self.lease().filter(|lease| lease.stage == LeaseStage::Revoked).map(|_| Group::WithRevokedLease))
-            .chain(self.open_relocation().map(|_| Group::Relocating))
+        let receiving = self.agent.as_ref().is_some_and(|agent| !agent.moving.is_empty()).then_some(Group::Receiving);
+        [
+            in_question,
+            in_drill,
+            receiving,
+            down,
+            stands_in,
+            self.service.errand.as_ref().map(|_| Group::WithServiceUpdate),
+        ]
+        .into_iter()
+        .flatten()
+        .chain(self.has_monitor_work().then_some(Group::WithMonitorWork))
+        .chain(in_recovery_drill)
+        .chain(has_fallback_work.then_some(Group::WithFallbackWork))
+        .chain(self.is_only_blocklisted().then_some(Group::Blocklisted))
+        .chain(self.lease().filter(|lease| lease.stage == LeaseStage::Revoked).map(|_| Group::WithRevokedLease))
+        .chain(self.open_relocation().map(|_| Group::Relocating))
     }
 }
 
@@ -87,6 +97,11 @@ impl State {
     /// Returns the hosts whose recovery drill is under way, by name.
     pub(crate) fn hosts_in_recovery_drill(&self) -> impl Iterator<Item = &Host> {
         self.hosts.group(&Group::InRecoveryDrill)
+    }
+
+    /// Returns the hosts whose agents list a guest that is on its way there, by name.
+    pub(crate) fn hosts_receiving(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::Receiving)
     }
 
     /// Returns the hosts that have an open drain or restore, by name.
