@@ -71,6 +71,8 @@ struct Instance {
     opted_out: bool,
     /// An operator asked to stop it, or to leave it down by switching evacuation off, and it has not started since.
     stopped_by_request: bool,
+    /// That request is open. A start that was ordered before it does not undo it.
+    is_stop_open: bool,
     /// Other hands or a request had stopped it before its last start.
     was_stopped_on_purpose: bool,
     /// It crashed, the log has said that no restart follows, and it has not started since.
@@ -174,7 +176,9 @@ impl Recovered {
         row.runs_on.insert(host.clone());
         row.was_left_down = row.is_left_down;
         row.was_stopped_on_purpose = row.ended_by_hand || row.stopped_by_request;
-        (row.ended_by_hand, row.stopped_by_request, row.is_left_down) = (false, false, false);
+        row.ended_by_hand = false;
+        row.stopped_by_request = is_ordered && row.is_stop_open;
+        row.is_left_down = false;
     }
 
     fn act_as_operator(&mut self, id: InstanceId, at: Millis, operator_action: OperatorAction) {
@@ -210,6 +214,11 @@ impl Recovered {
         }
         if let Event::InstanceChanged { instance, what, .. } = event {
             let row = self.instances.entry(*instance).or_default();
+            if let GuestEvent::Requested(action) = what {
+                row.is_stop_open = action.power().map_or(row.is_stop_open, |is_to_run| !is_to_run);
+            } else if let GuestEvent::Done(_) | GuestEvent::Failed(_) = what {
+                row.is_stop_open = false;
+            }
             if let GuestEvent::Requested(action) | GuestEvent::Done(action) = what
                 && action.power() == Some(false)
             {
