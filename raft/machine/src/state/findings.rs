@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::State;
 use super::apply::Effect;
 use crate::protection::{Acceptance, FindingChange, FindingEvent, FindingRecord};
-use crate::{Command, Event, Rejected, Reply, WallMillis};
+use crate::{ClusterTime, Command, Event, Millis, Rejected, Reply, WallMillis};
 
 /// Most acceptances of one code.
 const ACCEPTED_MAX: usize = 1000;
 
 /// A report of a lost quorum is compared with this many events.
 const RECENT_EVENTS: u64 = 1000;
+
+/// The reports of one loss come within this time, and the next loss lasts at least as long before it is reported.
+const SAME_LOSS: Millis = Millis(10_000);
 
 impl State {
     /// Returns the records of the codes that have an acceptance or an announcement.
@@ -59,7 +62,7 @@ pub(super) fn change(state: &mut State, command: &Command, change: &FindingChang
             (!subjects.is_empty()).then_some(FindingEvent::Ended { code, subjects })
         }
         FindingChange::QuorumRegained { term, lasted } => {
-            (!is_reported(state, term)).then_some(FindingEvent::QuorumRegained { term, lasted })
+            (!is_reported(state, term, command.clock)).then_some(FindingEvent::QuorumRegained { term, lasted })
         }
     };
     Ok((Reply::Done, Vec::from_iter(event.map(Event::FindingChanged))))
@@ -94,9 +97,10 @@ fn update<T>(state: &mut State, code: &str, change: impl FnOnce(&mut FindingReco
     result
 }
 
-/// Every controller that noticed the loss reports it.
-fn is_reported(state: &State, term: u64) -> bool {
-    state.events_from(state.last_event().saturating_sub(RECENT_EVENTS)).any(|record| {
+/// Every controller that noticed the loss reports it. A leader whose followers come back goes on in its term.
+fn is_reported(state: &State, term: u64, now: ClusterTime) -> bool {
+    let recent = state.events_from(state.last_event().saturating_sub(RECENT_EVENTS));
+    recent.filter(|record| now.since(record.clock) < SAME_LOSS).any(|record| {
         matches!(record.event, Event::FindingChanged(FindingEvent::QuorumRegained { term: known, .. }) if known == term)
     })
 }
