@@ -103,6 +103,7 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::Forgotten(_)
         | Record::Rule(_)
         | Record::Finding(_)
+        | Record::EndedLogins(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

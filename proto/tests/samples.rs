@@ -15,6 +15,7 @@ mod findings;
 mod guests;
 mod integrations;
 mod lifecycle;
+mod logins;
 mod masakari;
 mod placement;
 mod records;

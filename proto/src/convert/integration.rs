@@ -1,9 +1,10 @@
-//! Conversions of API tokens and notification targets.
+//! Conversions of API tokens, notification targets and ended logins.
 
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    Added, ApiToken, IntegrationChange, IntegrationEvent, Millis, NotifyTarget, RecipientProgress, WallMillis,
+    Added, ApiToken, EndedLogins, IntegrationChange, IntegrationEvent, LoginEnd, Millis, NotifyTarget,
+    RecipientProgress, WallMillis,
 };
 
 use super::{Error, fixed, missing, name, number, plain_enum, required, sorted, sorted_map};
@@ -83,6 +84,30 @@ impl TryFrom<pb::NotifyTarget> for NotifyTarget {
     }
 }
 
+impl From<EndedLogins> for pb::EndedLogins {
+    fn from(EndedLogins { user, tickets, all_until }: EndedLogins) -> Self {
+        let tickets =
+            tickets.into_iter().map(|(id, expires)| pb::ended_logins::Ticket { id: id.into(), expires_ms: expires.0 });
+        Self { user: Some(user.into()), tickets: tickets.collect(), all_until_ms: all_until.0 }
+    }
+}
+
+impl TryFrom<pb::EndedLogins> for EndedLogins {
+    type Error = Error;
+
+    fn try_from(pb::EndedLogins { user, tickets, all_until_ms }: pb::EndedLogins) -> Result<Self, Error> {
+        let mut entries = Vec::new();
+        for ticket in tickets {
+            entries.push((fixed(ticket.id, "tickets.id")?, WallMillis(ticket.expires_ms)));
+        }
+        Ok(Self {
+            user: required(user, "user")?,
+            tickets: sorted_map(entries, "tickets")?,
+            all_until: WallMillis(all_until_ms),
+        })
+    }
+}
+
 impl From<IntegrationChange> for pb::IntegrationChange {
     fn from(change: IntegrationChange) -> Self {
         let kind = match change {
@@ -96,6 +121,11 @@ impl From<IntegrationChange> for pb::IntegrationChange {
             IntegrationChange::Progress { target, recipients } => change::Kind::Progress(change::Progress {
                 target: target.into(),
                 recipients: progress_messages(recipients),
+            }),
+            IntegrationChange::LoginEnd(LoginEnd { user, ticket, expires }) => change::Kind::LoginEnd(pb::LoginEnd {
+                user: Some(user.into()),
+                ticket: ticket.into(),
+                expires_ms: expires.0,
             }),
         };
         Self { kind: Some(kind) }
@@ -118,6 +148,11 @@ impl TryFrom<pb::IntegrationChange> for IntegrationChange {
                 target: name(target, "progress.target")?,
                 recipients: progress(recipients, "progress.recipients")?,
             },
+            change::Kind::LoginEnd(pb::LoginEnd { user, ticket, expires_ms }) => Self::LoginEnd(LoginEnd {
+                user: required(user, "login_end.user")?,
+                ticket: fixed(ticket, "login_end.ticket")?,
+                expires: WallMillis(expires_ms),
+            }),
         })
     }
 }

@@ -135,6 +135,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::placement::changes());
     changes.extend(super::findings::changes());
     changes.extend(super::fallbacks::changes());
+    changes.extend(super::logins::changes());
     named(changes, change_name)
 }
 

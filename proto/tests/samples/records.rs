@@ -32,6 +32,7 @@ names!(Record, RECORD_NAMES, record_name, {
     ApiToken => "api_token",
     NotifyTarget => "notify_target",
     Finding => "finding",
+    EndedLogins => "ended_logins",
     StateCopy => "state_copy",
     Rule => "rule",
     Forgotten => "forgotten",
@@ -109,6 +110,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::placement::records(&records));
     records.extend(super::findings::records(&records));
     records.extend(super::fallbacks::records(&records));
+    records.extend(super::logins::records());
     named(records, record_name)
 }
 

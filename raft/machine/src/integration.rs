@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Actor, Added, IntegrationId, Millis, WallMillis};
+use crate::{Actor, Added, IntegrationId, LoginEnd, Millis, WallMillis};
 
 /// A bearer token for the REST API.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -80,7 +80,7 @@ impl NotifyTarget {
     }
 }
 
-/// A change of an API token or a notification target.
+/// A change of an API token, a notification target or a login.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IntegrationChange {
     /// Creates a token.
@@ -105,6 +105,8 @@ pub enum IntegrationChange {
         /// All of its recipients.
         recipients: BTreeMap<String, RecipientProgress>,
     },
+    /// Ends a login to the console. It is refused if that has ended already.
+    LoginEnd(LoginEnd),
 }
 
 /// What happened to an API token or a notification target.
@@ -136,6 +138,7 @@ impl fmt::Display for IntegrationChange {
             Self::TargetRemove(id) => write!(f, "remove notification target {id}"),
             Self::Delivered { target, through } => write!(f, "record that {target} has the events up to {through}"),
             Self::Progress { target, .. } => write!(f, "record which events the recipients of {target} have"),
+            Self::LoginEnd(end) => write!(f, "end a login of {}", end.user),
         }
     }
 }

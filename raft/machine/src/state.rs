@@ -60,6 +60,7 @@ use table::Table;
 
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
+use crate::login::EndedLogins;
 use crate::protection::FindingRecord;
 use crate::{
     Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState,
@@ -95,6 +96,7 @@ pub struct State {
     forgotten: Table<InstanceId, ForgottenGuest>,
     rules: Indexed<RuleId, RuleRecord, placement::rules::Group>,
     findings: Table<String, FindingRecord>,
+    ended_logins: Table<Actor, EndedLogins>,
 }
 
 impl State {

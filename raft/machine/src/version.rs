@@ -100,6 +100,8 @@ impl Version {
     pub const PASSES_TO_READERS: Self = Self(5);
     /// From this one on a segment can opt in to Ceph fencing, self-fencing and the BMC heartbeat.
     pub const HAS_FALLBACKS: Self = Self(5);
+    /// From this one on the log has the ends of console logins, so that a login holds at every controller.
+    pub const SHARES_LOGINS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -230,6 +232,7 @@ impl Change {
             Self::AgentReport { report, .. } if report.details.iter().any(|details| !details.writing.is_unset()) => {
                 Version::RECORDS_FINDINGS
             }
+            Self::Integration(IntegrationChange::LoginEnd(_)) => Version::SHARES_LOGINS,
             Self::Placement(_) => Version::PLANS_PLACEMENT,
             Self::SegmentCreate { segment } if !segment.policy.planning.is_unset() => Version::PLANS_PLACEMENT,
             Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.planning.is_unset() => Version::PLANS_PLACEMENT,

@@ -187,6 +187,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         Record::Location(_)
         | Record::NotifyTarget(_)
         | Record::Finding(_)
+        | Record::EndedLogins(_)
         | Record::StateCopy(_)
         | Record::Forgotten(_)
         | Record::Segment(_)

@@ -194,7 +194,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::InstanceRequest { instance, action } => guest::request_by_operator(state, at, *instance, action),
         Change::Host { host, step } => lifecycle::step(state, at, command, host, step),
         Change::Policy(change) => location::change(state, change),
-        Change::Integration(change) => integration::change(state, change),
+        Change::Integration(change) => integration::change(state, change, command.wall),
         Change::Finding(change) => findings::change(state, command, change),
         Change::StateCopy { host, upload } => guest::state_copy::store(state, at, command.wall, host, upload),
         Change::Placement(change) => placement::change(state, at, change),

@@ -6,9 +6,9 @@ use super::{
 };
 use crate::protection::FindingRecord;
 use crate::{
-    Actor, ApiToken, ControllerId, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId, LocationId,
-    LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId, StateCopy, StateFileId,
-    Token,
+    Actor, ApiToken, ControllerId, EndedLogins, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId,
+    LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId, StateCopy,
+    StateFileId, Token,
 };
 
 /// One row of the state.
@@ -55,6 +55,8 @@ pub enum Record {
     Rule(RuleRecord),
     /// The accepted and the announced findings of one code.
     Finding(FindingRecord),
+    /// A user's logins that have ended early.
+    EndedLogins(EndedLogins),
 }
 
 /// The name of a row.
@@ -100,6 +102,8 @@ pub enum RecordKey {
     Rule(RuleId),
     /// The findings of a code.
     Finding(String),
+    /// The ended logins of a user.
+    EndedLogins(Actor),
 }
 
 impl Record {
@@ -126,6 +130,7 @@ impl Record {
             Self::Forgotten(row) => RecordKey::Forgotten(row.id),
             Self::Rule(row) => RecordKey::Rule(row.rule.id.clone()),
             Self::Finding(row) => RecordKey::Finding(row.code.clone()),
+            Self::EndedLogins(row) => RecordKey::EndedLogins(row.user.clone()),
         }
     }
 }
@@ -154,6 +159,7 @@ impl State {
         records.extend(self.forgotten.values().cloned().map(Record::Forgotten));
         records.extend(self.rules.values().cloned().map(Record::Rule));
         records.extend(self.findings.values().cloned().map(Record::Finding));
+        records.extend(self.ended_logins.values().cloned().map(Record::EndedLogins));
         records
     }
 
@@ -185,6 +191,7 @@ impl State {
                 Record::Forgotten(row) => state.forgotten.load(row.id, row),
                 Record::Rule(row) => state.rules.load(row.rule.id.clone(), row),
                 Record::Finding(row) => state.findings.load(row.code.clone(), row),
+                Record::EndedLogins(row) => state.ended_logins.load(row.user.clone(), row),
             }
         }
         state
@@ -220,6 +227,7 @@ impl State {
         take!(forgotten, Forgotten, RecordKey::Forgotten);
         take!(rules, Rule, RecordKey::Rule);
         take!(findings, Finding, RecordKey::Finding);
+        take!(ended_logins, EndedLogins, RecordKey::EndedLogins);
         changes
     }
 }

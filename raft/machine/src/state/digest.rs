@@ -56,6 +56,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.findings.len() > 0 {
         feed!(findings);
     }
+    if state.ended_logins.len() > 0 {
+        feed!(ended_logins);
+    }
     Digest(fnv.0)
 }
 

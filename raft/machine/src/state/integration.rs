@@ -1,12 +1,12 @@
-//! API tokens and notification targets in the state.
+//! API tokens, notification targets and ended logins in the state.
 
 use std::collections::BTreeMap;
 
 use super::State;
 use super::apply::Effect;
 use crate::{
-    ApiToken, Event, IntegrationChange, IntegrationEvent, IntegrationId, NotifyTarget, RecipientProgress, Rejected,
-    Reply,
+    ApiToken, EndedLogins, Event, IntegrationChange, IntegrationEvent, IntegrationId, LoginEnd, NotifyTarget,
+    RecipientProgress, Rejected, Reply, WallMillis,
 };
 
 /// Most API tokens, expired ones included.
@@ -26,13 +26,18 @@ impl State {
         self.notify_targets.values()
     }
 
+    /// Returns whether a login has ended before its time.
+    pub fn has_login_ended(&self, end: &LoginEnd) -> bool {
+        self.ended_logins.get(&end.user).is_some_and(|record| record.covers(end))
+    }
+
     /// Returns the number of the newest event.
     pub fn last_event(&self) -> u64 {
         self.events.last_key().unwrap_or(0)
     }
 }
 
-pub(super) fn change(state: &mut State, change: &IntegrationChange) -> Effect {
+pub(super) fn change(state: &mut State, change: &IntegrationChange, now: WallMillis) -> Effect {
     let event = match change {
         IntegrationChange::TokenCreate(token) => create_token(state, token)?,
         IntegrationChange::TokenRevoke(id) => {
@@ -55,8 +60,25 @@ pub(super) fn change(state: &mut State, change: &IntegrationChange) -> Effect {
             record_progress(state, target, recipients.clone())?;
             return Ok((Reply::Done, Vec::new()));
         }
+        IntegrationChange::LoginEnd(end) => {
+            end_login(state, end, now)?;
+            return Ok((Reply::Done, Vec::new()));
+        }
     };
     Ok((Reply::Done, vec![Event::IntegrationChanged(event)]))
+}
+
+fn end_login(state: &mut State, end: &LoginEnd, now: WallMillis) -> Result<(), Rejected> {
+    let mut record = state.ended_logins.get(&end.user).cloned().unwrap_or_else(|| EndedLogins::new(end.user.clone()));
+    if !record.add(end, now) {
+        return Err(Rejected::Conflict("that login has ended already".into()));
+    }
+    let obsolete = state.ended_logins.values().filter(|other| other.is_obsolete(now));
+    for user in Vec::from_iter(obsolete.map(|other| other.user.clone())) {
+        state.ended_logins.remove(&user);
+    }
+    state.ended_logins.insert(end.user.clone(), record);
+    Ok(())
 }
 
 fn record_progress(

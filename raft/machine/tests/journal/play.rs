@@ -246,6 +246,7 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::Forgotten(id) => format!("forgotten guest {id}"),
         RecordKey::Rule(id) => format!("rule {id}"),
         RecordKey::Finding(code) => format!("finding {code}"),
+        RecordKey::EndedLogins(user) => format!("ended logins of {user}"),
         RecordKey::Authority => "authority".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

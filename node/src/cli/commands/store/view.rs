@@ -241,6 +241,7 @@ pub(in crate::cli) fn rows(state: &State) -> BTreeMap<&'static str, u64> {
             Record::StateCopy(_) => "state copies",
             Record::Rule(_) => "rules",
             Record::Finding(_) => "findings",
+            Record::EndedLogins(_) => "ended logins",
             Record::Forgotten(_) => "forgotten guests",
             Record::Host(_) => "hosts",
             Record::Instance(_) => "instances",
