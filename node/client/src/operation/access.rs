@@ -82,6 +82,18 @@ pub fn hash(token: &str) -> [u8; 32] {
     Sha256::digest(token).into()
 }
 
+/// How the name of a person who logs in by single sign-on begins. No certificate has such a name.
+pub const SSO_PREFIX: &str = "sso:";
+
+/// Parses what can be revoked: a member, or a person of single sign-on such as `sso:anna.operator`.
+pub fn revocable(text: &str) -> Result<Peer, String> {
+    match text.rsplit_once('.').filter(|_| text.starts_with(SSO_PREFIX)) {
+        Some((name, "operator")) => Ok(Peer::Operator(name.into())),
+        Some((name, "reader")) => Ok(Peer::Reader(name.into())),
+        _ => text.parse().map_err(|error: quorumfence_node_pki::identity::Error| error.to_string()),
+    }
+}
+
 /// Ends a credential or a notification target.
 #[derive(Debug, Clone)]
 pub enum Revoke {
@@ -115,6 +127,13 @@ async fn revoke_certificates(context: &mut Context, member: Peer) -> Result<Outc
         Peer::Controller(_) => None,
         Peer::Agent(host) => {
             Some(format!("The controllers will reject the agent of {host} and its heartbeats until it joins again."))
+        }
+        Peer::Operator(name) | Peer::Reader(name) if name.starts_with(SSO_PREFIX) => {
+            context.confirm(&member, &format!("The logins of {name} in this role end."))?;
+            context
+                .commit(Change::CertificatesEnd { of: member.clone().into(), end: CertificatesEnd::Refused })
+                .await?;
+            return context.done(format!("the logins of {member} have ended; only the provider can prevent a new one"));
         }
         Peer::Operator(name) | Peer::Reader(name) => Some(format!("{name} will have no access until they join again.")),
     };

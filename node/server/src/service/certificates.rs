@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use quorumfence_machine::{Actor, Change};
+use quorumfence_node_client::operation::access::SSO_PREFIX;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::revocation::PresentedCertificate;
@@ -26,6 +27,10 @@ pub async fn list<E: Environment>(
         let people = state.certificates().filter(|row| matches!(row.of, Actor::Operator(_) | Actor::Reader(_)));
         // A name inherited from the cluster that this one was restored from is free, not revoked.
         let people = people.filter(|row| row.joined || row.refused.is_some());
+        // A person of single sign-on has no certificate, and a record only after a revocation.
+        let people = people.filter(
+            |row| !matches!(&row.of, Actor::Operator(name) | Actor::Reader(name) if name.starts_with(SSO_PREFIX)),
+        );
         let people = people.map(|row| (row.of.clone(), row.joined));
         let controllers = state.controllers().map(|row| (Actor::Controller(row.id), true));
         // A host that a site file declared has no certificate until its agent joins.

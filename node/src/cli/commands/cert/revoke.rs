@@ -1,17 +1,17 @@
 //! `quorumfence cert revoke`
 
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::operation::access::Revoke;
+use quorumfence_node_client::operation::access::{Revoke, revocable};
 use quorumfence_node_pki::identity::Peer;
 
-use super::member;
 use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Arguments of `cert revoke`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The agent or person as 'cert list' shows it, such as host1.agent or anna.operator.
-    #[arg(value_parser = member)]
+    /// The agent or person as 'cert list' shows it, such as host1.agent or anna.operator. For a person of single sign-on,
+    /// such as sso:anna.operator, it ends all logins.
+    #[arg(value_parser = revocable)]
     member: Peer,
     #[command(flatten)]
     why: ReasonArgs,

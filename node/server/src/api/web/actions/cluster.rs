@@ -2,7 +2,7 @@
 
 use quorumfence_machine::{ControllerId, Millis, Role};
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::operation::access::{CreateJoinToken, RenewCertificate, Revoke};
+use quorumfence_node_client::operation::access::{CreateJoinToken, RenewCertificate, Revoke, revocable};
 use quorumfence_node_client::operation::member::{MemberOperation, TransferLeader, UpgradeCluster};
 use quorumfence_node_client::operation::settings::{SetSettings, SettingsPatch};
 use quorumfence_node_client::operation::{Outcome, arm, read};
@@ -134,7 +134,8 @@ pub(crate) async fn revoke_certificates(
     call: Call,
     RequiredReason { reason }: RequiredReason,
 ) -> Result<Outcome, Failure> {
-    Revoke::Certificates(call.path("member")?).run(&mut call.context(&reason.0)).await
+    let member = revocable(&call.path::<String>("member")?).map_err(|why| invalid("member", why))?;
+    Revoke::Certificates(member).run(&mut call.context(&reason.0)).await
 }
 
 pub(crate) async fn rotate_certificates(
