@@ -1,6 +1,7 @@
 //! Networking: listeners, TLS, and limits on connections and requests.
 
 pub(crate) mod acceptor;
+pub(crate) mod client;
 pub mod connection_limiter;
 pub(crate) mod http;
 pub(crate) mod https;

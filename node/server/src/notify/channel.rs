@@ -168,6 +168,6 @@ pub(super) fn one_line(text: &str) -> String {
 }
 
 /// Returns at most so many characters, the last of which shows that there were more.
-pub(super) fn shortened(text: &str, most: usize) -> String {
+pub(crate) fn shortened(text: &str, most: usize) -> String {
     if text.chars().count() <= most { text.into() } else { text.chars().take(most - 1).chain(['…']).collect() }
 }

@@ -15,11 +15,9 @@ use sha2::Sha256;
 
 use super::channel::{Failure, FailureKind, line, shortened};
 use super::message::Message;
+use crate::net::client;
 use crate::net::https::with_causes;
 use crate::service::view::instant;
-
-/// Time limit of one request.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A longer `Retry-After` is taken for a mistake.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
@@ -40,15 +38,7 @@ impl Endpoint {
         if !matches!(url.scheme(), "http" | "https") {
             return Err("the URL must begin with https:// or http://".into());
         }
-        let authorities: Result<Vec<_>, _> =
-            authorities.iter().map(|der| reqwest::Certificate::from_der(der)).collect();
-        let client = reqwest::Client::builder().timeout(TIMEOUT).redirect(reqwest::redirect::Policy::none());
-        let client = client.user_agent(concat!("quorumfence/", env!("CARGO_PKG_VERSION")));
-        // Plain HTTP must work on a machine without CA certificates.
-        let is_plain = url.scheme() == "http";
-        let built = authorities
-            .and_then(|own| if is_plain { client.tls_certs_only(own) } else { client.tls_certs_merge(own) }.build());
-        Ok(Self { url: url.clone(), client: built.map_err(|error| with_causes(&error))? })
+        Ok(Self { url: url.clone(), client: client::for_url(url, authorities)? })
     }
 
     fn post(&self, content_type: &str, body: String) -> RequestBuilder {
