@@ -11,6 +11,7 @@ pub mod layers;
 mod masakari;
 pub mod openstack;
 pub mod reload;
+pub(crate) mod sso;
 
 use std::path::Path;
 
@@ -21,6 +22,7 @@ pub use self::agent::{Agent, BMC_ADDRESS_FILE, BOOT_ID_FILE};
 pub use self::controller::{CERTIFICATE_LIFE_SECONDS_MIN, Controller, Profile};
 pub use self::error::{Error, Location};
 pub use self::openstack::OpenStack;
+pub use self::sso::Sso;
 
 /// Size limit of one configuration file.
 pub const FILE_BYTES_MAX: u64 = 64 * 1024;
@@ -80,6 +82,7 @@ mod tests {
             fence_agents: vec!["fence_dummy".into()],
             laboratory_socket: Some("/s".into()),
             openstack: Some(OpenStack { clouds: "/c".into(), cloud: "north".into(), shared_disks: true }),
+            console_sso: Some(Sso::default()),
             ..Controller::new("/d".into(), "l:1".into(), "a:1".into())
         };
         assert_eq!(keys_of(&controller), sorted(Controller::KEYS));
@@ -106,7 +109,7 @@ mod tests {
             "c.toml:2: unknown key 'lisen' (did you mean 'listen'?); the known keys are data_dir, listen, advertise, \
              metrics_listen, otlp_endpoint, masakari_listen, masakari_tokens, masakari_certificate, masakari_key, \
              masakari_client_ca, masakari_keystone, console_listen, console_certificate, console_key, console_url, \
-             console_proxies, kdump_listen, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack"
+             console_proxies, kdump_listen, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack, console_sso"
         );
         assert_eq!(
             refusal::<Agent>("fence_timeout = 3\n"),

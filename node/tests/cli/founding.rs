@@ -115,7 +115,7 @@ fn a_misspelt_key_of_the_configuration_is_refused_with_its_line() {
                     listen, advertise, metrics_listen, otlp_endpoint, masakari_listen, masakari_tokens, \
                     masakari_certificate, masakari_key, masakari_client_ca, masakari_keystone, console_listen, \
                     console_certificate, console_key, console_url, console_proxies, kdump_listen, raft_profile, snapshot_after, log_kept, snapshots_kept, \
-                    certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack\n";
+                    certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack, console_sso\n";
     assert_eq!(lab.run(&["controller", "run", "--config", "c.toml"]), failed(2, expected));
 }
 

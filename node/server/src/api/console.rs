@@ -1,11 +1,13 @@
 //! Web console: its routes. A page is a function from a snapshot to a [`page::Page`], which one template renders.
 
 mod advice;
+mod cookies;
 mod form;
 mod forms;
 mod page;
 mod pages;
 pub(super) mod session;
+mod sign_on;
 mod submit;
 
 use std::sync::Arc;
@@ -73,6 +75,8 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/cluster/{action}", form(forms::cluster::of))
         .route("/demo/{fault}/{subject}", post(submit::break_demo))
         .route("/login/{link}", get(session::offer).post(session::log_in))
+        .route("/sso", get(sign_on::start))
+        .route(sign_on::CALLBACK, get(sign_on::finish))
         .route("/logout", post(submit::log_out))
         .route("/assets/{name}", get(asset))
         .fallback(async |request: PageRequest| request.respond(Err(not_found("page"))))

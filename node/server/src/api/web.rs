@@ -10,8 +10,9 @@ pub(super) mod call;
 pub(super) mod jobs;
 pub mod playground;
 mod proxy;
+pub(crate) mod sso;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use axum::Router;
@@ -25,15 +26,17 @@ use ipnet::IpNet;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::read;
 use quorumfence_node_client::{Exit, Failure};
+use quorumfence_raft::{Clock, SystemClock};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 pub use self::backend::{Backend, Credential};
 use self::jobs::Jobs;
 use self::playground::FaultSender;
+use self::sso::Provider;
 use super::{console, rest};
 use crate::service::User;
-use crate::service::logins::Logins;
+use crate::service::logins::{LoginLog, Logins, Seal};
 use crate::service::snapshot::Snapshot;
 
 /// Size limit of a request's body.
@@ -49,6 +52,9 @@ pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// All consoles share a snapshot for this long, so their number does not matter to the state's lock.
 const SNAPSHOT_LIFE: Duration = Duration::from_secs(1);
+
+/// The ends of logins that found no quorum are proposed again this often.
+const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Concurrent requests of each kind. Reads have their own, so that they cannot keep an operator from disarming.
 const READS_MAX: usize = 4;
@@ -71,6 +77,7 @@ const HEADERS: [(&str, &str); 4] = [
 pub(crate) struct Web {
     pub(crate) logins: Arc<Logins>,
     backend: Mutex<Arc<dyn Backend>>,
+    provider: Mutex<Option<Arc<Provider>>>,
     /// The client whose connections all requests share, and the certificate and addresses that it was made for.
     connections: Mutex<Option<(String, Client)>>,
     snapshot: tokio::sync::Mutex<Option<(Option<Instant>, Arc<Snapshot>)>>,
@@ -85,8 +92,11 @@ pub(crate) struct Web {
 
 impl Web {
     pub(crate) fn new(backend: Arc<dyn Backend>, url: String, playground: Option<FaultSender>) -> Arc<Self> {
-        Arc::new(Self {
-            logins: Arc::new(Logins::new(url)),
+        // What else is hashed begins with a user's name, so no user can ask for this key.
+        let seal = Seal(backend.keyed_hash(format!("\0console logins of {}", backend.context().0.cluster).as_bytes()));
+        let web = Arc::new(Self {
+            logins: Arc::new(Logins::new(url, seal)),
+            provider: Mutex::default(),
             backend: Mutex::new(backend),
             connections: Mutex::default(),
             snapshot: tokio::sync::Mutex::default(),
@@ -96,7 +106,22 @@ impl Web {
             changes: Semaphore::new(CHANGES_MAX),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             playground,
-        })
+        });
+        web.jobs.spawn(record_logins(Arc::downgrade(&web)));
+        web
+    }
+
+    /// Switches single sign-on on or off.
+    pub(crate) fn set_provider(&self, provider: Option<Provider>) {
+        *lock(&self.provider) = provider.map(Arc::new);
+    }
+
+    pub(super) fn provider(&self) -> Option<Arc<Provider>> {
+        lock(&self.provider).clone()
+    }
+
+    pub(super) fn login_log(&self) -> Option<Arc<dyn LoginLog>> {
+        self.backend().login_log()
     }
 
     /// `proxies` may name the client's address in `X-Forwarded-For`.
@@ -154,6 +179,17 @@ impl Web {
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs until its console is dropped.
+async fn record_logins(web: Weak<Web>) {
+    loop {
+        sleep(RECORD_INTERVAL).await;
+        let Some((logins, log)) = web.upgrade().map(|web| (Arc::clone(&web.logins), web.login_log())) else { return };
+        if let Some(log) = log {
+            logins.record_missing(&*log, SystemClock.wall()).await;
+        }
+    }
 }
 
 /// Tells a load balancer whether this console is current and takes changes.

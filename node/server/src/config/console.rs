@@ -4,13 +4,17 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
-use super::{Controller, check_address, is_unspecified};
+use super::{Controller, Sso, check_address, is_unspecified};
 
 /// Logins and API tokens cross this port, so it needs HTTPS unless only this machine can reach it.
 pub(super) fn check(config: &Controller) -> Result<(), String> {
     let (certificate, key) = (config.console_certificate.is_some(), config.console_key.is_some());
     let Some(address) = &config.console_listen else {
-        let is_idle = certificate || key || config.console_url.is_some() || !config.console_proxies.is_empty();
+        let is_idle = certificate
+            || key
+            || config.console_url.is_some()
+            || !config.console_proxies.is_empty()
+            || config.console_sso.is_some();
         return if is_idle { Err("a console_* key is set, but console_listen is not; add it".into()) } else { Ok(()) };
     };
     check_address("console_listen", address)?;
@@ -33,7 +37,7 @@ pub(super) fn check(config: &Controller) -> Result<(), String> {
     if let Some(entry) = config.console_proxies.iter().find(|entry| network(entry).is_none()) {
         return Err(format!("console_proxies has {entry:?}; write an IP address, or a network such as 192.0.2.0/24"));
     }
-    Ok(())
+    config.console_sso.as_ref().map_or(Ok(()), Sso::check)
 }
 
 /// Returns a URL in its usual spelling and without a slash at the end, if it is an origin and a plain path.

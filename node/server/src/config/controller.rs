@@ -8,7 +8,7 @@ use quorumfence_raft::{Options, SNAPSHOTS_KEPT_MIN};
 use serde::{Deserialize, Serialize};
 
 use super::address::{check_address, check_collector, is_unspecified};
-use super::{Error, File, OpenStack, load, masakari};
+use super::{Error, File, OpenStack, Sso, load, masakari};
 
 /// A renewal is tried once a second at most, and may have to wait for an election.
 pub const CERTIFICATE_LIFE_SECONDS_MIN: u64 = 10;
@@ -121,6 +121,9 @@ pub struct Controller {
     /// The OpenStack cloud whose instances are evacuated. Without it Nova is never called.
     #[serde(default)]
     pub openstack: Option<OpenStack>,
+    /// Single sign-on to the console. Off by default.
+    #[serde(default)]
+    pub console_sso: Option<Sso>,
 }
 
 fn default_snapshot_after() -> u64 {
@@ -165,6 +168,7 @@ impl Controller {
             laboratory: false,
             laboratory_socket: None,
             openstack: None,
+            console_sso: None,
         }
     }
 
@@ -269,5 +273,6 @@ impl File for Controller {
         "laboratory",
         "laboratory_socket",
         "openstack",
+        "console_sso",
     ];
 }

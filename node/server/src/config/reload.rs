@@ -28,6 +28,7 @@ impl Reload for Controller {
             console_key: read.console_key.clone(),
             console_url: read.console_url.clone(),
             console_proxies: read.console_proxies.clone(),
+            console_sso: read.console_sso.clone(),
             ..self.clone()
         };
         // Keystone may be the only authentication: no cloud would admit anyone, and a stale one the wrong admins.

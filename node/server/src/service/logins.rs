@@ -1,46 +1,104 @@
-//! Console logins: one-time links, and the sessions that they open. Both are kept in one controller's memory, so that
-//! they work without a quorum.
+//! Console logins: one-time links, and the sessions that they open.
+//!
+//! Both are signed tickets, so they hold at every controller, across restarts and without a quorum. That a link was used
+//! or a user has logged out goes into the log. Until it can, only the controller that saw it knows.
+
+mod seal;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use quorumfence_node_client::client::secret;
-use quorumfence_node_core::environment::Environment;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use quorumfence_machine::{
+    Actor, Change, EndedLogins, IntegrationChange, LogIndex, LoginEnd, Millis, Rejected, Version, WallMillis,
+};
+use quorumfence_node_core::environment::{self, Environment};
 use quorumfence_node_pki::claims::CertClaims;
 use quorumfence_proto::pb;
+use quorumfence_raft::{Clock, ProposeError, SystemClock};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
-use super::api_tokens::hash;
+pub(crate) use self::seal::{Purpose, Seal};
 use super::{Caller, Error, Node, User};
 
-const LINK_LIFE: Duration = Duration::from_secs(10 * 60);
+pub(crate) const LINK_LIFE: Millis = Millis(10 * 60_000);
 
 /// One shift.
-const SESSION_LIFE: Duration = Duration::from_secs(8 * 60 * 60);
+const SESSION_LIFE: Millis = Millis(8 * 3_600_000);
 
-/// Links, and sessions, of one user. A further one ends that user's oldest.
-const PER_USER_MAX: usize = 32;
+/// A login or a logout does not wait longer for a quorum.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The links and sessions of one console.
+/// The logins of one console.
 #[derive(Debug)]
 pub struct Logins {
     /// Where browsers reach the console, without a slash at the end.
     pub(crate) url: String,
-    links: Grants,
-    sessions: Grants,
+    pub(crate) seal: Seal,
+    /// A random name of this console, until its process ends.
+    instance: u64,
+    /// The ends that this console has seen, whether or not the log has them.
+    ended: Mutex<BTreeMap<Actor, EndedLogins>>,
 }
 
-/// By the hash of their secret.
-#[derive(Debug, Default)]
-struct Grants(Mutex<BTreeMap<[u8; 32], Grant>>);
+/// The log, as far as logins need it.
+pub trait LoginLog: Send + Sync {
+    /// Returns the last entry that this controller has applied.
+    fn applied(&self) -> LogIndex;
 
-#[derive(Debug, Clone)]
-struct Grant {
-    user: User,
-    ends: SystemTime,
-    certificate_ends: SystemTime,
-    /// The result of the last action, until a page has shown it.
-    notice: Option<String>,
+    /// Returns whether this controller's copy has an end.
+    fn has(&self, end: &LoginEnd) -> bool;
+
+    /// Commits an end.
+    fn record(&self, end: LoginEnd) -> BoxFuture<'_, Recorded>;
+}
+
+/// What has become of the end of a login.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Recorded {
+    /// It has ended wherever it held.
+    Now,
+    /// It had ended before.
+    Before,
+    /// It has ended at this controller alone, for want of a quorum.
+    NotYet,
+}
+
+/// Why a link or a session is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("it is incomplete, or was not made by this cluster")]
+    Forged,
+    #[error("it has expired")]
+    Expired,
+    #[error("it was used already, or its user has logged out")]
+    Ended,
+    #[error("it was made before cluster version 5, and holds only at its own controller until that restarts")]
+    OtherController,
+}
+
+/// A link or a session. The keys are short, because a link is shown in a terminal.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Ticket {
+    #[serde(rename = "i")]
+    id: String,
+    #[serde(rename = "u")]
+    user: Actor,
+    #[serde(rename = "a")]
+    as_of: Option<LogIndex>,
+    #[serde(rename = "e")]
+    expires: WallMillis,
+    /// When the certificate behind it expires, which a session does not outlive.
+    #[serde(rename = "c")]
+    limit: WallMillis,
+    /// The one console at which it holds, if the log cannot record its end.
+    #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
+    only_at: Option<u64>,
 }
 
 /// Returns a one-time link for the holder of a certificate.
@@ -50,89 +108,163 @@ pub fn link<E: Environment>(node: &Node<E>, claims: &CertClaims) -> Result<pb::C
         Error::FailedPrecondition("it serves no console; set console_listen in its configuration, and reload it; its log says why a reload failed".into())
     })?;
     let user = User { peer: claims.peer.clone(), as_of: Some(claims.as_of) };
-    let link = logins.links.add(user, SystemTime::now(), LINK_LIFE, claims.validity.ends);
-    Ok(pb::ConsoleLoginReply { url: format!("{}/login/{link}", logins.url), valid_ms: LINK_LIFE.as_secs() * 1000 })
+    let since_epoch = claims.validity.ends.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let limit = WallMillis(since_epoch.as_secs().saturating_mul(1000));
+    let link = logins.issue(Purpose::Link, &user, limit, is_shared(node), SystemClock.wall());
+    Ok(pb::ConsoleLoginReply { url: format!("{}/login/{link}", logins.url), valid_ms: LINK_LIFE.0 })
+}
+
+fn is_shared<E: Environment>(node: &Node<E>) -> bool {
+    node.controller.replica().version() >= Version::SHARES_LOGINS
+}
+
+/// Returns a controller's log, once the cluster version lets it hold logins.
+pub(crate) fn log_of<E: Environment>(node: Arc<Node<E>>) -> Option<Arc<dyn LoginLog>> {
+    if is_shared(&node) { Some(node) } else { None }
+}
+
+impl<E: Environment> LoginLog for Node<E> {
+    fn applied(&self) -> LogIndex {
+        self.controller.replica().read(|state| state.cluster().map(|cluster| cluster.applied).unwrap_or_default())
+    }
+
+    fn has(&self, end: &LoginEnd) -> bool {
+        self.controller.replica().read(|state| state.has_login_ended(end))
+    }
+
+    fn record(&self, end: LoginEnd) -> BoxFuture<'_, Recorded> {
+        let replica = self.controller.replica();
+        let change = Change::Integration(IntegrationChange::LoginEnd(end));
+        let proposal = replica.propose(Actor::Controller(replica.id()), Some(environment::request::<E>()), change);
+        let answer = timeout(RECORD_TIMEOUT, proposal).map(|answer| match answer {
+            Ok(Ok(_)) => Recorded::Now,
+            Ok(Err(ProposeError::Rejected(Rejected::Conflict(_)))) => Recorded::Before,
+            Ok(Err(_)) | Err(_) => Recorded::NotYet,
+        });
+        answer.boxed()
+    }
+}
+
+impl Ticket {
+    fn user(&self) -> User {
+        User { peer: self.user.clone().into(), as_of: self.as_of }
+    }
+
+    fn end(&self) -> Result<LoginEnd, Refusal> {
+        let ticket = hex::FromHex::from_hex(&self.id).map_err(|_| Refusal::Forged)?;
+        Ok(LoginEnd { user: self.user.clone(), ticket, expires: self.expires })
+    }
 }
 
 impl Logins {
-    pub(crate) fn new(url: String) -> Self {
-        Self { url, links: Grants::default(), sessions: Grants::default() }
+    pub(crate) fn new(url: String, seal: Seal) -> Self {
+        Self { url, seal, instance: rand::random(), ended: Mutex::default() }
     }
 
-    /// Uses a link up, and returns the secret of a new session.
-    pub(crate) fn redeem(&self, link: &str, now: SystemTime) -> Option<String> {
-        let grant = self.links.current(now).remove(&hash(link))?;
-        Some(self.sessions.add(grant.user, now, SESSION_LIFE, grant.certificate_ends))
+    fn ended(&self) -> MutexGuard<'_, BTreeMap<Actor, EndedLogins>> {
+        self.ended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn user(&self, session: &str, now: SystemTime) -> Option<User> {
-        Some(self.sessions.current(now).get(&hash(session))?.user.clone())
+    fn issue(&self, purpose: Purpose, user: &User, limit: WallMillis, is_shared: bool, now: WallMillis) -> String {
+        let life = if matches!(purpose, Purpose::Link) { LINK_LIFE } else { SESSION_LIFE };
+        let ticket = Ticket {
+            id: hex::encode(rand::random::<[u8; 16]>()),
+            user: user.peer.clone().into(),
+            as_of: user.as_of,
+            expires: WallMillis(now.0.saturating_add(life.0)).min(limit),
+            limit,
+            only_at: (!is_shared).then_some(self.instance),
+        };
+        self.seal.sign(purpose, &ticket)
     }
 
-    /// Replaces a session's notice, and returns the one before.
-    pub(crate) fn swap_notice(&self, session: &str, notice: Option<String>) -> Option<String> {
-        std::mem::replace(&mut self.sessions.current(SystemTime::now()).get_mut(&hash(session))?.notice, notice)
-    }
-
-    pub(crate) fn end(&self, session: &str) {
-        self.sessions.current(SystemTime::now()).remove(&hash(session));
-    }
-}
-
-impl Grants {
-    fn current(&self, now: SystemTime) -> MutexGuard<'_, BTreeMap<[u8; 32], Grant>> {
-        let mut grants = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        grants.retain(|_, grant| now < grant.ends);
-        grants
-    }
-
-    fn add(&self, user: User, now: SystemTime, life: Duration, certificate_ends: SystemTime) -> String {
-        let (mut grants, secret) = (self.current(now), secret());
-        let own = grants.iter().filter(|(_, grant)| grant.user.peer == user.peer);
-        let mut own = Vec::from_iter(own.map(|(key, grant)| (grant.ends, *key)));
-        own.sort();
-        for (_, oldest) in &own[..(own.len() + 1).saturating_sub(PER_USER_MAX)] {
-            grants.remove(oldest);
+    fn check(
+        &self,
+        purpose: Purpose,
+        text: &str,
+        log: Option<&dyn LoginLog>,
+        now: WallMillis,
+    ) -> Result<Ticket, Refusal> {
+        let ticket: Ticket = self.seal.open(purpose, text).ok_or(Refusal::Forged)?;
+        if now >= ticket.expires {
+            return Err(Refusal::Expired);
         }
-        let ends = (now + life).min(certificate_ends);
-        grants.insert(hash(&secret), Grant { user, ends, certificate_ends, notice: None });
-        secret
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use quorumfence_node_pki::identity::Peer;
-
-    use super::*;
-
-    const DAY: Duration = Duration::from_secs(86_400);
-
-    fn user(name: &str) -> User {
-        User { peer: Peer::Reader(name.into()), as_of: None }
+        if ticket.only_at.map_or(log.is_none(), |instance| instance != self.instance) {
+            return Err(Refusal::OtherController);
+        }
+        let end = ticket.end()?;
+        let has_ended_here = self.ended().get(&end.user).is_some_and(|record| record.covers(&end));
+        if has_ended_here || log.is_some_and(|log| log.has(&end)) { Err(Refusal::Ended) } else { Ok(ticket) }
     }
 
-    #[test]
-    fn a_link_works_once_and_a_session_ends_in_time_or_with_its_certificate() {
-        let (logins, now) = (Logins::new(String::new()), SystemTime::now());
-        let link = |ends| logins.links.add(user("ada"), now, LINK_LIFE, ends);
-        assert_eq!(logins.redeem(&link(now + DAY), now + LINK_LIFE), None);
-        for (certificate, lasts) in [(DAY, SESSION_LIFE), (LINK_LIFE, LINK_LIFE)] {
-            let link = link(now + certificate);
-            assert_eq!(logins.user(&link, now), None);
-            let session = logins.redeem(&link, now).unwrap();
-            assert_eq!(logins.redeem(&link, now), None);
-            assert_eq!(logins.user(&session, now + lasts - Duration::from_secs(1)), Some(user("ada")));
-            assert_eq!(logins.user(&session, now + lasts), None);
+    /// Ends a ticket here, and then in the log.
+    async fn end(&self, end: LoginEnd, log: Option<&dyn LoginLog>, now: WallMillis) -> Recorded {
+        let was_valid = {
+            let mut ended = self.ended();
+            ended.retain(|_, record| !record.is_obsolete(now));
+            ended.entry(end.user.clone()).or_insert_with(|| EndedLogins::new(end.user.clone())).add(&end, now)
+        };
+        match log {
+            _ if !was_valid => Recorded::Before,
+            Some(log) => log.record(end).await,
+            None => Recorded::Now,
         }
     }
 
-    #[test]
-    fn a_user_with_many_links_displaces_only_their_own() {
-        let (logins, now) = (Logins::new(String::new()), SystemTime::now());
-        let others = logins.links.add(user("ada"), now, LINK_LIFE, now + DAY);
-        (0..100).for_each(|_| drop(logins.links.add(user("bob"), now, LINK_LIFE, now + DAY)));
-        assert_eq!(logins.links.current(now).len(), PER_USER_MAX + 1);
-        assert!(logins.redeem(&others, now).is_some());
+    /// Uses a one-time ticket up, and returns a new session. Of two controllers that do so at once, the log lets one.
+    pub(crate) async fn begin(
+        &self,
+        user: &User,
+        used: LoginEnd,
+        limit: WallMillis,
+        log: Option<&dyn LoginLog>,
+        now: WallMillis,
+    ) -> Result<String, Refusal> {
+        if self.end(used, log, now).await == Recorded::Before {
+            return Err(Refusal::Ended);
+        }
+        Ok(self.issue(Purpose::Session, user, limit, log.is_some(), now))
+    }
+
+    /// Uses a link up, and returns its user with a new session.
+    pub(crate) async fn redeem(
+        &self,
+        link: &str,
+        log: Option<&dyn LoginLog>,
+        now: WallMillis,
+    ) -> Result<(User, String), Refusal> {
+        let ticket = self.check(Purpose::Link, link, log, now)?;
+        let user = ticket.user();
+        let session = self.begin(&user, ticket.end()?, ticket.limit, log, now).await?;
+        Ok((user, session))
+    }
+
+    pub(crate) fn user(&self, session: &str, log: Option<&dyn LoginLog>, now: WallMillis) -> Result<User, Refusal> {
+        self.check(Purpose::Session, session, log, now).map(|ticket| ticket.user())
+    }
+
+    pub(crate) async fn log_out(&self, session: &str, log: Option<&dyn LoginLog>, now: WallMillis) -> Recorded {
+        match self.check(Purpose::Session, session, log, now).and_then(|ticket| ticket.end()) {
+            Ok(end) => self.end(end, log, now).await,
+            Err(_) => Recorded::Before,
+        }
+    }
+
+    /// Commits the ends that found no quorum, as far as there is one now.
+    pub(crate) async fn record_missing(&self, log: &dyn LoginLog, now: WallMillis) {
+        let mut ends = Vec::new();
+        for record in self.ended().values() {
+            let current = record.tickets.iter().filter(|(_, expires)| now < **expires);
+            ends.extend(current.map(|(ticket, expires)| LoginEnd {
+                user: record.user.clone(),
+                ticket: *ticket,
+                expires: *expires,
+            }));
+        }
+        for end in ends {
+            if !log.has(&end) && log.record(end).await == Recorded::NotYet {
+                return;
+            }
+        }
     }
 }

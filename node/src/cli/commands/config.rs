@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config::layers::KeyLocations;
-use quorumfence_node_server::config::{Agent, Controller, Error, File, OpenStack, layers};
+use quorumfence_node_server::config::{Agent, Controller, Error, File, OpenStack, Sso, layers};
 use serde::Serialize;
 
 use crate::cli::Globals;
@@ -44,6 +44,7 @@ struct LoadedConfig {
     values: toml::Table,
     places: KeyLocations,
     openstack: Option<OpenStack>,
+    console_sso: Option<Sso>,
     masakari_tokens: Option<PathBuf>,
 }
 
@@ -66,6 +67,7 @@ fn accepted(path: &Path) -> Result<LoadedConfig, Failure> {
             values: table(&config),
             places,
             openstack: None,
+            console_sso: None,
             masakari_tokens: None,
         });
     }
@@ -76,6 +78,7 @@ fn accepted(path: &Path) -> Result<LoadedConfig, Failure> {
         values: table(&config),
         places,
         openstack: config.openstack,
+        console_sso: config.console_sso,
         masakari_tokens: config.masakari_tokens,
     })
 }

@@ -14,6 +14,7 @@ pub(super) mod rules;
 pub(super) mod segments;
 mod servers;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use askama::Template;
@@ -25,6 +26,7 @@ use quorumfence_machine::{Cluster, Host, Instance};
 use quorumfence_node_client::{Exit, Failure};
 
 use super::advice::{self, Part};
+use super::cookies::Cookie;
 use super::form::{Field, Kind};
 use super::not_found;
 use super::page::{Action, ActionKind, Block, Body, Cell, Page, Tone, sentence, time};
@@ -99,9 +101,12 @@ impl FromRequestParts<Arc<Web>> for PageRequest {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Response> {
-        let session = Session::of(web, &parts.headers).ok_or_else(|| {
-            session::login_page(web, StatusCode::UNAUTHORIZED, "You are not logged in, or your login has ended.")
-        })?;
+        let from = parts.extensions.get::<IpAddr>().copied();
+        let session = Session::of(web, &parts.headers, from).map_err(|refusal| *refusal)?;
+        // The change that the notice is about may have gone through another controller.
+        if session.notice.is_some() && !parts.headers.contains_key("hx-request") {
+            web.expire_snapshot().await;
+        }
         let parameters =
             Path::<Parameters>::from_request_parts(parts, web).await.map(|path| path.0).unwrap_or_default();
         Ok(Self {
@@ -208,7 +213,7 @@ impl PageRequest {
             cluster: cluster.map_or("", |cluster| &cluster.name),
             armed: overview::armed(snapshot),
             stale: snapshot.is_stale.then_some(stale),
-            notice: if self.is_update { None } else { self.web.logins.swap_notice(&self.session.secret, None) },
+            notice: self.session.notice.clone().filter(|_| !self.is_update),
             navigation: NAVIGATION.map(|(text, href)| (text, href, is_current(href))).into(),
             user: quorumfence_machine::Actor::from(self.session.user.peer.clone()).to_string(),
             may_change: self.session.user.is_operator(),
@@ -218,6 +223,7 @@ impl PageRequest {
             pause: may_update.then(|| ActionKind::Look.to(text, self.with_query(&[("live", next)]))),
             page,
         };
-        (status, Html(layout.render().expect("it only writes text"))).into_response()
+        let shown = layout.notice.as_ref().map(|_| [Cookie::Notice.set(&self.web, None)]);
+        (status, shown, Html(layout.render().expect("it only writes text"))).into_response()
     }
 }

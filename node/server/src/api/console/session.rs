@@ -1,38 +1,47 @@
-//! Sessions: logging in with a one-time link, the cookie, and the token against cross-site requests.
+//! Sessions: logging in with a one-time link, logging out, and the token against cross-site requests.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use askama::Template;
 use axum::Extension;
 use axum::extract::{Path, State};
-use axum::http::header::{COOKIE, SET_COOKIE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use quorumfence_raft::{Clock, SystemClock};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
+use super::cookies::{Cookie, SetCookie};
 use crate::api::web::{Credential, Web, lock};
+use crate::notify::channel::shortened;
 use crate::service::User;
 use crate::service::api_tokens::hash;
+use crate::service::logins::{Purpose, Recorded, Refusal};
 
-/// After this many wrong links within the window, an address must wait for the window's end.
+/// After this many refused logins within the window, an address must wait for the window's end.
 const FAILURES_MAX: u32 = 10;
 const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 
-/// Addresses that are remembered. A link has 256 bits, so guessing from further ones gains nothing.
+/// Addresses that are remembered. A signature has 256 bits, so guessing from further ones gains nothing.
 const ADDRESSES_MAX: usize = 4096;
 
-/// Wrong links by address, and when the first came.
+/// So that a notice fits into a cookie.
+const NOTICE_CHARS_MAX: usize = 600;
+
+/// Refused logins by address, and when the first came.
 #[derive(Debug, Default)]
 pub(in crate::api) struct FailedLogins(Mutex<BTreeMap<IpAddr, (Instant, u32)>>);
 
 /// A logged-in browser.
 pub(super) struct Session {
     pub(super) user: User,
-    pub(super) secret: String,
+    secret: String,
+    /// The result of its last action, which any controller may have served.
+    pub(super) notice: Option<String>,
 }
 
 #[derive(Template)]
@@ -40,17 +49,56 @@ pub(super) struct Session {
 struct LoginPage<'a> {
     base: &'a str,
     has_link: bool,
+    has_provider: bool,
     message: &'a str,
 }
 
+impl FailedLogins {
+    /// Returns the refusal for an address that has to wait.
+    pub(super) fn hold(&self, web: &Web, from: IpAddr) -> Option<Response> {
+        let mut failures = lock(&self.0);
+        failures.retain(|_, (first, _)| first.elapsed() < FAILURE_WINDOW);
+        let must_wait = failures.get(&from).is_some_and(|(_, count)| *count >= FAILURES_MAX);
+        let message = "Too many logins from your address were refused. Wait a minute.";
+        must_wait.then(|| login_page(web, StatusCode::TOO_MANY_REQUESTS, message))
+    }
+
+    /// Counts a refused login, and logs its cause.
+    pub(super) fn add(&self, from: IpAddr, why: &impl Display) {
+        tracing::warn!(%from, why = why.to_string(), "refused a login to the console");
+        let mut failures = lock(&self.0);
+        if failures.len() < ADDRESSES_MAX || failures.contains_key(&from) {
+            failures.entry(from).or_insert((Instant::now(), 0)).1 += 1;
+        }
+    }
+}
+
 impl Session {
-    pub(super) fn of(web: &Web, headers: &HeaderMap) -> Option<Self> {
-        let name = cookie_name(web);
-        let mut cookies =
-            headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(';'));
-        let secret = cookies.find_map(|cookie| cookie.trim().strip_prefix(&name)?.strip_prefix('='))?;
-        let user = web.logins.user(secret, SystemTime::now())?;
-        Some(Self { user: web.backend().authenticate(Credential::Session(user))?, secret: secret.into() })
+    /// Returns the session of a request, or the page that says why it has none.
+    pub(super) fn of(web: &Web, headers: &HeaderMap, from: Option<IpAddr>) -> Result<Self, Box<Response>> {
+        let message = "You are not logged in, or your login has ended.";
+        let Some(secret) = Cookie::Session.get(web, headers) else {
+            return Err(login_page(web, StatusCode::UNAUTHORIZED, message).into());
+        };
+        let refuse = |why: &str| {
+            tracing::info!(from = from.map(tracing::field::display), why, "refused a session of the console");
+            Box::new(
+                ([Cookie::Session.set(web, None)], login_page(web, StatusCode::UNAUTHORIZED, message)).into_response(),
+            )
+        };
+        let user = match web.logins.user(secret, web.login_log().as_deref(), SystemClock.wall()) {
+            Ok(user) => user,
+            // Anybody can send such a cookie, and would fill the log.
+            Err(Refusal::Forged) => return Err(login_page(web, StatusCode::UNAUTHORIZED, message).into()),
+            Err(why) => return Err(refuse(&why.to_string())),
+        };
+        let name = user.peer.to_string();
+        let user = web
+            .backend()
+            .authenticate(Credential::Session(user))
+            .ok_or_else(|| refuse(&format!("{name} was revoked")))?;
+        let notice = Cookie::Notice.get(web, headers).and_then(|text| web.logins.seal.open(Purpose::Notice, text));
+        Ok(Self { user, secret: secret.into(), notice })
     }
 
     /// Returns the token that each form carries. It does not give the session away.
@@ -61,24 +109,22 @@ impl Session {
     pub(super) fn has_csrf(&self, given: &str) -> bool {
         self.csrf().as_bytes().ct_eq(given.as_bytes()).into()
     }
+
+    pub(super) async fn log_out(&self, web: &Web) -> Response {
+        let recorded = web.logins.log_out(&self.secret, web.login_log().as_deref(), SystemClock.wall()).await;
+        let cookie = [Cookie::Session.set(web, None)];
+        if recorded == Recorded::NotYet {
+            let message = "This browser is logged out. A copy of its cookie would still work at the other controllers \
+                           until the quorum is back.";
+            return (cookie, login_page(web, StatusCode::ACCEPTED, message)).into_response();
+        }
+        (cookie, redirect(web, "/")).into_response()
+    }
 }
 
-/// Browsers share cookies between the ports of a host, so the name differs for each console.
-fn cookie_name(web: &Web) -> String {
-    let prefix = match (web.logins.url.starts_with("https:"), web.base()) {
-        (false, _) => "",
-        // Browsers take this prefix only for a cookie of the whole host.
-        (true, "") => "__Host-",
-        (true, _) => "__Secure-",
-    };
-    format!("{prefix}quorumfence-{}", hex::encode(&hash(&web.logins.url)[..4]))
-}
-
-pub(super) fn cookie(web: &Web, secret: Option<&str>) -> [(axum::http::HeaderName, String); 1] {
-    let secure = if web.logins.url.starts_with("https:") { "; Secure" } else { "" };
-    let (name, ended) = (cookie_name(web), if secret.is_none() { "; Max-Age=0" } else { "" });
-    let path = if web.base().is_empty() { "/" } else { web.base() };
-    [(SET_COOKIE, format!("{name}={}; Path={path}; HttpOnly; SameSite=Lax{secure}{ended}", secret.unwrap_or_default()))]
+/// Returns the cookie that makes the next page show a notice.
+pub(super) fn notice(web: &Web, text: &str) -> SetCookie {
+    Cookie::Notice.set(web, Some(&web.logins.seal.sign(Purpose::Notice, &shortened(text, NOTICE_CHARS_MAX))))
 }
 
 /// Sends the browser to one of the console's own paths.
@@ -91,7 +137,8 @@ pub(super) fn is_cross_site(headers: &HeaderMap) -> bool {
 }
 
 pub(super) fn login_page(web: &Web, status: StatusCode, message: &str) -> Response {
-    let page = LoginPage { base: web.base(), has_link: status == StatusCode::OK, message };
+    let has_provider = web.provider().is_some();
+    let page = LoginPage { base: web.base(), has_link: status == StatusCode::OK, has_provider, message };
     (status, Html(page.render().expect("it only writes text"))).into_response()
 }
 
@@ -109,27 +156,17 @@ pub(super) async fn log_in(
     if is_cross_site(&headers) {
         return login_page(&web, StatusCode::FORBIDDEN, "Another site sent this request, so it was refused.");
     }
-    let mut failures = lock(&web.failed_logins.0);
-    failures.retain(|_, (first, _)| first.elapsed() < FAILURE_WINDOW);
-    if failures.get(&from).is_some_and(|(_, count)| *count >= FAILURES_MAX) {
-        return login_page(
-            &web,
-            StatusCode::TOO_MANY_REQUESTS,
-            "Too many wrong links came from your address. Wait a minute.",
-        );
+    if let Some(refusal) = web.failed_logins.hold(&web, from) {
+        return refusal;
     }
-    let Some(secret) = web.logins.redeem(&link, SystemTime::now()) else {
-        tracing::warn!(%from, "refused a login: its link was used already, has expired, or is another controller's");
-        if failures.len() < ADDRESSES_MAX || failures.contains_key(&from) {
-            failures.entry(from).or_insert((Instant::now(), 0)).1 += 1;
+    match web.logins.redeem(&link, web.login_log().as_deref(), SystemClock.wall()).await {
+        Ok((user, session)) => {
+            tracing::info!(user = user.peer.to_string(), %from, "logged in to the console");
+            ([Cookie::Session.set(&web, Some(&session))], redirect(&web, "/")).into_response()
         }
-        return login_page(
-            &web,
-            StatusCode::UNAUTHORIZED,
-            "This link was used already, has expired, or is for another controller.",
-        );
-    };
-    let user = web.logins.user(&secret, SystemTime::now()).map(|user| user.peer.to_string());
-    tracing::info!(user, %from, "logged in to the console");
-    (cookie(&web, Some(&secret)), redirect(&web, "/")).into_response()
+        Err(why) => {
+            web.failed_logins.add(from, &format!("its link: {why}"));
+            login_page(&web, StatusCode::UNAUTHORIZED, &format!("This link does not work: {why}."))
+        }
+    }
 }

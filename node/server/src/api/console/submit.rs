@@ -154,9 +154,8 @@ async fn accept(request: &PageRequest, body: Body, needs_operator: bool) -> Resu
 }
 
 async fn finish(request: &PageRequest, message: &str, back: &str) -> Response {
-    request.web.logins.swap_notice(&request.session.secret, Some(sentence(message)));
     request.web.expire_snapshot().await;
-    session::redirect(&request.web, back).into_response()
+    ([session::notice(&request.web, &sentence(message))], session::redirect(&request.web, back)).into_response()
 }
 
 pub(super) async fn read_devices(request: PageRequest, body: Body) -> Response {
@@ -209,6 +208,5 @@ pub(super) async fn log_out(request: PageRequest, body: Body) -> Response {
     if let Err(refusal) = accept(&request, body, false).await {
         return *refusal;
     }
-    request.web.logins.end(&request.session.secret);
-    (session::cookie(&request.web, None), session::redirect(&request.web, "/")).into_response()
+    request.session.log_out(&request.web).await
 }

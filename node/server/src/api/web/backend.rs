@@ -12,7 +12,7 @@ use quorumfence_node_pki::operator::Context;
 use quorumfence_raft::Clock;
 use sha2::Sha256;
 
-use crate::service::logins::Logins;
+use crate::service::logins::{self, LoginLog, Logins};
 use crate::service::snapshot::{self, Snapshot};
 use crate::service::{Node, User, api_tokens};
 
@@ -24,6 +24,11 @@ pub trait Backend: Debug + Send + Sync {
     /// Returns whether a quorum confirms this controller's state.
     fn has_quorum(self: Arc<Self>) -> BoxFuture<'static, bool> {
         self.snapshot(None).map(|snapshot| !snapshot.is_stale).boxed()
+    }
+
+    /// Returns the log through which controllers share logins. Without one, a login holds at one console.
+    fn login_log(self: Arc<Self>) -> Option<Arc<dyn LoginLog>> {
+        None
     }
 
     /// Returns this controller's certificate with the members' addresses, and the leader.
@@ -55,6 +60,10 @@ impl<E: Environment> Backend for Node<E> {
 
     fn has_quorum(self: Arc<Self>) -> BoxFuture<'static, bool> {
         async move { snapshot::has_quorum(&self).await }.boxed()
+    }
+
+    fn login_log(self: Arc<Self>) -> Option<Arc<dyn LoginLog>> {
+        logins::log_of(self)
     }
 
     fn context(&self) -> (Context, Option<ControllerId>) {

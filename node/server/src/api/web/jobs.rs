@@ -57,7 +57,7 @@ fn check_no_drain(drains: &BTreeMap<HostId, DrainJob>, host: &HostId) -> Result<
 }
 
 impl Jobs {
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = lock(&self.tasks);
         while tasks.try_join_next().is_some() {}
         tasks.spawn(task);

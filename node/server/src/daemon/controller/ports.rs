@@ -16,6 +16,7 @@ use crate::api::masakari::keystone::Keystone;
 use crate::api::masakari::tokens::{self, Tokens};
 use crate::api::masakari::{self, AppState, Authenticators};
 use crate::api::web::Web;
+use crate::api::web::sso::Provider;
 use crate::config::{self, OpenStack};
 use crate::net::http;
 use crate::net::http::{Binding, Port, Site};
@@ -44,6 +45,8 @@ struct ConsolePort {
     binding: Binding,
     url: String,
     proxies: Vec<IpNet>,
+    /// An error does not keep the console from being served: `console login` must work.
+    provider: Option<Result<Provider, String>>,
     files: Option<TlsFiles>,
 }
 
@@ -125,10 +128,15 @@ impl<E: DaemonEnvironment> HttpServices<E> {
             binding.serve(masakari, site)
         });
         let (present, web) = self.console.take().unzip();
-        self.console = ports.console.map(|ConsolePort { binding, url, proxies, files }| {
-            // Logins and drains outlast a reload.
+        self.console = ports.console.map(|ConsolePort { binding, url, proxies, provider, files }| {
+            // Drains, and the ends of logins that are not in the log yet, outlast a reload.
             let web = web.filter(|web| web.logins.url == url);
             let web = web.unwrap_or_else(|| Web::new(Arc::<Node<E>>::clone(&self.node), url, None));
+            let provider = provider.transpose().unwrap_or_else(|why| {
+                tracing::error!(why, "single sign-on is off; correct the cause and reload this controller");
+                None
+            });
+            web.set_provider(provider);
             let routes = web.routes(proxies);
             let kind = http::ClientKind::Web;
             let site = match files {
@@ -155,10 +163,12 @@ impl ConsolePort {
         let binding = Port::bind(present, config.console_listen.as_deref()).await?;
         let files = config.console_certificate.clone().zip(config.console_key.clone());
         let files = files.map(|(certificate, key)| TlsFiles { certificate, key, client_ca: None });
+        let provider = config.console_sso.as_ref().map(Provider::open);
         Ok(binding.zip(config.console_origin()).map(|(binding, url)| Self {
             binding,
             url,
             proxies: config.console_proxy_networks(),
+            provider,
             files,
         }))
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use quorumfence_node_client::{Failure, output};
-use quorumfence_node_server::config::{Agent, CERTIFICATE_LIFE_SECONDS_MIN, Controller, File};
+use quorumfence_node_server::config::{Agent, CERTIFICATE_LIFE_SECONDS_MIN, Controller, File, Sso};
 use quorumfence_raft::SNAPSHOTS_KEPT_MIN;
 use serde::Serialize;
 
@@ -65,8 +65,15 @@ fn value(key: &str) -> Schema {
         "certificate_life_seconds" => Schema::Integer { minimum: CERTIFICATE_LIFE_SECONDS_MIN },
         "raft_profile" => Schema::Word { r#enum: &["default", "fast"] },
         "openstack" => table(&["clouds", "cloud", "shared_disks"]),
+        "console_sso" => table(Sso::KEYS),
         "controllers" => Schema::Array { items: Box::new(table(&["id", "address"])) },
-        "fence_agents" | "services" | "storage_heartbeat_dirs" => Schema::Array { items: Box::new(Schema::String) },
+        "fence_agents"
+        | "services"
+        | "storage_heartbeat_dirs"
+        | "console_proxies"
+        | "operator_groups"
+        | "reader_groups"
+        | "scopes" => Schema::Array { items: Box::new(Schema::String) },
         _ => Schema::String,
     }
 }

@@ -31,6 +31,9 @@ impl Printed for Validated {
 
 pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let accepted = accepted(&args.file)?;
+    if let Some(sso) = &accepted.console_sso {
+        sso.check_files().map_err(|why| Failure::new(Exit::Usage, why))?;
+    }
     if let Some(openstack) = &accepted.openstack {
         openstack.check().map_err(|error| Failure::of(Exit::Usage, &error))?;
     }
