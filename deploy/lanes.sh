@@ -51,7 +51,8 @@ lane_filter() {
         tests_of node::web browser::an_operator browser::the_demos console::a_follower console::a_stopped_guest dashboard:: notify::a_failure \
             rest::a_follower rest::schemathesis alerting:: protection::a_ protection::hosts protection::switching \
             delivery::behind delivery::a_digest delivery::a_message delivery::a_refused delivery::a_target delivery::a_dead \
-            delivery::the_standard rest::a_generated proxy::nginx proxy::a_console pages::several pages::a_host
+            delivery::the_standard rest::a_generated proxy::nginx proxy::a_console pages::several pages::a_host \
+            one_address::
         ;;
     hosts)
         binaries drivers::libvirt node::rig chaos::hosts

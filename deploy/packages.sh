@@ -176,6 +176,8 @@ test)
     ;;
 web)
     take_program nginx nginx sbin
+    install_packages liblua5.3-0 libopentracing-c-wrapper0
+    take_program haproxy haproxy sbin
     take_program prometheus prometheus
     take_program prometheus-alertmanager prometheus-alertmanager bin prometheus/alertmanager
     ;;

@@ -81,7 +81,54 @@ async function enrol(page) {
   await inspect(page, "fence-test");
 }
 
+// Logs in at the provider under a name. Returns the page, and the address by which it came back.
+async function signOn(name) {
+  const page = await browser.newPage({ viewport: { width: 1360, height: 860 } });
+  page.setDefaultTimeout(60_000);
+  await page.goto(given.console);
+  if (name === "ada") await inspect(page, "login");
+  await follow(page, "Log in with single sign-on");
+  await page.getByPlaceholder("Enter any login").fill(name);
+  await page.getByPlaceholder("and password").fill("any");
+  await press(page, "Sign-in");
+  const cookies = await page.context().cookies();
+  const [back] = await Promise.all([page.waitForRequest(/\/sso\/callback/), press(page, "Continue")]);
+  return { page, cookies, callback: back.url() };
+}
+
 const journeys = {
+  async signOn() {
+    const { page, cookies, callback } = await signOn("ada");
+    await sees(page, "operator sso:ada@example.org");
+    await follow(page, "Segments");
+    await follow(page, "Create segment");
+    await type(page, "Name", "rack");
+    await press(page, "Create segment");
+    await page.getByRole("status").getByText("rack created").waitFor();
+    await follow(page, "Audit trail");
+    await page.getByRole("row", { name: /segment rack created operator sso:ada@example.org/ }).waitFor();
+    assert.equal(await page.getByRole("status").count(), 0);
+
+    const thief = await browser.newPage();
+    await thief.goto(callback);
+    await sees(thief, "this browser has not begun that login");
+    await thief.context().addCookies(cookies);
+    await thief.goto(callback);
+    await sees(thief, "invalid_grant");
+
+    const reader = (await signOn("bob")).page;
+    await sees(reader, "sso:bob@example.org");
+    assert.equal((await reader.goto(`${given.console}/cluster/arm`)).status(), 403);
+    for (const [name, cause] of given.refusals) await sees((await signOn(name)).page, cause);
+
+    execFileSync(given.program, ["cert", "revoke", "sso:ada@example.org.operator", "--yes", "--context", given.context]);
+    await sees(page, "your login has ended");
+    await follow(page, "Log in with single sign-on");
+    // The replay of its code has made the provider withdraw the consent.
+    await press(page, "Continue");
+    await sees(page, "Needs a person");
+  },
+
   async update() {
     const page = await logIn(given.link);
     await inspect(page, "first");

@@ -10,7 +10,7 @@ use crate::lab::BINARY;
 use crate::site::{GUEST, Site};
 
 /// Plays one journey of the script. With `QUORUMFENCE_TEST_SCREENSHOTS=DIRECTORY` it saves each page there.
-fn play(journey: &str, given: &Value) {
+pub(crate) fn play(journey: &str, given: &Value) {
     let ran = Command::new("node").args(["tests/web/browser.mjs", journey, &given.to_string()]).output();
     let ran = ran.expect("'deploy/test.sh' installs Node.js");
     let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);

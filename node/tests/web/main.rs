@@ -15,6 +15,7 @@ mod http;
 mod lab;
 mod nginx;
 mod notify;
+mod one_address;
 mod pages;
 mod protection;
 mod proxy;

@@ -50,7 +50,7 @@ impl Site {
 
     pub(crate) fn run_controller(&mut self, id: u64, more: &str) {
         std::fs::create_dir_all(self.lab.path(&format!("c{id}/controller.d"))).expect("a folder");
-        let listen = free_address();
+        let listen = self.consoles.get(&id).cloned().unwrap_or_else(free_address);
         let config = format!("console_listen = '{listen}'\n{more}");
         self.consoles.insert(id, listen);
         write(&self.lab.path(&format!("c{id}/controller.d/console.toml")), &config);
