@@ -15,7 +15,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    BootId, Destination, Event, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Proof, Token,
+    BootId, Destination, Event, FallbackEvent, GuestEvent, HostEvent, HostId, InstanceId, LogIndex, Proof, Token,
 };
 
 use super::Promise;
@@ -184,6 +184,15 @@ impl FenceFirst {
             // It moves nothing by itself, so a false one is not detected. It is only no proof.
             let row = self.hosts.entry(host.clone()).or_default();
             if row.is_newer(*boot) {
+                self.is_proven_dead(host, entry.index);
+            }
+        } else if let Event::HostChanged { host, what: HostEvent::Fallback(FallbackEvent::BootEnded) } = event {
+            // A blocklisted host gets its second proof, which also covers what the log has given to it since the first.
+            if self
+                .hosts
+                .get(host)
+                .is_some_and(|row| row.off || row.boots.last().is_some_and(|boot| row.is_newer(*boot)))
+            {
                 self.is_proven_dead(host, entry.index);
             }
         } else if let Event::HostFenced { host, token, proof } = event {

@@ -243,3 +243,10 @@ impl Sim {
         }
     }
 }
+
+/// Returns whether no host that is up still reports Ceph's refusal. Its agent notices the end of that at its next check.
+pub(super) fn is_ceph_back(state: &State) -> bool {
+    let may_be_blocked = |host: &&Host| state.fencing_options(host).is_some_and(|options| options.ceph.0.is_some());
+    let mut hosts = state.hosts().filter(|host| host.up_boot().is_some()).filter(may_be_blocked);
+    hosts.all(|host| host.storage().is_none_or(|storage| storage.failed().next().is_none()))
+}

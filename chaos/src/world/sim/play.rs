@@ -11,7 +11,7 @@ use quorumfence_raft::{Expect, Failpoint, Options};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::fallbacks::are_watchdogs_settled;
+use super::fallbacks::{are_watchdogs_settled, is_ceph_back};
 use super::runtime::Rate;
 use super::workload::Clients;
 use super::{Sim, run};
@@ -352,7 +352,10 @@ impl Sim {
             && self.hosts.keys().all(stands)
             && self.leader().is_some()
             && ids.iter().all(|id| {
-                self.read(*id, |state| is_settled(state, stays_off) && are_watchdogs_settled(state)).unwrap_or(false)
+                self.read(*id, |state| {
+                    is_settled(state, stays_off) && are_watchdogs_settled(state) && is_ceph_back(state)
+                })
+                .unwrap_or(false)
             })
             && ids.iter().all(|id| {
                 self.network.station(*id).is_some_and(|station| Some(*station.replica.applied().borrow()) == last)

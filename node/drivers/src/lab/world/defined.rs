@@ -106,7 +106,10 @@ impl World {
                 return self.changed(host, instance, GuestChange::StartRefused);
             }
         }
-        self.boot_guest(host, domain, None);
+        // QEMU does not start without its disks.
+        if !self.is_refused_disks(host, &domain) {
+            self.boot_guest(host, domain, None);
+        }
     }
 
     pub(in crate::lab) fn keep_server(&mut self, host: &HostId, domain: Domain) -> bool {

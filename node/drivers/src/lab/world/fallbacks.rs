@@ -86,11 +86,16 @@ impl World {
         }
     }
 
+    /// Returns whether Ceph refuses a host all disks of a guest.
+    pub(super) fn is_refused_disks(&self, host: &HostId, domain: &Domain) -> bool {
+        self.blocklist.contains(host) && is_only_in_ceph(domain)
+    }
+
     /// Takes their volumes from those of these guests that have no other disks, if Ceph refuses their host.
     pub(super) fn block_writes(&mut self, host: &HostId, guests: &[InstanceId]) {
         for &instance in guests {
             let domain = self.hosts.get(host).and_then(|machine| machine.running.get(&instance));
-            if self.blocklist.contains(host) && domain.is_some_and(is_only_in_ceph) {
+            if domain.is_some_and(|domain| self.is_refused_disks(host, domain)) {
                 self.storage.close(instance, host);
                 self.changed(host, instance, GuestChange::WritesBlocked);
             }
