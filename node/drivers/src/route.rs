@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::single_flight::SingleFlight;
@@ -33,12 +34,21 @@ pub(crate) fn is_own(server: &str) -> bool {
 
 /// Compares network paths without waiting long for DNS.
 #[derive(Debug, Default)]
-pub(crate) struct LinkFinder(SingleFlight<(), Option<String>>);
+pub(crate) struct LinkFinder {
+    calls: SingleFlight<(), Option<String>>,
+    /// It stands while DNS does not answer.
+    last: Mutex<Option<String>>,
+}
 
 impl LinkFinder {
     /// Returns the link of one of this host's addresses, if most controllers on other machines are reached over it too.
     pub(crate) async fn shared(&self, own: IpAddr, controllers: Vec<String>) -> Option<String> {
-        self.0.run(&(), DNS_TIMEOUT, move || shared_link(own, &controllers)).await?
+        let answer = self.calls.run(&(), DNS_TIMEOUT, move || shared_link(own, &controllers)).await;
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(link) = answer {
+            *last = link;
+        }
+        last.clone()
     }
 }
 
