@@ -56,8 +56,9 @@ pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, Stri
             ));
         }
         let Ok(name) = word("name").parse::<Name>() else {
+            let known_as = [word("name"), word("uuid")].into_iter().find(|word| !word.is_empty());
             remarks.add(
-                &format_args!("{place} ({})", word("uuid")),
+                &format_args!("{place} ({})", known_as.unwrap_or("no UUID")),
                 "not imported, because it has no name that suits a host",
             );
             continue;

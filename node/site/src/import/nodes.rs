@@ -12,8 +12,9 @@ pub(super) fn document(text: &str) -> Result<Value, String> {
     if text.trim_start().starts_with(['{', '[']) {
         return serde_json::from_str(text).map_err(|error| format!("it is not valid JSON: {error}"));
     }
-    let document = yaml::parse_secret(text, "JSON or YAML")?;
+    let document: Value = yaml::parse_secret(text, "JSON or YAML")?;
     match unquoted_key(&document) {
+        None if document.is_null() => Err("it is empty".into()),
         Some(key) => Err(format!("a value of {key} reads as a number or as true or false; put quotes around it")),
         None => Ok(document),
     }

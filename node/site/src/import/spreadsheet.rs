@@ -21,7 +21,7 @@ const COLUMNS: [Column; 10] = [
         &["bmc", "bmcaddress", "bmcip", "ipmi", "ipmiaddress", "ipmiip", "ilo", "iloip", "idrac", "idracip", "oobip"],
     ),
     ("port", &["port", "bmcport", "ipmiport"]),
-    ("system", &["redfishsystem", "redfishsystemid"]),
+    ("redfish system", &["redfishsystem", "redfishsystemid"]),
     ("driver", &["driver", "bmcdriver", "protocol"]),
     USER,
     SECRET,
@@ -85,7 +85,7 @@ fn host(mut row: Row, place: String, remarks: &mut Remarks) -> Result<Found, Str
     if let Some(path) = address.as_deref().and_then(|address| unused_path(address, driver)) {
         remarks.add(&name, format!("the path /{path} of its BMC's URL is not carried over"));
     }
-    let system = take("system");
+    let system = take("redfish system");
     if system.is_some() && driver != Driver::Redfish {
         return Err("only a Redfish BMC has a System; give the driver redfish".into());
     }

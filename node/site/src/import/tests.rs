@@ -77,6 +77,7 @@ fn an_inventory_that_is_not_whole_is_refused() {
         (Source::Ironic, r#"[{"name": "a", "driver_info": {"content": "** Redacted **"}}]"#, "node 1: Ironic hides"),
         (Source::Instackenv, r#"{"nodes": [{"name": "a", "pm_password": 1.10}]}"#, "node 1: pm_password needs quotes"),
         (Source::Instackenv, "{\"nodes\": [", "it is not valid JSON"),
+        (Source::Ironic, "# nothing\n", "it is empty"),
         (Source::Instanceha, "FencingConfig:\n  devices: [a]\n", "line 2: expected"),
         (Source::Pacemaker, "<cib>\n<a></cib>", "it is not valid XML at line 2"),
         (Source::Pacemaker, &"<a>".repeat(100_000), "its elements are nested"),
