@@ -43,7 +43,8 @@ const FORMS: &[Route] = &[
     ("disarm", "Disarm", "/cluster/disarm"),
     ("cluster upgrade", "Raise the cluster version", "/cluster/upgrade"),
     ("settings set", "Edit settings", "/cluster/settings"),
-    ("host confirm-dead", "Confirm {} dead", "/hosts/{}/confirm-dead"),
+    // Advice also names this for healthy hosts, so the link leads to the evidence and not to the form.
+    ("host confirm-dead", "Confirm dead, on the page of {}", "/hosts/{}"),
     ("host device add", "Add a device to {}", "/hosts/{}/add-device"),
     ("host device set", "Edit, beside the device of {}", "/hosts/{}"),
     ("host device remove", "Remove, beside the device of {}", "/hosts/{}"),
@@ -73,7 +74,7 @@ const FORMS: &[Route] = &[
     ("notify", "Notification targets", "/settings"),
 ];
 
-/// Options that have a form of their own: the command, the option, and the form.
+/// Options that have a form of their own.
 const OPTION_FORMS: &[(&str, Route)] = &[
     ("--watchdog", ("fence drill", "Drill the watchdog of {}", "/hosts/{}/watchdog-drill")),
     ("--recover", ("fence drill", "Drill a recovery from {}", "/hosts/{}/recovery-drill")),

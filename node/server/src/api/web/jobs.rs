@@ -103,6 +103,10 @@ impl Jobs {
     pub(crate) async fn diagnosis(&self, mut client: Client) -> Option<(WallMillis, Result<Arc<Diagnosis>, String>)> {
         let began = Instant::now();
         let starts = self.examination.send_if_modified(|known| {
+            // After a time in which nobody has looked, the last report would pass for the present.
+            known
+                .last
+                .take_if(|_| known.not_before.is_some_and(|time| time + DOCTOR_INTERVAL < began) && !known.is_running);
             known.not_before.is_none_or(|time| time <= began) && !std::mem::replace(&mut known.is_running, true)
         });
         if starts {
