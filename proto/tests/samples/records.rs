@@ -103,15 +103,19 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::devices::records(&records));
     records.extend(super::masakari::records(&records));
     records.extend(super::crashes::records(&records));
-    records.extend(super::stores::records(&records));
-    records.extend(super::wiring::records(&records));
-    records.extend(super::state_copies::records(&records));
-    records.extend(super::servers::records(&records));
-    records.extend(super::placement::records(&records));
-    records.extend(super::findings::records(&records));
-    records.extend(super::fallbacks::records(&records));
-    records.extend(super::logins::records());
+    add_version_5(&mut records);
     named(records, record_name)
+}
+
+fn add_version_5(records: &mut Vec<Record>) {
+    records.extend(super::stores::records(records));
+    records.extend(super::wiring::records(records));
+    records.extend(super::state_copies::records(records));
+    records.extend(super::servers::records(records));
+    records.extend(super::placement::records(records));
+    records.extend(super::findings::records(records));
+    records.extend(super::fallbacks::records(records));
+    records.extend(super::logins::records());
 }
 
 fn notifications() -> Vec<Notification> {

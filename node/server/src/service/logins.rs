@@ -16,6 +16,7 @@ use futures_util::future::BoxFuture;
 use quorumfence_machine::{
     Actor, Change, EndedLogins, IntegrationChange, LogIndex, LoginEnd, Millis, Rejected, Version, WallMillis,
 };
+use quorumfence_node_client::client::secret;
 use quorumfence_node_core::environment::{self, Environment};
 use quorumfence_node_pki::claims::CertClaims;
 use quorumfence_proto::pb;
@@ -41,7 +42,7 @@ pub struct Logins {
     pub(crate) url: String,
     pub(crate) seal: Seal,
     /// A random name of this console, until its process ends.
-    instance: u64,
+    instance: String,
     /// The ends that this console has seen, whether or not the log has them.
     ended: Mutex<BTreeMap<Actor, EndedLogins>>,
 }
@@ -98,7 +99,7 @@ struct Ticket {
     limit: WallMillis,
     /// The one console at which it holds, if the log cannot record its end.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
-    only_at: Option<u64>,
+    only_at: Option<String>,
 }
 
 /// Returns a one-time link for the holder of a certificate.
@@ -112,6 +113,11 @@ pub fn link<E: Environment>(node: &Node<E>, claims: &CertClaims) -> Result<pb::C
     let limit = WallMillis(since_epoch.as_secs().saturating_mul(1000));
     let link = logins.issue(Purpose::Link, &user, limit, is_shared(node), SystemClock.wall());
     Ok(pb::ConsoleLoginReply { url: format!("{}/login/{link}", logins.url), valid_ms: LINK_LIFE.0 })
+}
+
+/// Returns an id that nobody can guess, whatever the controller's environment draws its numbers from.
+pub(crate) fn random_id() -> [u8; 16] {
+    hex::FromHex::from_hex(&secret()[..32]).expect("a secret is hexadecimal")
 }
 
 fn is_shared<E: Environment>(node: &Node<E>) -> bool {
@@ -158,7 +164,7 @@ impl Ticket {
 
 impl Logins {
     pub(crate) fn new(url: String, seal: Seal) -> Self {
-        Self { url, seal, instance: rand::random(), ended: Mutex::default() }
+        Self { url, seal, instance: hex::encode(random_id()), ended: Mutex::default() }
     }
 
     fn ended(&self) -> MutexGuard<'_, BTreeMap<Actor, EndedLogins>> {
@@ -168,12 +174,12 @@ impl Logins {
     fn issue(&self, purpose: Purpose, user: &User, limit: WallMillis, is_shared: bool, now: WallMillis) -> String {
         let life = if matches!(purpose, Purpose::Link) { LINK_LIFE } else { SESSION_LIFE };
         let ticket = Ticket {
-            id: hex::encode(rand::random::<[u8; 16]>()),
+            id: hex::encode(random_id()),
             user: user.peer.clone().into(),
             as_of: user.as_of,
             expires: WallMillis(now.0.saturating_add(life.0)).min(limit),
             limit,
-            only_at: (!is_shared).then_some(self.instance),
+            only_at: (!is_shared).then(|| self.instance.clone()),
         };
         self.seal.sign(purpose, &ticket)
     }
@@ -189,7 +195,7 @@ impl Logins {
         if now >= ticket.expires {
             return Err(Refusal::Expired);
         }
-        if ticket.only_at.map_or(log.is_none(), |instance| instance != self.instance) {
+        if ticket.only_at.as_ref().map_or(log.is_none(), |instance| *instance != self.instance) {
             return Err(Refusal::OtherController);
         }
         let end = ticket.end()?;

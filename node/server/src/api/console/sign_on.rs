@@ -20,7 +20,7 @@ use crate::api::web::call::Parameters;
 use crate::api::web::sso::{Error, Flow, Provider};
 use crate::notify::channel::shortened;
 use crate::service::User;
-use crate::service::logins::{LINK_LIFE, Purpose};
+use crate::service::logins::{LINK_LIFE, Purpose, random_id};
 
 pub(super) const CALLBACK: &str = "/sso/callback";
 
@@ -74,7 +74,7 @@ pub(super) async fn start(State(web): State<Arc<Web>>, Extension(from): Extensio
         Ok(provider) => provider,
         Err(refusal) => return *refusal,
     };
-    let sign_on = SignOn { id: rand::random(), expires: WallMillis(SystemClock.wall().0.saturating_add(LINK_LIFE.0)) };
+    let sign_on = SignOn { id: random_id(), expires: WallMillis(SystemClock.wall().0.saturating_add(LINK_LIFE.0)) };
     match provider.authorization_url(sign_on.flow(&web)).await {
         Ok(url) => {
             let cookie = Cookie::SignOn.set(&web, Some(&web.logins.seal.sign(Purpose::SignOn, &sign_on)));
