@@ -67,8 +67,7 @@ pub enum Status {
 struct DrainStep {
     instance: String,
     name: String,
-    /// planned, migrating, moved, failed, scheduled, leaving, blocked or stays.
-    status: String,
+    status: DrainStatus,
     /// The target, with planned, migrating, moved and failed.
     to: Option<String>,
     /// With failed, blocked and stays.
@@ -76,6 +75,20 @@ struct DrainStep {
     copy_files: Vec<String>,
     /// The soft rules that it would break on its target.
     broken_rules: Option<Vec<String>>,
+}
+
+#[derive(ToSchema)]
+#[schema(rename_all = "camelCase")]
+#[expect(dead_code, reason = "it only describes")]
+enum DrainStatus {
+    Planned,
+    Migrating,
+    Moved,
+    Failed,
+    Scheduled,
+    Leaving,
+    Blocked,
+    Stays,
 }
 
 impl PartialSchema for Row {
@@ -87,6 +100,10 @@ impl PartialSchema for Row {
 impl ToSchema for Row {
     fn name() -> std::borrow::Cow<'static, str> {
         DrainStep::name()
+    }
+
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        DrainStep::schemas(schemas);
     }
 }
 
