@@ -17,6 +17,7 @@ use openidconnect::{
     PkceCodeVerifier, RedirectUrl, Scope, TokenResponse, UserInfoClaims,
 };
 use quorumfence_node_pki::file;
+use reqwest::header::{CONNECTION, HeaderValue};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
@@ -127,7 +128,9 @@ impl Provider {
     }
 
     fn call(&self, request: HttpRequest) -> io::Result<HttpResponse> {
-        let request = reqwest::Request::try_from(request).map_err(io::Error::other)?;
+        let mut request = reqwest::Request::try_from(request).map_err(io::Error::other)?;
+        // Logins are rare, and a provider that closes an idle connection just as it is used again would fail one.
+        request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         if !is_protected(request.url()) {
             return Err(io::Error::other(format!("it names {}, which is not HTTPS", request.url())));
         }
