@@ -18,6 +18,8 @@ case $release in
     ;;
 esac
 place=$cache/released-$commit-$kind
+# A program with RocksDB linked statically serves every purpose.
+[ ! -x "$cache/released-$commit-static/quorumfence" ] || place=$cache/released-$commit-static
 
 mkdir -p "$place"
 exec 9>"$place/lock"
@@ -36,8 +38,8 @@ if [ ! -x "$place/quorumfence" ]; then
     (
         cd "$place/source"
         link_rocksdb "$library"
-        # Less optimisation halves the build and changes nothing that the release stores or sends.
-        CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_INCREMENTAL=0 \
+        # Optimisation would take most of the build, and changes nothing that the release stores or sends.
+        CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_INCREMENTAL=0 \
             cargo build --quiet --locked --release --package quorumfence-node --target-dir "$place/build" >&2
     )
     mv "$place/build/release/quorumfence" "$place/"
