@@ -42,3 +42,48 @@ fn the_agent_manages_guests_and_the_guard_judges_their_starts() {
 
     machine.must("virsh destroy db && dpkg --remove quorumfence && virsh start db");
 }
+
+/// A noexec mount stands in for a denial by SELinux, which the test's kernel does not have.
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
+fn guests_start_where_libvirt_may_not_run_hooks_and_doctor_says_that_the_guard_is_off() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let mut machine = Machine::boot(&package(built.path()));
+    machine.must("mkdir -p /etc/libvirt/hooks && mount --bind -o noexec /etc/libvirt/hooks /etc/libvirt/hooks");
+    machine.must("systemctl start libvirtd.service");
+    define(&machine, "web");
+
+    let told = machine.must("dpkg --install /quorumfence.deb 2>&1");
+    assert!(told.contains("start guard is off on this host"), "{told}");
+    machine.must("virsh start web && systemctl restart libvirtd.service");
+    assert_eq!(machine.must("virsh domstate web").trim(), "running");
+    machine.enrol_itself("qemu:///system");
+    machine.until_prints("quorumfence doctor", "libvirt has not loaded the start guard on host1");
+    machine.until_prints("systemctl is-failed quorumfence-guard.service", "failed");
+
+    machine.must("mount -o remount,bind,exec /etc/libvirt/hooks && systemctl start quorumfence-guard.service");
+    machine.must("quorumfence arm --reason tested");
+    machine.until_prints("cat /var/lib/quorumfence-agent/guard.json", "Here");
+    machine.must("systemctl stop quorumfence-agent.service");
+    define(&machine, "db");
+    let refusal = machine.must("! virsh start db 2>&1");
+    assert!(refusal.contains("Quorumfence refuses to start db"), "{refusal}");
+}
+
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
+fn the_guard_becomes_active_when_libvirt_starts_and_goes_when_a_boot_forbids_hooks() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let mut machine = Machine::boot(&package(built.path()));
+    let hook = "/etc/libvirt/hooks/qemu.d/quorumfence";
+    machine.must(&format!("dpkg --install /quorumfence.deb && ! test -e {hook}"));
+    machine.must("systemctl start libvirtd.service");
+    machine.until_prints(&format!("test -x {hook} && ls /run/quorumfence-guard"), "loaded");
+
+    machine.begin_reboot();
+    machine.start();
+    machine.must("mount --bind -o noexec /etc/libvirt/hooks /etc/libvirt/hooks && systemctl start libvirtd.service");
+    machine.until_prints("systemctl is-failed quorumfence-guard.service", "failed");
+    define(&machine, "web");
+    machine.must("virsh start web");
+}

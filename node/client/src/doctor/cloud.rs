@@ -72,7 +72,7 @@ fn without_guard(hosts: &[&Host]) -> Option<Finding> {
         Finding::warning(
             format!("libvirt has not loaded the start guard on {}", named(&names)),
             "An old order can start an evacuated server there a second time. The agent stops that copy, after it has run for a moment.",
-            "Unless libvirt runs in a container, run 'quorumfence agent guard install' there, and then 'systemctl reload libvirtd'.",
+            format!("A libvirt in a container cannot have it. {}", super::guests::GUARD_ADVICE),
         )
     })
 }

@@ -96,10 +96,14 @@ fn dependency_findings(protected: &[&Instance]) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
+/// The package leaves the guard off where libvirt may not run hooks. Installing it by hand there would stop every start.
+pub(super) const GUARD_ADVICE: &str = "With the package, run 'systemctl start quorumfence-guard' there; its journal says \
+    whether libvirt may not run hooks, as under SELinux. Without it, run 'quorumfence agent guard install' and \
+    'systemctl reload libvirtd'.";
+
 /// Finds hosts without the start guard. One that still has the definition of another host's guest is one command from a
 /// second copy.
 fn unguarded(cluster: &ClusterView) -> Vec<Finding> {
-    const ADVICE: &str = "Run 'quorumfence agent guard install' there, unless the package is installed, and then 'systemctl reload libvirtd'.";
     let is_libvirt = |host: &&Host| {
         cluster.segments.iter().any(|segment| host.segment() == Some(&segment.id) && !segment.platform.is_nova())
     };
@@ -114,7 +118,7 @@ fn unguarded(cluster: &ClusterView) -> Vec<Finding> {
         let guests = cluster.instances.iter().filter(|row| details.unguarded.contains(&row.id));
         let guests = named(&Vec::from_iter(guests.map(|row| row.name.clone())));
         let what = format!("{} has no start guard, and has definitions of other hosts' guests: {guests}", host.id);
-        let finding = Finding::stop(what, "'virsh start' or libvirt-guests there would run them twice.", ADVICE);
+        let finding = Finding::stop(what, "'virsh start' or libvirt-guests there would run them twice.", GUARD_ADVICE);
         findings
             .push(finding.grouped_as("hosts have no start guard, and definitions of other hosts' guests", &host.id));
     }
@@ -123,7 +127,7 @@ fn unguarded(cluster: &ClusterView) -> Vec<Finding> {
         findings.push(Finding::warning(
             what,
             "A host that returns from a fence could start its former guests a second time.",
-            ADVICE,
+            GUARD_ADVICE,
         ));
     }
     findings
