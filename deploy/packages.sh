@@ -208,8 +208,9 @@ image)
     install_packages $image_packages
     ;;
 deploy)
-    install_packages $image_packages curl python3-apt python3-venv rpm
+    install_packages $image_packages curl libwrap0 openssh-client python3-apt python3-venv rpm selinux-policy-dev sudo
     take_program etcd etcd-server
+    take_program sshd openssh-server sbin
     ;;
 etcd)
     install_packages $build_packages

@@ -7,6 +7,10 @@ set -eu
 
 [ $# -ge 1 ] || { echo "usage: $0 DIRECTORY [BINARY]" >&2; exit 2; }
 command -v rpmbuild >/dev/null || { echo "build-rpm: rpmbuild is missing; install rpm-build, or rpm on Debian" >&2; exit 1; }
+if [ ! -e /usr/share/selinux/devel/Makefile ]; then
+    echo "build-rpm: SELinux's build files are missing; install selinux-policy-devel, or selinux-policy-dev on Debian" >&2
+    exit 1
+fi
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/../.." && pwd)
 mkdir -p "$1"
 if [ $# -eq 1 ]; then

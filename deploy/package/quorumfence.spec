@@ -1,4 +1,5 @@
-# build-rpm.sh defines version, program and tree. The files are those of the Debian package, which node/Cargo.toml lists.
+# build-rpm.sh defines version, program and tree. The files are those of the Debian package, which node/Cargo.toml lists,
+# and a policy module for SELinux.
 %global debug_package %{nil}
 %global _build_id_links none
 
@@ -20,7 +21,13 @@ it is off, and only then start its instances on other hosts.
 This package holds the controller, the agent of a hypervisor and the command
 line, which are one program. Neither service runs before it is switched on.
 
+%build
+mkdir policy
+cp %{tree}/deploy/package/selinux/* policy/
+make --directory policy --file /usr/share/selinux/devel/Makefile quorumfence.pp
+
 %install
+install -D -m 644 policy/quorumfence.pp %{buildroot}/usr/share/selinux/packages/quorumfence.pp
 cd %{buildroot}
 install -D %{program} usr/bin/quorumfence
 usr/bin/quorumfence manual usr/share/man/man1 >/dev/null
@@ -31,9 +38,14 @@ completions() {
 completions bash bash-completion/completions/quorumfence
 completions zsh zsh/site-functions/_quorumfence
 completions fish fish/vendor_completions.d/quorumfence.fish
-install -D %{tree}/deploy/libvirt/qemu-hook.sh etc/libvirt/hooks/qemu.d/quorumfence
+install -D %{tree}/deploy/libvirt/qemu-hook.sh usr/libexec/quorumfence/qemu-hook
+install -D %{tree}/deploy/libvirt/activate-guard.sh usr/libexec/quorumfence/activate-guard
 install -D %{tree}/deploy/libvirt/daemon-hook.sh etc/libvirt/hooks/daemon.d/quorumfence
 install -D -m 644 -t usr/lib/systemd/system %{tree}/deploy/systemd/*.service
+for unit in libvirtd virtqemud; do
+    mkdir usr/lib/systemd/system/$unit.service.wants
+    ln -s ../quorumfence-guard.service usr/lib/systemd/system/$unit.service.wants/
+done
 install -D -m 644 -t usr/share/polkit-1/rules.d %{tree}/deploy/systemd/*.rules
 install -D -m 644 %{tree}/deploy/systemd/quorumfence.sysusers usr/lib/sysusers.d/quorumfence.conf
 install -D -m 644 %{tree}/deploy/systemd/quorumfence.tmpfiles usr/lib/tmpfiles.d/quorumfence.conf
@@ -58,13 +70,14 @@ systemd-sysusers quorumfence.conf
 if [ -d /run/systemd/system ]; then
     systemd-tmpfiles --create quorumfence.conf
     systemctl daemon-reload
-    # libvirt notices a new hook when it reloads, which leaves its guests alone.
-    for unit in libvirtd.service virtqemud.service; do
-        if [ ! -e /run/quorumfence-guard/loaded ] && systemctl --quiet is-active "$unit"; then
-            systemctl reload "$unit" || echo "$unit did not reload; restart it to load Quorumfence's start guard"
-        fi
-    done
 fi
+if [ -e /etc/selinux/config ]; then
+    semodule --priority 200 --install /usr/share/selinux/packages/quorumfence.pp &&
+        restorecon -i /etc/libvirt/hooks/daemon.d/quorumfence /etc/libvirt/hooks/qemu.d/quorumfence ||
+        echo "Quorumfence's SELinux module is not installed, so libvirt may be unable to run the start guard"
+fi
+# It says why if it fails, and everything else works without the guard.
+/usr/libexec/quorumfence/activate-guard || true
 
 %preun
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
@@ -80,10 +93,16 @@ fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
 fi
+if [ "$1" = 0 ] && [ -e /etc/selinux/config ]; then
+    semodule --priority 200 --remove quorumfence || true
+fi
 
 %files
 /usr/bin/quorumfence
+/usr/libexec/quorumfence
 /usr/lib/systemd/system/*.service
+/usr/lib/systemd/system/*.service.wants/quorumfence-guard.service
+/usr/share/selinux/packages/quorumfence.pp
 /usr/lib/sysusers.d/quorumfence.conf
 /usr/lib/tmpfiles.d/quorumfence.conf
 /usr/share/polkit-1/rules.d/*.rules
@@ -92,7 +111,9 @@ fi
 /usr/share/fish/vendor_completions.d/quorumfence.fish
 /usr/share/man/man1/*
 %doc /usr/share/doc/quorumfence
-/etc/libvirt/hooks/*/quorumfence
+/etc/libvirt/hooks/daemon.d/quorumfence
+# activate-guard writes it. Owning it keeps it through an upgrade from 0.2.0, and removes it with the package.
+%ghost %attr(755, root, root) /etc/libvirt/hooks/qemu.d/quorumfence
 %config(noreplace) /etc/needrestart/conf.d/quorumfence.conf
 /etc/quorumfence
 # The package does not own the two directories above these. systemd gives them to the services' users, and each upgrade

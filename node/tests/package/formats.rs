@@ -21,12 +21,12 @@ fn the_rpm_has_the_debian_packages_files_and_runs_a_controller_through_an_upgrad
         let paths = files.filter_map(|line| line.split(" -> ").next()?.split(' ').next_back());
         paths
             .filter_map(|path| path.rsplit('/').next())
-            .filter(|name| *name != "changelog.gz")
+            .filter(|name| !["changelog.gz", "quorumfence.pp"].contains(name))
             .map(String::from)
             .collect()
     };
     assert_eq!(
-        names(must(Command::new("rpm").args(["--query", "--list", "--verbose", "--package", rpm.trim()]))),
+        names(must(Command::new("rpm").args(["--query", "--list", "--verbose", "--noghost", "--package", rpm.trim()]))),
         names(must(Command::new("dpkg-deb").args(["--contents", &package(built.path())])))
     );
     assert!(
@@ -36,6 +36,9 @@ fn the_rpm_has_the_debian_packages_files_and_runs_a_controller_through_an_upgrad
     let machine = Machine::boot(rpm.trim());
     machine.must("mv /quorumfence.deb /quorumfence.rpm && rpm --install --nodeps /quorumfence.rpm");
     assert_eq!(machine.run("systemctl is-enabled quorumfence-controller.service").stdout, b"disabled\n");
+    let policy =
+        machine.must("semodule_unpackage /usr/share/selinux/packages/quorumfence.pp /rules /labels && cat /labels");
+    assert_eq!(policy.matches("quorumfence_hook_exec_t").count(), 2, "{policy}");
     machine.must("echo 'log_kept = 77' >/etc/quorumfence/controller.d/10-log.toml");
     machine.must("quorumfence cluster init --enable --advertise 127.0.0.1:7420");
     assert!(
