@@ -1,9 +1,11 @@
 //! Probe check: whether a host with a silent agent can be distinguished from a dead one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use quorumfence_machine::{Enrolment, Host};
 use quorumfence_proto::pb;
+use tonic::transport::Uri;
 
 use super::{Check, ClusterView, ControllerObservation, Finding, hosts};
 
@@ -20,10 +22,36 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
             continue;
         }
         probed += 1;
+        findings.extend(by_name(host, enrolment));
         findings.extend(not_sent(cluster, host));
         findings.extend(unanswered(cluster, host, enrolment));
     }
     Check { name: "probes", seen: format!("{probed} of {watched} hosts have a probe"), findings }
+}
+
+fn is_name(host: &str) -> bool {
+    let without_zone = host.trim_matches(['[', ']']).split('%').next().unwrap_or_default();
+    without_zone.parse::<IpAddr>().is_err()
+}
+
+/// An HTTPS endpoint is left alone, because its certificate is for a name.
+fn has_needless_name(endpoint: &str) -> bool {
+    endpoint.parse::<Uri>().is_ok_and(|uri| uri.scheme_str() != Some("https") && uri.host().is_some_and(is_name))
+}
+
+fn by_name(host: &Host, enrolment: &Enrolment) -> Option<Finding> {
+    let id = &host.id;
+    let pings = enrolment.pings().filter(|ping| is_name(ping));
+    let endpoints = enrolment.health_checks().filter(|endpoint| has_needless_name(endpoint));
+    let names = Vec::from_iter(pings.chain(endpoints).map(String::as_str));
+    (!names.is_empty()).then(|| {
+        let finding = Finding::warning(
+            format!("host {id} is probed by name: {}", names.join(", ")),
+            "While DNS is down, as when its server ran on this host, the probe cannot be sent and holds the fence.",
+            format!("Replace the name with an address, by 'quorumfence host set {id}' or in the site file."),
+        );
+        finding.grouped_as("hosts are probed by name", id)
+    })
 }
 
 fn readings<'a>(observation: &'a ControllerObservation, host: &Host) -> &'a [pb::ProbeReading] {
@@ -93,10 +121,10 @@ mod tests {
     fn found(answers: bool, not_sent: Option<&str>, is_heard: bool) -> Vec<String> {
         let mut cluster = cluster();
         cluster.hosts.truncate(1);
-        cluster.hosts[0].enrolment.as_mut().expect("it is enrolled").ping = Some("a.example".into());
+        cluster.hosts[0].enrolment.as_mut().expect("it is enrolled").ping = Some("192.0.2.1".into());
         let observed_host = observed_host(&mut cluster, 2, "a");
         observed_host.probes =
-            vec![pb::ProbeReading { address: "a.example".into(), answers, not_sent: not_sent.map(Into::into) }];
+            vec![pb::ProbeReading { address: "192.0.2.1".into(), answers, not_sent: not_sent.map(Into::into) }];
         observed_host.heartbeat_age.take_if(|_| !is_heard);
         check(&cluster).findings.into_iter().map(|finding| finding.what).collect()
     }
@@ -105,11 +133,23 @@ mod tests {
     fn a_probe_that_fails_at_any_one_controller_is_reported_unless_the_host_is_silent() {
         assert_eq!(found(true, None, true), [""; 0]);
         assert_eq!(found(false, None, false), [""; 0]);
-        assert_eq!(found(false, None, true), ["host a is running, but does not answer controller-2 at a.example"]);
+        assert_eq!(found(false, None, true), ["host a is running, but does not answer controller-2 at 192.0.2.1"]);
         assert_eq!(
             found(false, Some("denied"), true),
-            ["controller-2 cannot send the probe of host a to a.example: denied"]
+            ["controller-2 cannot send the probe of host a to 192.0.2.1: denied"]
         );
+    }
+
+    #[test]
+    fn a_probe_that_depends_on_dns_is_reported() {
+        let mut cluster = cluster();
+        cluster.hosts.truncate(1);
+        let pings = ["192.0.2.1", "fe80::1%eth0", "a.example"];
+        let endpoints = ["tcp://[2001:db8::1]:22", "tcp://a.example:22", "https://a.example/health"];
+        let enrolment = cluster.hosts[0].enrolment.as_mut().expect("it is enrolled");
+        enrolment.set_probes(pings.map(String::from).to_vec(), endpoints.map(String::from).to_vec());
+        let found: Vec<String> = check(&cluster).findings.into_iter().map(|finding| finding.what).collect();
+        assert_eq!(found, ["host a is probed by name: a.example, tcp://a.example:22"]);
     }
 
     #[test]
