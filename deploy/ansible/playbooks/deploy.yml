@@ -1,5 +1,20 @@
 ---
 # Does nothing, and connects to no machine, unless enable_instance_ha is true.
+- name: Check the inventory
+  ansible.builtin.import_playbook: check_inventory.yml
+  when: enable_instance_ha | default(false) | bool
+
+- name: Find the Quorumfence cluster
+  hosts: quorumfence_controllers:quorumfence_hypervisors
+  gather_facts: false
+  become: true
+  tasks:
+    - name: Include deploy_begin.yml
+      ansible.builtin.include_role:
+        name: quorumfence.ha.quorumfence
+        tasks_from: deploy_begin.yml
+      when: enable_instance_ha | default(false) | bool
+
 - name: Deploy the Quorumfence controllers
   hosts: quorumfence_controllers
   gather_facts: false
@@ -35,6 +50,19 @@
         name: quorumfence.ha.quorumfence
         tasks_from: agents.yml
       when: enable_instance_ha | default(false) | bool
+
+- name: Restart agents whose configuration changed
+  hosts: quorumfence_hypervisors
+  gather_facts: false
+  become: true
+  serial: "{{ quorumfence_upgrade_batch | default(1) }}"
+  any_errors_fatal: true
+  tasks:
+    - name: Include restart_agent.yml
+      ansible.builtin.include_role:
+        name: quorumfence.ha.quorumfence
+        tasks_from: restart_agent.yml
+      when: quorumfence_agent_is_stale | default(false)
 
 - name: Configure fencing
   hosts: quorumfence_controllers:quorumfence_hypervisors

@@ -1,10 +1,12 @@
 ---
 # Disarms the cluster, gives guests their autostart back, and removes the package. Needs quorumfence_remove=true.
+- name: Check the inventory
+  ansible.builtin.import_playbook: check_inventory.yml
+
 - name: Disarm Quorumfence
   hosts: quorumfence_controllers:quorumfence_hypervisors
   gather_facts: false
   become: true
-  any_errors_fatal: true
   tasks:
     - name: Include remove_begin.yml
       ansible.builtin.include_role:

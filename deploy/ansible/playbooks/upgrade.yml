@@ -1,10 +1,13 @@
 ---
 # Upgrades one controller at a time, then the agents, each while its host is in maintenance.
+- name: Check the inventory
+  ansible.builtin.import_playbook: check_inventory.yml
+  when: enable_instance_ha | default(false) | bool
+
 - name: Prepare the upgrade of Quorumfence
   hosts: quorumfence_controllers:quorumfence_hypervisors
   gather_facts: false
   become: true
-  any_errors_fatal: true
   tasks:
     - name: Include upgrade_begin.yml
       ansible.builtin.include_role:

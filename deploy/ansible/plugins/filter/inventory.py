@@ -1,6 +1,8 @@
 """Filters that turn inventory variables into a site file and into configuration files."""
 
+import ipaddress
 import json
+import socket
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -48,12 +50,60 @@ def devices(name: str, variables: Values, secrets: Secrets) -> list[dict[str, An
     return result
 
 
-def host(inventory_name: str, variables: Values, secrets: Secrets) -> dict[str, Any]:
+def pings(inventory_name: str, variables: Values) -> list[str]:
+    wanted = variables.get("quorumfence_ping", variables.get("ansible_host", inventory_name))
+    return [wanted] if isinstance(wanted, str) else list(wanted or [])
+
+
+def is_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text.strip("[]"))
+    except ValueError:
+        return False
+    return True
+
+
+def probe_names(hypervisors: Sequence[str], hostvars: Mapping[str, Values]) -> list[str]:
+    """Returns the probes that are names, and must be resolved so that no fence depends on DNS."""
+    return sorted({ping for name in hypervisors for ping in pings(name, hostvars[name]) if not is_address(ping)})
+
+
+def resolved_here(name: str) -> list[str]:
+    try:
+        return [str(entry[4][0]) for entry in socket.getaddrinfo(name, None)]
+    except OSError:
+        return []
+
+
+def best_address(candidates: Sequence[str]) -> str | None:
+    """Chooses the same address in every run, whatever order DNS answers in."""
+    addresses = [ipaddress.ip_address(text) for text in candidates]
+    # Debian resolves a machine's own name to 127.0.1.1. Such a probe would always answer, and so prevent every fence.
+    usable = [address for address in addresses if not address.is_loopback and not address.is_link_local]
+    return str(min(usable, key=lambda address: (address.version, address.packed))) if usable else None
+
+
+def probe_addresses(names: Sequence[str], answers: Sequence[str]) -> dict[str, str]:
+    """Returns an address for each name. The answers are the controllers', as lines NAME ADDRESS."""
+    candidates: dict[str, list[str]] = {}
+    for answer in answers:
+        name, address = answer.split()
+        candidates.setdefault(name, []).append(address)
+    chosen = {}
+    for name in names:
+        best = best_address(candidates.get(name, [])) or best_address(resolved_here(name))
+        if best is None:
+            raise ValueError(f"the name {name} leads to no address that could be pinged; set quorumfence_ping to the host's addresses")
+        chosen[name] = best
+    return chosen
+
+
+def host(inventory_name: str, variables: Values, secrets: Secrets, addresses: Mapping[str, str]) -> dict[str, Any]:
     name = str(variables.get("quorumfence_host_name", inventory_name)).lower()
     return {
         "name": name,
         "segment": variables.get("quorumfence_segment", "default"),
-        "ping": variables.get("quorumfence_ping", [variables.get("ansible_host", inventory_name)]),
+        "ping": list(dict.fromkeys(addresses.get(ping, ping) for ping in pings(inventory_name, variables))),
         **given(variables, "quorumfence_", HOST_KEYS),
         "fencing": devices(name, variables, secrets),
     }
@@ -72,10 +122,11 @@ def site(
     segments: Values,
     notifications: Values,
     instances: str,
+    addresses: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
     """Returns the site file and its secrets. Segments that hosts name are declared too."""
     secrets = Secrets()
-    hosts = [host(name, hostvars[name], secrets) for name in hypervisors]
+    hosts = [host(name, hostvars[name], secrets, addresses or {}) for name in hypervisors]
     usual = {"instances": instances} if instances else {}
     names = dict.fromkeys([*segments, *(one["segment"] for one in hosts)])
     targets = [secrets.replace(f"notifications/{one['name']}", one, ["secret", "secret_url"]) for one in named(notifications)]
@@ -107,4 +158,4 @@ class FilterModule:
     """The class that Ansible looks for."""
 
     def filters(self) -> dict[str, Callable[..., object]]:
-        return {"site": site, "to_toml": to_toml}
+        return {"probe_names": probe_names, "probe_addresses": probe_addresses, "site": site, "to_toml": to_toml}

@@ -1,6 +1,7 @@
 ---
 # Set the cluster's variables for all machines, in group_vars/all.
-# The playbooks themselves read enable_instance_ha (default: false) and quorumfence_upgrade_batch (default: 1).
+# The playbooks themselves read enable_instance_ha (default: false) and quorumfence_upgrade_batch, the number of agents that
+# restart together (default: 1). Relative paths start at the directory in which Ansible runs.
 
 # The .deb or .rpm on the machine that runs Ansible. If empty, the package comes from the machines' repositories.
 quorumfence_package_file: ""
@@ -50,7 +51,7 @@ quorumfence_remove_data: false
 # Each hypervisor has these, which are read from the inventory and have no value here:
 #   quorumfence_host_name      its name in the cluster; default: its name in the inventory
 #   quorumfence_segment        default: "default"
-#   quorumfence_ping           addresses to ping; default: ansible_host, or its name
+#   quorumfence_ping           addresses to ping; default: that of ansible_host, or of its name
 #   quorumfence_health, quorumfence_reserved, quorumfence_compute_name
 #   quorumfence_bmc_user, quorumfence_bmc_password
 #   quorumfence_bmc_address    default: what in-band IPMI says, which must lie in quorumfence_bmc_network if that is set

@@ -1,12 +1,23 @@
 ---
-- name: Find the cluster
-  ansible.builtin.include_tasks: require_cluster.yml
-
-- name: Check its version
-  ansible.builtin.include_tasks: require_version.yml
-
 - name: Install the package
   ansible.builtin.include_tasks: package.yml
+
+- name: Look for the agent's configuration
+  ansible.builtin.stat:
+    path: "{{ quorumfence_agent_file }}"
+    get_checksum: false
+  register: quorumfence_has_agent
+
+- name: Plan an agent that has not joined
+  when: ansible_check_mode and not quorumfence_has_agent.stat.exists
+  block:
+    - name: Show what would happen
+      ansible.builtin.debug:
+        msg: "{{ inventory_hostname }} would join as the host {{ quorumfence_name }}."
+      changed_when: true
+
+    - name: Skip the steps that need an agent
+      ansible.builtin.meta: end_role
 
 - name: Find the BMC's address by in-band IPMI
   when: quorumfence_bmc_user | default('', true) != '' and quorumfence_bmc_address | default('', true) == ''
@@ -20,12 +31,6 @@
         name: quorumfence-bmc-address.service
         state: started
       changed_when: false
-
-- name: Look for the agent's configuration
-  ansible.builtin.stat:
-    path: "{{ quorumfence_agent_file }}"
-    get_checksum: false
-  register: quorumfence_has_agent
 
 - name: Join the agents
   ansible.builtin.include_tasks: join.yml
@@ -67,5 +72,10 @@
     quorumfence_node: agent
     quorumfence_keys: "{{ quorumfence_agent_config }}"
 
-- name: Restart the agent if its configuration changed
-  ansible.builtin.include_tasks: restart_agent.yml
+- name: See whether the agent needs a restart
+  ansible.builtin.include_tasks: find_stale_agent.yml
+
+# The next play restarts the others, a few at a time.
+- name: Wait for an agent that needs none
+  ansible.builtin.include_tasks: wait_for_agent.yml
+  when: not quorumfence_agent_is_stale

@@ -11,7 +11,7 @@
 
 - name: Copy Ceph's configuration, unless the machine has one
   ansible.builtin.copy:
-    src: "{{ quorumfence_ceph_config }}"
+    src: "{{ quorumfence_ceph_config | quorumfence.ha.local_path }}"
     dest: /etc/ceph/ceph.conf
     force: false
     mode: "0644"
@@ -19,7 +19,7 @@
 
 - name: Copy the keyring
   ansible.builtin.copy:
-    src: "{{ quorumfence_ceph_keyring }}"
+    src: "{{ quorumfence_ceph_keyring | quorumfence.ha.local_path }}"
     dest: /etc/ceph/ceph.client.{{ quorumfence_ceph_user }}.keyring
     owner: root
     group: quorumfence

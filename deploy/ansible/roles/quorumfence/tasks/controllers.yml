@@ -1,33 +1,31 @@
 ---
-- name: Find the cluster
-  ansible.builtin.include_tasks: find_cluster.yml
-
-- name: Check the version of an existing cluster
-  ansible.builtin.include_tasks: require_version.yml
-  when: not quorumfence_is_new
-
-- name: Check the inventory's fencing variables before anything changes  # noqa: run-once[task]
-  ansible.builtin.assert:
-    that: (quorumfence_generated | length) == 2
-    quiet: true
-  run_once: true
-
 - name: Install the package
   ansible.builtin.include_tasks: package.yml
 
 - name: Create the cluster
-  when: quorumfence_is_new
-  block:
-    - name: Choose the first controller
-      ansible.builtin.set_fact:
-        quorumfence_admin: "{{ ansible_play_hosts[0] }}"
+  ansible.builtin.command:
+    argv: >-
+      {{ ['quorumfence', 'cluster', 'init', '--name', quorumfence_cluster_name, '--advertise', quorumfence_advertise] + quorumfence_listen }}
+    creates: "{{ quorumfence_controller_file }}"
+  when: quorumfence_is_new and inventory_hostname == quorumfence_admin
 
-    - name: Create the cluster
-      ansible.builtin.command:
-        argv: >-
-          {{ ['quorumfence', 'cluster', 'init', '--name', quorumfence_cluster_name, '--advertise', quorumfence_advertise] + quorumfence_listen }}
-        creates: "{{ quorumfence_controller_file }}"
-      when: inventory_hostname == quorumfence_admin
+- name: Look for this controller's files
+  ansible.builtin.stat:
+    path: "{{ item }}"
+    get_checksum: false
+  loop: ["{{ quorumfence_controller_file }}", "{{ quorumfence_context_file }}"]
+  register: quorumfence_files
+
+- name: Plan a controller that has not joined
+  when: ansible_check_mode and quorumfence_files.results | map(attribute='stat.exists') is not all
+  block:
+    - name: Show what would happen
+      ansible.builtin.debug:
+        msg: "{{ inventory_hostname }} would become a voting controller at {{ quorumfence_advertise }}."
+      changed_when: true
+
+    - name: Skip the steps that need a controller
+      ansible.builtin.meta: end_role
 
 - name: Give the controllers access to OpenStack
   ansible.builtin.include_tasks: credential.yml
@@ -36,13 +34,6 @@
 - name: Give the controllers access to Ceph's blocklist
   ansible.builtin.include_tasks: ceph.yml
   when: quorumfence_ceph_keyring != ''
-
-- name: Look for this controller's files
-  ansible.builtin.stat:
-    path: "{{ item }}"
-    get_checksum: false
-  loop: ["{{ quorumfence_controller_file }}", "{{ quorumfence_context_file }}"]
-  register: quorumfence_files
 
 - name: Start the controllers that have joined
   ansible.builtin.include_tasks: configure.yml

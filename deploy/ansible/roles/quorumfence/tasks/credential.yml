@@ -1,5 +1,12 @@
 ---
 # Controllers get an application credential that allows only their own calls, and never the administrator's password.
+- name: Copy the cloud's CA file
+  ansible.builtin.copy:
+    src: "{{ quorumfence_cloud_ca | quorumfence.ha.local_path }}"
+    dest: "{{ quorumfence_ca_file }}"
+    mode: "0644"
+  when: quorumfence_cloud_ca != ''
+
 - name: Look for the credential  # noqa: run-once[task]
   ansible.builtin.stat:
     path: "{{ quorumfence_credential_file }}"
@@ -7,6 +14,12 @@
   delegate_to: "{{ quorumfence_admin }}"
   run_once: true
   register: quorumfence_has_credential
+
+- name: Plan a new credential
+  when: ansible_check_mode and not quorumfence_has_credential.stat.exists
+  ansible.builtin.debug:
+    msg: The controllers would get a new application credential.
+  changed_when: true
 
 # The name is unique, because Keystone may still have the credential of an earlier cluster.
 - name: Create the credential
@@ -16,7 +29,7 @@
       - bootstrap-credential
       - --out={{ quorumfence_credential_file }}
       - --name=quorumfence-{{ quorumfence_cluster_name }}-{{ now(utc=true, fmt='%Y%m%d%H%M%S') }}
-  when: not quorumfence_has_credential.stat.exists
+  when: not ansible_check_mode and not quorumfence_has_credential.stat.exists
 
 - name: Read the credential  # noqa: run-once[task]
   ansible.builtin.slurp:
@@ -25,6 +38,7 @@
   run_once: true
   no_log: true
   register: quorumfence_credential
+  when: not ansible_check_mode or quorumfence_has_credential.stat.exists
 
 - name: Give it to every controller
   ansible.builtin.copy:
@@ -33,3 +47,4 @@
     owner: quorumfence
     mode: "0600"
   no_log: true
+  when: quorumfence_credential is not skipped

@@ -1,13 +1,8 @@
 ---
 # Runs quorumfence_join_argv where quorumfence_joins is true, with a token for quorumfence_join_role.
 # The token goes by standard input: Ansible puts a task's environment on a command line.
-- name: Read the controllers' addresses  # noqa: run-once[task]
-  ansible.builtin.command:
-    argv: [quorumfence, member, list, --output, json]
-  delegate_to: "{{ quorumfence_admin }}"
-  run_once: true
-  changed_when: false
-  register: quorumfence_member_list
+- name: Read the controllers' addresses
+  ansible.builtin.include_tasks: members.yml
 
 - name: Create a join token
   ansible.builtin.command:
@@ -20,9 +15,9 @@
 
 - name: Join as {{ quorumfence_join_role }}
   vars:
-    quorumfence_voters: "{{ quorumfence_members | selectattr('role', 'eq', 'voter') | map(attribute='address') }}"
+    quorumfence_addresses: "{{ quorumfence_voters | map(attribute='address') }}"
   ansible.builtin.command:
-    argv: "{{ quorumfence_join_argv + ['--token-file', '-'] + ['--controller'] | product(quorumfence_voters) | flatten }}"
+    argv: "{{ quorumfence_join_argv + ['--token-file', '-'] + ['--controller'] | product(quorumfence_addresses) | flatten }}"
     stdin: "{{ quorumfence_token.stdout }}"
   when: quorumfence_joins
   changed_when: true

@@ -11,7 +11,7 @@
   block:
     - name: Copy the package
       ansible.builtin.copy:
-        src: "{{ quorumfence_package_file }}"
+        src: "{{ quorumfence_package_file | quorumfence.ha.local_path }}"
         dest: "{{ quorumfence_copy }}"
         mode: "0644"
       changed_when: false

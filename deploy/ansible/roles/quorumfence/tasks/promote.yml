@@ -2,16 +2,12 @@
 - name: Read this controller's address
   ansible.builtin.command:
     argv: [sed, -n, 's/^advertise = "\(.*\)"$/\1/p', "{{ quorumfence_controller_file }}"]
+  check_mode: false
   changed_when: false
   register: quorumfence_own_address
 
-- name: List the controllers  # noqa: run-once[task]
-  ansible.builtin.command:
-    argv: [quorumfence, member, list, --output, json]
-  delegate_to: "{{ quorumfence_admin }}"
-  run_once: true
-  changed_when: false
-  register: quorumfence_member_list
+- name: List the controllers
+  ansible.builtin.include_tasks: members.yml
 
 - name: Find this controller among them
   ansible.builtin.set_fact:
@@ -28,7 +24,7 @@
 - name: Give it a vote
   ansible.builtin.command:
     argv: [quorumfence, member, add, "{{ quorumfence_member.name }}", --promote, --wait, --timeout, 10m]
+    removes: "{{ quorumfence_program_file }}"
   delegate_to: "{{ quorumfence_admin }}"
   throttle: 1
   when: quorumfence_member.role != 'voter'
-  changed_when: true

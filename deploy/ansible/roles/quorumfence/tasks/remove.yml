@@ -18,8 +18,9 @@
     - name: Give the guests their autostart back
       ansible.builtin.command:
         argv: [quorumfence, agent, release]
+        removes: "{{ quorumfence_program_file }}"
       register: quorumfence_released
-      changed_when: "'at boot again' in quorumfence_released.stdout"
+      changed_when: "ansible_check_mode or 'at boot again' in quorumfence_released.stdout"
 
     - name: Show the guests
       ansible.builtin.debug:

@@ -16,21 +16,27 @@
   ansible.builtin.command:
     argv: [systemctl, is-active, quorumfence-controller.service]
   delegate_to: "{{ item }}"
-  loop: "{{ groups['quorumfence_controllers'] }}"
+  loop: "{{ quorumfence_reachable_controllers }}"
   run_once: true
+  check_mode: false
   changed_when: false
   failed_when: false
   register: quorumfence_running
 
 # An interrupted removal may leave a minority, which can neither be disarmed nor fence. Only then may this fail.
 - name: Disarm the cluster, so that no host is fenced when its agent stops  # noqa: run-once[task]
+  vars:
+    # A controller that Ansible cannot reach may still be running.
+    quorumfence_may_run: >-
+      {{ groups['quorumfence_controllers'] | length - quorumfence_running.results | rejectattr('rc', 'eq', 0) | length }}
   ansible.builtin.command:
     argv: [quorumfence, disarm, --reason, removed by Ansible, --yes]
+    removes: "{{ quorumfence_program_file if ansible_check_mode else omit }}"
   delegate_to: "{{ quorumfence_admin }}"
   run_once: true
-  when: quorumfence_running.results | selectattr('rc', 'eq', 0) | length > 0
+  when: quorumfence_may_run > 0
   register: quorumfence_disarmed
   changed_when: quorumfence_disarmed.rc == 0
   failed_when:
     - quorumfence_disarmed.rc != 0
-    - quorumfence_running.results | selectattr('rc', 'eq', 0) | length * 2 > quorumfence_running.results | length
+    - quorumfence_may_run * 2 > groups['quorumfence_controllers'] | length

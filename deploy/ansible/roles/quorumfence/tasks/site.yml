@@ -1,43 +1,37 @@
 ---
-- name: Find the cluster
-  ansible.builtin.include_tasks: require_cluster.yml
-
-- name: Apply the site file  # noqa: run-once[task]
-  delegate_to: "{{ quorumfence_admin }}"
-  run_once: true
+- name: Plan a cluster that does not exist yet
+  when: ansible_check_mode and quorumfence_is_new
   block:
-    - name: Write the site file
-      ansible.builtin.copy:
-        content: "# Written by Ansible.\n{{ quorumfence_generated.site | to_nice_yaml(indent=2, sort_keys=false) }}"
-        dest: /etc/quorumfence/site.yaml
-        mode: "0644"
-
-    - name: Apply it, with the secrets on standard input
-      ansible.builtin.command:
-        argv: >-
-          {{ ['quorumfence', 'site', 'apply', '/etc/quorumfence/site.yaml', '--secrets', '-', '--yes', '--output', 'json']
-          + (['--prune'] if quorumfence_prune | bool else ['--merge'] if quorumfence_merge | bool else []) }}
-        stdin: "{{ quorumfence_generated.secrets | to_json(ensure_ascii=false) }}"
-      no_log: true
-      register: quorumfence_apply
-      failed_when: false
-      changed_when: quorumfence_apply.stdout != '' and (quorumfence_apply.stdout | from_json)['items'] | selectattr('applied') | length > 0
-
-    - name: Show the plan and its result
+    - name: Show the site file that would be applied  # noqa: run-once[task]
       ansible.builtin.debug:
-        msg: "{{ quorumfence_apply.stderr_lines }}"
-      failed_when: quorumfence_apply.rc != 0
+        msg: "{{ quorumfence_site_text.splitlines() + (['The cluster would be armed.'] if quorumfence_arm | bool else []) }}"
+      run_once: true
+      changed_when: true
+
+    - name: Skip the steps that need a cluster
+      ansible.builtin.meta: end_role
+
+- name: Apply the site file
+  ansible.builtin.include_tasks: apply_site.yml
 
 - name: Register the Masakari API in Keystone
   ansible.builtin.include_tasks: openstack.yml
   vars:
     quorumfence_openstack_argv: [register, --url, "{{ quorumfence_masakari_url }}", --internal-url, "{{ quorumfence_masakari_internal_url }}"]
+    quorumfence_is_dry_run: "{{ ansible_check_mode }}"
   when: quorumfence_openstack_clouds != '' and quorumfence_masakari_url != ''
 
 - name: Read the status
   ansible.builtin.include_tasks: status.yml
 
+- name: List the controllers
+  ansible.builtin.include_tasks: members.yml
+
 - name: Check and arm the cluster  # noqa: run-once[task]
+  vars:
+    # The doctor always fails while a voter is silent, and the plan of --check may be what cures its findings.
+    quorumfence_must_be_well: "{{ quorumfence_silent_voters | length == 0 and not ansible_check_mode }}"
+    quorumfence_arms: "{{ quorumfence_arm | bool and quorumfence_status.neverArmed and quorumfence_silent_voters | length == 0 }}"
   delegate_to: "{{ quorumfence_admin }}"
   run_once: true
   block:
@@ -45,9 +39,10 @@
     - name: Run the doctor
       ansible.builtin.command:
         argv: [quorumfence, doctor]
+      check_mode: false
       changed_when: false
       register: quorumfence_doctor
-      until: quorumfence_doctor.rc == 0
+      until: quorumfence_doctor.rc == 0 or not quorumfence_must_be_well
       retries: 5
       delay: 5
       ignore_errors: true
@@ -55,15 +50,15 @@
     - name: Show the doctor's findings
       ansible.builtin.debug:
         msg: "{{ quorumfence_doctor.stdout_lines + quorumfence_doctor.stderr_lines }}"
-      failed_when: quorumfence_doctor.rc != 0
+      failed_when: quorumfence_doctor.rc != 0 and quorumfence_must_be_well
 
     - name: Arm the cluster
       ansible.builtin.command:
         argv: [quorumfence, arm, --reason, deployed by Ansible]
-      when: quorumfence_arm | bool and quorumfence_status.neverArmed
-      changed_when: true
+        removes: "{{ quorumfence_program_file }}"
+      when: quorumfence_arms
 
     - name: Say that the cluster is disarmed
       ansible.builtin.debug:
         msg: The cluster is disarmed ({{ quorumfence_status.armedReason }}), and fences nothing until 'quorumfence arm'.
-      when: not quorumfence_status.armed and not (quorumfence_arm | bool and quorumfence_status.neverArmed)
+      when: not quorumfence_status.armed and not quorumfence_arms

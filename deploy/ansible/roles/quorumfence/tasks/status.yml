@@ -4,5 +4,6 @@
     argv: [quorumfence, status, --output, json]
   delegate_to: "{{ quorumfence_admin }}"
   run_once: true
+  check_mode: false
   changed_when: false
   register: quorumfence_status_read
