@@ -81,15 +81,11 @@ run_lanes() {
     [ -z "$filter" ] || step "tests of$names" nextest "${filter# | }"
 }
 
+# The argument is for deploy/rocksdb.sh.
 build_releases() {
-    QUORUMFENCE_TEST_RELEASE_0_1_0=$(./deploy/released.sh 0.1.0 any) &&
-        QUORUMFENCE_TEST_RELEASE_0_2_0=$(./deploy/released.sh 0.2.0 any) &&
+    QUORUMFENCE_TEST_RELEASE_0_1_0=$(./deploy/released.sh 0.1.0 "$1") &&
+        QUORUMFENCE_TEST_RELEASE_0_2_0=$(./deploy/released.sh 0.2.0 "$1") &&
         export QUORUMFENCE_TEST_RELEASE_0_1_0 QUORUMFENCE_TEST_RELEASE_0_2_0
-}
-
-# A package needs RocksDB linked statically.
-build_packaged_release() {
-    QUORUMFENCE_TEST_RELEASED=$(./deploy/released.sh) && export QUORUMFENCE_TEST_RELEASED
 }
 
 # As README says it, so it installs the last commit and not what is uncommitted.
@@ -164,11 +160,11 @@ if runs soak; then
 fi
 
 # These come last: with an empty cache their optimised builds take most of an hour, which no other result should wait for.
-if runs upgrade; then
-    step "earlier releases" build_releases
-fi
 if runs deploy; then
-    step "release 0.1.0 for its package" build_packaged_release
+    # A package needs RocksDB linked statically.
+    step "earlier releases" build_releases static
+elif runs upgrade; then
+    step "earlier releases" build_releases any
 fi
 if runs install package deploy; then
     export QUORUMFENCE_TEST_INSTALLED="$cache/installed/bin/quorumfence"

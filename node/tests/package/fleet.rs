@@ -10,7 +10,10 @@ use tempfile::TempDir;
 
 use crate::Machine;
 
+/// Of the BMCs' user `admin`.
 pub(crate) const PASSWORD: &str = "s3cret";
+/// Of their user `fence`.
+pub(crate) const OPERATOR_PASSWORD: &str = "0perator";
 
 pub(crate) struct Fleet {
     /// `host1` at 192.0.2.1 with its BMC at 192.0.2.101, and so on.
@@ -126,11 +129,16 @@ impl Fleet {
         assert_eq!((copies.concat().trim(), self.orders().as_str()), ("web", "/bmc1/orders:off\n"));
     }
 
-    /// Boots host1 after its crash, and waits until it is admitted.
-    pub(crate) fn repair(&mut self) {
+    /// Boots host1 after its crash.
+    pub(crate) fn boot_again(&mut self) {
         self.host(3).must("echo 1 >/bmc1/power");
         self.machines[0].start();
         self.prepare(1);
+    }
+
+    /// The same, and waits until it is admitted.
+    pub(crate) fn repair(&mut self) {
+        self.boot_again();
         self.host(1).must("systemctl start quorumfence-controller.service quorumfence-agent.service");
         self.machines[2].until_prints("quorumfence host show host1 --output json", "\"state\": \"up\"");
     }
