@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts a controller's pod. With an empty volume, the first pod creates the cluster and any other joins it.
+# Starts a controller's pod. With an empty volume it joins the cluster; the first pod creates one if all volumes are empty.
 # A step that fails ends the pod, and Kubernetes starts it again.
 set -eu
 umask 077
@@ -18,10 +18,23 @@ secret() {
         "https://$server:$KUBERNETES_SERVICE_PORT/api/v1/namespaces/$(cat "$account/namespace")/secrets/$OPERATOR_SECRET"
 }
 
-# Sets 'shared' to the Secret's context, in base64; it is empty if there is none.
-read_secret() {
-    answer=$(secret) || return
-    shared=$(printf '%s\n' "$answer" | sed -n 's/.*"operator\.toml": *"\([^"]*\)".*/\1/p')
+# Prints the value of a key in the Secret as it was last read, in base64.
+secret_value() {
+    printf '%s\n' "$secret_json" | sed -n "s/.*\"$1\": *\"\([^\"]*\)\".*/\1/p"
+}
+
+# Sets a key of the Secret to a value in base64.
+write_secret() {
+    printf '{"data": {"%s": "%s"}}' "$1" "$2" |
+        secret --request PATCH --header 'Content-Type: application/merge-patch+json' --data-binary @- --output /dev/null
+}
+
+# Prints the pods that have not answered this question of the first pod. A silent pod may hold a cluster, so it does not
+# count as empty. Neither does an answer to an earlier question: that pod may have joined a cluster since.
+pods_not_known_empty() {
+    for peer in $(seq "$(echo "$others" | wc -w)"); do
+        [ "$(secret_value "empty-$peer")" = "$1" ] || printf ' %s' "${POD_NAME%-*}-$peer"
+    done
 }
 
 another_controller_runs() {
@@ -59,20 +72,36 @@ join() {
 }
 
 create_or_join() {
+    own_question=$(head -c 18 /dev/urandom | base64)
+    told=
     for _ in $(seq 150); do
-        read_secret
-        if [ -n "$shared" ] && another_controller_runs; then
-            join
-            return
+        secret_json=$(secret)
+        shared=$(secret_value 'operator\.toml')
+        question=$(secret_value question)
+        if [ -n "$shared" ]; then
+            if another_controller_runs; then
+                join
+                return
+            fi
+            waiting="the Secret $OPERATOR_SECRET names a cluster, and none of its controllers answers"
+        elif [ "$number" != 0 ]; then
+            [ "$(secret_value "empty-$number")" = "$question" ] || write_secret "empty-$number" "$question"
+            waiting="the Secret $OPERATOR_SECRET names no cluster yet; see the first pod's log"
+        else
+            [ "$question" = "$own_question" ] || write_secret question "$own_question"
+            unknown=$(pods_not_known_empty "$own_question")
+            if [ -z "$unknown" ]; then
+                rm -f "$QUORUMFENCE_CONTEXT"
+                quorumfence cluster init --name "$CLUSTER_NAME" --data-dir "$data" --advertise "$address"
+                return
+            fi
+            waiting="these pods may hold a cluster, and must start before a new one is created:$unknown"
         fi
-        if [ -z "$shared" ] && [ "$number" = 0 ] && ! another_controller_runs; then
-            rm -f "$QUORUMFENCE_CONTEXT"
-            quorumfence cluster init --name "$CLUSTER_NAME" --data-dir "$data" --advertise "$address"
-            return
-        fi
+        [ "$waiting" = "$told" ] || echo "waiting: $waiting" >&2
+        told=$waiting
         sleep 2
     done
-    echo "no controller to join, or no context in the Secret $OPERATOR_SECRET; see the first pod's log" >&2
+    echo "gave up: $waiting" >&2
     exit 1
 }
 
@@ -84,8 +113,7 @@ finish() {
     fi
     # This records all controllers in the context, and renews its certificate when that is due.
     quorumfence status >/dev/null || return
-    printf '{"data": {"operator.toml": "%s"}}' "$(base64 --wrap 0 "$QUORUMFENCE_CONTEXT")" |
-        secret --request PATCH --header 'Content-Type: application/merge-patch+json' --data-binary @- --output /dev/null
+    write_secret operator.toml "$(base64 --wrap 0 "$QUORUMFENCE_CONTEXT")"
 }
 
 mkdir -p "$data"

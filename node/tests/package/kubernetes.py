@@ -171,3 +171,15 @@ for pod in pods:
 for pod in pods:
     pod.start()
 assert until_voters(pods, 4) == cluster
+
+# The Secret loses its context and the first pod its volume, while the others are down. Their answers of before are still there.
+for pod in pods:
+    pod.kill()
+run("kubectl", "--namespace", "ha", "patch", "secret", "qf-operator", "--type", "merge", "--patch", '{"data": {"operator.toml": null}}')
+shutil.rmtree(HERE / "qf-0" / "data")
+Path("qf-0.log").unlink()
+pods[0].start()
+until("the first pod waits", lambda: "before a new one is created: qf-1 qf-2" in Path("qf-0.log").read_text())
+for pod in pods[1:]:
+    pod.start()
+assert until_voters(pods, 5) == cluster
