@@ -107,6 +107,22 @@ fn the_port_for_monitoring_opens_moves_and_closes_while_other_keys_wait() {
 }
 
 #[test]
+fn a_reload_is_refused_while_the_secret_of_single_sign_on_is_unreadable() {
+    let (mut lab, controller) = founded();
+    let keys = format!(
+        "console_listen = '{}'\n[console_sso]\nissuer = 'https://sso.example'\nclient_id = 'c'\n\
+         reader_groups = ['g']\nclient_secret_file = '{}'",
+        free_address(),
+        lab.path("secret").display()
+    );
+    let said = controller.reload(&mut lab, &keys);
+    assert!(said.contains("was not reloaded") && said.contains("console_sso.client_secret_file"), "{said}");
+    write_private(&lab, "secret", "a secret");
+    let said = controller.reload(&mut lab, &keys);
+    assert!(said.contains(r#"in_force={"console_listen", "console_sso"}"#), "{said}");
+}
+
+#[test]
 fn masakaris_files_are_read_again_and_a_request_under_way_is_answered() {
     let (mut lab, controller) = founded();
     let (address, [old, new]) = (free_address(), ["a", "b"].map(|letter| letter.repeat(32)));

@@ -3,11 +3,12 @@
 //! Both are signed tickets, so they hold at every controller, across restarts and without a quorum. That a link was used
 //! or a user has logged out goes into the log. Until it can, only the controller that saw it knows.
 
+mod grant;
 mod seal;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -24,8 +25,9 @@ use quorumfence_raft::{Clock, ProposeError, SystemClock};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+pub(crate) use self::grant::Grant;
 pub(crate) use self::seal::{Purpose, Seal};
-use super::{Caller, Error, Node, User};
+use super::{Caller, Error, Node, User, snapshot};
 
 pub(crate) const LINK_LIFE: Millis = Millis(10 * 60_000);
 
@@ -34,6 +36,9 @@ const SESSION_LIFE: Millis = Millis(8 * 3_600_000);
 
 /// A login or a logout does not wait longer for a quorum.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// It waits this much longer for a quorum that answers but writes slowly. Then the console is needed more than the record.
+const SLOW_RECORD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The logins of one console.
 #[derive(Debug)]
@@ -45,6 +50,17 @@ pub struct Logins {
     instance: String,
     /// The ends that this console has seen, whether or not the log has them.
     ended: Mutex<BTreeMap<Actor, EndedLogins>>,
+    /// What single sign-on grants now.
+    grants: Mutex<BTreeSet<Grant>>,
+}
+
+/// What a login rests on, and ends with.
+#[derive(Debug, Clone)]
+pub(crate) enum Basis {
+    /// A certificate that expires at this time.
+    Certificate(WallMillis),
+    /// The role of a group of single sign-on.
+    Group(Grant),
 }
 
 /// The log, as far as logins need it.
@@ -81,6 +97,10 @@ pub(crate) enum Refusal {
     Ended,
     #[error("it was made before cluster version 5, and holds only at its own controller until that restarts")]
     OtherController,
+    #[error("this controller has not caught up with the log that holds the ends of logins")]
+    Behind,
+    #[error("the group by which its user logged in does not have that role any more")]
+    RoleWithdrawn,
 }
 
 /// A link or a session. The keys are short, because a link is shown in a terminal.
@@ -100,6 +120,8 @@ struct Ticket {
     /// The one console at which it holds, if the log cannot record its end.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     only_at: Option<String>,
+    #[serde(rename = "g", default, skip_serializing_if = "Option::is_none")]
+    grant: Option<Grant>,
 }
 
 /// Returns a one-time link for the holder of a certificate.
@@ -111,7 +133,7 @@ pub fn link<E: Environment>(node: &Node<E>, claims: &CertClaims) -> Result<pb::C
     let user = User { peer: claims.peer.clone(), as_of: Some(claims.as_of) };
     let since_epoch = claims.validity.ends.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let limit = WallMillis(since_epoch.as_secs().saturating_mul(1000));
-    let link = logins.issue(Purpose::Link, &user, limit, is_shared(node), SystemClock.wall());
+    let link = logins.issue(Purpose::Link, &user, Basis::Certificate(limit), is_shared(node), SystemClock.wall());
     Ok(pb::ConsoleLoginReply { url: format!("{}/login/{link}", logins.url), valid_ms: LINK_LIFE.0 })
 }
 
@@ -142,12 +164,22 @@ impl<E: Environment> LoginLog for Node<E> {
         let replica = self.controller.replica();
         let change = Change::Integration(IntegrationChange::LoginEnd(end));
         let proposal = replica.propose(Actor::Controller(replica.id()), Some(environment::request::<E>()), change);
-        let answer = timeout(RECORD_TIMEOUT, proposal).map(|answer| match answer {
-            Ok(Ok(_)) => Recorded::Now,
-            Ok(Err(ProposeError::Rejected(Rejected::Conflict(_)))) => Recorded::Before,
-            Ok(Err(_)) | Err(_) => Recorded::NotYet,
+        let answer = await_commit(proposal, snapshot::has_quorum(self)).map(|answer| match answer {
+            Some(Ok(_)) => Recorded::Now,
+            Some(Err(ProposeError::Rejected(Rejected::Conflict(_)))) => Recorded::Before,
+            Some(Err(_)) | None => Recorded::NotYet,
         });
         answer.boxed()
+    }
+}
+
+/// Gives up early only without a quorum: a slow one may be about to say that another controller has used the link.
+async fn await_commit<T>(proposal: impl Future<Output = T>, has_quorum: impl Future<Output = bool>) -> Option<T> {
+    let mut proposal = std::pin::pin!(proposal);
+    match timeout(RECORD_TIMEOUT, &mut proposal).await {
+        Ok(answer) => Some(answer),
+        Err(_) if has_quorum.await => timeout(SLOW_RECORD_TIMEOUT, proposal).await.ok(),
+        Err(_) => None,
     }
 }
 
@@ -164,15 +196,28 @@ impl Ticket {
 
 impl Logins {
     pub(crate) fn new(url: String, seal: Seal) -> Self {
-        Self { url, seal, instance: hex::encode(random_id()), ended: Mutex::default() }
+        Self { url, seal, instance: hex::encode(random_id()), ended: Mutex::default(), grants: Mutex::default() }
+    }
+
+    /// Replaces what single sign-on grants. A login whose grant is not among these is refused.
+    pub(crate) fn set_grants(&self, grants: BTreeSet<Grant>) {
+        *self.grants() = grants;
+    }
+
+    fn grants(&self) -> MutexGuard<'_, BTreeSet<Grant>> {
+        self.grants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn ended(&self) -> MutexGuard<'_, BTreeMap<Actor, EndedLogins>> {
         self.ended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn issue(&self, purpose: Purpose, user: &User, limit: WallMillis, is_shared: bool, now: WallMillis) -> String {
+    fn issue(&self, purpose: Purpose, user: &User, basis: Basis, is_shared: bool, now: WallMillis) -> String {
         let life = if matches!(purpose, Purpose::Link) { LINK_LIFE } else { SESSION_LIFE };
+        let (limit, grant) = match basis {
+            Basis::Certificate(expires) => (expires, None),
+            Basis::Group(grant) => (WallMillis(u64::MAX), Some(grant)),
+        };
         let ticket = Ticket {
             id: hex::encode(random_id()),
             user: user.peer.clone().into(),
@@ -180,6 +225,7 @@ impl Logins {
             expires: WallMillis(now.0.saturating_add(life.0)).min(limit),
             limit,
             only_at: (!is_shared).then(|| self.instance.clone()),
+            grant,
         };
         self.seal.sign(purpose, &ticket)
     }
@@ -195,8 +241,13 @@ impl Logins {
         if now >= ticket.expires {
             return Err(Refusal::Expired);
         }
-        if ticket.only_at.as_ref().map_or(log.is_none(), |instance| *instance != self.instance) {
-            return Err(Refusal::OtherController);
+        match &ticket.only_at {
+            Some(instance) if *instance != self.instance => return Err(Refusal::OtherController),
+            None if log.is_none() => return Err(Refusal::Behind),
+            Some(_) | None => {}
+        }
+        if ticket.grant.as_ref().is_some_and(|grant| !self.grants().contains(grant)) {
+            return Err(Refusal::RoleWithdrawn);
         }
         let end = ticket.end()?;
         let has_ended_here = self.ended().get(&end.user).is_some_and(|record| record.covers(&end));
@@ -222,14 +273,14 @@ impl Logins {
         &self,
         user: &User,
         used: LoginEnd,
-        limit: WallMillis,
+        basis: Basis,
         log: Option<&dyn LoginLog>,
         now: WallMillis,
     ) -> Result<String, Refusal> {
         if self.end(used, log, now).await == Recorded::Before {
             return Err(Refusal::Ended);
         }
-        Ok(self.issue(Purpose::Session, user, limit, log.is_some(), now))
+        Ok(self.issue(Purpose::Session, user, basis, log.is_some(), now))
     }
 
     /// Uses a link up, and returns its user with a new session.
@@ -241,7 +292,7 @@ impl Logins {
     ) -> Result<(User, String), Refusal> {
         let ticket = self.check(Purpose::Link, link, log, now)?;
         let user = ticket.user();
-        let session = self.begin(&user, ticket.end()?, ticket.limit, log, now).await?;
+        let session = self.begin(&user, ticket.end()?, Basis::Certificate(ticket.limit), log, now).await?;
         Ok((user, session))
     }
 

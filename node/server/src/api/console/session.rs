@@ -90,6 +90,7 @@ impl Session {
             Ok(user) => user,
             // Anybody can send such a cookie, and would fill the log.
             Err(Refusal::Forged) => return Err(login_page(web, StatusCode::UNAUTHORIZED, message).into()),
+            Err(Refusal::Behind) => return Err(catching_up(web).into()),
             Err(why) => return Err(refuse(&why.to_string())),
         };
         let name = user.peer.to_string();
@@ -142,6 +143,12 @@ pub(super) fn login_page(web: &Web, status: StatusCode, message: &str) -> Respon
     (status, Html(page.render().expect("it only writes text"))).into_response()
 }
 
+/// The login may well be valid, so the browser keeps it.
+fn catching_up(web: &Web) -> Response {
+    let message = "This controller is still catching up, and cannot check logins yet. Try again in a moment.";
+    login_page(web, StatusCode::SERVICE_UNAVAILABLE, message)
+}
+
 /// Only the button uses the link up: chat programs and browsers fetch links ahead of time.
 pub(super) async fn offer(State(web): State<Arc<Web>>) -> Response {
     login_page(&web, StatusCode::OK, "This link works once.")
@@ -164,6 +171,7 @@ pub(super) async fn log_in(
             tracing::info!(user = user.peer.to_string(), %from, "logged in to the console");
             ([Cookie::Session.set(&web, Some(&session))], redirect(&web, "/")).into_response()
         }
+        Err(Refusal::Behind) => catching_up(&web),
         Err(why) => {
             web.failed_logins.add(from, &format!("its link: {why}"));
             login_page(&web, StatusCode::UNAUTHORIZED, &format!("This link does not work: {why}."))

@@ -20,7 +20,7 @@ use crate::api::web::call::Parameters;
 use crate::api::web::sso::{Error, Flow, Provider};
 use crate::notify::channel::shortened;
 use crate::service::User;
-use crate::service::logins::{LINK_LIFE, Purpose, random_id};
+use crate::service::logins::{Basis, LINK_LIFE, Purpose, random_id};
 
 pub(super) const CALLBACK: &str = "/sso/callback";
 
@@ -134,7 +134,8 @@ async fn log_in(
     // A revocation ends the logins that began before it. Without a shared log it ends all, also later ones.
     let user = User { peer: person.peer, as_of: Some(log.as_ref().map(|log| log.applied()).unwrap_or_default()) };
     let used = LoginEnd { user: user.peer.clone().into(), ticket: sign_on.id, expires: sign_on.expires };
-    let session = web.logins.begin(&user, used, WallMillis(u64::MAX), log.as_deref(), SystemClock.wall()).await;
+    let basis = Basis::Group(person.grant);
+    let session = web.logins.begin(&user, used, basis, log.as_deref(), SystemClock.wall()).await;
     let session = session.map_err(|why| Error::Refused(why.to_string()))?;
     tracing::info!(user = user.peer.to_string(), subject = person.subject, %from, "logged in to the console by single sign-on");
     Ok(session)

@@ -25,7 +25,7 @@ use serde_json::{Map, Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::person::Person;
+pub(crate) use self::person::{Person, grants};
 use crate::config::sso::{Sso, is_protected};
 use crate::net::client;
 use crate::net::https::with_causes;

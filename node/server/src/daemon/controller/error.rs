@@ -58,6 +58,9 @@ pub enum Error {
     /// The HTTPS files are unusable.
     #[error("{0}")]
     Https(String),
+    /// The files of single sign-on are unusable.
+    #[error("{0}")]
+    SingleSignOn(String),
     /// The thread for agent connections cannot start.
     #[error("the thread that listens to agents cannot be started; raise TasksMax and LimitNOFILE of this controller")]
     Thread(#[source] std::io::Error),

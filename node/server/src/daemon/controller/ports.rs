@@ -2,6 +2,7 @@
 //!
 //! No decision depends on them, so all are reloadable. A reload does every fallible step before it changes anything.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ipnet::IpNet;
@@ -16,12 +17,13 @@ use crate::api::masakari::keystone::Keystone;
 use crate::api::masakari::tokens::{self, Tokens};
 use crate::api::masakari::{self, AppState, Authenticators};
 use crate::api::web::Web;
-use crate::api::web::sso::Provider;
+use crate::api::web::sso::{self, Provider};
 use crate::config::{self, OpenStack};
 use crate::net::http;
 use crate::net::http::{Binding, Port, Site};
 use crate::net::https::{CertificateReloader, TlsFiles, with_causes};
 use crate::service::Node;
+use crate::service::logins::Grant;
 use crate::telemetry::exporter::Collector;
 
 /// HTTP ports that are bound but not served yet.
@@ -45,8 +47,9 @@ struct ConsolePort {
     binding: Binding,
     url: String,
     proxies: Vec<IpNet>,
-    /// An error does not keep the console from being served: `console login` must work.
+    /// An error fails a reload. At the start it does not keep the console from being served: `console login` must work.
     provider: Option<Result<Provider, String>>,
+    grants: BTreeSet<Grant>,
     files: Option<TlsFiles>,
 }
 
@@ -102,6 +105,9 @@ impl<E: DaemonEnvironment> HttpServices<E> {
             taken => taken?,
         };
         let console = ConsolePort::take(self.console.as_ref().map(|(port, _)| port), config).await?;
+        if let Some(Err(why)) = console.as_ref().and_then(|port| port.provider.as_ref()) {
+            return Err(Error::SingleSignOn(why.clone()));
+        }
         let files = [masakari.as_ref().map(|port| &port.files), console.as_ref().map(|port| &port.files)];
         for files in files.into_iter().flatten().flatten() {
             files.check().map_err(Error::Https)?;
@@ -128,7 +134,7 @@ impl<E: DaemonEnvironment> HttpServices<E> {
             binding.serve(masakari, site)
         });
         let (present, web) = self.console.take().unzip();
-        self.console = ports.console.map(|ConsolePort { binding, url, proxies, provider, files }| {
+        self.console = ports.console.map(|ConsolePort { binding, url, proxies, provider, grants, files }| {
             // Drains, and the ends of logins that are not in the log yet, outlast a reload.
             let web = web.filter(|web| web.logins.url == url);
             let web = web.unwrap_or_else(|| Web::new(Arc::<Node<E>>::clone(&self.node), url, None));
@@ -137,6 +143,7 @@ impl<E: DaemonEnvironment> HttpServices<E> {
                 None
             });
             web.set_provider(provider);
+            web.logins.set_grants(grants);
             let routes = web.routes(proxies);
             let kind = http::ClientKind::Web;
             let site = match files {
@@ -169,6 +176,7 @@ impl ConsolePort {
             url,
             proxies: config.console_proxy_networks(),
             provider,
+            grants: config.console_sso.as_ref().map(sso::grants).unwrap_or_default(),
             files,
         }))
     }

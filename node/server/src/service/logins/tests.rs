@@ -5,7 +5,7 @@ use quorumfence_node_pki::identity::Peer;
 use super::*;
 
 const NOW: WallMillis = WallMillis(1_700_000_000_000);
-const NEVER: WallMillis = WallMillis(u64::MAX);
+const NEVER: Basis = Basis::Certificate(WallMillis(u64::MAX));
 
 /// A log that no controller has applied yet, so that only a commit finds an earlier end.
 #[derive(Default)]
@@ -54,7 +54,7 @@ async fn a_link_works_once_and_a_session_ends_in_time_or_with_its_certificate() 
     let logins = console(1);
     let link = |limit| logins.issue(Purpose::Link, &ada(), limit, false, NOW);
     assert_eq!(logins.redeem(&link(NEVER), None, after(LINK_LIFE)).await, Err(Refusal::Expired));
-    for (limit, lasts) in [(NEVER, SESSION_LIFE), (after(LINK_LIFE), LINK_LIFE)] {
+    for (limit, lasts) in [(NEVER, SESSION_LIFE), (Basis::Certificate(after(LINK_LIFE)), LINK_LIFE)] {
         let link = link(limit);
         assert_eq!(logins.user(&link, None, NOW), Err(Refusal::Forged));
         let (_, session) = logins.redeem(&link, None, NOW).await.unwrap();
@@ -93,4 +93,30 @@ async fn a_link_that_was_used_without_a_quorum_is_used_up_everywhere_once_there_
     log.has_no_quorum.store(false, Ordering::SeqCst);
     first.record_missing(&log, NOW).await;
     assert_eq!(second.redeem(&link, Some(&log), NOW).await, Err(Refusal::Ended));
+}
+
+#[test]
+fn a_controller_that_has_not_applied_version_5_yet_does_not_call_a_session_old() {
+    let session = console(1).issue(Purpose::Session, &ada(), NEVER, true, NOW);
+    assert_eq!(console(1).user(&session, None, NOW), Err(Refusal::Behind));
+}
+
+#[test]
+fn a_session_of_single_sign_on_ends_with_its_grant() {
+    let logins = console(1);
+    let grant = Grant::of(&["ops"]);
+    let session = logins.issue(Purpose::Session, &ada(), Basis::Group(grant.clone()), false, NOW);
+    logins.set_grants([grant].into());
+    assert_eq!(logins.user(&session, None, NOW), Ok(ada()));
+    logins.set_grants([Grant::of(&["staff"])].into());
+    assert_eq!(logins.user(&session, None, NOW), Err(Refusal::RoleWithdrawn));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_commit_is_awaited_only_while_a_quorum_answers() {
+    let slow = RECORD_TIMEOUT * 2;
+    for (time, has_quorum, is_awaited) in [(slow, true, true), (slow, false, false), (slow * 10, true, false)] {
+        let answer = await_commit(tokio::time::sleep(time), std::future::ready(has_quorum)).await;
+        assert_eq!(answer.is_some(), is_awaited, "{time:?}, {has_quorum}");
+    }
 }

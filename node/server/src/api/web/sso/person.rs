@@ -1,10 +1,13 @@
 //! The name and the role that a provider's verified claims give a person.
 
+use std::collections::BTreeSet;
+
 use quorumfence_node_client::operation::access::SSO_PREFIX;
 use quorumfence_node_pki::identity::Peer;
 use serde_json::Value;
 
 use crate::config::Sso;
+use crate::service::logins::Grant;
 
 /// The name goes into each log entry of its user.
 const NAME_BYTES_MAX: usize = 255;
@@ -15,6 +18,21 @@ pub(crate) struct Person {
     pub(crate) peer: Peer,
     /// The provider's own id, which outlasts a change of the name.
     pub(crate) subject: String,
+    /// What gives the role.
+    pub(crate) grant: Grant,
+}
+
+const OPERATOR: &str = "operator";
+const READER: &str = "reader";
+
+fn grant(config: &Sso, role: &str, group: &str) -> Grant {
+    Grant::of(&[&config.issuer, role, group])
+}
+
+/// Returns a grant for each group that has a role.
+pub(crate) fn grants(config: &Sso) -> BTreeSet<Grant> {
+    let operators = config.operator_groups.iter().map(|group| grant(config, OPERATOR, group));
+    operators.chain(config.reader_groups.iter().map(|group| grant(config, READER, group))).collect()
 }
 
 fn groups_claim(config: &Sso) -> &str {
@@ -55,15 +73,15 @@ impl Person {
                 groups_claim(config)
             ));
         };
-        let is_in = |wanted: &[String]| wanted.iter().any(|group| groups.contains(&group.as_str()));
-        let peer = if is_in(&config.operator_groups) {
-            Peer::Operator(format!("{SSO_PREFIX}{name}"))
-        } else if is_in(&config.reader_groups) {
-            Peer::Reader(format!("{SSO_PREFIX}{name}"))
+        let is_member = |group: &&String| groups.contains(&group.as_str());
+        let (peer, grant) = if let Some(group) = config.operator_groups.iter().find(is_member) {
+            (Peer::Operator(format!("{SSO_PREFIX}{name}")), grant(config, OPERATOR, group))
+        } else if let Some(group) = config.reader_groups.iter().find(is_member) {
+            (Peer::Reader(format!("{SSO_PREFIX}{name}")), grant(config, READER, group))
         } else {
             return Err(format!("{name} is in no group that has a role here"));
         };
-        Ok(Self { peer, subject: subject.into() })
+        Ok(Self { peer, subject: subject.into(), grant })
     }
 }
 
@@ -98,5 +116,17 @@ mod tests {
             let found = Person::of(&claims, &config).ok().map(|person| person.peer.to_string());
             assert_eq!(found.as_deref(), member, "{claims}");
         }
+    }
+
+    #[test]
+    fn a_persons_grant_goes_with_the_role_of_their_group_and_with_the_provider() {
+        let config = Sso { operator_groups: vec!["ops".into()], reader_groups: vec!["all".into()], ..Sso::default() };
+        let person = Person::of(&json!({"sub": "1", "groups": ["all", "ops"]}), &config).unwrap();
+        let changed = [
+            Sso { reader_groups: Vec::new(), ..config.clone() },
+            Sso { operator_groups: Vec::new(), reader_groups: vec!["all".into(), "ops".into()], ..config.clone() },
+            Sso { issuer: "https://other.example".into(), ..config.clone() },
+        ];
+        assert_eq!(changed.map(|config| grants(&config).contains(&person.grant)), [true, false, false]);
     }
 }
