@@ -48,7 +48,7 @@ fn by_name(host: &Host, enrolment: &Enrolment) -> Option<Finding> {
         let finding = Finding::warning(
             format!("host {id} is probed by name: {}", names.join(", ")),
             "While DNS is down, as when its server ran on this host, the probe cannot be sent and holds the fence.",
-            format!("Replace the name with an address, by 'quorumfence host set {id}' or in the site file."),
+            format!("Add its address with 'quorumfence host set {id} --ping ADDRESS', and remove the name."),
         );
         finding.grouped_as("hosts are probed by name", id)
     })
