@@ -28,7 +28,11 @@ running_daemon() {
 reload_daemon() {
     rm -f "$loaded"
     for _ in $(seq "$reload_attempts"); do
-        systemctl reload "$daemon" || return
+        # A reload that fails says nothing about hooks, so it must not cost a host its guard.
+        if ! systemctl reload "$daemon"; then
+            echo "$daemon did not reload; restart it to load Quorumfence's start guard." >&2
+            exit 1
+        fi
         sleep 1
         [ ! -e "$loaded" ] || return 0
     done

@@ -32,8 +32,10 @@ fn released_package(place: &Path, release: &str, commit: &str) -> String {
 #[test]
 #[ignore = "needs root, systemd and the packaging tools"]
 fn an_armed_cluster_of_release_0_1_0_is_upgraded_without_a_fence_and_then_recovers_a_guest() {
-    let (control, built) = (Control::new(), [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory")));
-    let mut fleet = Fleet::boot(&released_package(built[0].path(), "0.1.0", "39bf378"));
+    let control = Control::new();
+    let old = tempfile::tempdir().expect("a temporary directory");
+    let new = tempfile::tempdir().expect("a temporary directory");
+    let mut fleet = Fleet::boot(&released_package(old.path(), "0.1.0", "39bf378"));
     serve_ssh(&control, &fleet.machines);
     let admin = |line: &str| fleet.host(3).must(&format!("quorumfence {line}")).trim().to_owned();
     for machine in &fleet.machines {
@@ -65,7 +67,7 @@ fn an_armed_cluster_of_release_0_1_0_is_upgraded_without_a_fence_and_then_recove
     fleet.host(3).must("quorumfence arm --reason tested");
     let qemu = fleet.host(1).must("cat /run/libvirt/qemu/web.pid");
 
-    control.describe(&package(built[1].path()), "host1\nhost2 quorumfence_bmc_address=192.0.2.102");
+    control.describe(&package(new.path()), "host1\nhost2 quorumfence_bmc_address=192.0.2.102");
     control.try_play(&fleet.machines, "deploy", &[]).failed_with("Run quorumfence.ha.upgrade first");
     assert_eq!(control.play(&fleet.machines, "upgrade", &[]), ["host1", "host2", "host3"]);
     assert_upgraded_without_a_fence(&fleet);
