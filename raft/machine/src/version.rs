@@ -34,7 +34,7 @@
 //! | 5 | accepted and announced findings; recovery drills; progress of notifications by recipient; heartbeat targets |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
 //! | 5 | Ceph fencing, watchdog self-fencing and the BMC heartbeat |
-//! | 5 | a read-only fence passes to a voter that has read Off |
+//! | 5 | a read-only fence passes to a voter that has read Off; cancelling the drill of a lost host also holds its fence |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -98,6 +98,8 @@ impl Version {
     pub const RECORDS_FINDINGS: Self = Self(5);
     /// From this one on a read-only fence whose executor cannot read the device passes to a voter that has read Off.
     pub const PASSES_TO_READERS: Self = Self(5);
+    /// From this one on a host that is lost when its drill is cancelled is not fenced until it has been up again.
+    pub const HOLDS_AFTER_DRILLS: Self = Self(5);
     /// From this one on a segment can opt in to Ceph fencing, self-fencing and the BMC heartbeat.
     pub const HAS_FALLBACKS: Self = Self(5);
     /// From this one on the log has the ends of console logins, so that a login holds at every controller.

@@ -5,6 +5,7 @@ use crate::policy::access::{self, VoteCount};
 use crate::state::{Host, HostState, State, fallback, vote};
 use crate::{
     BootId, ClusterTime, DrillFailure, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, PowerJob, Rejected,
+    Version,
 };
 
 /// Makes a host lost by an operator's order. The leader then decides its fence like any other.
@@ -62,6 +63,8 @@ pub(super) fn fence(
 pub(super) fn cancel(state: &mut State, at: LogIndex, mut host: Host, reason: &str) -> Result<Vec<Event>, Rejected> {
     let (name, cancelled) = (host.id.clone(), HostEvent::FenceCancelled { reason: reason.into() });
     if let Some(running) = host.life.drill {
+        // The drill has switched it off. When its maintenance ends, a fence would switch it off again while it boots.
+        host.life.cancelled |= state.version() >= Version::HOLDS_AFTER_DRILLS && state.lost_at(&host).is_some();
         return Ok(
             [vec![host.event(cancelled)], drill::abort(state, at, host, running, DrillFailure::Cancelled)].concat()
         );

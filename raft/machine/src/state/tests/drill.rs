@@ -1,8 +1,9 @@
 use super::lifecycle::lead;
 use super::rig::{Rig, boot, host};
+use crate::policy::access;
 use crate::{
-    Change, ControllerId, Doubt, DrillFailure, DrillPhase, DrillRecord, Event, Host, HostEvent, HostStep, Millis,
-    Outcome, Power, PowerWork, Rejected, Reply, Trust, Verdict, WallMillis, Wiring,
+    Change, ControllerId, Doubt, DrillFailure, DrillPhase, DrillRecord, Event, Hold, Host, HostEvent, HostStep, Millis,
+    Outcome, Power, PowerWork, Reason, Rejected, Reply, Trust, Verdict, WallMillis, Wiring,
 };
 
 const DONE: Outcome<()> = Outcome::Observed(());
@@ -167,6 +168,26 @@ fn a_cancelled_drill_restores_the_power_if_an_order_may_have_left() {
     rig.ok(cancel());
     switch(&mut rig, Power::On, DONE);
     assert_eq!((phase(&rig), rig.last_event()), (None, failed(0, DrillFailure::Cancelled)));
+}
+
+#[test]
+fn a_host_that_boots_after_a_cancelled_drill_is_not_fenced_when_its_maintenance_ends() {
+    let mut rig = started(Some(0));
+    switch(&mut rig, Power::Off, DONE);
+    rig.vote_all(1, Verdict::PoweredOff);
+    switch(&mut rig, Power::On, DONE);
+    rig.ok(step(HostStep::Cancel { reason: "it takes too long".into() }));
+    rig.ok(Change::HostMaintenance { host: host(1), reason: None });
+
+    rig.vote_all(1, Verdict::Unreachable);
+    let now = rig.clock;
+    lead(&mut rig, now);
+    assert_eq!(first(&rig).fence(), None);
+    assert_eq!(access::to_host(&rig.state, first(&rig), rig.state.clock()), Err(Reason::Host(Hold::Cancelled)));
+
+    come_back(&mut rig, 11);
+    assert_eq!(first(&rig).up_boot(), Some(boot(11)));
+    assert!(!first(&rig).life.cancelled);
 }
 
 #[test]
