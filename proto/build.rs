@@ -5,7 +5,7 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "fencing/v1/store.proto",
     "fencing/v1/server.proto",
     "fencing/v1/monitor.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 15] = [
     "fencing/v1/placement.proto",
     "fencing/v1/integration.proto",
     "fencing/v1/finding.proto",
+    "fencing/v1/key.proto",
     "fencing/v1/protection.proto",
     "fencing/v1/lifecycle.proto",
     "fencing/v1/log.proto",
@@ -24,8 +25,9 @@ const FILES: [&str; 15] = [
 ];
 
 /// Messages that hold a secret in clear; `src/secrets.rs` writes their `Debug`.
-const SECRET: [&str; 9] = [
+const SECRET: [&str; 10] = [
     ".fencing.v1.ClearAuthority",
+    ".fencing.v1.ClearKey",
     ".fencing.v1.JoinRequest",
     ".fencing.v1.ControllerSecrets",
     ".fencing.v1.TokenCreateReply",

@@ -19,6 +19,7 @@ mod guest_event;
 mod host;
 mod instance;
 mod integration;
+mod key;
 mod lease;
 mod lifecycle;
 mod location;
@@ -49,6 +50,7 @@ use std::str::FromStr;
 use quorumfence_machine::ParseError;
 
 pub use self::command::{decode_command, encode_command};
+pub use self::key::key_id;
 pub use self::record::{decode_record, encode_record, record_key_bytes};
 pub use self::segment::{label, label_message};
 

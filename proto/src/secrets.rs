@@ -3,7 +3,7 @@
 use std::fmt::{Debug, Formatter, Result};
 
 use crate::pb::{
-    ClearAuthority, ClearDevice, ClearTarget, ConsoleLoginReply, ControllerSecrets, HostCredentialsRequest,
+    ClearAuthority, ClearDevice, ClearKey, ClearTarget, ConsoleLoginReply, ControllerSecrets, HostCredentialsRequest,
     JoinRequest, StateCopy, TokenCreateReply,
 };
 
@@ -16,6 +16,12 @@ impl Debug for JoinRequest {
 impl Debug for ControllerSecrets {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("ControllerSecrets").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+impl Debug for ClearKey {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("ClearKey").finish_non_exhaustive()
     }
 }
 

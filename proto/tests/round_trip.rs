@@ -167,7 +167,16 @@ fn secrets_do_not_stand_in_debug_output() {
         format!("{:?}", pb::HostCredentialsRequest { password: secret(), ..pb::HostCredentialsRequest::default() }),
         format!("{:?}", pb::JoinRequest { secret: secret(), ..pb::JoinRequest::default() }),
         format!("{:?}", pb::TokenCreateReply { secret: secret(), ..pb::TokenCreateReply::default() }),
-        format!("{:?}", pb::ControllerSecrets { id: 2, cluster_key: secret().into_bytes(), ca_key_pem: secret() }),
+        format!(
+            "{:?}",
+            pb::ControllerSecrets {
+                id: 2,
+                cluster_key: secret().into_bytes(),
+                ca_key_pem: secret(),
+                cluster_key_history: secret().into_bytes()
+            }
+        ),
+        format!("{:?}", pb::ClearKey { key: secret().into_bytes() }),
     ];
     let key_as_bytes = format!("{:?}", secret().into_bytes());
     for text in printed {

@@ -14,6 +14,7 @@ mod fallbacks;
 mod findings;
 mod guests;
 mod integrations;
+mod keys;
 mod lifecycle;
 mod logins;
 mod masakari;

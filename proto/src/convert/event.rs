@@ -72,6 +72,7 @@ impl From<Event> for pb::Event {
             }
             Event::PolicyChanged(what) => Kind::PolicyChanged(what.into()),
             Event::FindingChanged(what) => Kind::FindingChanged(what.into()),
+            Event::KeyRotated { stage, key } => Kind::KeyRotated(super::key::event_message(stage, key)),
             Event::IntegrationChanged(what) => Kind::IntegrationChanged(what.into()),
             Event::Rearmed => Kind::Rearmed(pb::Unit {}),
             Event::JoinTokenCreated { id } => Kind::JoinTokenCreated(id.into()),
@@ -247,6 +248,7 @@ fn parse(kind: Kind) -> Result<Event, Error> {
         }
         Kind::PolicyChanged(what) => Event::PolicyChanged(what.try_into()?),
         Kind::FindingChanged(what) => Event::FindingChanged(what.try_into()?),
+        Kind::KeyRotated(message) => super::key::event(message)?,
         Kind::IntegrationChanged(what) => Event::IntegrationChanged(what.try_into()?),
         Kind::Rearmed(pb::Unit {}) => Event::Rearmed,
         Kind::JoinTokenCreated(id) => Event::JoinTokenCreated { id: name(id, "")? },
@@ -423,6 +425,7 @@ const fn variant(kind: &Kind) -> &'static str {
         Kind::HostChanged(_) => "host_changed",
         Kind::PolicyChanged(_) => "policy_changed",
         Kind::FindingChanged(_) => "finding_changed",
+        Kind::KeyRotated(_) => "key_rotated",
         Kind::IntegrationChanged(_) => "integration_changed",
         Kind::Rearmed(_) => "rearmed",
         Kind::JoinTokenCreated(_) => "join_token_created",

@@ -23,6 +23,7 @@ names!(Change, CHANGE_NAMES, change_name, {
     Policy => "policy",
     Integration => "integration",
     Finding => "finding",
+    Key => "key",
     ClusterCreate => "cluster_create",
     ClusterUpgrade => "cluster_upgrade",
     ControllerRetire => "controller_retire",
@@ -136,6 +137,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::findings::changes());
     changes.extend(super::fallbacks::changes());
     changes.extend(super::logins::changes());
+    changes.extend(super::keys::changes());
     named(changes, change_name)
 }
 

@@ -18,6 +18,7 @@ names!(Event, EVENT_NAMES, event_name, {
     PolicyChanged => "policy_changed",
     IntegrationChanged => "integration_changed",
     FindingChanged => "finding_changed",
+    KeyRotated => "key_rotated",
     ClusterCreated => "cluster_created",
     ClusterUpgraded => "cluster_upgraded",
     ControllerRetired => "controller_retired",
@@ -108,6 +109,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::wiring::events());
     events.extend(super::findings::events());
     events.extend(super::fallbacks::events());
+    events.extend(super::keys::events());
     named(events, event_name)
 }
 

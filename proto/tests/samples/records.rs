@@ -33,6 +33,7 @@ names!(Record, RECORD_NAMES, record_name, {
     NotifyTarget => "notify_target",
     Finding => "finding",
     EndedLogins => "ended_logins",
+    KeyRotation => "key_rotation",
     StateCopy => "state_copy",
     Rule => "rule",
     Forgotten => "forgotten",
@@ -116,6 +117,7 @@ fn add_version_5(records: &mut Vec<Record>) {
     records.extend(super::findings::records(records));
     records.extend(super::fallbacks::records(records));
     records.extend(super::logins::records());
+    records.extend(super::keys::records());
 }
 
 fn notifications() -> Vec<Notification> {

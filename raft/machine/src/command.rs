@@ -363,6 +363,8 @@ pub enum Change {
     Placement(PlacementChange),
     /// Accepts or announces findings.
     Finding(crate::protection::FindingChange),
+    /// Takes a step in the rotation of the cluster key.
+    Key(crate::KeyStep),
 }
 
 /// Where a host belongs, how to probe it and how to fence it.

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::protection::FindingEvent;
 use crate::{
     Actor, Added, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding,
-    GuestEvent, HostEvent, HostId, InstanceId, IntegrationEvent, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome,
-    Placement, PolicyEvent, Proof, RecoveryMethod, Refusal, Rules, SegmentId, ServiceChange, Settings, Stay, Token,
-    Verdict, Version, WallMillis,
+    GuestEvent, HostEvent, HostId, InstanceId, IntegrationEvent, JoinTokenId, KeyId, KeyStage, LogIndex, Millis,
+    NoticeKind, Outcome, Placement, PolicyEvent, Proof, RecoveryMethod, Refusal, Rules, SegmentId, ServiceChange,
+    Settings, Stay, Token, Verdict, Version, WallMillis,
 };
 
 /// One event with its place in the history.
@@ -159,6 +159,8 @@ pub enum Event {
     IntegrationChanged(IntegrationEvent),
     /// A finding was accepted or announced.
     FindingChanged(FindingEvent),
+    /// A rotation of the cluster key has reached a stage, in which this key seals; `None` is the cluster's first.
+    KeyRotated { stage: KeyStage, key: Option<KeyId> },
 }
 
 impl EventRecord {
@@ -219,6 +221,7 @@ impl Event {
             | Self::PolicyChanged(_)
             | Self::IntegrationChanged(_)
             | Self::FindingChanged(_)
+            | Self::KeyRotated { .. }
             | Self::Rearmed
             | Self::JoinTokenCreated { .. }
             | Self::ReasonGiven { .. }
@@ -291,6 +294,7 @@ impl fmt::Display for Event {
             Self::PolicyChanged(what) => what.fmt(f),
             Self::IntegrationChanged(what) => what.fmt(f),
             Self::FindingChanged(what) => what.fmt(f),
+            Self::KeyRotated { stage, key } => f.write_str(&crate::key_rotation::describe(*stage, *key)),
             Self::SegmentDeleted { segment } => write!(f, "segment {segment} deleted"),
             Self::HostReleased { host } => write!(f, "host {host} left its segment and is no longer monitored"),
             Self::HostReported { host, kind } => write!(f, "a monitor says of host {host}: {kind}"),

@@ -19,6 +19,7 @@ mod host;
 mod indexed;
 mod instance;
 mod integration;
+mod key_rotation;
 pub(crate) mod lifecycle;
 mod location;
 pub(crate) mod monitor;
@@ -97,6 +98,7 @@ pub struct State {
     rules: Indexed<RuleId, RuleRecord, placement::rules::Group>,
     findings: Table<String, FindingRecord>,
     ended_logins: Table<Actor, EndedLogins>,
+    key_rotation: Table<(), crate::KeyRotation>,
 }
 
 impl State {

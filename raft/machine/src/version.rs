@@ -35,6 +35,7 @@
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
 //! | 5 | Ceph fencing, watchdog self-fencing and the BMC heartbeat |
 //! | 5 | a read-only fence passes to a voter that has read Off; cancelling the drill of a lost host also holds its fence |
+//! | 5 | the ends of console logins; rotation of the cluster key |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -104,6 +105,8 @@ impl Version {
     pub const HAS_FALLBACKS: Self = Self(5);
     /// From this one on the log has the ends of console logins, so that a login holds at every controller.
     pub const SHARES_LOGINS: Self = Self(5);
+    /// From this one on the cluster key can be replaced.
+    pub const ROTATES_KEYS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -166,6 +169,9 @@ impl Event {
         | Self::RecoveryPlanned { to: Destination::Parked(Parking::MayStillWrite), .. } = self
         {
             return version >= Version::HAS_FALLBACKS;
+        }
+        if let Self::KeyRotated { .. } = self {
+            return version >= Version::ROTATES_KEYS;
         }
         let is_new = matches!(
             self,
@@ -235,6 +241,7 @@ impl Change {
                 Version::RECORDS_FINDINGS
             }
             Self::Integration(IntegrationChange::LoginEnd(_)) => Version::SHARES_LOGINS,
+            Self::Key(_) => Version::ROTATES_KEYS,
             Self::Placement(_) => Version::PLANS_PLACEMENT,
             Self::SegmentCreate { segment } if !segment.policy.planning.is_unset() => Version::PLANS_PLACEMENT,
             Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.planning.is_unset() => Version::PLANS_PLACEMENT,

@@ -188,6 +188,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         | Record::NotifyTarget(_)
         | Record::Finding(_)
         | Record::EndedLogins(_)
+        | Record::KeyRotation(_)
         | Record::StateCopy(_)
         | Record::Forgotten(_)
         | Record::Segment(_)

@@ -169,6 +169,7 @@ pub fn type_of(event: &Event) -> EventType {
         | Event::PersonJoined { .. }
         | Event::CertificatesEnded { .. }
         | Event::AuthorityChanged { .. }
+        | Event::KeyRotated { .. }
         | Event::IntegrationChanged(_) => EventType::Access,
         Event::SegmentCreated { .. }
         | Event::SegmentChanged { .. }

@@ -40,6 +40,7 @@ impl fmt::Display for Change {
             Self::CertificatesEnd { of, end: CertificatesEnd::Refused } => write!(f, "revoke the certificates of {of}"),
             Self::CertificatesEnd { of, end: CertificatesEnd::Renewed } => write!(f, "renew the certificate of {of}"),
             Self::Authority(step) => step.fmt(f),
+            Self::Key(step) => step.fmt(f),
             Self::Join { id, joiner: Joiner::Controller { address }, .. } => {
                 write!(f, "let the controller at {address} join with token {id}")
             }

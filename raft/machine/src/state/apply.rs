@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::openstack::{evacuation, notification, restart, service};
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
-    certificates, cluster, fallback, fence, findings, guest, host, integration, lifecycle, location, placement,
-    recovery, segment, vote,
+    certificates, cluster, fallback, fence, findings, guest, host, integration, key_rotation, lifecycle, location,
+    placement, recovery, segment, vote,
 };
 use crate::{
     Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Enrolment, Event, EventRecord, LogIndex, Reason,
@@ -149,6 +149,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::JoinTokenRevoke { id } => cluster::revoke_join_token(state, id),
         Change::CertificatesEnd { of, end } => certificates::end(state, at, of, *end),
         Change::Authority(step) => authority::take(state, at, step),
+        Change::Key(step) => key_rotation::take(state, step),
         Change::Join { id, secret_hash, joiner } => cluster::join(state, at, id, secret_hash, joiner),
         Change::SegmentCreate { segment } => segment::create(state, segment),
         Change::SegmentSwitch { segment, evacuation_enabled } => {

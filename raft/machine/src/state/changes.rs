@@ -7,8 +7,8 @@ use super::{
 use crate::protection::FindingRecord;
 use crate::{
     Actor, ApiToken, ControllerId, EndedLogins, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId,
-    LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId, StateCopy,
-    StateFileId, Token,
+    KeyRotation, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId,
+    StateCopy, StateFileId, Token,
 };
 
 /// One row of the state.
@@ -57,6 +57,8 @@ pub enum Record {
     Finding(FindingRecord),
     /// A user's logins that have ended early.
     EndedLogins(EndedLogins),
+    /// The last rotation of the cluster key.
+    KeyRotation(KeyRotation),
 }
 
 /// The name of a row.
@@ -104,6 +106,8 @@ pub enum RecordKey {
     Finding(String),
     /// The ended logins of a user.
     EndedLogins(Actor),
+    /// The last rotation of the cluster key.
+    KeyRotation,
 }
 
 impl Record {
@@ -131,6 +135,7 @@ impl Record {
             Self::Rule(row) => RecordKey::Rule(row.rule.id.clone()),
             Self::Finding(row) => RecordKey::Finding(row.code.clone()),
             Self::EndedLogins(row) => RecordKey::EndedLogins(row.user.clone()),
+            Self::KeyRotation(_) => RecordKey::KeyRotation,
         }
     }
 }
@@ -160,6 +165,7 @@ impl State {
         records.extend(self.rules.values().cloned().map(Record::Rule));
         records.extend(self.findings.values().cloned().map(Record::Finding));
         records.extend(self.ended_logins.values().cloned().map(Record::EndedLogins));
+        records.extend(self.key_rotation.values().cloned().map(Record::KeyRotation));
         records
     }
 
@@ -192,6 +198,7 @@ impl State {
                 Record::Rule(row) => state.rules.load(row.rule.id.clone(), row),
                 Record::Finding(row) => state.findings.load(row.code.clone(), row),
                 Record::EndedLogins(row) => state.ended_logins.load(row.user.clone(), row),
+                Record::KeyRotation(row) => state.key_rotation.load((), row),
             }
         }
         state
@@ -228,6 +235,7 @@ impl State {
         take!(rules, Rule, RecordKey::Rule);
         take!(findings, Finding, RecordKey::Finding);
         take!(ended_logins, EndedLogins, RecordKey::EndedLogins);
+        take!(key_rotation, KeyRotation, |()| RecordKey::KeyRotation);
         changes
     }
 }

@@ -11,6 +11,12 @@ use super::State;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub u128);
 
+impl Digest {
+    pub(crate) fn of_bytes(bytes: &[u8]) -> Self {
+        of(&bytes)
+    }
+}
+
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)
@@ -58,6 +64,9 @@ pub(super) fn digest(state: &State) -> Digest {
     }
     if state.ended_logins.len() > 0 {
         feed!(ended_logins);
+    }
+    if state.key_rotation.len() > 0 {
+        feed!(key_rotation);
     }
     Digest(fnv.0)
 }

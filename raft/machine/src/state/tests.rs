@@ -14,6 +14,7 @@ mod fallbacks;
 mod fence;
 mod guests;
 mod invariants;
+mod key_rotation;
 mod lifecycle;
 mod limits;
 mod lists;

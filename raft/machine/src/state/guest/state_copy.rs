@@ -56,6 +56,11 @@ impl State {
         self.state_copies.get(file)
     }
 
+    /// Returns all copies, which are sealed.
+    pub fn state_copies(&self) -> impl Iterator<Item = &StateCopy> {
+        self.state_copies.values()
+    }
+
     fn copied_kinds(&self, guest: &Instance) -> Vec<StateKind> {
         let undeclared = Placement::default();
         let placement = self.segment_of(&guest.owner).map_or(&undeclared, |segment| &segment.placement);
