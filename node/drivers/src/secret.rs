@@ -4,6 +4,7 @@
 //! who can move sealed bytes around. Callers supply the randomness, so that a seed reproduces a simulated run.
 
 mod definition;
+mod keyring;
 mod state_copy;
 
 use std::fmt;
@@ -14,6 +15,8 @@ use quorumfence_machine::HostId;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 use zeroize::{Zeroize, ZeroizeOnDrop};
+
+pub use self::keyring::ClusterKey;
 
 /// Length of the cluster key.
 pub const KEY_BYTES: usize = 32;
@@ -57,10 +60,6 @@ impl fmt::Debug for Secret {
         f.write_str("Secret(…)")
     }
 }
-
-/// The key that seals a cluster's secrets. Each controller keeps it in a file of its own, outside log and snapshots.
-#[derive(Clone, Zeroize, ZeroizeOnDrop)]
-pub struct ClusterKey([u8; KEY_BYTES]);
 
 /// What a sealed secret is for. It is opened only for the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,16 +108,6 @@ pub enum Error {
 }
 
 impl ClusterKey {
-    /// Takes a key from the bytes of its file.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        bytes.try_into().map(Self).map_err(|_| Error::KeyLength { bytes: bytes.len() })
-    }
-
-    /// Returns the bytes for the key's file. Callers MUST NOT log or format them.
-    pub fn expose(&self) -> &[u8; KEY_BYTES] {
-        &self.0
-    }
-
     /// Seals a secret for one purpose. The nonce MUST be drawn at random for each call.
     pub fn seal(
         &self,
@@ -156,20 +145,37 @@ impl ClusterKey {
 
     fn seal_for(&self, aad: &[u8], secret: &Secret, nonce: [u8; NONCE_BYTES]) -> Result<SealedSecret, Error> {
         let payload = Payload { msg: secret.expose(), aad };
-        let sealed = self.cipher().encrypt(XNonce::from_slice(&nonce), payload).map_err(|_| Error::TooLong)?;
+        let sealed = cipher(self.expose()).encrypt(XNonce::from_slice(&nonce), payload).map_err(|_| Error::TooLong)?;
         Ok(SealedSecret([&[FORMAT], &nonce[..], &sealed].concat()))
     }
 
     fn open_for(&self, aad: &[u8], sealed: &[u8]) -> Result<Secret, Error> {
         let [FORMAT, rest @ ..] = sealed else { return Err(Error::Format) };
-        let (nonce, sealed) = rest.split_at_checked(NONCE_BYTES).ok_or(Error::Format)?;
-        let payload = Payload { msg: sealed, aad };
-        self.cipher().decrypt(XNonce::from_slice(nonce), payload).map(Secret::new).map_err(|_| Error::Closed)
+        self.decrypt(aad, rest).map(Secret::new)
     }
 
-    fn cipher(&self) -> XChaCha20Poly1305 {
-        XChaCha20Poly1305::new(&self.0.into())
+    /// Takes a nonce and what follows it, and tries each key.
+    fn decrypt(&self, aad: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Error> {
+        let (nonce, msg) = sealed.split_at_checked(NONCE_BYTES).ok_or(Error::Format)?;
+        self.for_opening()
+            .find_map(|key| cipher(key).decrypt(XNonce::from_slice(nonce), Payload { msg, aad }).ok())
+            .ok_or(Error::Closed)
     }
+}
+
+/// Returns what tells a sealed secret from every other, also from the same text when it is given again. A rotation of the
+/// key does not change it.
+pub fn identity(sealed: &[u8]) -> &[u8] {
+    sealed.get(..=NONCE_BYTES).unwrap_or(sealed)
+}
+
+/// Returns the nonce with which a sealed secret keeps its [`identity`] under another key. It MUST NOT seal any other text.
+pub fn nonce_of(sealed: &[u8]) -> Result<[u8; NONCE_BYTES], Error> {
+    sealed.get(1..).and_then(<[u8]>::first_chunk).copied().ok_or(Error::Format)
+}
+
+fn cipher(key: &[u8; KEY_BYTES]) -> XChaCha20Poly1305 {
+    XChaCha20Poly1305::new(key.into())
 }
 
 impl Purpose<'_> {
@@ -180,12 +186,6 @@ impl Purpose<'_> {
             SecretPart::Option(name) => format!("option {name}"),
         };
         format!("quorumfence device secret {} {} {part}", self.host, self.address).into_bytes()
-    }
-}
-
-impl fmt::Debug for ClusterKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ClusterKey(…)")
     }
 }
 

@@ -7,16 +7,18 @@
 //!   node.pem      this node's certificate   agent.key       secret
 //!   node.key      its key, secret           identity.toml   written last
 //!   cluster.key   opens sealed passwords, secret; systemd may hand it over instead
+//!   cluster.key.history   after a rotation: the earlier keys, sealed with that one
 //!   bootstrap     there until the first start has initialised the log
 //!   identity.toml written last: without it the directory is not a member's
 //!   store/        RocksDB                  refusals       of this boot, made at the first start
 //! ```
 //!
-//! During a renewal the new key is staged beside the old one (`node.key.next`, `agent.key.next`, `ca.key.next`).
+//! During a renewal the new key is staged beside the old one (`node.key.next`, `agent.key.next`, `ca.key.next`, `cluster.key.next`).
 //!
 //! Files are replaced atomically, except the refusal journal, which is written in place. A directory that holds any
 //! file of a member is never reused: a member that starts with another's log would break its Raft promises.
 
+mod cluster_key;
 pub mod refusals;
 mod rotation;
 
@@ -32,7 +34,7 @@ use self::refusals::RefusalJournal;
 use super::authority::{self, Authority};
 use super::file::{self, Readers};
 use super::identity::{self, Identity, IdentityFiles, Peer};
-use super::{NoEntropy, decode_hex, random_bytes};
+use super::{NoEntropy, random_bytes};
 
 const AUTHORITY_CERTIFICATE: &str = "ca.pem";
 const AUTHORITY_KEY: &str = "ca.key";
@@ -136,6 +138,15 @@ pub enum Error {
         /// The systemd credential.
         credential: PathBuf,
     },
+    /// The history of cluster keys is damaged, or belongs to another key.
+    #[error("{} is damaged, or belongs to another {CLUSTER_KEY}; copy both files from another controller", path.display())]
+    KeyHistory {
+        /// The file.
+        path: PathBuf,
+    },
+    /// No nonce could be drawn.
+    #[error(transparent)]
+    Entropy(#[from] NoEntropy),
     /// The cluster key is damaged.
     #[error("{} does not hold 64 lower-case hexadecimal digits; copy the file from another controller", path.display())]
     ClusterKey {
@@ -227,8 +238,7 @@ impl ControllerDirectory {
         let directory = Self { root: root.into() };
         files.identity.save(directory.identity_files().borrow()).map_err(|source| identity_error(root, source))?;
         file::create(&root.join(AUTHORITY_KEY), files.authority.key_pem().expose(), Readers::Owner)?;
-        let cluster_key = hex::encode(files.cluster_key.expose()) + "\n";
-        file::create(&root.join(CLUSTER_KEY), cluster_key.as_bytes(), Readers::Owner)?;
+        directory.create_cluster_key(files.cluster_key)?;
         match files.entry {
             Entry::Founds => file::create(&root.join(BOOTSTRAP), b"", Readers::Everyone)?,
             Entry::Joins => {}
@@ -252,23 +262,6 @@ impl ControllerDirectory {
     pub fn identity(&self) -> Result<Identity, Error> {
         let expected = Peer::Controller(self.description()?.controller);
         load_identity(&self.root, &self.identity_files(), expected)
-    }
-
-    /// Returns the key that opens the sealed passwords in the log: systemd's credential, or the file in this directory.
-    pub fn cluster_key(&self) -> Result<ClusterKey, Error> {
-        let path = self.root.join(CLUSTER_KEY);
-        let parse = |text: String, path: &Path| {
-            let bytes: Option<[u8; 32]> = decode_hex(text.trim());
-            let key = bytes.and_then(|bytes| ClusterKey::from_bytes(&bytes).ok());
-            key.ok_or_else(|| Error::ClusterKey { path: path.into() })
-        };
-        let own = (!file::is_absent(&path)).then(|| parse(file::read_private(&path)?, &path)).transpose()?;
-        let Some(credential) = file::credential(CLUSTER_KEY) else { return own.ok_or(Error::NoClusterKey { path }) };
-        let given = parse(file::read_credential(&credential)?, &credential)?;
-        if own.is_some_and(|own| own.expose() != given.expose()) {
-            return Err(Error::TwoClusterKeys { path, credential });
-        }
-        Ok(given)
     }
 
     /// Returns the path of the store.
@@ -398,6 +391,8 @@ fn refuse_occupied(root: &Path) -> Result<(), Error> {
         AGENT_CERTIFICATE,
         AGENT_KEY,
         CLUSTER_KEY,
+        cluster_key::HISTORY,
+        cluster_key::NEXT_KEY,
         BOOTSTRAP,
         STORE,
     ];

@@ -8,7 +8,7 @@ use hmac::{Hmac, Mac};
 use quorumfence_machine::InstanceId;
 use sha2::Sha256;
 
-use super::{ClusterKey, Error, FORMAT, NONCE_BYTES, Secret};
+use super::{ClusterKey, Error, FORMAT, NONCE_BYTES, Secret, cipher};
 
 /// Prefix of a sealed definition. No XML starts with it, so plaintext definitions can be recognised.
 const MARK: &str = "sealed:";
@@ -66,8 +66,11 @@ impl ClusterKey {
     }
 
     /// Returns a keyed form of a definition's digest. The plain one would let a reader test guesses of a console's password.
+    ///
+    /// It keeps to the first key: the log takes another digest for another definition, and no rotation can compute it anew.
     pub fn seal_digest(&self, digest: u64) -> u64 {
-        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("HMAC takes keys of any length");
+        let mut mac =
+            <Hmac<Sha256> as Mac>::new_from_slice(self.expose_first()).expect("HMAC takes keys of any length");
         mac.update(b"quorumfence definition digest");
         mac.update(&digest.to_le_bytes());
         u64::from_le_bytes(*mac.finalize().into_bytes().first_chunk().expect("SHA-256 has 32 bytes"))
@@ -80,9 +83,7 @@ impl ClusterKey {
         let (first, rest) = bytes.split_first().ok_or(Error::Format)?;
         let form =
             [Form::Text, Form::Compressed].into_iter().find(|form| form.byte() == *first).ok_or(Error::Format)?;
-        let (nonce, sealed) = rest.split_at_checked(NONCE_BYTES).ok_or(Error::Format)?;
-        let payload = Payload { msg: sealed, aad: &form.associated_data(instance) };
-        let opened = self.cipher().decrypt(XNonce::from_slice(nonce), payload).map_err(|_| Error::Closed)?;
+        let opened = self.decrypt(&form.associated_data(instance), rest)?;
         let text = match form {
             Form::Text => opened,
             // The length can be believed: a controller wrote it.
@@ -98,13 +99,14 @@ impl ClusterKey {
 
     /// The nonce is derived from the message, so it is never reused, even if two releases compress differently.
     fn seal_as(&self, form: Form, instance: InstanceId, message: &[u8]) -> String {
-        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("HMAC takes keys of any length");
+        let key = self.expose();
+        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(key).expect("HMAC takes keys of any length");
         for part in [form.label().as_bytes(), b" nonce", &instance.0, message] {
             mac.update(part);
         }
         let nonce = &mac.finalize().into_bytes()[..NONCE_BYTES];
         let payload = Payload { msg: message, aad: &form.associated_data(instance) };
-        let sealed = self.cipher().encrypt(XNonce::from_slice(nonce), payload);
+        let sealed = cipher(key).encrypt(XNonce::from_slice(nonce), payload);
         let sealed = sealed.expect("a definition came in one message, and the cipher takes 256 GiB");
         format!("{MARK}{}", STANDARD_NO_PAD.encode([&[form.byte()], nonce, &sealed].concat()))
     }

@@ -323,3 +323,44 @@ fn files_saved_by_an_editor_load_like_clean_ones() {
         assert_eq!(loaded.authority_pem(), context.identity.authority_pem());
     }
 }
+
+#[test]
+fn no_step_of_a_key_rotation_leaves_a_directory_without_a_key_that_is_needed() {
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let root = place.path().join("controller");
+    let founder = founder();
+    let directory = founder.create(&root, Entry::Founds).expect("nothing is there");
+    let keys = directory.cluster_key().expect("the key");
+    let stored = || {
+        let keys = directory.cluster_key().expect("the keys");
+        (keys.earlier(), keys.id())
+    };
+    let mut earlier = Vec::new();
+    for _ in 0..2 {
+        let present = keys.id();
+        let next = generate_cluster_key().expect("entropy");
+        directory.store_next_key(&keys, &next).expect("it is written");
+        assert_eq!(stored(), (earlier.clone(), present));
+        assert!(directory.cluster_key().expect("the keys").only(next.id()).is_some());
+
+        let key_file = read_to_string(root.join("cluster.key")).expect("the key");
+        directory.switch_key(&keys, &next).expect("it is written");
+        let switched = read_to_string(root.join("cluster.key")).expect("the key");
+        // As after a crash between the history and the key.
+        write(root.join("cluster.key"), key_file).expect("it is written");
+        assert_eq!(stored(), (earlier.clone(), present));
+        write(root.join("cluster.key"), switched).expect("it is written");
+
+        earlier.push(present);
+        assert_eq!(stored(), (earlier.clone(), next.id()));
+    }
+    let history = read_to_string(root.join("cluster.key.history")).expect("the history");
+    assert!(!history.contains(&hex::encode(founder.key.expose())));
+    assert!(!root.join("cluster.key.next").exists());
+
+    let joined = Founder { key: keys, ..founder }.create(&place.path().join("joined"), Entry::Joins);
+    assert_eq!(joined.expect("nothing is there").cluster_key().expect("the keys").earlier(), earlier);
+
+    write(root.join("cluster.key"), "7".repeat(64)).expect("it is written");
+    assert!(matches!(directory.cluster_key(), Err(Error::KeyHistory { .. })));
+}
