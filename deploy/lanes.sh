@@ -76,7 +76,7 @@ lane_filter() {
         ;;
     security)
         binaries node::security
-        tests_of node::cli authority:: certificates:: flooding:: lines::
+        tests_of node::cli authority:: certificates:: cluster_key::the_key flooding:: lines::
         ;;
     upgrade)
         tests_of node::cli upgrading:: released::live::

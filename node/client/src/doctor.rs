@@ -94,6 +94,8 @@ struct ControllerObservation {
     inside_guest: Option<String>,
     /// The host that it runs on, directly or in a guest.
     runs_on: Option<String>,
+    /// The problems that only it knows of.
+    warnings: Vec<pb::ControllerWarning>,
     /// Whether it can use OpenStack, if a segment needs that.
     cloud: Option<pb::CloudContact>,
     /// How long each other member takes to answer it, or why it does not.

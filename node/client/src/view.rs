@@ -6,6 +6,7 @@
 pub mod arming;
 pub mod authority;
 pub mod certificate;
+pub mod cluster_key;
 pub mod controller;
 pub mod device;
 pub mod dry_run;

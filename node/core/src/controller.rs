@@ -306,6 +306,11 @@ impl<E: Environment> Controller<E> {
         self.shared.local().rechecks.insert(host.clone());
     }
 
+    /// Changes the agents' reports that this controller has yet to get into the log.
+    pub fn rewrite_reports(&self, rewrite: impl Fn(&mut quorumfence_machine::AgentReport)) {
+        self.shared.local().reports.values_mut().map(Arc::make_mut).for_each(rewrite);
+    }
+
     /// Returns the health of every host that this controller has observed.
     pub fn health_by_host(&self) -> BTreeMap<HostId, HostHealth> {
         let now = self.shared.clock.now();

@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod controller;
 pub mod feeder;
+mod key_rotation;
 pub mod process;
 mod renewal;
 mod systemd;

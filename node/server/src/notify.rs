@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join3;
+use quorumfence_drivers::secret;
 use quorumfence_machine::{Actor, Change, IntegrationId, State};
 use quorumfence_node_core::environment::Environment;
 use tokio::sync::watch;
@@ -41,6 +42,11 @@ fn leads<E: Environment>(node: &Node<E>) -> bool {
     node.controller.replica().leadership().borrow().lead_term.is_some()
 }
 
+/// Returns whether two sealed targets come from one `notify set`, whichever cluster key has sealed them.
+fn is_same(one: &[u8], other: &[u8]) -> bool {
+    secret::identity(one) == secret::identity(other)
+}
+
 /// Returns whether the change was committed.
 async fn commit<E: Environment>(node: &Node<E>, change: Change) -> bool {
     let replica = node.controller.replica();
@@ -57,7 +63,7 @@ async fn keep_deliveries<E: Environment>(node: &Arc<Node<E>>, unlogged: &Unlogge
         let wanted = if leads(node) { node.controller.replica().read(all) } else { Vec::new() };
         running.retain(|id, (sealed, task)| {
             let is_wanted =
-                !task.is_finished() && wanted.iter().any(|target| target.id == *id && target.sealed == *sealed);
+                !task.is_finished() && wanted.iter().any(|target| target.id == *id && is_same(&target.sealed, sealed));
             if !is_wanted {
                 task.abort();
             }

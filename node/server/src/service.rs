@@ -14,6 +14,7 @@ pub mod backup;
 mod caller;
 pub mod certificates;
 pub mod cloud_access;
+pub mod cluster_key;
 mod compute_names;
 pub mod diagnostics;
 pub mod dry_run;
@@ -49,6 +50,7 @@ pub mod timing;
 pub mod tokens;
 pub mod tolerance;
 pub mod upgrade;
+pub mod warnings;
 pub mod what_if;
 
 pub use quorumfence_node_client::view;

@@ -8,6 +8,7 @@ mod authority;
 mod bench;
 mod cert;
 mod cluster;
+mod cluster_key;
 mod completions;
 mod config;
 mod console;
@@ -65,6 +66,9 @@ pub enum Command {
     /// Show or rotate the cluster's certificate authority (CA).
     #[command(subcommand)]
     Authority(authority::Verb),
+    /// Show or replace the key that encrypts passwords, guests' definitions and their TPM state.
+    #[command(subcommand)]
+    ClusterKey(cluster_key::Verb),
     /// List, add, remove or replace controllers.
     #[command(subcommand)]
     Member(member::Verb),
@@ -170,6 +174,7 @@ impl Command {
             Self::Operator(verb) => verb.run(globals).await,
             Self::Cert(verb) => verb.run(globals).await,
             Self::Authority(verb) => verb.run(globals).await,
+            Self::ClusterKey(verb) => verb.run(globals).await,
             Self::Member(verb) => verb.run(globals).await,
             Self::Leader(verb) => verb.run(globals).await,
             Self::Status(args) => status::run(args, globals).await,

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Operate hosts and guests", &["arm", "disarm", "host", "fence", "instance"]),
     ("Set the policy", &["segment", "location", "rule", "settings", "notify"]),
     ("Maintain controllers", &["member", "leader", "store", "bench"]),
-    ("Grant access", &["token", "operator", "api-token", "cert", "authority"]),
+    ("Grant access", &["token", "operator", "api-token", "cert", "authority", "cluster-key"]),
     ("Get help", &["help", "manual", "completions"]),
 ];
 

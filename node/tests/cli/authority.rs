@@ -25,15 +25,15 @@ use super::watching::{eventually, join};
 
 const FOREIGN: &str = "a controller shows another authority than that of";
 
-fn read(lab: &Lab, name: &str) -> String {
+pub(crate) fn read(lab: &Lab, name: &str) -> String {
     std::fs::read_to_string(lab.path(name)).expect("it was written")
 }
 
-fn copy(lab: &Lab, from: &str, to: &str) {
+pub(crate) fn copy(lab: &Lab, from: &str, to: &str) {
     std::fs::copy(lab.path(from), lab.path(to)).expect("it can be copied");
 }
 
-fn start(lab: &mut Lab) -> u32 {
+pub(crate) fn start(lab: &mut Lab) -> u32 {
     let controller = lab.start_controller("c1");
     lab.eventually(&["status"], |ran| ran.code == 0);
     controller
@@ -48,7 +48,7 @@ fn is_up(lab: &Lab) {
 }
 
 /// Brings up host1, which can be fenced, and returns its agent and its BMC.
-fn fenceable_host(lab: &mut Lab, known: &str) -> (u32, Bmc) {
+pub(crate) fn fenceable_host(lab: &mut Lab, known: &str) -> (u32, Bmc) {
     // A busy test machine must not look like a dead host.
     lab.must(&["settings", "set", "--suspect-after", "3s"]);
     join_agent(lab, known, "host1");
@@ -65,7 +65,7 @@ fn fenceable_host(lab: &mut Lab, known: &str) -> (u32, Bmc) {
     (agent, bmc)
 }
 
-fn never_lost(lab: &Lab) {
+pub(crate) fn never_lost(lab: &Lab) {
     let history = lab.must(&["event", "list", "--columns", "message"]);
     assert!(history.contains("agent of host1 joined") && !history.contains("lost"), "{history}");
 }

@@ -6,6 +6,7 @@ mod authority;
 mod backup;
 mod bmc;
 mod certificates;
+mod cluster_key;
 mod conditions;
 mod devices;
 mod doctoring;

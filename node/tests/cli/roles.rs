@@ -41,6 +41,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
     (
         &["controller"],
         &[
+            "fencing.v1.Cluster/ClusterKeyFetch",
             "fencing.v1.Cluster/Observe",
             "fencing.v1.Raft/AppendEntries",
             "fencing.v1.Raft/InstallSnapshot",
@@ -59,6 +60,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
         &[
             "fencing.v1.Cluster/CertificateList",
             "fencing.v1.Cluster/AuthorityShow",
+            "fencing.v1.Cluster/ClusterKeyShow",
             "fencing.v1.Cluster/AuditList",
             "fencing.v1.Cluster/ApiTokenList",
             "fencing.v1.Cluster/ConsoleLogin",
@@ -103,6 +105,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/AuthorityRotate",
             "fencing.v1.Cluster/Backup",
             "fencing.v1.Cluster/CertificateEnd",
+            "fencing.v1.Cluster/ClusterKeyRotate",
             "fencing.v1.Cluster/Disarm",
             "fencing.v1.Cluster/DisarmFor",
             // These log in to BMCs, some of which lock accounts.

@@ -34,6 +34,21 @@ fn a_link_works_once_and_a_login_ends_with_its_certificate_or_a_logout() {
 }
 
 #[test]
+fn the_cluster_key_is_replaced_in_the_console_and_over_rest_and_that_ends_logins() {
+    let site = Site::start(1);
+    let session = Http::log_in(&site.link(1), None);
+    let typed = [("reason", "a disk was stolen"), ("confirm", "lab")];
+    assert_eq!(Form::open(&session, "/cluster/rotate-key").send(&session, &typed).status, 303);
+    let api = site.api(1, "operator");
+    let first = api.until("/cluster-key", "finished").text;
+    assert_eq!(session.get("/").status, 401);
+
+    assert_eq!(api.send("POST", "/cluster-key/rotate", &[], r#"{"reason": "once more"}"#).status, 200);
+    assert_ne!(api.until("/cluster-key", "finished").text, first);
+    assert_eq!(Http::log_in(&site.link(1), None).get("/controllers").status, 200);
+}
+
+#[test]
 fn neither_a_reader_nor_another_site_changes_anything() {
     let site = Site::start(1);
     let [operator, reader] = [site.link(1), site.readers_link(1)].map(|link| Http::log_in(&link, None));

@@ -133,6 +133,7 @@ fn observation(asked: TimedReply) -> Result<ControllerObservation, Failure> {
         knows_boot: asked.reply.knows_boot,
         inside_guest: asked.reply.inside_guest,
         runs_on: asked.reply.runs_on,
+        warnings: asked.reply.warnings,
         cloud: asked.reply.cloud,
         members,
         hosts,

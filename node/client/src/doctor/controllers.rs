@@ -31,6 +31,8 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
         findings.push(finding.grouped_as("controllers cannot read their boot id", id));
     }
     findings.extend(cluster.seen().filter_map(|(id, seen)| Some(inside_guest(id, seen.inside_guest.as_ref()?))));
+    let warnings = cluster.seen().flat_map(|(_, seen)| &seen.warnings);
+    findings.extend(warnings.map(|warning| Finding::warning(&warning.what, &warning.meaning, &warning.advice)));
     if cluster.version < Version::PROTECTS_HOSTS {
         findings.push(Finding::warning(
             format!("the cluster version is {}, below {}", cluster.version.0, Version::PROTECTS_HOSTS.0),

@@ -57,6 +57,7 @@ fn observation(id: ControllerId, ids: &[ControllerId]) -> ControllerObservation 
     ControllerObservation {
         knows_boot: Some(true),
         inside_guest: None,
+        warnings: Vec::new(),
         runs_on: None,
         cloud: None,
         clock: Clock { ahead: 0, uncertainty: 1 },

@@ -1,7 +1,7 @@
-//! Operations on tokens, certificates and notification targets.
+//! Operations on tokens, certificates, keys and notification targets.
 
 use quorumfence_machine::{
-    AuthorityStep, CertificatesEnd, Change, IntegrationChange, IntegrationId, JoinTokenId, Millis, Role,
+    AuthorityStep, CertificatesEnd, Change, IntegrationChange, IntegrationId, JoinTokenId, KeyStep, Millis, Role,
 };
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
@@ -200,6 +200,23 @@ impl RotateAuthority {
         }
         context
             .done("the new authority is in use; take a backup. 'quorumfence authority show' lists who has yet to renew")
+    }
+}
+
+/// Begins to replace the cluster key.
+#[derive(Debug, Clone)]
+pub struct RotateClusterKey;
+
+impl RotateClusterKey {
+    /// What an operator must know beforehand.
+    pub const CONSEQUENCES: &str = "All logins to the console end, and all join tokens. A controller's directory that you have saved cannot \
+                                    restore later backups, so save one again when the rotation has finished.";
+
+    pub async fn run(self, context: &mut Context) -> Result<Outcome, Failure> {
+        let cluster = context.client.cluster_name().to_string();
+        context.confirm(cluster, Self::CONSEQUENCES)?;
+        context.commit(Change::Key(KeyStep::Begin)).await?;
+        context.done("the cluster key is being replaced; 'quorumfence cluster-key show' says when that has finished")
     }
 }
 

@@ -1,6 +1,6 @@
 //! Sends a change through the call that carries it. The same description serves its dry run.
 
-use quorumfence_machine::{AuthorityStep, Change, HostId, IntegrationChange, ServiceStep};
+use quorumfence_machine::{AuthorityStep, Change, HostId, IntegrationChange, KeyStep, ServiceStep};
 use quorumfence_proto::pb::member_wish;
 use quorumfence_proto::{convert, pb};
 
@@ -40,6 +40,7 @@ pub async fn change(client: &mut Client, change: Change, mutation: pb::Mutation)
             send!(segment_set, SegmentSetRequest { mutation: given, segment: segment.into(), evacuation_enabled })
         }
         Change::Authority(AuthorityStep::Retire) => rpc!(client.change, authority_retire, mutation)?.at,
+        Change::Key(KeyStep::Begin) => rpc!(client.change, cluster_key_rotate, mutation)?.at,
         Change::SegmentDelete { segment } => {
             send!(segment_delete, SegmentDeleteRequest { mutation: given, segment: segment.into() })
         }

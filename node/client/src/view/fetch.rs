@@ -100,6 +100,12 @@ impl Fetch for authority::AuthorityView {
     }
 }
 
+impl Fetch for super::cluster_key::ClusterKeyView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        Ok(vec![Self::of(rpc!(client.read, cluster_key_show, ReadRequest { local })?)?])
+    }
+}
+
 impl Fetch for NotifyTargetView {
     async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
         rpc!(client.read, notify_list, ReadRequest { local })?.targets.into_iter().map(Self::of).collect()

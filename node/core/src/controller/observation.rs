@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorumfence_drivers::fencing::agent::is_outlet;
 use quorumfence_drivers::order::FenceDevice;
+use quorumfence_drivers::secret;
 use quorumfence_machine::protection::{ControllerObservation, LevelCheck};
 use quorumfence_machine::{Device, Host, HostId, Level, Millis, Outcome};
 use quorumfence_raft::Clock;
@@ -38,12 +39,14 @@ pub(crate) struct LevelResult<'a> {
     pub(crate) is_off_in_doubt: bool,
 }
 
-/// Leaves out what the cluster finds out about the devices.
+/// Leaves out what the cluster finds out about the devices, and which key has sealed their secrets.
 fn fingerprint(level: &Level) -> u64 {
     let mut hasher = DefaultHasher::new();
     for Device { driver, address, user, sealed_password, details, .. } in &level.devices {
-        (driver, address, user, sealed_password, &details.options, &details.sealed_secrets, &details.budget)
-            .hash(&mut hasher);
+        (driver, address, user, secret::identity(sealed_password), &details.options, &details.budget).hash(&mut hasher);
+        for (name, sealed) in &details.sealed_secrets {
+            (name, secret::identity(sealed)).hash(&mut hasher);
+        }
     }
     hasher.finish()
 }

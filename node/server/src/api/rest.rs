@@ -121,6 +121,8 @@ fn of_access(api: &mut Api) {
     api.change(POST, "/certificates/{member}/revoke", "Revoke a member's certificates", cluster::revoke_certificates);
     api.change(POST, "/certificates/{member}/rotate", "Have a certificate renewed", cluster::rotate_certificates);
     api.read("/authority", "Show the certificate authority", reads::all::<view::authority::AuthorityView>);
+    api.read("/cluster-key", "Show the cluster key's fingerprint", reads::all::<view::cluster_key::ClusterKeyView>);
+    api.change(POST, "/cluster-key/rotate", "Replace the cluster key", cluster::rotate_key);
     api.read("/notify-targets", "List notification targets", reads::all::<view::integration::NotifyTargetView>);
     api.change(PUT, "/notify-targets/{name}", "Set a notification target", targets::set);
     api.change(DELETE, "/notify-targets/{name}", "Remove a notification target", targets::remove);

@@ -92,8 +92,7 @@ pub(crate) struct Web {
 
 impl Web {
     pub(crate) fn new(backend: Arc<dyn Backend>, url: String, playground: Option<FaultSender>) -> Arc<Self> {
-        // What else is hashed begins with a user's name, so no user can ask for this key.
-        let seal = Seal(backend.keyed_hash(format!("\0console logins of {}", backend.context().0.cluster).as_bytes()));
+        let seal = Seal { key: backend.login_key(), cluster: backend.context().0.cluster };
         let web = Arc::new(Self {
             logins: Arc::new(Logins::new(url, seal)),
             provider: Mutex::default(),

@@ -180,6 +180,7 @@ pub async fn start_with<E: DaemonEnvironment>(
         read_batcher: ReadBatcher::default(),
         console: watch::Sender::default(),
         delivery_failures: watch::Sender::default(),
+        warnings: Default::default(),
     });
     // Clients wait in the listener's backlog meanwhile, so none is told that the cluster does not exist.
     if directory.bootstrap_is_due() {
@@ -233,7 +234,7 @@ fn start_tasks<E: DaemonEnvironment>(
     tasks
 }
 
-/// Spawns the tasks that renew this controller's certificate and refresh the revocation cache.
+/// Spawns the tasks that renew this controller's certificate, follow the cluster key and refresh the revocation cache.
 fn spawn_certificate_tasks<E: DaemonEnvironment>(
     node: &Arc<Node<E>>,
     directory: &ControllerDirectory,
@@ -241,6 +242,7 @@ fn spawn_certificate_tasks<E: DaemonEnvironment>(
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(renewal::run_controller(Arc::clone(node), directory.clone(), transport));
+    tasks.spawn(super::key_rotation::run(Arc::clone(node), directory.clone()));
     let mut events = node.controller.replica().events();
     let node = Arc::clone(node);
     let read = move || node.controller.replica().read(|state| node.revocations.read(state));

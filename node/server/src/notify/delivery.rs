@@ -117,8 +117,9 @@ impl<E: Environment> Delivery<'_, E> {
                 let through = recipients.values().map(|progress| progress.cursor).min().unwrap_or_default();
                 IntegrationChange::Delivered { target: id.clone(), through }
             };
-            let is_current = replica
-                .read(|state| state.notify_targets().any(|row| row.id == *id && row.sealed == self.target.sealed));
+            let is_current = replica.read(|state| {
+                state.notify_targets().any(|row| row.id == *id && super::is_same(&row.sealed, &self.target.sealed))
+            });
             if is_current && !commit(self.node, Change::Integration(change)).await {
                 updates.mark_changed();
             }

@@ -48,6 +48,7 @@ pub async fn collect<E: Environment>(
         knows_boot: Some(node.controller.knows_boot()),
         inside_guest,
         runs_on,
+        warnings: node.warnings.list(),
         hosts: hosts::reports(node),
         answered_ms: node.clock.wall().0,
     })

@@ -116,6 +116,7 @@ impl<E: Environment> Node<E> {
             Peer::Controller(id) => Some(pb::ControllerSecrets {
                 id: id.0,
                 cluster_key: self.cluster_key.expose().to_vec(),
+                cluster_key_history: self.cluster_key.history().expose().to_vec(),
                 ca_key_pem: String::from_utf8_lossy(authority.key_pem().expose()).into_owned(),
             }),
             Peer::Agent(_) | Peer::Operator(_) | Peer::Reader(_) => None,

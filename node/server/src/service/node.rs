@@ -65,6 +65,8 @@ pub struct Node<E: Environment> {
     pub console: tokio::sync::watch::Sender<Option<Arc<Logins>>>,
     /// The notification targets to which this controller's deliveries fail.
     pub delivery_failures: tokio::sync::watch::Sender<BTreeMap<IntegrationId, DeliveryFailure>>,
+    /// The problems that only this controller knows of.
+    pub warnings: super::warnings::Warnings,
 }
 
 /// Why a notification target gets nothing.

@@ -33,7 +33,8 @@ pub async fn create<E: Environment>(
     let chosen = request.remembered_as.map(|name| convert::uuid(name, "remembered_as")).transpose()?.map(RequestId);
     let proposed = node.controller.replica().propose(by, chosen.or(Some(name)), change).await;
     let (at, _) = proposed?;
-    if chosen.is_some() {
+    // A retry after a rotation of the cluster key derives another secret.
+    if chosen.is_some() || !node.cluster_key.earlier().is_empty() {
         require_stored(node, secret_hash).await?;
     }
     let ca_fingerprint = node.authority()?.fingerprint().0.to_vec();

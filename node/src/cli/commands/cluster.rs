@@ -3,6 +3,7 @@
 mod backup;
 mod dead;
 mod init;
+mod key;
 mod rebuild;
 mod recover;
 mod restore;

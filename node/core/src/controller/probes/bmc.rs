@@ -60,11 +60,11 @@ pub(crate) struct ProbeRequest {
     pub(crate) asked: Millis,
 }
 
-/// A device's name and sealed password, which differs each time that an operator gives it.
+/// A device's name and the identity of its sealed password, which differs each time that an operator gives it.
 type Account = (String, Vec<u8>);
 
 fn account(device: &Device) -> Account {
-    (device.name(), device.sealed_password.clone())
+    (device.name(), quorumfence_drivers::secret::identity(&device.sealed_password).into())
 }
 
 /// The devices' readings, by level.

@@ -33,6 +33,7 @@ const PAGES: &[Route] = &[
     ("finding list", "Findings", "/findings"),
     ("event list", "Events", "/events"),
     ("fence status", "Incidents", "/incidents"),
+    ("cluster-key show", "Controllers", "/controllers"),
     ("member list", "Controllers", "/controllers"),
     ("rule list", "Rules", "/rules"),
 ];

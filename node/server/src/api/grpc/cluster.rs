@@ -8,9 +8,9 @@ use tonic::Request;
 
 use super::{Reply, ReplyStream, auth, respond, respond_stream};
 use crate::service::{
-    Node, api_tokens, arming, audit, authority, backup, certificates, diagnostics, dry_run, enrolment, events, explain,
-    fences, hosts, instances, lifecycle, logins, members, notify_targets, placement, protection, segments, servers,
-    settings, status, tokens, upgrade, what_if,
+    Node, api_tokens, arming, audit, authority, backup, certificates, cluster_key, diagnostics, dry_run, enrolment,
+    events, explain, fences, hosts, instances, lifecycle, logins, members, notify_targets, placement, protection,
+    segments, servers, settings, status, tokens, upgrade, what_if,
 };
 
 #[derive(Debug)]
@@ -64,6 +64,9 @@ rpcs! {
         authority_show(ReadRequest) -> AuthorityShowReply = authority::show;
         authority_rotate(AuthorityRotateRequest) -> MutationReply = authority::rotate;
         authority_retire(Mutation) -> MutationReply = authority::retire;
+        cluster_key_show(ReadRequest) -> ClusterKeyShowReply = cluster_key::show;
+        cluster_key_rotate(Mutation) -> MutationReply = cluster_key::rotate;
+        cluster_key_fetch(ClusterKeyFetchRequest) -> ClearKey = cluster_key::fetch;
         host_enrol(HostEnrolRequest) -> MutationReply = enrolment::enrol;
         host_set(HostEnrolRequest) -> MutationReply = enrolment::enrol;
         host_act(HostActRequest) -> HostActReply = lifecycle::act;

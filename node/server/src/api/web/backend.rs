@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hmac::{Hmac, Mac};
+use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::ControllerId;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::operator::Context;
@@ -39,6 +40,12 @@ pub trait Backend: Debug + Send + Sync {
 
     /// Returns a hash that is the same at every controller, and that nobody else can compute.
     fn keyed_hash(&self, data: &[u8]) -> [u8; 32];
+
+    /// Returns the key that signs logins.
+    fn login_key(&self) -> ClusterKey {
+        // What else is hashed begins with a user's name, so no user can ask for this key.
+        ClusterKey::from_bytes(&self.keyed_hash(b"\0console logins")).expect("a hash has the length of a key")
+    }
 
     /// Lets `quorumfence console login` make links at this controller.
     fn offer(&self, logins: Arc<Logins>);
@@ -78,8 +85,14 @@ impl<E: Environment> Backend for Node<E> {
     }
 
     fn keyed_hash(&self, data: &[u8]) -> [u8; 32] {
-        let mac = Hmac::<Sha256>::new_from_slice(self.cluster_key.expose()).expect("HMAC takes a key of any length");
+        // A request that is repeated after a rotation of the key must keep its id.
+        let mac =
+            Hmac::<Sha256>::new_from_slice(self.cluster_key.expose_first()).expect("HMAC takes a key of any length");
         mac.chain_update(b"quorumfence web request:").chain_update(data).finalize().into_bytes().into()
+    }
+
+    fn login_key(&self) -> ClusterKey {
+        self.cluster_key.clone()
     }
 
     fn offer(&self, logins: Arc<Logins>) {

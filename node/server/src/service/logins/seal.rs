@@ -5,6 +5,8 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, Mac};
+use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::ClusterId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::Sha256;
@@ -20,8 +22,12 @@ pub(crate) enum Purpose {
     CodeVerifier = 6,
 }
 
-/// Signs values. It does not hide them.
-pub(crate) struct Seal(pub(crate) [u8; 32]);
+/// Signs values with the present cluster key, so that an earlier one cannot forge a login. It does not hide them.
+pub(crate) struct Seal {
+    pub(crate) key: ClusterKey,
+    /// A cluster that is restored as a new one keeps the key.
+    pub(crate) cluster: ClusterId,
+}
 
 impl fmt::Debug for Seal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -31,7 +37,8 @@ impl fmt::Debug for Seal {
 
 impl Seal {
     fn mac(&self, purpose: Purpose, text: &str) -> Hmac<Sha256> {
-        let mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC takes a key of any length");
+        let mac = Hmac::<Sha256>::new_from_slice(self.key.expose()).expect("HMAC takes a key of any length");
+        let mac = mac.chain_update(b"quorumfence console logins:").chain_update(self.cluster.0);
         mac.chain_update([purpose as u8]).chain_update(text)
     }
 

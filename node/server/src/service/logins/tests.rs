@@ -38,7 +38,8 @@ impl LoginLog for LaggingLog {
 }
 
 fn console(key: u8) -> Logins {
-    Logins::new(String::new(), Seal([key; 32]))
+    let key = quorumfence_drivers::secret::ClusterKey::from_bytes(&[key; 32]).unwrap();
+    Logins::new(String::new(), Seal { key, cluster: quorumfence_machine::ClusterId([1; 16]) })
 }
 
 fn ada() -> User {

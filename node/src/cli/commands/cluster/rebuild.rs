@@ -21,6 +21,7 @@ use quorumfence_raft::{Backup, Clock, Peer, SystemClock};
 use serde::Serialize;
 
 use super::dead::DeadArgs;
+use super::key;
 use super::trust::{self, TrustMode};
 use crate::cli::{Globals, confirm_by_name, paths};
 
@@ -85,6 +86,7 @@ impl Rebuild {
         let signer = Signer { found: Arc::new(directory.authority().map_err(unusable)?), as_of, life: None };
         let cluster_key = directory.cluster_key().map_err(unusable)?;
         let own = member(&backup, &description)?;
+        key::require(&backup.state, &cluster_key)?;
         offline::require_own(data_dir).map_err(|error| Failure::of(Exit::Usage, &error))?;
         Ok(Self {
             data_dir: data_dir.into(),
@@ -151,6 +153,7 @@ impl Rebuild {
             None => trust::same_cluster(&self.backup.state, &self.signer, &self.cluster_key, at)
                 .map_err(|error| failed(&error))?,
         };
+        self.backup.state = key::continued(&self.backup.state, &self.cluster_key);
         let restoration = Restoration { controller: self.own, by, reason, now };
         let restored = offline::restore(place, &self.backup, &restoration).await;
         let beginning = restored.map_err(|error| failed(&error))?;

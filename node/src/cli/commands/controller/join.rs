@@ -120,7 +120,10 @@ fn save_identity(
     let cluster = ClusterId(convert::uuid(reply.cluster, "cluster").map_err(|error| failed(&error))?);
     let authority = Authority::from_pem(&reply.ca_pem, &Secret::new(secrets.ca_key_pem));
     let authority = authority.map_err(|error| failed(&error))?;
-    let cluster_key = ClusterKey::from_bytes(&secrets.cluster_key).map_err(|error| failed(&error))?;
+    // A controller of an earlier release sends no history.
+    let history =
+        if secrets.cluster_key_history.is_empty() { secrets.cluster_key } else { secrets.cluster_key_history };
+    let cluster_key = ClusterKey::from_history(&history).map_err(|error| failed(&error))?;
     let controller = ControllerId(secrets.id);
     let description = ControllerDescription { cluster, cluster_name: reply.cluster_name.clone(), controller };
     let files = ControllerFiles {

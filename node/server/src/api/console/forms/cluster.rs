@@ -2,6 +2,7 @@
 
 use quorumfence_machine::Settings;
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::operation::access::RotateClusterKey;
 use quorumfence_node_client::operation::arm::preview_effects;
 use quorumfence_node_client::operation::settings::{SETTINGS, SettingsValues};
 use quorumfence_node_client::output::Format;
@@ -34,6 +35,10 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
         "settings" => Form::new("Edit settings", "/settings", cluster::set_settings).edits(settings(&row.settings)),
         "upgrade" => Form::new("Raise the cluster version", "/controllers", cluster::upgrade)
             .says("The cluster begins to use all that this release adds. No controller can go back to an earlier one then.")
+            .dangerous(&row.name),
+        "rotate-key" => Form::new("Replace the cluster key", "/controllers", cluster::rotate_key)
+            .says("The controllers share a new key, and encrypt all passwords, definitions and TPM state with it.")
+            .says(RotateClusterKey::CONSEQUENCES)
             .dangerous(&row.name),
         "protect" => super::instances::protect_several(request),
         "new-location" => super::locations::create(),

@@ -44,6 +44,7 @@ pub(in crate::api::console) fn controllers(request: &PageRequest) -> Result<Page
         ("Id", text(cluster.id)),
         ("Served by", text(format!("{}, release {}", snapshot.controller, env!("CARGO_PKG_VERSION")))),
         ("Cluster version", text(cluster.version)),
+        ("Cluster key", text(key_status(&snapshot.state))),
         ("Last entry applied", text(cluster.applied)),
     ];
     let columns = ["Controller", "Role", "State", "Last answer", "Entries behind", "Address", "Actions"];
@@ -51,7 +52,20 @@ pub(in crate::api::console) fn controllers(request: &PageRequest) -> Result<Page
     if cluster.version < Version::NEWEST {
         details = details.with(ActionKind::Danger.to("Raise the cluster version", "/cluster/upgrade"));
     }
+    if cluster.version >= Version::ROTATES_KEYS {
+        details = details.with(ActionKind::Danger.to("Replace the cluster key", "/cluster/rotate-key"));
+    }
     Ok(Page::new("Controllers", vec![Block::table("", &columns, rows, "No controller is known."), details]))
+}
+
+fn key_status(state: &quorumfence_machine::State) -> String {
+    let Some(rotation) = state.key_rotation() else { return "never replaced".into() };
+    let unready = Vec::from_iter(state.unready_for_key().iter().map(ToString::to_string));
+    match rotation.key.filter(|_| rotation.stage == quorumfence_machine::KeyStage::Finished) {
+        Some(key) => key.to_string(),
+        None if unready.is_empty() => "being replaced".into(),
+        None => format!("being replaced, which waits for {}", unready.join(", ")),
+    }
 }
 
 pub(in crate::api::console) async fn settings(request: &PageRequest) -> Result<Page, Failure> {

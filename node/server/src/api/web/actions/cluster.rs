@@ -2,7 +2,9 @@
 
 use quorumfence_machine::{ControllerId, Millis, Role};
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::operation::access::{CreateJoinToken, RenewCertificate, Revoke, revocable};
+use quorumfence_node_client::operation::access::{
+    CreateJoinToken, RenewCertificate, Revoke, RotateClusterKey, revocable,
+};
 use quorumfence_node_client::operation::member::{MemberOperation, TransferLeader, UpgradeCluster};
 use quorumfence_node_client::operation::settings::{SetSettings, SettingsPatch};
 use quorumfence_node_client::operation::{Outcome, arm, read};
@@ -46,6 +48,10 @@ pub(crate) async fn set_settings(mut call: Call, patch: SettingsPatch) -> Result
 
 pub(crate) async fn upgrade(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     Ok(UpgradeCluster.run(&mut call.context(&reason.0)).await?.0)
+}
+
+pub(crate) async fn rotate_key(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
+    RotateClusterKey.run(&mut call.context(&reason.0)).await
 }
 
 /// The place that a controller is to have.

@@ -1,0 +1,33 @@
+//! The cluster key after a restore. The backup and the saved directory may be from either side of a rotation.
+
+use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::{KeyRotation, KeyStage, Record, State};
+use quorumfence_node_client::{Exit, Failure};
+
+/// Refuses a state that these keys do not open.
+pub(super) fn require(state: &State, keys: &ClusterKey) -> Result<(), Failure> {
+    let needed = state.key_rotation().and_then(|rotation| rotation.key);
+    let Some(missing) = needed.filter(|key| keys.only(*key).is_none()) else { return Ok(()) };
+    let message = format!(
+        "the secrets are encrypted with cluster key {missing}, and this directory has only the older key {}, so nothing \
+         was written; use a directory that was saved after that rotation, or a backup from before it",
+        keys.id()
+    );
+    Err(Failure::new(Exit::Conflict, message))
+}
+
+/// Returns a state in which the restored controller encrypts everything with the newer key of the two. A key that was
+/// only being distributed is given up.
+pub(super) fn continued(state: &State, keys: &ClusterKey) -> State {
+    let earlier = keys.earlier();
+    let of_backup = state.key_rotation().and_then(|rotation| rotation.key).filter(|key| !earlier.contains(key));
+    let key = of_backup.or_else(|| (!earlier.is_empty()).then(|| keys.id()));
+    let mut records = state.records();
+    records.retain(|record| !matches!(record, Record::KeyRotation(_)));
+    // Also in a backup of an earlier cluster version: later backups must name the key, and the rest follows the upgrade.
+    if key.is_some() {
+        let rotation = KeyRotation { key, next: None, stage: KeyStage::Resealing, ready: [].into() };
+        records.push(Record::KeyRotation(rotation));
+    }
+    State::from_records(records)
+}
