@@ -243,3 +243,14 @@ fn a_rule_is_made_edited_and_deleted_and_survives_an_export() {
     site.must("site apply site.yaml --yes");
     assert_eq!(rules(), made);
 }
+
+#[test]
+fn the_doctor_names_a_controller_that_started_without_its_secret_for_single_sign_on() {
+    let mut site = Site::start(1);
+    site.kill_controller(1);
+    let sign_on = "[console_sso]\nissuer = 'http://127.0.0.1:9'\nclient_id = 'quorumfence'\n\
+                   client_secret_file = '/nonexistent/secret'\noperator_groups = ['ops']";
+    site.run_controller(1, sign_on);
+    let found = site.lab.eventually(&["doctor"], |ran| ran.out.contains("single sign-on is off at controller-1"));
+    assert!(found.out.contains("/nonexistent/secret"), "{found:?}");
+}

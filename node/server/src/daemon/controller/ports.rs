@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_machine::Platform;
 use quorumfence_node_pki::directory::ControllerDescription;
+use quorumfence_proto::pb;
 use tokio::task::JoinSet;
 
 use super::{DaemonEnvironment, Error};
@@ -24,6 +25,7 @@ use crate::net::http::{Binding, Port, Site};
 use crate::net::https::{CertificateReloader, TlsFiles, with_causes};
 use crate::service::Node;
 use crate::service::logins::Grant;
+use crate::service::warnings::Subject;
 use crate::telemetry::exporter::Collector;
 
 /// HTTP ports that are bound but not served yet.
@@ -133,16 +135,19 @@ impl<E: DaemonEnvironment> HttpServices<E> {
             };
             binding.serve(masakari, site)
         });
+        let failure = ports.console.as_ref().and_then(|port| port.provider.as_ref()?.as_ref().err());
+        let warning = failure.map(|why| pb::ControllerWarning {
+            what: format!("single sign-on is off at {}: {why}", self.node.description.controller),
+            meaning: "Only links of 'quorumfence console login' work at its console.".into(),
+            advice: "Correct the cause, and reload that controller.".into(),
+        });
+        self.node.warnings.set(Subject::SignOn, warning);
         let (present, web) = self.console.take().unzip();
         self.console = ports.console.map(|ConsolePort { binding, url, proxies, provider, grants, files }| {
             // Drains, and the ends of logins that are not in the log yet, outlast a reload.
             let web = web.filter(|web| web.logins.url == url);
             let web = web.unwrap_or_else(|| Web::new(Arc::<Node<E>>::clone(&self.node), url, None));
-            let provider = provider.transpose().unwrap_or_else(|why| {
-                tracing::error!(why, "single sign-on is off; correct the cause and reload this controller");
-                None
-            });
-            web.set_provider(provider);
+            web.set_provider(provider.and_then(Result::ok));
             web.logins.set_grants(grants);
             let routes = web.routes(proxies);
             let kind = http::ClientKind::Web;
