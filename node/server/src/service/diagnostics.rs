@@ -29,9 +29,9 @@ pub async fn collect<E: Environment>(
         raft.voters.into_iter().chain(raft.learners).filter(|peer| peer.id != raft.id).collect();
     others.sort();
     let (members, cloud) = join(join_all(others.iter().map(|peer| contact(node, peer))), cloud(node)).await;
-    let addresses = own_guest::own_addresses();
+    let guest = own_guest::find(node).await;
     let (inside_guest, runs_on) = node.controller.replica().read(|state| {
-        let guest = own_guest::find(state, &addresses);
+        let guest = guest.and_then(|id| state.instance(&id));
         let boot = node.controller.boot();
         let host = state
             .hosts()

@@ -2,13 +2,25 @@
 //! do as well, but only root may read it.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use quorumfence_drivers::hypervisor::definition::mac_addresses;
-use quorumfence_machine::{Instance, InstanceState, State};
+use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::{InstanceId, InstanceState};
+use quorumfence_node_core::environment::Environment;
+use tokio::task::spawn_blocking;
 
-/// Returns the addresses of this machine's network cards.
-pub(super) fn own_addresses() -> Vec<String> {
-    card_addresses(Path::new("/sys/class/net"))
+use super::Node;
+
+/// Returns the running guest that has one of this machine's network cards.
+pub(super) async fn find<E: Environment>(node: &Node<E>) -> Option<InstanceId> {
+    let definitions = node.controller.replica().read(|state| {
+        let running = state.instances().filter(|guest| guest.state == InstanceState::Running);
+        Vec::from_iter(running.map(|guest| (guest.id, Arc::clone(&guest.definition))))
+    });
+    let key = node.cluster_key.clone();
+    let search = move || with_one_of(&key, &definitions, &card_addresses(Path::new("/sys/class/net")));
+    spawn_blocking(search).await.ok().flatten()
 }
 
 /// Returns the addresses of the network cards in a directory such as `/sys/class/net`.
@@ -20,9 +32,12 @@ fn card_addresses(interfaces: &Path) -> Vec<String> {
     cards.filter_map(|card| Some(std::fs::read_to_string(card.join("address")).ok()?.trim().into())).collect()
 }
 
-/// Returns the guest that has one of these addresses.
-pub(super) fn find<'a>(state: &'a State, addresses: &[String]) -> Option<&'a Instance> {
-    state.instances().find(|guest| guest.state == InstanceState::Running && has_one_of(&guest.definition, addresses))
+/// Returns the guest whose sealed definition has one of these addresses.
+fn with_one_of(key: &ClusterKey, guests: &[(InstanceId, Arc<str>)], addresses: &[String]) -> Option<InstanceId> {
+    let found = guests.iter().find(|(id, sealed)| {
+        key.open_definition(*id, sealed).is_ok_and(|definition| has_one_of(&definition, addresses))
+    });
+    found.map(|(id, _)| *id)
 }
 
 fn has_one_of(definition: &str, addresses: &[String]) -> bool {
@@ -50,6 +65,11 @@ mod tests {
                  <mac address='52:54:00:00:00:0{last}'/></interface></devices></domain>"
             )
         };
-        assert_eq!(['a', 'b'].map(|last| has_one_of(&guest(last), &addresses)), [true, false]);
+        let key = ClusterKey::from_bytes(&[1; 32]).unwrap();
+        let guests = [(1, 'b'), (2, 'a')].map(|(number, last)| {
+            let id = InstanceId([number; 16]);
+            (id, key.compress_and_seal_definition(id, &guest(last)).into())
+        });
+        assert_eq!(with_one_of(&key, &guests, &addresses), Some(InstanceId([2; 16])));
     }
 }

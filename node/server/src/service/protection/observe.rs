@@ -30,7 +30,7 @@ const ANSWER_LIFE: Millis = Millis(10_000);
 /// A notification target that fails for a shorter time may only be busy.
 const DELIVERY_GRACE: Millis = Millis(10_000);
 
-/// The search for the guest that this controller runs in reads every definition, so it is made only this often.
+/// The search for the guest that this controller runs in opens every definition, so it is made only this often.
 const OWN_GUEST_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Another controller's last answer.
@@ -217,8 +217,7 @@ pub(super) async fn follow<E: Environment>(node: &Node<E>) {
 
 async fn follow_own_guest<E: Environment>(node: &Node<E>) {
     loop {
-        let addresses = own_guest::own_addresses();
-        let guest = node.controller.replica().read(|state| Some(own_guest::find(state, &addresses)?.id));
+        let guest = own_guest::find(node).await;
         node.assessor.observer.kept().own_guest = guest;
         sleep(OWN_GUEST_INTERVAL).await;
     }
