@@ -18,6 +18,7 @@ mod keys;
 mod lifecycle;
 mod logins;
 mod masakari;
+mod monitor_tuning;
 mod placement;
 mod records;
 mod rejections;

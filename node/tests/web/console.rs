@@ -254,3 +254,26 @@ fn the_doctor_names_a_controller_that_started_without_its_secret_for_single_sign
     let found = site.lab.eventually(&["doctor"], |ran| ran.out.contains("single sign-on is off at controller-1"));
     assert!(found.out.contains("/nonexistent/secret"), "{found:?}");
 }
+
+#[test]
+fn a_guests_own_restart_attempts_are_dropped_by_emptying_the_field_or_by_a_word() {
+    let site = Site::armed(1);
+    let listed = site.lab.eventually(&words("instance list"), |ran| ran.out.contains("host2"));
+    let id = site.lab.items(&words("instance list"))[0]["id"].as_str().expect(&listed.out).to_string();
+    let has_own = |is_so: bool| {
+        site.lab.eventually(&["instance", "show", &id], |ran| ran.out.contains("restart attempts") == is_so);
+    };
+    let session = Http::log_in(&site.link(1), None);
+    site.must(&format!("instance set {id} --max-restart-attempts 5"));
+    has_own(true);
+    let path = format!("/instances/{id}/edit");
+    session.until(&path, r#"value="5""#);
+    let emptied = Form::open(&session, &path).send(&session, &[("maxRestartAttempts", "")]);
+    assert_eq!(emptied.status, 303, "{emptied:?}");
+    has_own(false);
+
+    site.must(&format!("instance set {id} --max-restart-attempts 0"));
+    has_own(true);
+    site.must(&format!("instance set {id} --max-restart-attempts default"));
+    has_own(false);
+}

@@ -260,6 +260,7 @@ impl From<TagChange> for pb::guest_action::Tag {
             max_restarts: change.max_restarts,
             heartbeat: change.heartbeat,
             copy_state: change.copy_state.0,
+            unset_max_restarts: *change.unset_max_restarts,
         }
     }
 }
@@ -275,6 +276,7 @@ impl TryFrom<pb::guest_action::Tag> for TagChange {
             max_restarts: message.max_restarts,
             heartbeat: message.heartbeat,
             copy_state: Added(message.copy_state),
+            unset_max_restarts: Added(message.unset_max_restarts),
         })
     }
 }

@@ -129,6 +129,12 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::devices::changes());
     changes.extend(super::masakari::changes());
     changes.push(Change::Host { host: host(), step: quorumfence_machine::HostStep::Declare });
+    changes.extend(of_version_5());
+    named(changes, change_name)
+}
+
+fn of_version_5() -> Vec<Change> {
+    let mut changes = Vec::new();
     changes.extend(super::stores::changes());
     changes.extend(super::wiring::changes());
     changes.extend(super::state_copies::changes());
@@ -138,7 +144,8 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::fallbacks::changes());
     changes.extend(super::logins::changes());
     changes.extend(super::keys::changes());
-    named(changes, change_name)
+    changes.extend(super::monitor_tuning::changes());
+    changes
 }
 
 fn arrangements() -> Vec<Change> {

@@ -36,6 +36,7 @@
 //! | 5 | Ceph fencing, watchdog self-fencing and the BMC heartbeat |
 //! | 5 | a read-only fence passes to a voter that has read Off; cancelling the drill of a lost host also holds its fence |
 //! | 5 | the ends of console logins; rotation of the cluster key |
+//! | 5 | a segment's timing of guest checks; a guest's limit of restarts can be unset |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -107,6 +108,8 @@ impl Version {
     pub const SHARES_LOGINS: Self = Self(5);
     /// From this one on the cluster key can be replaced.
     pub const ROTATES_KEYS: Self = Self(5);
+    /// From this one on a segment can set the timing of guest checks, and a guest's own limit of restarts can be unset.
+    pub const TUNES_MONITORS: Self = Self(5);
 }
 
 impl Default for Version {
@@ -246,6 +249,9 @@ impl Change {
             Self::SegmentCreate { segment } if !segment.policy.planning.is_unset() => Version::PLANS_PLACEMENT,
             Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.planning.is_unset() => Version::PLANS_PLACEMENT,
             Self::StateCopy { .. } => Version::RECORDS_GUESTS,
+            Self::InstanceRequest { action: GuestAction::Tag(change), .. } if *change.unset_max_restarts => {
+                Version::TUNES_MONITORS
+            }
             Self::AgentReport { report, .. } if report.has_guest_records() => Version::RECORDS_GUESTS,
             Self::InstanceRequest { action: GuestAction::Tag(change), .. } if change.copy_state.is_some() => {
                 Version::RECORDS_GUESTS

@@ -115,7 +115,7 @@ impl Protection {
             enabled: change.enabled.unwrap_or(guest.ha_enabled),
             priority: change.priority.unwrap_or(guest.priority),
             may_lose: change.may_lose.as_ref().unwrap_or(&guest.details.may_lose).clone(),
-            max_restarts: change.max_restarts.or(guest.details.max_restarts),
+            max_restarts: change.max_restarts_after(guest.details.max_restarts),
             heartbeat: change.heartbeat.unwrap_or(guest.details.heartbeat),
             copies_state: change.copy_state.unwrap_or(!*guest.details.refuses_copies),
         })

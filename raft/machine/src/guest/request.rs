@@ -59,6 +59,9 @@ pub struct TagChange {
     /// Whether its TPM state and UEFI variables are copied to the cluster.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub copy_state: Added<Option<bool>>,
+    /// Drops its own limit of restarts, so that the cluster's setting applies.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub unset_max_restarts: Added<bool>,
 }
 
 /// The result of a request.
@@ -158,15 +161,24 @@ impl TagChange {
     /// Returns the combined effect of an earlier change and this one.
     #[must_use]
     pub fn after(self, earlier: Self) -> Self {
+        let max_restarts = self.max_restarts_after(earlier.max_restarts);
         Self {
             enabled: self.enabled.or(earlier.enabled),
             priority: self.priority.or(earlier.priority),
             may_lose: self.may_lose.or(earlier.may_lose),
             autostart: self.autostart.or(earlier.autostart),
-            max_restarts: self.max_restarts.or(earlier.max_restarts),
+            max_restarts,
+            unset_max_restarts: Added(
+                *self.unset_max_restarts || (*earlier.unset_max_restarts && self.max_restarts.is_none()),
+            ),
             heartbeat: self.heartbeat.or(earlier.heartbeat),
             copy_state: Added(self.copy_state.or(*earlier.copy_state)),
         }
+    }
+
+    /// Returns the limit of restarts that a guest with this one has after the change.
+    pub fn max_restarts_after(&self, before: Option<u32>) -> Option<u32> {
+        self.max_restarts.or(before.filter(|_| !*self.unset_max_restarts))
     }
 }
 
@@ -192,6 +204,7 @@ impl fmt::Display for GuestAction {
                     change.may_lose.as_ref().map(|kinds| format!("may-lose {}", StateKind::list(kinds))),
                     change.autostart.map(|on| format!("autostart {}", switch(on))),
                     change.max_restarts.map(|most| format!("at most {most} restart(s)")),
+                    change.unset_max_restarts.then(|| "the cluster's limit of restarts".into()),
                     change.heartbeat.map(|on| format!("heartbeat {}", switch(on))),
                     change.copy_state.map(|on| format!("state copies {}", switch(on))),
                 ];
@@ -225,5 +238,21 @@ impl fmt::Display for GuestEvent {
                 write!(f, "recovered without the state of its former host ({})", StateKind::list(kinds))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_later_of_setting_and_unsetting_a_limit_counts() {
+        let set = TagChange { max_restarts: Some(5), ..TagChange::default() };
+        let unset = TagChange { unset_max_restarts: Added(true), ..TagChange::default() };
+        assert_eq!(unset.clone().after(set.clone()), unset);
+        assert_eq!(set.clone().after(unset.clone()), set);
+        assert_eq!(TagChange::default().after(unset.clone()), unset);
+        let limits = [set, unset, TagChange::default()].map(|change| change.max_restarts_after(Some(1)));
+        assert_eq!(limits, [Some(5), None, Some(1)]);
     }
 }

@@ -35,6 +35,8 @@ pub(super) struct Field {
     pub(super) kind: Kind,
     pub(super) value: String,
     pub(super) is_required: bool,
+    /// The key that is sent as true when an edit empties the field. Without one, it cannot be emptied.
+    pub(super) unset_key: Option<&'static str>,
     pub(super) error: Option<String>,
 }
 
@@ -133,7 +135,10 @@ impl Form {
                 Ok(Some(value)) if !self.is_edit || before.as_ref() != Some(&value) => {
                     body.insert(field.name.into(), value);
                 }
-                Ok(None) if self.is_edit && before.is_some() => field.error = Some("This cannot be emptied.".into()),
+                Ok(None) if self.is_edit && before.is_some() => match field.unset_key {
+                    Some(key) => drop(body.insert(key.into(), true.into())),
+                    None => field.error = Some("This cannot be emptied.".into()),
+                },
                 Ok(_) => {}
                 Err(why) => field.error = Some(why),
             }
@@ -163,7 +168,16 @@ pub(super) fn reason() -> Field {
 
 impl Field {
     pub(super) fn new(name: &'static str, label: impl Into<String>, kind: Kind) -> Self {
-        Self { name, label: label.into(), help: "", kind, value: String::new(), is_required: false, error: None }
+        Self {
+            name,
+            label: label.into(),
+            help: "",
+            kind,
+            value: String::new(),
+            is_required: false,
+            unset_key: None,
+            error: None,
+        }
     }
 
     pub(super) fn switch(name: &'static str, label: &str, is_on: bool) -> Self {
@@ -202,6 +216,11 @@ impl Field {
     #[must_use]
     pub(super) fn help(self, help: &'static str) -> Self {
         Self { help, ..self }
+    }
+
+    #[must_use]
+    pub(super) fn unset_by(self, key: &'static str) -> Self {
+        Self { unset_key: Some(key), ..self }
     }
 
     #[must_use]

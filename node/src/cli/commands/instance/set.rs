@@ -25,9 +25,10 @@ pub struct Args {
     /// Whether it starts when its host boots: on or off.
     #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
     autostart: Option<bool>,
-    /// How often it is restarted in place within an hour before it is moved; overrides the setting of that name.
-    #[arg(long, group = "change", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(0..=i64::from(RESTARTS_MAX)))]
-    max_restart_attempts: Option<u32>,
+    /// How often it is restarted in place within an hour before it is moved; overrides the setting of that name. With
+    /// 'default' that setting applies again.
+    #[arg(long, group = "change", value_name = "COUNT", value_parser = restart_limit)]
+    max_restart_attempts: Option<RestartLimit>,
     /// Whether it is checked through its QEMU guest agent, and restarted when it hangs: on or off.
     #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
     heartbeat: Option<bool>,
@@ -45,11 +46,24 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         priority: args.priority,
         may_lose: args.may_lose,
         autostart: args.autostart,
-        max_restarts: args.max_restart_attempts,
+        max_restarts: args.max_restart_attempts.and_then(|limit| limit.0),
+        unset_max_restarts: Added(args.max_restart_attempts.is_some_and(|limit| limit.0.is_none())),
         heartbeat: args.heartbeat,
         copy_state: Added(args.copy_state),
     };
     args.request.send(globals, GuestAction::Tag(change)).await
+}
+
+/// A guest's own limit of restarts, or none.
+#[derive(Debug, Clone, Copy)]
+struct RestartLimit(Option<u32>);
+
+fn restart_limit(word: &str) -> Result<RestartLimit, String> {
+    if word.eq_ignore_ascii_case("default") {
+        return Ok(RestartLimit(None));
+    }
+    let most = word.parse().ok().filter(|most| *most <= RESTARTS_MAX);
+    most.map(Some).map(RestartLimit).ok_or_else(|| format!("give a number from 0 to {RESTARTS_MAX}, or default"))
 }
 
 fn switch(word: &str) -> Result<bool, &'static str> {

@@ -94,6 +94,9 @@ fn check(action: &GuestAction) -> Result<(), Rejected> {
     if change.priority > Some(PRIORITY_MAX) {
         return Err(Rejected::Invalid(format!("a priority is a number from 0 to {PRIORITY_MAX}")));
     }
+    if change.max_restarts.is_some() && *change.unset_max_restarts {
+        return Err(Rejected::Invalid("the limit of restarts is either set or unset; ask for one of the two".into()));
+    }
     if change.max_restarts > Some(RESTARTS_MAX) {
         return Err(Rejected::Invalid(format!("the limit of restarts is a number from 0 to {RESTARTS_MAX}")));
     }

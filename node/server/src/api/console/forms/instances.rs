@@ -58,7 +58,8 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
                 Field::new("priority", "Priority", Kind::Number(0, PRIORITY_MAX.into())).value(row.priority).help("Higher starts first."),
                 Field::new("maxRestartAttempts", "Restart attempts", Kind::Number(0, RESTARTS_MAX.into()))
                     .value(restarts.unwrap_or_default())
-                    .help("Restarts in place within an hour, before it is moved. The cluster's setting applies until you give one."),
+                    .unset_by("unsetMaxRestartAttempts")
+                    .help("Restarts in place within an hour, before it is moved. While it is empty, the cluster's setting applies."),
                 Field::switch("heartbeat", "Heartbeat", details.is_some_and(|details| details.heartbeat))
                     .help("Restarts it when its guest agent stops answering and it does no I/O."),
                 Field::switch("copyState", "State copies", details.is_none_or(|details| !*details.refuses_copies))

@@ -24,6 +24,9 @@ pub(crate) struct InstancePatch {
     may_lose: Option<Vec<String>>,
     cluster_autostart: Option<bool>,
     max_restart_attempts: Option<u32>,
+    /// Drops its own restart attempts, so that the cluster's setting applies.
+    #[serde(default)]
+    unset_max_restart_attempts: bool,
     /// Whether it is checked through its guest agent.
     heartbeat: Option<bool>,
     /// Whether its TPM state and UEFI variables are copied to the cluster.
@@ -42,6 +45,7 @@ pub(crate) async fn set(call: Call, given: InstancePatch) -> Result<Outcome, Fai
         may_lose: given.may_lose.map(kinds).transpose().map_err(|why| invalid("mayLose", why))?,
         autostart: given.cluster_autostart,
         max_restarts: given.max_restart_attempts,
+        unset_max_restarts: Added(given.unset_max_restart_attempts),
         heartbeat: given.heartbeat,
         copy_state: Added(given.copy_state),
     };
