@@ -34,6 +34,11 @@ pub fn millis(text: &str) -> Result<Millis, String> {
     parse(text).map(|time| Millis(u64::try_from(time.as_millis()).expect("durations are limited to ten years")))
 }
 
+/// As [`millis`], and also takes zero, with or without a unit.
+pub fn millis_or_zero(text: &str) -> Result<Millis, String> {
+    if text.trim().trim_end_matches(['m', 's', 'h', 'd']) == "0" { Ok(Millis::ZERO) } else { millis(text) }
+}
+
 /// Returns a number of milliseconds as [`parse`] takes it, in the largest unit that leaves nothing over.
 pub fn written(millis: u64) -> String {
     let whole = UNITS.iter().rev().find(|(_, unit)| millis.is_multiple_of(*unit));

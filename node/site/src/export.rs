@@ -95,6 +95,8 @@ pub(crate) fn segment(segment: &machine::Segment) -> Segment {
         watchdog_fencing: Some(MailboxDirectory(policy.fencing.watchdog.clone())),
         watchdog_lease: Some(Time(policy.fencing.lease)),
         bmc_heartbeat: Some(policy.fencing.bmc_heartbeat),
+        guest_check_interval: Some(TimeOrOff(policy.guest_checks.interval)),
+        guest_check_threshold: Some(policy.guest_checks.threshold),
         overcommit: Some(Ratio(segment.placement.overcommit_percent)),
         shared_storage: Some(List(Vec::from_iter(segment.placement.shared_storage.clone()))),
         vcpu_ratio: Some(VcpuRatio(policy.planning.vcpu_percent)),

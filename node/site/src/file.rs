@@ -103,6 +103,10 @@ mapping! {
         watchdog_lease: Time,
         /// Whether hosts restart a timer of their BMC, so that one that hangs is fenced within seconds.
         bmc_heartbeat: bool,
+        /// Time between two checks of a guest for a hang. With 0, each agent's own value applies.
+        guest_check_interval: TimeOrOff,
+        /// Such intervals after which a guest hangs. With 0, each agent's own value applies.
+        guest_check_threshold: u32,
         /// Guests may be given this multiple of a host's memory.
         overcommit: Ratio,
         /// Paths below which all of its hosts see the same storage.

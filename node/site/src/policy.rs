@@ -94,6 +94,8 @@ fn patch(segment: &Segment) -> SegmentPatch {
             restore_uri: segment.restore_uri.clone(),
             restore_tls: segment.restore_tls,
         }),
+        guest_check_interval: segment.guest_check_interval.map(|time| time.0),
+        guest_check_threshold: segment.guest_check_threshold,
         platform: segment.instances.map(Into::into),
         ..SegmentPatch::default()
     }

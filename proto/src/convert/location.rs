@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    Added, Inheritable, LocationPolicy, Millis, PolicyChange, PolicyEvent, PolicyField, SegmentPatch, SegmentPolicy,
+    Added, GuestCheckTiming, Inheritable, LocationPolicy, Millis, PolicyChange, PolicyEvent, PolicyField, SegmentPatch,
+    SegmentPolicy,
 };
 
 use super::segment::platform;
@@ -33,6 +34,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             recover_after_shutdown,
             planning,
             fencing,
+            guest_checks,
         } = policy;
         Self {
             disabled: !enabled,
@@ -43,6 +45,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             storage_heartbeat: storage_heartbeat.into_set().map(Into::into),
             recover_after_shutdown: *recover_after_shutdown,
             fencing: fencing.into_set().map(Into::into),
+            guest_checks: guest_checks.into_set().map(Into::into),
             planning: planning.into_set().map(Into::into),
         }
     }
@@ -61,8 +64,21 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             storage_heartbeat: Added(policy.storage_heartbeat.map(Into::into).unwrap_or_default()),
             recover_after_shutdown: Added(policy.recover_after_shutdown),
             fencing: Added(policy.fencing.map(Into::into).unwrap_or_default()),
+            guest_checks: Added(policy.guest_checks.map(Into::into).unwrap_or_default()),
             planning: Added(optional(policy.planning, "planning")?.unwrap_or_default()),
         })
+    }
+}
+
+impl From<GuestCheckTiming> for pb::GuestCheckTiming {
+    fn from(GuestCheckTiming { interval, threshold }: GuestCheckTiming) -> Self {
+        Self { interval_ms: interval.0, threshold }
+    }
+}
+
+impl From<pb::GuestCheckTiming> for GuestCheckTiming {
+    fn from(pb::GuestCheckTiming { interval_ms, threshold }: pb::GuestCheckTiming) -> Self {
+        Self { interval: Millis(interval_ms), threshold }
     }
 }
 
@@ -107,6 +123,8 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             recover_after_shutdown: patch.recover_after_shutdown,
             fencing: patch.fencing.into_set().map(Into::into),
+            guest_check_interval_ms: patch.guest_check_interval.map(|time| time.0),
+            guest_check_threshold: patch.guest_check_threshold,
             planning: patch.planning.into_set().map(Into::into),
             platform: patch.platform.map(|platform| pb::Platform::from(platform).into()),
         }
@@ -130,6 +148,8 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             recover_after_shutdown: patch.recover_after_shutdown,
             fencing: Added(patch.fencing.map(Into::into).unwrap_or_default()),
+            guest_check_interval: patch.guest_check_interval_ms.map(Millis),
+            guest_check_threshold: patch.guest_check_threshold,
             planning: Added(optional(patch.planning, "planning")?.unwrap_or_default()),
             platform: patch.platform.map(platform).transpose()?,
         })

@@ -46,6 +46,7 @@ fn segment() -> Segment {
         recover_after_shutdown: Added(false),
         planning: Added::default(),
         fencing: Added::default(),
+        guest_checks: Added::default(),
     };
     Segment { id: segment_id(), policy: Added(policy), ..Segment::default() }
 }
@@ -75,6 +76,8 @@ pub(super) fn changes() -> Vec<Change> {
         recover_after_shutdown: None,
         planning: Added::default(),
         fencing: Added::default(),
+        guest_check_interval: None,
+        guest_check_threshold: None,
         platform: Some(Platform::Libvirt),
     };
     let policies = [

@@ -6,8 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, FencingOptions, FencingPatch, HeartbeatSetting, LocationId, Millis, PlacementRule, Planning, PlanningPatch,
-    Platform, RuleId, Segment, SegmentId,
+    Added, FencingOptions, FencingPatch, GuestCheckTiming, HeartbeatSetting, LocationId, Millis, PlacementRule,
+    Planning, PlanningPatch, Platform, RuleId, Segment, SegmentId,
 };
 
 /// A value that a segment can inherit from its location.
@@ -46,6 +46,9 @@ pub struct SegmentPolicy {
     /// Its means against dark and hung hosts.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub fencing: Added<FencingOptions>,
+    /// How its agents check guests for hangs.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub guest_checks: Added<GuestCheckTiming>,
 }
 
 impl Default for SegmentPolicy {
@@ -61,6 +64,7 @@ impl Default for SegmentPolicy {
             recover_after_shutdown: Added(false),
             planning: Added::default(),
             fencing: Added::default(),
+            guest_checks: Added::default(),
         }
     }
 }
@@ -122,6 +126,12 @@ pub struct SegmentPatch {
     /// Its means against dark and hung hosts.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub fencing: Added<FencingPatch>,
+    /// Time between two checks of a guest; zero leaves it to the agents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guest_check_interval: Option<Millis>,
+    /// Intervals after which a guest hangs; zero leaves it to the agents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guest_check_threshold: Option<u32>,
 }
 
 /// A change of a segment or a location.
@@ -187,6 +197,12 @@ impl fmt::Display for PolicyEvent {
                 }
                 if *policy.recover_after_shutdown {
                     f.write_str(", recovery after a shutdown on")?;
+                }
+                if policy.guest_checks.interval != Millis::ZERO {
+                    write!(f, ", guest checks every {}", policy.guest_checks.interval)?;
+                }
+                if policy.guest_checks.threshold != 0 {
+                    write!(f, ", a guest hangs after {} checks", policy.guest_checks.threshold)?;
                 }
                 policy.planning.fmt(f)?;
                 policy.fencing.fmt(f)?;

@@ -10,7 +10,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::guest_watch::{GuestWatch, Pulse};
+pub use self::guest_watch::{GuestCheckTiming, GuestWatch, Pulse};
 pub use self::peer_watch::{PeerReading, PeerWatch, STORAGE_INTERVAL, Stamp};
 use crate::{ClusterTime, InstanceId, Millis};
 

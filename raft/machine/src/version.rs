@@ -245,6 +245,12 @@ impl Change {
             }
             Self::Integration(IntegrationChange::LoginEnd(_)) => Version::SHARES_LOGINS,
             Self::Key(_) => Version::ROTATES_KEYS,
+            Self::SegmentCreate { segment } if !segment.policy.guest_checks.is_unset() => Version::TUNES_MONITORS,
+            Self::Policy(PolicyChange::Segment { patch, .. })
+                if patch.guest_check_interval.is_some() || patch.guest_check_threshold.is_some() =>
+            {
+                Version::TUNES_MONITORS
+            }
             Self::Placement(_) => Version::PLANS_PLACEMENT,
             Self::SegmentCreate { segment } if !segment.policy.planning.is_unset() => Version::PLANS_PLACEMENT,
             Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.planning.is_unset() => Version::PLANS_PLACEMENT,

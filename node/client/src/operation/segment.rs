@@ -45,6 +45,7 @@ fn patched(usual: Segment, given: SegmentPatch) -> Segment {
         recover_after_shutdown: Added(given.recover_after_shutdown.unwrap_or(*usual.policy.recover_after_shutdown)),
         fencing: Added(usual.policy.fencing.patched(&given.fencing)),
         planning: Added(usual.policy.planning.patched(&given.planning)),
+        guest_checks: Added(usual.policy.guest_checks.patched(given.guest_check_interval, given.guest_check_threshold)),
     };
     Segment {
         failure_threshold: given.own.failure_threshold.unwrap_or(usual.failure_threshold),
@@ -195,7 +196,8 @@ async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) ->
 /// Repeating that a setting is off must work at every cluster version, also at one that does not have the setting.
 async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> Result<(), Failure> {
     let has_switches = patch.storage_heartbeat.is_some() || patch.recover_after_shutdown.is_some();
-    if !has_switches && patch.planning.is_unset() && patch.fencing.is_unset() {
+    let has_guest_checks = patch.guest_check_interval.is_some() || patch.guest_check_threshold.is_some();
+    if !has_switches && !has_guest_checks && patch.planning.is_unset() && patch.fencing.is_unset() {
         return Ok(());
     }
     let version = read::cluster(client).await?.version;
@@ -203,6 +205,8 @@ async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> R
         .storage_heartbeat
         .take_if(|place| *place == HeartbeatSetting::default() && version < Version::IDENTIFIES_STORAGE);
     patch.recover_after_shutdown.take_if(|is_on| !*is_on && version < Version::RECORDS_GUESTS);
+    patch.guest_check_interval.take_if(|time| time.0 == 0 && version < Version::TUNES_MONITORS);
+    patch.guest_check_threshold.take_if(|count| *count == 0 && version < Version::TUNES_MONITORS);
     if version < Version::PLANS_PLACEMENT && Planning::default().patched(&patch.planning) == Planning::default() {
         patch.planning = Added::default();
     }

@@ -60,6 +60,11 @@ pub struct SegmentView {
     pub watchdog_lease_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bmc_heartbeat: Option<bool>,
+    /// Time between two checks of a guest. This and the next are left out while the agents' own values apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guest_check_interval_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guest_check_threshold: Option<u32>,
     #[schema(value_type = Option<String>)]
     pub location: Option<LocationId>,
     /// The values that come from the location.
@@ -83,6 +88,8 @@ impl From<Segment> for SegmentView {
             watchdog_fencing: fencing.watchdog.0.clone(),
             watchdog_lease_ms: fencing.watchdog.0.as_ref().map(|_| fencing.lease.0),
             bmc_heartbeat: fencing.bmc_heartbeat.then_some(true),
+            guest_check_interval_ms: Some(policy.guest_checks.interval.0).filter(|time| *time > 0),
+            guest_check_threshold: Some(policy.guest_checks.threshold).filter(|count| *count > 0),
             vcpu_percent: Some(planning.vcpu_percent).filter(|percent| *percent > 0),
             tolerate: Some(planning.losses_wanted).filter(|losses| *losses > 0),
             restore_after_ms: restores.then_some(planning.restore_after.0),
@@ -139,6 +146,8 @@ impl Listed for SegmentView {
         Column::wide("WATCHDOG FENCING", |segment| dash(segment.watchdog_fencing.as_ref())),
         Column::wide("LEASE", |segment| dash(segment.watchdog_lease_ms.map(threshold))),
         Column::wide("BMC HEARTBEAT", |segment| switch(segment.bmc_heartbeat.is_some())),
+        Column::wide("GUEST INTERVAL", |segment| dash(segment.guest_check_interval_ms.map(threshold))),
+        Column::wide("GUEST THRESHOLD", |segment| dash(segment.guest_check_threshold)),
     ];
     const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";
 }

@@ -198,7 +198,7 @@ from_text!(TimeOrOff);
 impl FromStr for TimeOrOff {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
-        if is_off(text) { Ok(Self(machine::Millis::ZERO)) } else { duration::millis(text).map(Self) }
+        if is_off(text) { Ok(Self(machine::Millis::ZERO)) } else { duration::millis_or_zero(text).map(Self) }
     }
 }
 

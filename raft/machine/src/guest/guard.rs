@@ -10,8 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, BootId, FeederOrders, GuestDetails, GuestRequest, HostId, InstanceId, InstanceState, LogIndex,
-    SegmentStorage, StartConditions, StateDigest, StateFileId, StateRestore, Token,
+    Added, BootId, FeederOrders, GuestCheckTiming, GuestDetails, GuestRequest, HostId, InstanceId, InstanceState,
+    LogIndex, SegmentStorage, StartConditions, StateDigest, StateFileId, StateRestore, Token,
 };
 
 /// How much an agent may change on its host.
@@ -55,6 +55,8 @@ pub struct Custody {
     pub feeder: FeederOrders,
     /// The guests that would be recovered if the host were blocklisted in Ceph.
     pub behind_blocklist: BTreeSet<InstanceId>,
+    /// The timing of guest checks in the host's segment.
+    pub guest_checks: GuestCheckTiming,
 }
 
 /// Where a guest belongs, seen from one host.

@@ -113,6 +113,8 @@ fn change_segment(state: &mut State, id: &SegmentId, patch: &SegmentPatch) -> Re
     }
     *segment.policy.planning = segment.policy.planning.patched(&patch.planning);
     *segment.policy.fencing = segment.policy.fencing.patched(&patch.fencing);
+    *segment.policy.guest_checks =
+        segment.policy.guest_checks.patched(patch.guest_check_interval, patch.guest_check_threshold);
     segment.platform = patch.platform.unwrap_or(segment.platform);
     let segment = inherited(state, segment)?;
     segment::check(&segment)?;

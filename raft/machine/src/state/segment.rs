@@ -68,6 +68,7 @@ impl Segment {
             .or_else(|| invalid_placement(self))
             .or_else(|| invalid_planning(self))
             .or_else(|| self.policy.fencing.invalid_value())
+            .or_else(|| self.policy.guest_checks.invalid_value())
     }
 }
 

@@ -12,6 +12,7 @@ mod evacuation;
 mod executor;
 mod fallbacks;
 mod fence;
+mod guest_checks;
 mod guests;
 mod invariants;
 mod key_rotation;

@@ -7,7 +7,9 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor};
-use quorumfence_machine::{FaultKind, GuestFault, GuestWatch, InstanceId, InstanceState, Millis, Outcome, Pulse};
+use quorumfence_machine::{
+    FaultKind, GuestCheckTiming, GuestFault, GuestWatch, InstanceId, InstanceState, Millis, Outcome, Pulse,
+};
 use quorumfence_raft::{Clock, Runtime};
 
 use super::{GuestChecks, Shared};
@@ -33,15 +35,21 @@ pub(super) struct Findings {
 }
 
 impl GuestChecks {
-    fn is_unwatched(&self, watch: GuestWatch) -> bool {
-        watch.is_unwatched(u32::try_from(BOOT_TIME.0 / self.interval.0.max(1)).unwrap_or(u32::MAX))
+    /// Returns the timing in force: the segment's, as far as that has one.
+    fn timing<E: AgentEnvironment>(&self, shared: &Shared<E>) -> GuestCheckTiming {
+        shared.guests.custody().guest_checks.or(GuestCheckTiming { interval: self.interval, threshold: self.threshold })
     }
+}
+
+fn is_unwatched(watch: GuestWatch, interval: Millis) -> bool {
+    watch.is_unwatched(u32::try_from(BOOT_TIME.0 / interval.0.max(1)).unwrap_or(u32::MAX))
 }
 
 /// Takes an inventory, and adds to it which guests ask for checks and never answer them.
 pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains: &mut [Domain]) {
     let (paused, now, checks) =
         (shared.hypervisor.host_details().monitors.guests, shared.clock.now(), shared.monitors.guests.as_ref());
+    let timing = checks.map(|checks| checks.timing(shared)).unwrap_or_default();
     let found = &mut shared.findings().guests;
     let before = std::mem::take(found);
     for domain in domains {
@@ -49,8 +57,8 @@ pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains:
         let checks =
             checks.filter(|checks| runs && (checks.checks_all || (domain.ha_enabled && domain.details.heartbeat)));
         let watch = checks.map(|_| before.watches.get(&id).copied().unwrap_or_default());
-        let hangs = checks.zip(watch).is_some_and(|(checks, watch)| watch.is_hung(checks.threshold));
-        if domain.details.heartbeat && checks.zip(watch).is_some_and(|(checks, watch)| checks.is_unwatched(watch)) {
+        let hangs = watch.is_some_and(|watch| watch.is_hung(timing.threshold));
+        if domain.details.heartbeat && watch.is_some_and(|watch| is_unwatched(watch, timing.interval)) {
             domain.details.add_problem("a hang would go unnoticed: its QEMU guest agent does not answer the heartbeat");
         }
         let kind = if domain.state == InstanceState::Crashed {
@@ -73,16 +81,20 @@ pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains:
 /// Checks each watched guest once in every interval. Never returns.
 pub(super) async fn run<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks) {
     let (mut under_way, mut results) = (BTreeSet::new(), FuturesUnordered::new());
-    let mut next = shared.clock.now() + checks.interval;
+    let mut custody_updates = shared.guests.custody.subscribe();
+    let mut last = shared.clock.now();
     loop {
+        let next = last + checks.timing(shared).interval;
         tokio::select! {
             biased;
             Some(id) = results.next(), if !results.is_empty() => drop(under_way.remove(&id)),
             () = E::Runtime::sleep((next - shared.clock.now()).into()) => {
-                next = shared.clock.now() + checks.interval;
+                last = shared.clock.now();
                 let due = Vec::from_iter(shared.findings().guests.watches.keys().copied().filter(|id| under_way.insert(*id)));
                 results.extend(due.into_iter().map(|id| check(shared, checks, id)));
             }
+            // The segment's interval may have become shorter.
+            _ = custody_updates.changed() => {}
         }
     }
 }
@@ -114,14 +126,15 @@ async fn ask<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks, id: 
 
 async fn check<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks, id: InstanceId) -> InstanceId {
     let pulse = checks.probe.pulse(id).await;
+    let threshold = checks.timing(shared).threshold;
     let mut found = shared.findings();
     // A guest that waits for lost storage would not start again.
     let is_storage_lost =
         found.storage.directories.values().any(|lost| !lost.is_empty()) || found.stores.is_failing_for(id);
     if let Some(watch) = found.guests.watches.get_mut(&id) {
-        let was_hung = watch.is_hung(checks.threshold);
+        let was_hung = watch.is_hung(threshold);
         watch.observe(if is_storage_lost && matches!(pulse, Pulse::Silent { .. }) { Pulse::Skipped } else { pulse });
-        if watch.is_hung(checks.threshold) != was_hung {
+        if watch.is_hung(threshold) != was_hung {
             shared.guests.relist.notify_one();
         }
     }
@@ -139,7 +152,8 @@ pub(in crate::agent) async fn is_alive<E: AgentEnvironment>(shared: &Shared<E>, 
         return Some(state.is_some_and(InstanceState::is_here) && paused != Some(FaultKind::Hung));
     }
     let hangs = |checks: &GuestChecks| {
-        shared.findings().guests.watches.get(&id).is_some_and(|watch| watch.is_hung(checks.threshold))
+        let threshold = checks.timing(shared).threshold;
+        shared.findings().guests.watches.get(&id).is_some_and(|watch| watch.is_hung(threshold))
     };
     let Some(checks) = shared.monitors.guests.as_ref().filter(|checks| hangs(checks)) else { return Some(true) };
     check(shared, checks, id).await;

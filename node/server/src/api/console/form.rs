@@ -291,8 +291,7 @@ impl Field {
                 let number = text.parse::<u64>().ok().filter(|number| (least..=most).contains(&number));
                 json!(number.ok_or_else(|| format!("Give a whole number from {least} to {most}."))?)
             }
-            Kind::Duration if text.trim_end_matches(['m', 's', 'h', 'd']) == "0" => json!(0),
-            Kind::Duration => json!(duration::millis(text).map_err(|why| super::page::sentence(&why))?.0),
+            Kind::Duration => json!(duration::millis_or_zero(text).map_err(|why| super::page::sentence(&why))?.0),
             Kind::Switch | Kind::Choice(_) | Kind::OptionalChoice(_)
                 if !self.choices().iter().any(|choice| choice == text) =>
             {

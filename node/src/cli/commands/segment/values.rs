@@ -46,6 +46,12 @@ pub(super) struct ValueArgs {
     /// Whether hosts restart a timer of their BMC, so that one that hangs is fenced within seconds. Initially off.
     #[arg(long, value_enum, value_name = "SWITCH")]
     bmc_heartbeat: Option<Switch>,
+    /// Time between two checks of a guest for a hang: 1s to 1h. Initially 0, with which each agent's own value applies.
+    #[arg(long, value_name = "TIME", value_parser = duration::millis_or_zero)]
+    guest_check_interval: Option<Millis>,
+    /// Such intervals without an answer and without I/O after which a guest hangs: 1 to 100. Initially 0, as above.
+    #[arg(long, value_name = "COUNT")]
+    guest_check_threshold: Option<u32>,
     /// The location from which it inherits --ha, --failure-threshold and --evacuation, unless it sets them itself.
     #[arg(long, value_name = "LOCATION")]
     location: Option<LocationId>,
@@ -73,6 +79,8 @@ impl ValueArgs {
                 lease: self.watchdog_lease,
                 bmc_heartbeat: self.bmc_heartbeat.map(Switch::is_on),
             }),
+            guest_check_interval: self.guest_check_interval,
+            guest_check_threshold: self.guest_check_threshold,
             platform: self.instances.map(Into::into),
             ..SegmentPatch::default()
         }

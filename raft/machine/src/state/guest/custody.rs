@@ -16,9 +16,11 @@ impl State {
     pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
         let Some(host) = self.host(name) else { return Custody::default() };
         let unit_restarts = monitor::ordered_restarts(self, host);
+        let guest_checks = self.segment_of(name).map(|segment| *segment.policy.guest_checks).unwrap_or_default();
         let is_managed = host.state != HostState::New && self.cluster().is_some_and(Cluster::was_armed);
         if self.platform(name).is_nova() {
-            let mut custody = Custody { takes_details: self.guards_guests(), unit_restarts, ..Custody::default() };
+            let mut custody =
+                Custody { takes_details: self.guards_guests(), unit_restarts, guest_checks, ..Custody::default() };
             custody.feeder = self.feeder_orders(host);
             custody.behind_blocklist = self.guests_behind_blocklist(host, listed);
             if is_managed && self.follows_servers() {
@@ -60,6 +62,7 @@ impl State {
             drilled: self.drilled_guests(name),
             feeder: self.feeder_orders(host),
             behind_blocklist: self.guests_behind_blocklist(host, listed),
+            guest_checks,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Forms for segments.
 
-use quorumfence_machine::{FencingOptions, LOSSES_MAX, RecoveryMethod, Reserve, Segment, State};
+use quorumfence_machine::{FencingOptions, GuestCheckTiming, LOSSES_MAX, RecoveryMethod, Reserve, Segment, State};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::segment::{INHERITABLE, SegmentView};
 
@@ -82,6 +82,16 @@ fn fencing(options: &FencingOptions) -> [Field; 4] {
     ]
 }
 
+fn guest_checks(timing: GuestCheckTiming) -> [Field; 2] {
+    [
+        Field::duration("guestCheckIntervalMs", "Guest check interval", timing.interval.0)
+            .help("How often guests are checked for a hang. With 0 each agent's own value applies, by default 30 s."),
+        Field::new("guestCheckThreshold", "Guest check threshold", Kind::Number(0, GuestCheckTiming::THRESHOLD_MAX.into()))
+            .value(timing.threshold)
+            .help("Intervals without an answer and without I/O after which a guest hangs. With 0 each agent's own value applies, by default 3."),
+    ]
+}
+
 /// Nova places its own servers.
 fn planning(segment: &Segment) -> Vec<Field> {
     let planning = &segment.policy.planning;
@@ -127,6 +137,7 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             .fields(inheritable(segment))
             .fields(policy(segment))
             .fields(fencing(&segment.policy.fencing))
+            .fields(guest_checks(*segment.policy.guest_checks))
             .fields(planning(segment))
             .fields([reserved, reason()]),
         "delete" => Form::new(format!("Delete segment {}", segment.id), BACK, segments::delete).dangerous(&segment.id),

@@ -43,6 +43,10 @@ pub(crate) struct SegmentRequest {
     watchdog_fencing: Option<String>,
     watchdog_lease_ms: Option<u64>,
     bmc_heartbeat: Option<bool>,
+    /// Time between two checks of a guest for a hang; 0 leaves it to each agent's configuration.
+    guest_check_interval_ms: Option<u64>,
+    /// Such intervals after which a guest hangs; 0 leaves it to each agent's configuration.
+    guest_check_threshold: Option<u32>,
     /// libvirt, nova or nova-shared-disks.
     instances: Option<String>,
     /// auto, reserved_host, auto_priority or rh_priority.
@@ -111,6 +115,8 @@ impl SegmentRequest {
                 restore_uri: self.restore_uri.clone(),
                 restore_tls: self.restore_tls,
             }),
+            guest_check_interval: self.guest_check_interval_ms.map(Millis),
+            guest_check_threshold: self.guest_check_threshold,
             platform: self.instances.as_ref().map(|name| named("instances", &PLATFORMS, name)).transpose()?,
         })
     }
