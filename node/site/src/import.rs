@@ -4,6 +4,7 @@ mod bmc;
 mod cib;
 mod instanceha;
 mod ironic;
+mod matching;
 mod nodes;
 mod pacemaker;
 mod spreadsheet;
@@ -16,8 +17,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use quorumfence_node_client::client::Client;
 use quorumfence_node_client::{Exit, Failure};
 
+use self::matching::Naming;
 use crate::file::{Defaults, Device, Driver, Host, Name, Scalar, SecretRef, Segment, Site};
 use crate::{Secrets, declaration};
 
@@ -61,6 +64,8 @@ struct Found {
     /// Without its devices.
     host: Host,
     devices: Vec<FoundDevice>,
+    /// What remarks call it, if the inventory has no name for it. Its host then has a provisional one.
+    unnamed: Option<String>,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -72,6 +77,9 @@ struct FoundDevice {
 }
 
 const PASSWORD: &str = "password";
+
+/// How the provisional name of a node begins.
+const PROVISIONAL: &str = "unnamed-node-";
 
 /// Remarks with the hosts or rows that each applies to.
 #[derive(Default)]
@@ -89,25 +97,59 @@ impl Remarks {
         }
     }
 
+    /// Gives the remarks about a host to another name, or drops them.
+    fn rename(&mut self, old: &Name, new: Option<&Name>) {
+        let provisional = self.0.iter_mut().filter(|_| old.as_str().starts_with(PROVISIONAL));
+        for (_, about) in provisional {
+            if let Some(at) = about.iter().position(|name| name == old.as_str()) {
+                about.splice(at..=at, new.map(Name::to_string));
+            }
+        }
+    }
+
     /// Each stays on one line, whatever the inventory holds.
     fn lines(self) -> Vec<String> {
-        let lines = self.0.into_iter().map(|(remark, about)| format!("{}: {remark}", about.join(", ")));
+        let lines = self
+            .0
+            .into_iter()
+            .filter(|(_, about)| !about.is_empty())
+            .map(|(remark, about)| format!("{}: {remark}", about.join(", ")));
         lines.map(|line| line.replace(|c: char| c.is_control() || "\u{2028}\u{2029}".contains(c), " ")).collect()
     }
 }
 
 /// Reads an inventory, and a table of the passwords that it lacks. Hosts without a segment go into `segment`.
 pub fn read(source: Source, path: &Path, passwords: Option<&Path>, segment: Name) -> Result<Imported, Failure> {
-    let unusable = |path: &Path, causes| Failure {
+    let passwords = read_passwords(passwords)?;
+    convert(source, &crate::read(path, INVENTORY_BYTES_MAX)?, passwords, segment, Naming::Inventory)
+        .map_err(|causes| unusable(path, causes))
+}
+
+/// As [`read`], but a node whose name no agent has gets the name of the agent that reports its BMC's system UUID.
+pub async fn read_matching(
+    client: &mut Client,
+    source: Source,
+    path: &Path,
+    passwords: Option<&Path>,
+    segment: Name,
+) -> Result<Imported, Failure> {
+    let passwords = read_passwords(passwords)?;
+    let text = crate::read(path, INVENTORY_BYTES_MAX)?;
+    let provisional = convert(source, &text, passwords.clone(), segment.clone(), Naming::Provisional);
+    let matches = matching::ask(client, &provisional.map_err(|causes| unusable(path, causes))?).await?;
+    convert(source, &text, passwords, segment, Naming::Matched(&matches)).map_err(|causes| unusable(path, causes))
+}
+
+fn read_passwords(path: Option<&Path>) -> Result<Vec<spreadsheet::Account>, Failure> {
+    let Some(path) = path else { return Ok(Vec::new()) };
+    spreadsheet::passwords(&crate::read(path, crate::FILE_BYTES_MAX)?).map_err(|why| unusable(path, vec![why]))
+}
+
+fn unusable(path: &Path, causes: Vec<String>) -> Failure {
+    Failure {
         causes,
         ..Failure::new(Exit::Usage, format!("{} cannot be imported, so nothing was written", path.display()))
-    };
-    let passwords = passwords.map(|path| {
-        spreadsheet::passwords(&crate::read(path, crate::FILE_BYTES_MAX)?).map_err(|why| unusable(path, vec![why]))
-    });
-    let passwords = passwords.transpose()?.unwrap_or_default();
-    convert(source, &crate::read(path, INVENTORY_BYTES_MAX)?, passwords, segment)
-        .map_err(|causes| unusable(path, causes))
+    }
 }
 
 fn convert(
@@ -115,6 +157,7 @@ fn convert(
     text: &str,
     mut passwords: Vec<spreadsheet::Account>,
     segment: Name,
+    naming: Naming<'_>,
 ) -> Result<Imported, Vec<String>> {
     let mut remarks = Remarks::default();
     let reader = match source {
@@ -125,13 +168,19 @@ fn convert(
         Source::Pacemaker => pacemaker::read,
     };
     let found = reader(text, &mut remarks).map_err(|why| vec![why])?;
+    let found = Vec::from_iter(found.into_iter().filter_map(|node| Some((naming.name_of(&node, &mut remarks)?, node))));
+    if source == Source::Instackenv && matches!(naming, Naming::Inventory) {
+        remarks.add(&"all nodes", "the names are Ironic's; if the agents join under others, add --match-agents");
+    }
     if found.is_empty() {
         return Err([vec!["it has no host that can be imported; check --from".into()], remarks.lines()].concat());
     }
     let (mut secrets, mut hosts) = (BTreeMap::new(), Vec::new());
-    for Found { place, host, devices } in found {
+    for (name, Found { place, mut host, devices, .. }) in found {
+        let known_as = std::mem::replace(&mut host.name, name);
         let devices = (1..).zip(devices).map(|(number, device)| {
-            with_secrets(&host.name, number, device, &mut passwords, &mut secrets, &mut remarks)
+            let device = with_account(&known_as, device, &mut passwords);
+            with_secrets(&host.name, number, device, &mut secrets, &mut remarks)
         });
         let fencing = Vec::from_iter(devices);
         if fencing.is_empty() {
@@ -161,22 +210,26 @@ fn convert(
     })
 }
 
+/// Takes the account of a device that lacks its password from the table, which has the inventory's name of its host.
+fn with_account(host: &Name, mut found: FoundDevice, passwords: &mut [spreadsheet::Account]) -> FoundDevice {
+    let FoundDevice { device, secrets } = &mut found;
+    if secrets.get(PASSWORD).map_or(device.driver() != Driver::Agent, Option::is_none) {
+        let account = spreadsheet::account(passwords, host, device);
+        device.user = account.as_ref().and_then(|account| account.user.clone()).map(Scalar).or(device.user.take());
+        secrets.insert(PASSWORD.into(), account.map(|account| account.password.clone()));
+    }
+    found
+}
+
 /// Moves a device's secrets into the secrets file, and leaves references to them.
 fn with_secrets(
     host: &Name,
     number: usize,
-    FoundDevice { mut device, secrets: mut own }: FoundDevice,
-    passwords: &mut [spreadsheet::Account],
+    FoundDevice { mut device, secrets: own }: FoundDevice,
     secrets: &mut BTreeMap<String, String>,
     remarks: &mut Remarks,
 ) -> Device {
-    let is_bmc = device.driver() != Driver::Agent;
-    if own.get(PASSWORD).map_or(is_bmc, Option::is_none) {
-        let account = spreadsheet::account(passwords, host, &device);
-        device.user = account.as_ref().and_then(|account| account.user.clone()).map(Scalar).or(device.user);
-        own.insert(PASSWORD.into(), account.map(|account| account.password.clone()));
-    }
-    if is_bmc && device.user.is_none() {
+    if device.driver() != Driver::Agent && device.user.is_none() {
         remarks.add(host, "its BMC has no user; add one");
     }
     for (name, value) in own {
@@ -218,6 +271,11 @@ fn check(hosts: &[(String, Host)]) -> Result<(), Vec<String>> {
 
 impl Found {
     fn new(place: String, name: Name, devices: impl IntoIterator<Item = FoundDevice>) -> Self {
-        Self { place, host: Host { name, ..Host::default() }, devices: devices.into_iter().collect() }
+        Self { place, host: Host { name, ..Host::default() }, devices: devices.into_iter().collect(), unnamed: None }
+    }
+
+    /// Returns the provisional name of the inventory's node with this number.
+    fn provisional_name(number: usize) -> Name {
+        Name::of(&format_args!("{PROVISIONAL}{number}"))
     }
 }

@@ -35,6 +35,12 @@ impl Secrets {
         Self::parse(directory, &crate::read(&file, FILE_BYTES_MAX)?).map_err(|why| refused(file.display(), vec![why]))
     }
 
+    /// Takes the entries of a secrets file that is yet to be written.
+    pub(crate) fn of(entries: &BTreeMap<String, String>) -> Self {
+        let named = entries.iter().map(|(name, secret)| (name.clone(), Some(secret.clone())));
+        Self { directory: PathBuf::new(), named: named.collect() }
+    }
+
     pub(crate) fn parse(directory: PathBuf, text: &str) -> Result<Self, String> {
         let named: Option<_> = yaml::parse_secret(text, "lines of the form 'NAME: SECRET'")?;
         Ok(Self { directory, named: named.unwrap_or_default() })

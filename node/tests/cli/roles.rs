@@ -106,6 +106,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/Backup",
             "fencing.v1.Cluster/CertificateEnd",
             "fencing.v1.Cluster/ClusterKeyRotate",
+            "fencing.v1.Cluster/DeviceMatch",
             "fencing.v1.Cluster/Disarm",
             "fencing.v1.Cluster/DisarmFor",
             // These log in to BMCs, some of which lock accounts.

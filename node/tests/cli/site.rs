@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::bmc::Bmc;
-use super::enrolling::{MACHINE, lab_with_a_host};
+use super::enrolling::{MACHINE, lab_with_a_host, lab_with_an_agent};
 use super::lab::{Lab, free_address, write};
 
 const OTHER: &str = "aabbccdd-0011-2233-4455-66778899aabb";
@@ -275,6 +275,30 @@ fn an_imported_spreadsheet_is_applied_as_it_is_written() {
     let site = std::fs::read_to_string(lab.path("site.yaml")).expect("it was written");
     assert!(mode & 0o777 == 0o600 && !site.contains("s3cret"), "{mode:o} {site}");
     assert_eq!(must_apply(&lab, &site, &[]), ["add host host1", "add host host2"]);
+}
+
+#[test]
+#[ignore = "needs ipmi_sim"]
+fn an_imported_node_without_its_agents_name_is_matched_by_the_uuid_of_its_bmc() {
+    let lab = lab_with_an_agent(MACHINE);
+    let own = Bmc::start(&lab.path("own"), MACHINE);
+    let other = Bmc::start(&lab.path("other"), OTHER);
+    let node = |bmc: &Bmc, password: &str| {
+        let (address, port) = bmc.address.split_once(':').expect("a port");
+        serde_json::json!({"pm_addr": address, "pm_port": port, "pm_user": "admin", "pm_password": password})
+    };
+    let import = |nodes: &[Value], to: &str| {
+        write(&lab.path("nodes.json"), &serde_json::json!({"nodes": nodes}).to_string());
+        lab.run(&["site", "import", "nodes.json", "--from", "instackenv", "--match-agents", "--to", to])
+    };
+    let refused = import(&[node(&own, "wrong")], "refused.yaml");
+    assert!(refused.code == 2 && refused.err.contains("refused user admin"), "{refused:?}");
+
+    let imported = import(&[node(&other, "s3cret"), node(&own, "s3cret")], "matched.yaml").out;
+    assert!(imported.contains("node 2 (127.0.0.1): is host host1, by the UUID of its BMC"), "{imported}");
+    assert!(imported.contains("suits a host; no agent reports the UUID of its BMC"), "{imported}");
+    lab.must(&["--yes", "site", "apply", "matched.yaml"]);
+    assert!(lab.must(&["fence", "test", "host1"]).contains(&own.address));
 }
 
 #[test]

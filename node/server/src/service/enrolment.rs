@@ -5,6 +5,7 @@
 
 pub mod devices;
 mod edit;
+pub mod matching;
 pub mod site;
 mod verify;
 

@@ -55,19 +55,15 @@ pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, Stri
                 "{place}: Ironic hides driver_info from this user; list the nodes as an administrator"
             ));
         }
-        let Ok(name) = word("name").parse::<Name>() else {
-            let known_as = [word("name"), word("uuid")].into_iter().find(|word| !word.is_empty());
-            remarks.add(
-                &format_args!("{place} ({})", known_as.unwrap_or("no UUID")),
-                "not imported, because it has no name that suits a host",
-            );
-            continue;
-        };
+        let name = word("name").parse::<Name>().ok();
+        let known_as = [word("name"), word("uuid")].into_iter().find(|word| !word.is_empty());
+        let unnamed = name.is_none().then(|| format!("{place} ({})", known_as.unwrap_or("no UUID")));
+        let name = name.unwrap_or_else(|| Found::provisional_name(number));
         let interface = [word("power_interface"), word("driver")].into_iter().find(|word| !word.is_empty());
         let device = device(&mut fields, interface.unwrap_or_default(), &name, remarks);
         let device = device.inspect_err(|why| remarks.add(&name, format!("its BMC is not imported: {why}"))).ok();
         fields.list_rest(&name, remarks);
-        found.push(Found::new(place, name, device));
+        found.push(Found { unnamed, ..Found::new(place, name, device) });
     }
     Ok(found)
 }

@@ -37,6 +37,7 @@ const PLACEHOLDERS: [&str; 8] = ["-", "?", "n/a", "na", "none", "tba", "tbd", "u
 const FORMULA_ERRORS: [&str; 5] = ["#NAME?", "#VALUE!", "#REF!", "#N/A", "#DIV/0!"];
 
 /// A row of the table of passwords.
+#[derive(Clone)]
 pub(super) struct Account {
     pub(super) row: u64,
     /// A host's name, a device's address, or `*`.
@@ -104,7 +105,7 @@ fn host(mut row: Row, place: String, remarks: &mut Remarks) -> Result<Found, Str
         take("segment").map(|segment| segment.parse()).transpose().map_err(|error| format!("segment: {error}"))?;
     let host =
         Host { name, segment, ping: take("ping").map(list), health: take("health").map(list), ..Host::default() };
-    Ok(Found { place, host, devices: vec![device] })
+    Ok(Found { place, host, devices: vec![device], unnamed: None })
 }
 
 fn is_redfish_url(address: &str) -> bool {

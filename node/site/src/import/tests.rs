@@ -4,7 +4,7 @@ use super::*;
 
 fn import(source: Source, text: &str, passwords: &str) -> Result<Imported, Vec<String>> {
     let passwords = if passwords.is_empty() { Vec::new() } else { spreadsheet::passwords(passwords).unwrap() };
-    convert(source, text, passwords, "default".parse().unwrap())
+    convert(source, text, passwords, "default".parse().unwrap(), Naming::Inventory)
 }
 
 fn csv(text: &str) -> Result<(Site, BTreeMap<String, String>), String> {
@@ -205,4 +205,30 @@ fn bifrosts_inventory_is_imported_with_its_passwords() {
     assert_eq!(devices_of(&imported), ["a b1", "b b2"]);
     assert_eq!(Vec::from_iter(imported.secrets.values()), ["one", "two"]);
     assert_remark(&imported, "entry spare: not imported");
+}
+
+#[test]
+fn matched_nodes_get_their_agents_names_and_keep_their_passwords_and_the_rest_is_listed() {
+    let node = |name: &str, last: u8| format!(r#"{{"name": "{name}", "pm_addr": "192.0.2.{last}", "pm_user": "u"}}"#);
+    let nodes = [node("compute-0", 1), node("", 2), node("", 3), node("spare", 4), node("c", 5)];
+    let passwords = spreadsheet::passwords("host,password\ncompute-0,own\n*,usual\n").unwrap();
+    let matches = [
+        ("compute-0", Ok("a".parse().unwrap())),
+        ("unnamed-node-2", Ok("b".parse().unwrap())),
+        ("unnamed-node-3", Err("it is silent".into())),
+        ("spare", Err("it is silent".into())),
+    ];
+    let matches = matches.map(|(name, agent)| (name.to_string(), agent)).into();
+    let text = format!(r#"{{"nodes": [{}]}}"#, nodes.join(","));
+    let imported = convert(Source::Instackenv, &text, passwords, "default".parse().unwrap(), Naming::Matched(&matches));
+    let Imported { site, secrets, remarks } = imported.unwrap();
+    assert_eq!(Vec::from_iter(site.hosts.iter().flatten().map(|host| host.name.as_str())), ["a", "b", "spare", "c"]);
+    assert_eq!([&secrets["a/1/password"], &secrets["b/1/password"]], ["own", "usual"]);
+    let expected = [
+        "compute-0: is host a, by the UUID of its BMC",
+        "node 2 (192.0.2.2): is host b, by the UUID of its BMC",
+        "node 3 (192.0.2.3): not imported, because it has no name that suits a host; it is silent",
+        "spare: keeps this name, which no agent has: it is silent",
+    ];
+    assert_eq!(remarks[..4], expected);
 }

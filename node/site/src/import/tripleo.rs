@@ -9,19 +9,13 @@ pub(super) fn read(text: &str, remarks: &mut Remarks) -> Result<Vec<Found>, Stri
     for (number, node) in (1..).zip(nodes::records(nodes::document(text)?)) {
         let place = format!("node {number}");
         let mut fields = Fields::of_json(&node).map_err(|why| format!("{place}: {why}"))?;
-        let Some(name) = fields.take(&["name"]).and_then(|name| name.parse::<Name>().ok()) else {
-            let address = fields.take(&["pm_addr"]).unwrap_or_else(|| "no pm_addr".into());
-            remarks.add(
-                &format_args!("{place} ({address})"),
-                "not imported; give it its host's name, as MAC addresses are not matched",
-            );
-            continue;
-        };
-        remarks.add(&"all nodes", "the names are Ironic's; change those under which the agents do not join");
+        let name = fields.take(&["name"]).and_then(|name| name.parse::<Name>().ok());
+        let unnamed = name.is_none().then(|| format!("{place} ({})", node["pm_addr"].as_str().unwrap_or("no pm_addr")));
+        let name = name.unwrap_or_else(|| Found::provisional_name(number));
         let device = device(&mut fields, &name, remarks);
         let device = device.inspect_err(|why| remarks.add(&name, format!("its BMC is not imported: {why}"))).ok();
         fields.list_rest(&name, remarks);
-        found.push(Found::new(place, name, device));
+        found.push(Found { unnamed, ..Found::new(place, name, device) });
     }
     Ok(found)
 }

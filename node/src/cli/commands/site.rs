@@ -17,7 +17,7 @@ pub enum Verb {
     Apply(apply::Args),
     /// Print the cluster as a site file, without its secrets.
     Export,
-    /// Write a site file from a spreadsheet or another tool's inventory. Needs no cluster.
+    /// Write a site file from a spreadsheet or another tool's inventory. Only --match-agents needs a cluster.
     Import(import::Args),
     /// Print the JSON Schema of site files.
     Schema,
@@ -36,7 +36,7 @@ impl Verb {
                     site.to_yaml()
                 })
             }
-            Self::Import(args) => import::run(&args, globals),
+            Self::Import(args) => import::run(&args, globals).await,
             Self::Schema => output::write(&Site::schema()),
         }
     }

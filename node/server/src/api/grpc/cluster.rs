@@ -116,6 +116,7 @@ rpcs! {
         notify_remove(IntegrationRequest) -> MutationReply = notify_targets::remove;
         notify_test(IntegrationRequest) -> Unit = notify_targets::test;
         site_plan(SitePlanRequest) -> SitePlanReply = enrolment::site::plan;
+        device_match(DeviceMatchRequest) -> DeviceMatchReply = enrolment::matching::find_host;
         host_apply(HostApplyRequest) -> MutationReply = enrolment::site::apply;
     }
     streaming {

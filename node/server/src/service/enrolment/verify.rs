@@ -180,9 +180,8 @@ impl Draft {
     /// Logs in, and returns the device as it is stored. The caller has passed a read barrier.
     pub(super) async fn verify<E: Environment>(mut self, node: &Node<E>) -> Result<Device, Error> {
         let replica = node.controller.replica();
-        let (settings, version, as_of) = replica.read(|state| {
-            (state.settings(), state.version(), state.cluster().map(|cluster| cluster.applied).unwrap_or_default())
-        });
+        let (version, as_of) =
+            replica.read(|state| (state.version(), state.cluster().map(|cluster| cluster.applied).unwrap_or_default()));
         let is_general = version >= Version::GENERAL_DEVICES;
         if !is_general {
             if !self.sealed(node)?.details.is_unset() {
@@ -191,19 +190,8 @@ impl Draft {
             // A controller of release 0.1.0 may have to use it, and resolves no names.
             self.config.address = resolve(&self.config.address).await?;
         }
-        let driver = (self.driver.build)(&self.config, &node.driver_settings).map_err(invalid)?;
         let mut device = self.sealed(node)?;
-        device.check_budget(&settings)?;
-        let timeouts = device.longest_timeouts(&settings, version);
-        let busy_until = Instant::now() + timeouts.login.into();
-        let Discovery { target, mut options, identity, power } = loop {
-            match driver.discover(timeouts.login.into(), timeouts.answer.into()).await {
-                Err(error) if error.outcome == Outcome::Unknown(Doubt::Busy) && Instant::now() < busy_until => {
-                    sleep(BUSY_PAUSE).await
-                }
-                found => break found.map_err(|error| failure(&device, error))?,
-            }
-        };
+        let Discovery { target, mut options, identity, power } = self.discover(node, &device).await?;
         device.suite = options.remove(SUITE_OPTION).and_then(|suite| suite.parse().ok());
         device.details.options.extend(options);
         device.details.target = target;
@@ -222,6 +210,28 @@ impl Draft {
             device.details.status = DeviceStatus { as_of, ..self.status(&device, is_shown)? };
         }
         Ok(device)
+    }
+
+    /// Logs in, and returns the machine that the device names.
+    pub(super) async fn system_uuid<E: Environment>(self, node: &Node<E>) -> Result<Option<SystemUuid>, Error> {
+        let device = self.sealed(node)?;
+        Ok(self.discover(node, &device).await?.identity)
+    }
+
+    async fn discover<E: Environment>(&self, node: &Node<E>, device: &Device) -> Result<Discovery, Error> {
+        let (settings, version) = node.controller.replica().read(|state| (state.settings(), state.version()));
+        let driver = (self.driver.build)(&self.config, &node.driver_settings).map_err(invalid)?;
+        device.check_budget(&settings)?;
+        let timeouts = device.longest_timeouts(&settings, version);
+        let busy_until = Instant::now() + timeouts.login.into();
+        loop {
+            match driver.discover(timeouts.login.into(), timeouts.answer.into()).await {
+                Err(error) if error.outcome == Outcome::Unknown(Doubt::Busy) && Instant::now() < busy_until => {
+                    sleep(BUSY_PAUSE).await
+                }
+                found => return found.map_err(|error| failure(device, error)),
+            }
+        }
     }
 
     /// Returns the device's status. `is_shown` says that it has just read On beside heartbeats.

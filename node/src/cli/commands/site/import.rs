@@ -38,6 +38,10 @@ pub struct Args {
     /// The platform of the segments: libvirt, nova or nova-shared-disks. A new segment's is libvirt.
     #[arg(long, value_name = "PLATFORM")]
     instances: Option<Platform>,
+    /// Give each node whose name no agent has, or that has none, the name of the agent with its BMC's system UUID. The
+    /// cluster logs in to those BMCs for that.
+    #[arg(long)]
+    match_agents: bool,
 }
 
 #[derive(Serialize)]
@@ -53,7 +57,7 @@ impl Printed for Written {
     const KIND: &'static str = "SiteImport";
 }
 
-pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
+pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     if args.to == Path::new("-") {
         return Err(Failure::new(Exit::Usage, "--to needs a file, because the secrets are written beside it"));
     }
@@ -62,8 +66,13 @@ pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
         let message = format!("{} exists already, so nothing was written; name another file with --to", path.display());
         return Err(Failure::new(Exit::Conflict, message));
     }
-    let import::Imported { mut site, secrets, remarks } =
-        import::read(args.from, &args.file, args.passwords.as_deref(), args.segment.clone())?;
+    let passwords = args.passwords.as_deref();
+    let import::Imported { mut site, secrets, remarks } = if args.match_agents {
+        let mut client = globals.client()?.patient();
+        import::read_matching(&mut client, args.from, &args.file, passwords, args.segment.clone()).await?
+    } else {
+        import::read(args.from, &args.file, passwords, args.segment.clone())?
+    };
     site.secrets_file = secrets_file.file_name().map(PathBuf::from);
     site.segments.iter_mut().flatten().for_each(|segment| segment.instances = args.instances);
     let comments: String = remarks.iter().map(|remark| format!("# {remark}\n")).collect();
