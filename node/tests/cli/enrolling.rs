@@ -85,6 +85,30 @@ pub(crate) fn lab_with_an_agent(machine: &str) -> Lab {
 }
 
 #[test]
+fn no_compute_name_is_guessed_while_nova_is_slow() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = silent.local_addr().expect("its address");
+    let mut lab = Lab::empty();
+    let known = lab.found();
+    let auth = format!("{{auth_url: 'http://{address}/v3', user_id: u, password: p, project_id: p}}");
+    write(&lab.path("clouds.yaml"), &format!("clouds: {{north: {{auth: {auth}}}}}\n"));
+    let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
+    std::fs::set_permissions(lab.path("clouds.yaml"), private).expect("its owner may");
+    std::fs::create_dir_all(lab.path("c1/controller.d")).expect("a folder");
+    let cloud = format!("[openstack]\nclouds = '{}'\ncloud = 'north'\n", lab.path("clouds.yaml").display());
+    write(&lab.path("c1/controller.d/cloud.toml"), &cloud);
+    lab.start_controller("c1");
+    lab.eventually(&["status"], |ran| ran.code == 0);
+    join_host(&lab, &known);
+    lab.must(&["segment", "create", "north", "--instances", "nova"]);
+
+    let enrol = ["host", "enrol", "host1", "--segment", "north"];
+    let refused = lab.run(&enrol);
+    assert!(refused.err.contains("Nova did not list its compute services within 8 s"), "{refused:?}");
+    lab.must(&[&enrol[..], &["--compute-name", "host1.example"]].concat());
+}
+
+#[test]
 #[ignore = "needs ipmi_sim"]
 fn a_bmc_of_another_machine_is_refused() {
     let lab = lab_with_an_agent(OTHER);

@@ -16,6 +16,8 @@ pub(super) struct Names {
     agents: Vec<String>,
     /// `None` where Nova is not involved or cannot be asked. Then names are taken as given, and `doctor` checks them.
     services: Option<Vec<String>>,
+    /// Nova was too slow to list them.
+    is_late: bool,
     has_aliases: bool,
 }
 
@@ -26,11 +28,18 @@ impl Names {
             let is_nova = state.segment(segment).is_some_and(|segment| segment.platform.is_nova());
             (is_nova, state.hosts().filter(|_| is_nova).map(|host| host.id.to_string()).collect(), state.version())
         });
-        let services = match node.nova.as_ref().filter(|_| is_nova) {
-            Some(nova) => nova.compute_services(LIST_TIMEOUT).await.and_then(Result::ok),
+        let nova = node.nova.as_ref().filter(|_| is_nova);
+        let answer = match nova {
+            Some(nova) => nova.compute_services(LIST_TIMEOUT).await,
             None => None,
         };
-        Self { agents, services, has_aliases: version >= Version::REPLACES_MASAKARI }
+        let is_late = nova.is_some() && answer.is_none();
+        Self {
+            agents,
+            services: answer.and_then(Result::ok),
+            is_late,
+            has_aliases: version >= Version::REPLACES_MASAKARI,
+        }
     }
 
     /// Returns the host whose compute service has this name, if exactly one agent fits.
@@ -38,6 +47,14 @@ impl Names {
         let services = strs(self.services.as_ref()?);
         services.iter().find(|known| known.eq_ignore_ascii_case(service))?;
         counterpart(service, &services, &strs(&self.agents))?.parse().ok()
+    }
+
+    /// Returns why no name can be chosen now. Nova is asked only when a host enters its segment, so a guess would stay.
+    pub(super) fn lateness(&self) -> Option<String> {
+        let seconds = LIST_TIMEOUT.as_secs();
+        self.is_late.then(|| {
+            format!("Nova did not list its compute services within {seconds} s, so nothing was changed; try again")
+        })
     }
 
     /// Returns the alias that a host needs, or why it has no compute service. `given` is the operator's choice.
@@ -101,6 +118,9 @@ pub(super) async fn label_for<E: Environment>(
         return Ok(None);
     }
     let mut names = Names::read(node, segment).await;
+    if let Some(why) = names.lateness().filter(|_| given.is_none()) {
+        return Err(Error::FailedPrecondition(format!("{why}, or give the host's compute name")));
+    }
     if names.agents.iter().all(|agent| agent != host.as_str()) {
         names.agents.push(host.to_string());
     }
@@ -134,7 +154,7 @@ mod tests {
     fn a_host_gets_novas_name_or_is_refused_with_the_candidates() {
         let owned = |names: &[&str]| Vec::from_iter(names.iter().map(ToString::to_string));
         let services = Some(owned(&["a.example", "b", "c.north", "c.south"]));
-        let names = Names { agents: owned(&["a", "b", "c"]), services, has_aliases: true };
+        let names = Names { agents: owned(&["a", "b", "c"]), services, is_late: false, has_aliases: true };
         let alias = |host: &str, given| names.alias_of(&host.parse().unwrap(), given);
         assert_eq!([alias("a", None), alias("b", None)], [Ok(Some("a.example".into())), Ok(None)]);
         assert!(alias("c", None).unwrap_err().contains("(it has c.north, c.south)"));

@@ -94,6 +94,9 @@ pub(crate) async fn create<E: Environment>(
     let unknown =
         |why: &str| Error::InvalidArgument(format!("Compute service with name {name} could not be found. {why}"));
     let names = Names::read(node, &segment.id).await;
+    if let Some(why) = names.lateness() {
+        return Err(Error::Unavailable(why));
+    }
     let found = read(node, |state| {
         let host = super::host_named(state, &name).or_else(|| state.host(&names.agent_of(&name)?));
         host.map(|host| (host.id.clone(), host.segment().cloned()))
