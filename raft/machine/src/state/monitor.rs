@@ -18,7 +18,7 @@ use crate::{
 /// unit, a restart of the agent, and the time in which all hosts notice a common storage failure.
 const SETTLE: Millis = Millis(15_000);
 
-/// The second restart of a unit waits for this long after the first, and each later one twice as long.
+/// The second restart of a unit waits for this long after the first, and all later ones twice that.
 const BACKOFF: Millis = Millis(5000);
 
 /// Most failures of one host that wait for their notifications.

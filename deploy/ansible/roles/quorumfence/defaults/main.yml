@@ -8,7 +8,7 @@ quorumfence_package_file: ""
 quorumfence_cluster_name: quorumfence
 # Arms a cluster that was never armed. One that somebody disarmed stays so.
 quorumfence_arm: false
-# Removes hosts, devices, probes, segments and notification targets that the inventory lacks.
+# Removes the hosts, segments, locations and notification targets that the inventory lacks.
 quorumfence_prune: false
 # Keeps the probes and fencing devices that a host's variables lack.
 quorumfence_merge: false

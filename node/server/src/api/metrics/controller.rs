@@ -268,7 +268,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_storm_brake_closed",
         kind: MetricType::Gauge,
-        help: "1 while the storm limit has tripped and blocks all fencing. Only 'quorumfence arm' resets it.",
+        help: "1 while the storm limit has tripped and blocks automatic power-offs. Only 'quorumfence arm' resets it.",
         read: |scrape, samples| {
             if let Some((_, closed)) = scrape.facts.guard {
                 samples.value(u8::from(closed));

@@ -25,7 +25,7 @@ pub struct Args {
     /// The file of secrets, instead of the one that the site file names; - is standard input.
     #[arg(long, value_name = "FILE")]
     secrets: Option<PathBuf>,
-    /// Also remove the hosts, segments, locations and targets that the file's lists lack. A list that the file leaves out is not touched.
+    /// Also remove the hosts, segments, locations, rules and targets that the file's lists lack. A list that the file leaves out is not touched.
     #[arg(long)]
     prune: bool,
     /// Keep the probes and fencing devices that a host's lists lack.

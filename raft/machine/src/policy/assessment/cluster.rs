@@ -106,7 +106,7 @@ pub(super) fn obstacles(
     }
     if !cluster.settings.proofs.contains(&ProofClass::PowerOffVerified) {
         let text = "the settings do not accept a power-off as a proof";
-        let advice = "Add it to the proofs with 'quorumfence settings set'.";
+        let advice = "Add it to 'proofs' in a settings file, and run 'quorumfence settings apply FILE'.";
         obstacles.push(Finding::new(Code::ProofNotAccepted, "", text, advice).needs_person_if(has_guests));
     }
     if state.hosts().all(|host| host.enrolment.is_none()) {

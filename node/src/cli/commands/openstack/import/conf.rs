@@ -125,10 +125,10 @@ fn unquoted(value: &str) -> String {
 fn why_unmapped(section: &str, name: &str) -> &'static str {
     match (section, name) {
         (_, "instance_check_interval") => {
-            "set instance_check_interval and check_all_instances in each agent's configuration"
+            "set the segment's --guest-check-interval, and check_all_instances in each agent's configuration"
         }
         (_, "service_disable_reason") => "the reason in Nova names the fence instead",
-        (_, "host_failure_recovery_threads") => "the number of concurrent evacuations is a setting of the cluster",
+        (_, "host_failure_recovery_threads") => "the number of concurrent evacuations is fixed",
         (_, name) if name.starts_with("wait_period_") => "recovery waits for proof, and not for a time",
         (_, name) if name.starts_with("masakari_api_listen") => "set masakari_listen in controller.toml",
         (AUTH_SECTION, _) | (_, "auth_strategy") => "set masakari_keystone and [openstack] in controller.toml",
