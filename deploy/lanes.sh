@@ -84,10 +84,10 @@ lane_filter() {
         ;;
     install) ;;
     package)
-        all_but node::package '/^(ansible|by_hand|formats)::/'
+        all_but node::package '/^(acceptance|ansible|by_hand|formats)::/'
         ;;
     deploy)
-        tests_of node::package ansible:: by_hand:: formats::
+        tests_of node::package acceptance:: ansible:: by_hand:: formats::
         ;;
     seeds)
         tests_of chaos::sweep every_promise_holds_under_further

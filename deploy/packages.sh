@@ -22,6 +22,7 @@ test_packages="chromium dbus fence-agents fonts-dejavu-core openssl ovmf polkitd
 ceph_packages="ceph-common ceph-mon ceph-osd qemu-block-extra"
 storage_packages="binutils ceph-fuse ceph-mds lvm2 nfs-kernel-server python3-pyghmi tgt valgrind"
 cloud_packages="binutils ceph-mgr curl mariadb-client-core mariadb-server-core python3-libvirt python3-rados python3-rbd rabbitmq-server"
+debian_13_packages="dbus iproute2 iputils-ping libvirt-clients libvirt-daemon-system openssh-server ovmf polkitd python3 python3-apt qemu-block-extra qemu-system-x86 qemu-utils sudo swtpm swtpm-tools systemd-sysv"
 lint_packages="git python3 python3-venv shellcheck"
 image_packages="buildah mmdebstrap netavark"
 guest_kernel_package="linux-image-cloud-amd64"
@@ -97,6 +98,18 @@ take_full_kernel() {
     mkdir -p "$place"
     (cd "$place" && apt-get download -q "$package" && dpkg-deb --extract "$package"_*.deb . && rm "$package"_*.deb)
     depmod --basedir "$place" "${package#linux-image-}"
+    touch "$place/complete"
+}
+
+# The files of a hypervisor with Debian 13, which a test boots in a container.
+make_debian_13() {
+    place="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/debian-13"
+    if [ -e "$place/complete" ]; then
+        return 0
+    fi
+    echo "packages: installing Debian 13 into $place"
+    rm -rf "$place"
+    mmdebstrap --quiet --variant=apt --include="$debian_13_packages" --dpkgopt=force-unsafe-io trixie "$place"
     touch "$place/complete"
 }
 
@@ -211,6 +224,7 @@ deploy)
     install_packages $image_packages curl libwrap0 openssh-client python3-apt python3-venv rpm selinux-policy-dev sudo
     take_program etcd etcd-server
     take_program sshd openssh-server sbin
+    make_debian_13
     ;;
 etcd)
     install_packages $build_packages

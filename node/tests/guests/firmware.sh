@@ -1,7 +1,9 @@
 #!/bin/sh
 # Builds a Linux guest that counts its boots twice: in a UEFI variable and in a TPM NV index. It prints the definition.
 #
-# usage: firmware.sh DIRECTORY   (on storage that all hosts share; the guest writes to DIRECTORY/console)
+# usage: firmware.sh DIRECTORY [DISK]   (on storage that all hosts share; the guest writes to DIRECTORY/console)
+#
+# DISK is the XML of a virtio disk. The guest then also writes each boot's counts into a sector of its own there.
 set -eu
 
 directory=$1
@@ -10,7 +12,11 @@ root="$directory/firmware.root"
 mkdir -p "$root/bin" "$root/dev" "$root/efi"
 cp "$kernel" "$directory/firmware.kernel"
 cp "$(command -v busybox)" "$root/bin/"
-cp "/lib/modules/${kernel#*vmlinuz-}/kernel/fs/efivarfs/efivarfs.ko" "$root/"
+modules=/lib/modules/${kernel#*vmlinuz-}/kernel
+cp "$modules/fs/efivarfs/efivarfs.ko" "$root/"
+if [ -n "${2:-}" ]; then
+    cp "$modules"/drivers/virtio/virtio*.ko "$modules/drivers/block/virtio_blk.ko" "$root/"
+fi
 
 cat >"$root/init" <<'END'
 #!/bin/busybox sh
@@ -41,7 +47,14 @@ tpm 8002 00000024 00000137 $owner $index $password 0001 "$(printf %02x $((in_tpm
 printf '07000000 %02x' $((in_uefi + 1)) | xxd -r -p >/value
 /bin/chattr -i $variable 2>/dev/null
 cat /value >$variable
-echo "earlier boots: $in_uefi in UEFI, $in_tpm in the TPM"
+counts="earlier boots: $in_uefi in UEFI, $in_tpm in the TPM"
+if [ -e /virtio_blk.ko ]; then
+    for module in virtio_ring virtio virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci virtio_blk; do
+        insmod /$module.ko
+    done
+    echo "$counts" | dd of=/dev/vda bs=512 seek=$in_tpm conv=sync,fsync,notrunc 2>/dev/null
+fi
+echo "$counts"
 exec sleep 86400
 END
 chmod +x "$root/init"
@@ -65,7 +78,7 @@ cat <<END
     <cmdline>console=ttyS0 quiet</cmdline>
   </os>
   <features><acpi/></features>
-  <devices>
+  <devices>${2:-}
     <tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>
     <serial type='file'><source path='$directory/console' append='on'/></serial>
     <memballoon model='none'/>

@@ -1,6 +1,6 @@
 //! The Ansible collection, installed by ansible-galaxy and run by ansible-core over SSH against machines that boot.
 
-mod control;
+pub(crate) mod control;
 mod manual;
 mod upgrade;
 

@@ -1,4 +1,4 @@
-# Boots a copy of this machine's files with systemd-nspawn:  sh boot.sh DIRECTORY
+# Boots a copy of this machine's files, or of another system's, with systemd-nspawn:  sh boot.sh DIRECTORY
 #
 # Each line on standard input boots it once, with a new boot id. What it changes goes to DIRECTORY. It has a network namespace of its own.
 # The kernel's other settings, its modules and the clock are out of its reach.
@@ -19,16 +19,20 @@ mount --make-rprivate /
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p upper work root
-mount -t overlay overlay -o "lowerdir=/,upperdir=$PWD/upper,workdir=$PWD/work" root
+# A link named "system" leads to the files that it boots from.
+system=$(readlink system)
+mount -t overlay overlay -o "lowerdir=$system,upperdir=$PWD/upper,workdir=$PWD/work" root
 # What this machine starts by itself stays off.
 : >root/etc/fstab
 ln -sf /dev/null root/etc/systemd/system/multi-user.target
 printf '[Unit]\nRequires=sysinit.target dbus.socket\nAfter=sysinit.target dbus.socket\n' >root/etc/systemd/system/package.target
 mkdir -p root/etc/systemd/system/quorumfence-controller.service.d root/etc/systemd/system/quorumfence-agent.service.d
 # A sandboxed unit gets a /proc of its own, in which systemd 252 shows the kernel's boot id. The agent must see the container's.
-printf '[Service]\nBindReadOnlyPaths=/run/boot_id:/proc/sys/kernel/random/boot_id\n' \
-    >root/etc/systemd/system/quorumfence-agent.service.d/nested.conf
-echo 'C /run/boot_id 0444 - - - /proc/sys/kernel/random/boot_id' >root/etc/tmpfiles.d/nested.conf
+if grep -q '^12\.' root/etc/debian_version; then
+    printf '[Service]\nBindReadOnlyPaths=/run/boot_id:/proc/sys/kernel/random/boot_id\n' \
+        >root/etc/systemd/system/quorumfence-agent.service.d/nested.conf
+    echo 'C /run/boot_id 0444 - - - /proc/sys/kernel/random/boot_id' >root/etc/tmpfiles.d/nested.conf
+fi
 # A link named "shared" leads to storage that several machines have.
 if [ -L shared ]; then set -- "--bind=$(readlink shared):/shared"; else set --; fi
 while read -r _; do

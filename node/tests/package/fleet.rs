@@ -3,6 +3,7 @@
 //! The third carries the bridge and the BMCs. A BMC records its orders; only [`Fleet::crash`] ends a machine.
 
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -23,9 +24,14 @@ pub(crate) struct Fleet {
 
 impl Fleet {
     pub(crate) fn boot(package: &str) -> Self {
+        Self::boot_systems([Path::new("/"); 3], package)
+    }
+
+    /// Boots each machine from the files below its path.
+    pub(crate) fn boot_systems(systems: [&Path; 3], package: &str) -> Self {
         let shared = tempfile::tempdir().expect("a temporary directory");
         std::fs::set_permissions(&shared, PermissionsExt::from_mode(0o777)).expect("it is ours");
-        let machines = [(); 3].map(|()| Machine::boot_sharing(package, Some(shared.path())));
+        let machines = systems.map(|system| Machine::boot_system(system, package, Some(shared.path())));
         let mut fleet = Self { machines, _shared: shared };
         fleet
             .host(3)

@@ -2,6 +2,7 @@
 //!
 //! The machine is this one's files under an overlay, booted by systemd-nspawn.
 
+mod acceptance;
 mod agents;
 mod ansible;
 mod by_hand;
@@ -43,7 +44,13 @@ impl Machine {
 
     /// The same, with a directory of this machine as /shared.
     fn boot_sharing(package: &str, shared: Option<&Path>) -> Self {
+        Self::boot_system(Path::new("/"), package, shared)
+    }
+
+    /// The same, from the files below `system`.
+    fn boot_system(system: &Path, package: &str, shared: Option<&Path>) -> Self {
         let place = tempfile::tempdir().expect("a temporary directory");
+        std::os::unix::fs::symlink(system, place.path().join("system")).expect("a link");
         if let Some(shared) = shared {
             std::os::unix::fs::symlink(shared, place.path().join("shared")).expect("a link");
         }

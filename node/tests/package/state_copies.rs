@@ -4,7 +4,7 @@ use crate::fleet::Fleet;
 use crate::package;
 
 /// Prints whether both copies were stored after the guest's last line.
-const IS_COPIED: &str = "quorumfence instance show web --output json | python3 -c \"\
+pub(crate) const IS_COPIED: &str = "quorumfence instance show web --output json | python3 -c \"\
     import json, os, sys; \
     copies = json.load(sys.stdin)['items'][0]['stateCopies']; \
     wrote = os.stat('/shared/console').st_mtime * 1000; \

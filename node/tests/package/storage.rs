@@ -3,7 +3,7 @@
 use crate::fleet::Fleet;
 use crate::{Machine, package};
 
-const CEPH: &str = "export CEPH_CONF=/ceph/ceph.conf";
+pub(crate) const CEPH: &str = "export CEPH_CONF=/ceph/ceph.conf";
 const DOCTOR: &str = "quorumfence doctor | tr -s '\\n ' ' '";
 
 fn define(machine: &Machine, name: &str, disk: &str) {
@@ -15,26 +15,36 @@ fn define(machine: &Machine, name: &str, disk: &str) {
     machine.must(&format!("echo \"{xml}\" | virsh define /dev/stdin"));
 }
 
-/// Returns an armed fleet whose third machine has the controller and Ceph, with the writing guest's image `web`.
-fn fleet_on_ceph() -> Fleet {
-    let built = tempfile::tempdir().expect("a temporary directory");
-    let mut fleet = Fleet::boot(&package(built.path()));
-    for (name, text) in
-        [("ceph.sh", include_str!("../../demo/src/hosts/ceph.sh")), ("writer.s", include_str!("../storage/writer.s"))]
-    {
-        fleet.host(3).must(&format!("cat >/{name} <<'FILE'\n{text}FILE"));
-    }
-    fleet.host(3).must("mkdir /ceph && systemd-run sh -c 'sleep 900 | sh /ceph.sh /ceph 192.0.2.3 >/ready'");
+/// A disk on the image `web`, without its target and its end.
+pub(crate) const RBD_DISK: &str = "<disk type='network'><driver type='raw' cache='none'/>\
+    <auth username='libvirt'><secret type='ceph' usage='key'/></auth>\
+    <source protocol='rbd' name='vms/web'><host name='192.0.2.3'/></source>";
+
+/// Starts Ceph on the third machine, and gives its key to every libvirtd.
+pub(crate) fn start_ceph(fleet: &mut Fleet) {
+    fleet.host(3).must(&format!("cat >/ceph.sh <<'FILE'\n{}FILE", include_str!("../../demo/src/hosts/ceph.sh")));
+    fleet.host(3).must("mkdir /ceph && systemd-run sh -c 'sleep 3600 | sh /ceph.sh /ceph 192.0.2.3 >/ready'");
     fleet.machines[2].until_prints("cat /ready", "ready");
-    let third = fleet.host(3);
-    third.must("as --32 /writer.s -o /web && objcopy -O binary -j .text /web && truncate -s 4M /web");
-    third.must(&format!("{CEPH}; rbd import /web vms/web && ceph auth get-key client.libvirt >/shared/key"));
+    fleet.host(3).must(&format!("{CEPH}; ceph auth get-key client.libvirt >/shared/key"));
     for machine in &fleet.machines {
-        machine.must("dpkg --install /quorumfence.deb");
         machine.must(
             "echo \"<secret><usage type='ceph'><name>key</name></usage></secret>\" | virsh secret-define /dev/stdin",
         );
         machine.must("virsh secret-set-value $(virsh --quiet secret-list | cut -d' ' -f2) --file /shared/key");
+    }
+}
+
+/// Returns an armed fleet whose third machine has the controller and Ceph, with the writing guest's image `web`.
+fn fleet_on_ceph() -> Fleet {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let mut fleet = Fleet::boot(&package(built.path()));
+    start_ceph(&mut fleet);
+    let third = fleet.host(3);
+    third.must(&format!("cat >/writer.s <<'FILE'\n{}FILE", include_str!("../storage/writer.s")));
+    third.must("as --32 /writer.s -o /web && objcopy -O binary -j .text /web && truncate -s 4M /web");
+    third.must(&format!("{CEPH}; rbd import /web vms/web"));
+    for machine in &fleet.machines {
+        machine.must("dpkg --install /quorumfence.deb");
     }
     fleet.arm("--shared-storage /dev/san --shared-storage /shared --shared-storage /tmp");
     fleet
@@ -45,9 +55,7 @@ fn fleet_on_ceph() -> Fleet {
 fn the_packaged_agent_checks_each_kind_of_store_and_recovers_a_guest_on_ceph() {
     let mut fleet = fleet_on_ceph();
     let first = fleet.host(1);
-    let rbd = "<disk type='network'><driver type='raw' cache='none'/><auth username='libvirt'><secret type='ceph' usage='key'/></auth>\
-               <source protocol='rbd' name='vms/web'><host name='192.0.2.3'/></source>";
-    define(first, "web", rbd);
+    define(first, "web", RBD_DISK);
     define(first, "lun", "<disk type='block'><source dev='/dev/san/a'/>");
     define(first, "private", "<disk><source file='/shared/closed/a'/>");
     define(first, "hidden", "<disk><source file='/tmp/a'/>");

@@ -21,7 +21,7 @@ quorumfence_segments: {default: {check_interval: 2s, shared_storage: [/shared]}}
 /// Ansible's exit code when it could not reach a machine, and no task failed.
 const UNREACHABLE: i32 = 4;
 
-pub(super) struct Control(TempDir);
+pub(crate) struct Control(TempDir);
 
 /// A playbook's run.
 pub(super) struct Run {
@@ -31,7 +31,7 @@ pub(super) struct Run {
 
 impl Control {
     /// Returns one that has the collection.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let control = Self::without_collection();
         let mut install = control.command("ansible-galaxy");
         must(install.args(["collection", "install", "--offline"]).arg(absolute("../deploy/ansible")));
@@ -69,14 +69,14 @@ impl Control {
         command
     }
 
-    pub(super) fn write(&self, name: &str, text: &str) {
+    pub(crate) fn write(&self, name: &str, text: &str) {
         let path = self.path().join(name);
         fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
         fs::write(path, text).expect("it can be written");
     }
 
     /// Writes an inventory with three controllers. host2 has no BMC address in it.
-    pub(super) fn describe(&self, package: &str, hypervisors: &str) {
+    pub(crate) fn describe(&self, package: &str, hypervisors: &str) {
         let controllers = "host3 ansible_host=192.0.2.3\n\
                            host1 ansible_host=192.0.2.1 quorumfence_bmc_address=192.0.2.101\n\
                            host2 ansible_host=192.0.2.2\n";
@@ -109,7 +109,7 @@ impl Control {
     }
 
     /// Runs a playbook, which must succeed, and returns the machines that it changed.
-    pub(super) fn play(&self, machines: &[Machine], playbook: &str, arguments: &[&str]) -> Vec<String> {
+    pub(crate) fn play(&self, machines: &[Machine], playbook: &str, arguments: &[&str]) -> Vec<String> {
         self.try_play(machines, playbook, arguments).succeeded().changed()
     }
 }
@@ -160,7 +160,7 @@ impl Run {
 }
 
 /// Starts sshd on the machines, with a user who may use sudo. Each resolves its own name as Debian does.
-pub(super) fn serve_ssh(control: &Control, machines: &[Machine]) {
+pub(crate) fn serve_ssh(control: &Control, machines: &[Machine]) {
     let key = fs::read_to_string(control.path().join("key.pub")).expect("it was generated");
     let sshd = tool("../sshd/usr/sbin/sshd");
     for (number, machine) in (1..).zip(machines) {
@@ -178,7 +178,7 @@ pub(super) fn serve_ssh(control: &Control, machines: &[Machine]) {
         ));
         machine.must(&format!(
             "systemctl --quiet is-active sshd-test || {{ mkdir -p /run/sshd && systemd-run --unit sshd-test \
-             --property Type=notify {} -D -f /dev/null -h /host-key -o 'Subsystem sftp internal-sftp'; }}",
+             --property Type=notify $(command -v sshd || echo {}) -D -f /dev/null -h /host-key -o 'Subsystem sftp internal-sftp'; }}",
             sshd.display()
         ));
     }
