@@ -47,6 +47,17 @@ struct Host {
     /// Whether an operator ordered its fence, and whether by force.
     order: Option<bool>,
     is_cancelled: bool,
+    membership: Membership,
+}
+
+/// Whether a host belongs to the segment that the run began with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Membership {
+    #[default]
+    Member,
+    Released,
+    /// It was released and then placed without levels. That event names no segment.
+    Unknown,
 }
 
 /// Where a host is between admission and fence.
@@ -94,7 +105,7 @@ impl Fleet {
             Event::StormBrakeClosed { .. } => self.storm_closed = true,
             Event::MaintenanceStarted { host, .. } => self.host(host).maintenance = true,
             Event::MaintenanceEnded { host } => self.host(host).maintenance = false,
-            Event::HostReleased { host } => self.host(host).enrolled(true),
+            Event::HostReleased { host } => self.host(host).released(),
             Event::HostEnrolled { host, levels } => self.host(host).enrolled(levels.is_empty()),
             Event::HostBooted { host, .. } => self.host(host).booted(),
             Event::HostLost { host, .. } => self.host(host).stands(Standing::Lost),
@@ -262,14 +273,18 @@ impl Fleet {
             .then(|| format!("{recent} of {max} fences of the storm window of {window} are used up"))
     }
 
-    /// Hosts count from their first admission on, which they need an enrolment for.
+    /// Hosts count from their first admission on, which they need an enrolment for. One that may be in another segment
+    /// counts only in favour of a fence.
     fn minimum_healthy(&self) -> Option<String> {
         let members = || {
-            self.hosts
-                .values()
-                .filter(|host| host.standing != Standing::New && !(host.maintenance && self.protects_hosts()))
+            let admitted = self.hosts.values().filter(|host| host.standing != Standing::New);
+            admitted.filter(|host| !(host.maintenance && self.protects_hosts())).filter(|host| match host.membership {
+                Membership::Member => true,
+                Membership::Released => false,
+                Membership::Unknown => host.is_healthy(),
+            })
         };
-        let healthy = members().filter(|host| host.standing == Standing::Up && !host.maintenance).count();
+        let healthy = members().filter(|host| host.is_healthy()).count();
         let (hosts, percent) = (members().count(), self.minimum_healthy_percent);
         (healthy * 100 < hosts * usize::from(percent))
             .then(|| format!("only {healthy} of {hosts} hosts are healthy and the segment keeps {percent} %"))
@@ -304,6 +319,15 @@ impl Host {
         }
     }
 
+    fn is_healthy(&self) -> bool {
+        self.standing == Standing::Up && !self.maintenance
+    }
+
+    fn released(&mut self) {
+        self.without_levels = true;
+        self.membership = Membership::Released;
+    }
+
     fn booted(&mut self) {
         self.rebooted |= self.standing == Standing::Lost;
     }
@@ -311,6 +335,8 @@ impl Host {
     /// Other levels start an open fence over; none leave it to a person.
     fn enrolled(&mut self, without_levels: bool) {
         self.without_levels = without_levels;
+        let has_moved = without_levels && self.membership != Membership::Member;
+        self.membership = if has_moved { Membership::Unknown } else { Membership::Member };
         if let (Standing::NeedsHuman(token), false) = (self.standing, without_levels) {
             self.standing = Standing::Fencing(token);
         }

@@ -99,6 +99,23 @@ fn a_fence_below_the_minimum_healthy_share_is_a_breach() {
 }
 
 #[test]
+fn a_host_that_has_left_the_segment_is_no_part_of_its_healthy_share() {
+    let released = |name: &str| Event::HostReleased { host: host(name) };
+    let enrolled = |levels| Event::HostEnrolled { host: host("e"), levels };
+    let after = |losses: &[&str], events: Vec<Event>| {
+        let losses = losses.iter().map(|name| lost(name)).collect();
+        before().entry(3, losses).entry(4, events).entry(5, vec![decided("a", 5)])
+    };
+    let five = ["a", "b", "c", "d", "e"];
+    assert_holds::<BrakesHold>(&after(&five, vec![released("d"), released("e")]));
+    assert_holds::<BrakesHold>(&after(&five, vec![released("d"), released("e"), enrolled(Vec::new())]));
+    let back = vec![released("d"), released("e"), enrolled(vec![vec![]])];
+    assert_violation::<BrakesHold>(&after(&five, back), "only 3 of 7 hosts");
+    assert_violation::<BrakesHold>(&after(&five, vec![released("d"), enrolled(Vec::new())]), "only 3 of 7 hosts");
+    assert_violation::<BrakesHold>(&after(&five[..4], vec![released("h")]), "only 3 of 7 hosts");
+}
+
+#[test]
 fn a_host_that_rebooted_by_itself_is_held_by_nothing_but_disarm() {
     let reboot = |scenario: Scenario, index: u64| {
         scenario
