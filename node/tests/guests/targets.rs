@@ -30,7 +30,10 @@ fn targets_are_checked_beforehand_and_a_namesake_disk_is_never_used() {
 
     site.says("doctor", "pooled stays on host1: not on shared storage: disk /var/lib/libvirt/pool/data");
     site.says("doctor", "filed stays on host1: not on shared storage: disk /run/own.qcow2");
-    site.says("doctor", "no other host can start twin");
+    site.says(
+        "doctor",
+        "twin would find no host that can start it if host1 died: host2 has another guest of the same name",
+    );
     site.says(&format!("instance show {twin}"), "host3 has another guest of the same name");
     site.says("instance show twin", "3 guests are named twin");
     site.says("instance show wired", "host2 lacks the network 'lan'");
