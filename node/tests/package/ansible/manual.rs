@@ -98,6 +98,7 @@ fn the_page_deploys_a_site_that_is_changed_and_repaired_while_a_controller_is_de
     agents_restart_one_at_a_time_as_the_plan_says(&site);
     site.fleet.crash("host2|host3");
     a_dead_controller_stops_no_run(&site);
+    a_dead_controller_excuses_no_other_finding(&mut site);
     a_reinstalled_machine_joins_again(&mut site);
 }
 
@@ -129,6 +130,13 @@ fn a_dead_controller_stops_no_run(site: &Site) {
     run.says("The controller on host2 is not restarted: the quorum needs it while host1:7420 does not answer");
     assert_eq!(site.processes("controller", &[2, 3]), before);
     site.fleet.host(2).must("quorumfence site export | grep 'storm_fences_max: 8'");
+}
+
+fn a_dead_controller_excuses_no_other_finding(site: &mut Site) {
+    site.fleet.host(3).must("ip address delete 192.0.2.102/24 dev lan");
+    site.fleet.machines[2].until_prints("quorumfence fence test host2; quorumfence doctor", "[unfenceable]");
+    site.deploy(&["--limit", "host3"]).failed_with("Beside the silent controller, the doctor objects");
+    site.fleet.host(3).must("ip address add 192.0.2.102/24 dev lan && quorumfence fence test host2");
 }
 
 fn a_reinstalled_machine_joins_again(site: &mut Site) {

@@ -52,6 +52,26 @@
         msg: "{{ quorumfence_doctor.stdout_lines + quorumfence_doctor.stderr_lines }}"
       failed_when: quorumfence_doctor.rc != 0 and quorumfence_must_be_well
 
+    - name: Check what a silent voter does not explain
+      when: quorumfence_silent_voters | length > 0 and not ansible_check_mode
+      block:
+        - name: Read the doctor's report
+          ansible.builtin.command:
+            argv: [quorumfence, doctor, --output, json]
+          changed_when: false
+          register: quorumfence_report
+          until: quorumfence_report.stdout | quorumfence.ha.stops_beside_voters | length == 0
+          retries: 5
+          delay: 5
+          ignore_errors: true
+
+        - name: Fail for other findings
+          ansible.builtin.fail:
+            msg: "Beside the silent controller, the doctor objects: {{ quorumfence_other_stops | join('; ') }}"
+          vars:
+            quorumfence_other_stops: "{{ quorumfence_report.stdout | quorumfence.ha.stops_beside_voters }}"
+          when: quorumfence_other_stops | length > 0
+
     - name: Arm the cluster
       ansible.builtin.command:
         argv: [quorumfence, arm, --reason, deployed by Ansible]
