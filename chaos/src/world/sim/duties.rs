@@ -1,6 +1,6 @@
 //! Operator actions after all faults are healed.
 
-use quorumfence_machine::{Change, Enrolment, Host, HostId, HostStep, Level, State, Trust};
+use quorumfence_machine::{Change, Enrolment, Host, HostId, HostState, HostStep, Level, State, Trust};
 
 use super::Sim;
 use crate::fault::{Gear, Levels};
@@ -35,6 +35,7 @@ impl Sim {
         }
         if self.usual.is_some() {
             self.trust_devices_again().await;
+            self.order_cancelled_power_offs().await;
         }
         if let Some(settings) = usual {
             drop(self.propose(Change::SettingsSet { settings }).await);
@@ -46,6 +47,17 @@ impl Sim {
         self.restore_policy().await;
         if !may_fence {
             drop(self.propose(Change::Arm { reason: "healed".into() }).await);
+        }
+    }
+
+    /// A fenced host that still runs waits for a new order once its power-off is cancelled.
+    async fn order_cancelled_power_offs(&self) {
+        let Some(leader) = self.leader() else { return };
+        let waits = |row: &&Host| row.life.cancelled && matches!(row.state, HostState::Fenced { .. });
+        let hosts = self.read(leader, |state| Vec::from_iter(state.hosts().filter(waits).map(|row| row.id.clone())));
+        for host in hosts.into_iter().flatten() {
+            let step = HostStep::Fence { reason: "it still runs".into(), boot: None, force: true };
+            drop(self.propose(Change::Host { host, step }).await);
         }
     }
 
