@@ -158,6 +158,9 @@ pub struct Finding {
     /// Present if it is one of `quorumfence finding list`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
+    /// The host, guest, segment or controller that a finding with a code is about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
     #[serde(skip)]
     group_key: Option<GroupKey>,
 }
@@ -240,6 +243,7 @@ impl Finding {
             meaning: meaning.into(),
             advice: advice.into(),
             code: None,
+            subject: None,
             group_key: None,
         }
     }

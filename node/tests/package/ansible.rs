@@ -1,6 +1,7 @@
 //! The Ansible collection, installed by ansible-galaxy and run by ansible-core over SSH against machines that boot.
 
 pub(crate) mod control;
+mod excuses;
 mod manual;
 mod upgrade;
 

@@ -1,5 +1,6 @@
 //! Controller check: the number of voters, and whether each reaches the others.
 
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{ControllerId, Version};
 
 use super::{Check, ClusterView, Finding, Member};
@@ -66,7 +67,11 @@ fn does_not_answer(member: &Member) -> Finding {
     );
     if *votes {
         let meaning = "Its vote is missing: the cluster is closer to losing its quorum, which stops fencing.";
-        Finding::stop(what, meaning, advice)
+        Finding {
+            code: Some(Code::VoterMissing.name().into()),
+            subject: Some(id.to_string()),
+            ..Finding::stop(what, meaning, advice)
+        }
     } else {
         Finding::warning(what, "It does not vote, so no decision waits for it.", advice)
     }

@@ -38,6 +38,7 @@ pub(super) fn grouped<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Fi
         Some(like) if subjects.len() > 1 => Finding {
             what: format!("{} {}: {}", subjects.len(), like.plural, named(&subjects)),
             meaning: format!("For example, {}. {}", first.what, first.meaning),
+            subject: None,
             ..first.clone()
         },
         Some(_) | None => first.clone(),

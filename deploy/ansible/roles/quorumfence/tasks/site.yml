@@ -54,13 +54,16 @@
 
     - name: Check what a silent voter does not explain
       when: quorumfence_silent_voters | length > 0 and not ansible_check_mode
+      vars:
+        quorumfence_their_hosts: >-
+          {{ groups['quorumfence_controllers'] | quorumfence.ha.hosts_of_silent_controllers(hostvars, quorumfence_members) }}
       block:
         - name: Read the doctor's report
           ansible.builtin.command:
             argv: [quorumfence, doctor, --output, json]
           changed_when: false
           register: quorumfence_report
-          until: quorumfence_report.stdout | quorumfence.ha.stops_beside_voters | length == 0
+          until: quorumfence_report.stdout | quorumfence.ha.stops_beside_voters(quorumfence_their_hosts) | length == 0
           retries: 5
           delay: 5
           ignore_errors: true
@@ -69,7 +72,7 @@
           ansible.builtin.fail:
             msg: "Beside the silent controller, the doctor objects: {{ quorumfence_other_stops | join('; ') }}"
           vars:
-            quorumfence_other_stops: "{{ quorumfence_report.stdout | quorumfence.ha.stops_beside_voters }}"
+            quorumfence_other_stops: "{{ quorumfence_report.stdout | quorumfence.ha.stops_beside_voters(quorumfence_their_hosts) }}"
           when: quorumfence_other_stops | length > 0
 
     - name: Arm the cluster
