@@ -106,6 +106,9 @@ fn an_armed_cluster_of_release_0_2_0_is_upgraded_without_a_fence_and_is_removed_
 
     let upgrade = control.try_play(&fleet.machines, "upgrade", &[]).succeeded_without("host1");
     upgrade.says("The upgrade is not complete, because it could not reach or restart host1");
+    // Ansible reaches every machine of this limit, so only the playbook can say that it did not do its work.
+    fleet.host(2).must("touch /etc/quorumfence/controller.d/50-ansible.toml");
+    control.try_play(&fleet.machines, "upgrade", &["--limit", "host2"]).failed_with("still wait for their restart");
     control.try_play(&fleet.machines, "remove", &["-e", "quorumfence_remove=true"]).succeeded_without("host1");
     fleet.host(2).must("! test -e /usr/bin/quorumfence && virsh list --autostart --name | grep -x web");
 }

@@ -42,3 +42,9 @@
     - name: Show the doctor's findings
       ansible.builtin.debug:
         msg: "{{ quorumfence_doctor.stdout_lines + quorumfence_doctor.stderr_lines }}"
+
+- name: Fail if the old release still runs  # noqa: run-once[task]
+  ansible.builtin.fail:
+    msg: The controllers on {{ quorumfence_postponed | join(', ') }} still wait for their restart, so the upgrade has failed.
+  run_once: true
+  when: quorumfence_postponed | length > 0 and not ansible_check_mode
