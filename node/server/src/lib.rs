@@ -9,5 +9,6 @@ mod loop_tests;
 pub mod net;
 mod notify;
 pub mod production;
+pub mod sealed;
 pub mod service;
 pub mod telemetry;

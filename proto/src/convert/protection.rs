@@ -71,6 +71,7 @@ impl From<ControllerObservation> for pb::ControllerObservation {
             ceph_checks: seen.ceph_checks.into_iter().collect(),
             timers: seen.timers.into_iter().map(|(host, why)| (host.into(), why)).collect(),
             cloud_failure: seen.cloud_failure,
+            unreadable_secrets: seen.unreadable_secrets,
             delivery_failures: seen.delivery_failures.into_iter().collect(),
         }
     }
@@ -99,6 +100,7 @@ impl TryFrom<pb::ControllerObservation> for ControllerObservation {
             ceph_checks: message.ceph_checks.into_iter().collect(),
             timers: timers.collect::<Result<_, Error>>()?,
             cloud_failure: message.cloud_failure,
+            unreadable_secrets: message.unreadable_secrets,
             delivery_failures: message.delivery_failures.into_iter().collect(),
         })
     }

@@ -68,7 +68,7 @@ fn check_of(code: Code) -> Option<&'static str> {
         Code::NoFencingDevice | Code::Unfenceable | Code::DevicesUnread | Code::OutletsFailing => "fencing",
         Code::DeviceDistrusted | Code::LevelUnconfirmed | Code::OffInDoubt => "devices",
         Code::PingMisdirected | Code::ProbesNotSent => "probes",
-        Code::VoterMissing => "controllers",
+        Code::VoterMissing | Code::SecretsUnreadable => "controllers",
         Code::CloudUnusable | Code::CloudListStale => "openstack",
         Code::MinimumHealthy | Code::NoRoom | Code::RoomUnknown | Code::LowTolerance | Code::BrokenRule => "capacity",
         Code::EvacuationOff => "guests",
@@ -111,6 +111,7 @@ fn rendered(cluster: &ClusterView, finding: &pb::ProtectionFinding, is_few: bool
     let rendered = Finding {
         grade: if is_stop { Severity::Stop } else { Severity::Warning },
         code: Some(finding.code.clone()),
+        subject: Some(finding.subject.clone()).filter(|subject| !subject.is_empty()),
         ..Finding::warning(what, &finding.meaning, &finding.advice)
     };
     if is_few || finding.plural.is_empty() {
@@ -138,6 +139,17 @@ mod tests {
         let checks = Diagnosis::of(&ClusterView { is_armed, findings: vec![finding], ..cluster() }).checks;
         let all = checks.iter().flat_map(|check| check.findings.iter().map(|finding| (check.name, finding)));
         all.filter(|(_, finding)| finding.code.is_some()).map(|(name, finding)| (name, finding.grade)).collect()
+    }
+
+    #[test]
+    fn a_finding_names_its_subject_for_scripts() {
+        let subject_of = |code: Code, subject: &str| {
+            let finding =
+                pb::ProtectionFinding { code: code.name().into(), subject: subject.into(), ..Default::default() };
+            rendered(&cluster(), &finding, false).subject
+        };
+        assert_eq!(subject_of(Code::Silent, "host2").as_deref(), Some("host2"));
+        assert_eq!(subject_of(Code::StormLimit, ""), None);
     }
 
     #[test]

@@ -3,15 +3,14 @@
 //! All progress is in the log and in the data directories, so any controller can crash at any step.
 
 mod reseal;
+mod warning;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::{
-    Actor, Change, ControllerId, JoinTokenState, KeyId, KeyRotation, KeyStage, KeyStep, Version,
-};
+use quorumfence_machine::{Actor, Change, JoinTokenState, KeyId, KeyRotation, KeyStage, KeyStep, Version};
 use quorumfence_node_client::client::{Client, Stub};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::directory::{self, ControllerDirectory, generate_cluster_key};
@@ -19,6 +18,7 @@ use quorumfence_proto::pb;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
+use crate::sealed::sealed_values;
 use crate::service::Node;
 use crate::service::warnings::Subject;
 
@@ -49,28 +49,11 @@ pub(crate) async fn run<E: Environment>(node: Arc<Node<E>>, directory: Controlle
         }
         let lasting = failure.filter(|_| last_success.elapsed() >= FAILURE_GRACE);
         let me = node.description.controller;
-        node.warnings.set(Subject::KeyRotation, lasting.map(|error| stalled(me, &*error)));
+        node.warnings.set(Subject::KeyRotation, lasting.map(|error| warning::stalled(me, &*error)));
         let is_outdated = credential.is_some_and(|key| key != node.cluster_key.id());
-        node.warnings.set(Subject::KeyCredential, is_outdated.then(|| outdated_credential(me)));
+        node.warnings.set(Subject::KeyCredential, is_outdated.then(|| warning::outdated_credential(me)));
+        node.warnings.set(Subject::KeyHistory, rotator.lacks_history().then(|| warning::missing_history(me)));
         sleep(STEP_INTERVAL).await;
-    }
-}
-
-fn stalled(controller: ControllerId, error: &(dyn std::error::Error + 'static)) -> pb::ControllerWarning {
-    let causes = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
-    pb::ControllerWarning {
-        what: format!("{controller} cannot go on with the new cluster key: {}", Vec::from_iter(causes).join(": ")),
-        meaning: "Until the rotation has finished, the old key opens secrets in new backups.".into(),
-        advice: "Remove the cause; the rotation then goes on by itself.".into(),
-    }
-}
-
-fn outdated_credential(controller: ControllerId) -> pb::ControllerWarning {
-    pb::ControllerWarning {
-        what: format!("the systemd credential of {controller} holds an earlier cluster key"),
-        meaning: "The present key is a plain file in its data directory.".into(),
-        advice: "Encrypt that cluster.key as you did the first, restart the controller, and remove the plain file."
-            .into(),
     }
 }
 
@@ -106,6 +89,13 @@ impl<E: Environment> Rotator<'_, E> {
     fn missing_switch(&self, rotation: &KeyRotation) -> Option<KeyId> {
         let keys = &self.node.cluster_key;
         rotation.key.filter(|key| *key != keys.id() && !keys.earlier().contains(key))
+    }
+
+    /// Returns whether this controller has a rotation's key and none before it, as when only `cluster.key` was copied.
+    fn lacks_history(&self) -> bool {
+        let keys = &self.node.cluster_key;
+        let rotated_key = self.node.controller.replica().read(|state| state.key_rotation()?.key);
+        rotated_key == Some(keys.id()) && keys.earlier().is_empty()
     }
 
     async fn do_own_part(&self, rotation: &KeyRotation) -> Result<(), Error> {
@@ -147,7 +137,10 @@ impl<E: Environment> Rotator<'_, E> {
         let is_clean = stage != KeyStage::Resealing || (self.node.cluster_key.id() == key && self.reseal().await? == 0);
         if !unready.is_empty() {
             let names = Vec::from_iter(unready.iter().map(ToString::to_string)).join(", ");
-            return Err(format!("it waits for {names}, which must run or be removed").into());
+            return Err(format!(
+                "it waits for {names}, which must run or be removed ('quorumfence member remove --demote')"
+            )
+            .into());
         }
         if !is_clean {
             return Ok(());
@@ -183,7 +176,7 @@ impl<E: Environment> Rotator<'_, E> {
 
     /// Seals again what an earlier key has sealed, and returns the number of such values.
     async fn reseal(&self) -> Result<usize, Error> {
-        let mut values = self.node.controller.replica().read(reseal::sealed_values);
+        let mut values = self.node.controller.replica().read(sealed_values);
         let mut count = 0;
         while !values.is_empty() {
             let keys = self.node.cluster_key.clone();

@@ -1,8 +1,9 @@
 //! Finds the guest that this controller runs in, by the MAC addresses of its machine. The machine's UUID would
 //! do as well, but only root may read it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use quorumfence_drivers::hypervisor::definition::mac_addresses;
 use quorumfence_drivers::secret::ClusterKey;
@@ -12,6 +13,17 @@ use tokio::task::spawn_blocking;
 
 use super::Node;
 
+/// The definitions that are known to have none of this machine's cards. Opening all takes a second in a large fleet.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Excluded(Arc<Mutex<Examined>>);
+
+#[derive(Debug, Default)]
+struct Examined {
+    addresses: Vec<String>,
+    /// Shared with the state.
+    definitions: BTreeMap<InstanceId, Arc<str>>,
+}
+
 /// Returns the running guest that has one of this machine's network cards.
 pub(super) async fn find<E: Environment>(node: &Node<E>) -> Option<InstanceId> {
     let definitions = node.controller.replica().read(|state| {
@@ -19,7 +31,11 @@ pub(super) async fn find<E: Environment>(node: &Node<E>) -> Option<InstanceId> {
         Vec::from_iter(running.map(|guest| (guest.id, Arc::clone(&guest.definition))))
     });
     let key = node.cluster_key.clone();
-    let search = move || with_one_of(&key, &definitions, &card_addresses(Path::new("/sys/class/net")));
+    let excluded = node.assessor.observer.not_own_guests.clone();
+    let search = move || {
+        let mut examined = excluded.0.lock().unwrap_or_else(PoisonError::into_inner);
+        examined.search(&key, &definitions, card_addresses(Path::new("/sys/class/net")))
+    };
     spawn_blocking(search).await.ok().flatten()
 }
 
@@ -32,12 +48,33 @@ fn card_addresses(interfaces: &Path) -> Vec<String> {
     cards.filter_map(|card| Some(std::fs::read_to_string(card.join("address")).ok()?.trim().into())).collect()
 }
 
-/// Returns the guest whose sealed definition has one of these addresses.
-fn with_one_of(key: &ClusterKey, guests: &[(InstanceId, Arc<str>)], addresses: &[String]) -> Option<InstanceId> {
-    let found = guests.iter().find(|(id, sealed)| {
-        key.open_definition(*id, sealed).is_ok_and(|definition| has_one_of(&definition, addresses))
-    });
-    found.map(|(id, _)| *id)
+impl Examined {
+    /// Returns the first guest whose sealed definition has one of these addresses.
+    fn search(
+        &mut self,
+        key: &ClusterKey,
+        guests: &[(InstanceId, Arc<str>)],
+        addresses: Vec<String>,
+    ) -> Option<InstanceId> {
+        let mut known = std::mem::take(&mut self.definitions);
+        if addresses != self.addresses {
+            known.clear();
+            self.addresses = addresses;
+        }
+        let mut found = None;
+        for (id, sealed) in guests {
+            if known.get(id) != Some(sealed) {
+                // One that does not open is tried again, because the key may be repaired.
+                let Ok(definition) = key.open_definition(*id, sealed) else { continue };
+                if has_one_of(&definition, &self.addresses) {
+                    found.get_or_insert(*id);
+                    continue;
+                }
+            }
+            self.definitions.insert(*id, Arc::clone(sealed));
+        }
+        found
+    }
 }
 
 fn has_one_of(definition: &str, addresses: &[String]) -> bool {
@@ -70,6 +107,15 @@ mod tests {
             let id = InstanceId([number; 16]);
             (id, key.compress_and_seal_definition(id, &guest(last)).into())
         });
-        assert_eq!(with_one_of(&key, &guests, &addresses), Some(InstanceId([2; 16])));
+        let mut examined = Examined::default();
+        for _ in 0..2 {
+            assert_eq!(examined.search(&key, &guests, addresses.clone()), Some(InstanceId([2; 16])));
+        }
+
+        let first = guests[0].0;
+        let with_the_card = [(first, key.compress_and_seal_definition(first, &guest('a')).into())];
+        assert_eq!(examined.search(&key, &with_the_card, addresses.clone()), Some(first));
+        assert_eq!(examined.search(&key, &guests[..1], addresses), None);
+        assert_eq!(examined.search(&key, &guests, vec!["52:54:00:00:00:0b".into()]), Some(first));
     }
 }

@@ -5,12 +5,13 @@
 mod findings;
 pub(crate) mod observe;
 mod plans;
+mod secrets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::join4;
 use futures_util::stream::{self, BoxStream};
 use quorumfence_machine::protection::{
     Assessment, Code, Finding, FindingChange, HostFailure, Observations, Scope, assess,
@@ -185,7 +186,7 @@ pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>) {
             sleep(INTERVAL.max(began.elapsed() * DUTY).min(plans::PAUSE_MAX)).await;
         }
     };
-    join3(assessing, observe::follow(&node), plans::follow(&node)).await;
+    join4(assessing, observe::follow(&node), plans::follow(&node), secrets::follow(&node)).await;
 }
 
 async fn read<E: Environment>(node: &Node<E>, caller: &Caller, local: bool) -> Result<Arc<Protection>, Error> {

@@ -10,6 +10,7 @@ use quorumfence_proto::pb::ControllerWarning;
 pub(crate) enum Subject {
     KeyRotation,
     KeyCredential,
+    KeyHistory,
     SignOn,
 }
 

@@ -75,6 +75,8 @@ struct Assessor<'a> {
     plans: &'a LossPlans,
     fences: FenceForecaster<'a>,
     nova: nova::Cloud<'a>,
+    /// Whether the controllers can open the stored secrets.
+    secrets: Outlook,
     findings: Findings,
     result: Assessment,
 }
@@ -84,7 +86,8 @@ impl<'a> Assessor<'a> {
         let mut findings = Findings::default();
         let fences = FenceForecaster::new(state, observations, &mut findings);
         let nova = nova::Cloud::new(state, observations, &mut findings);
-        Self { state, observations, plans, fences, nova, findings, result: Assessment::default() }
+        let secrets = cluster::secrets(observations, &mut findings);
+        Self { state, observations, plans, fences, nova, secrets, findings, result: Assessment::default() }
     }
 
     /// `lost` are all hosts that fail, if it is not this one alone.
@@ -112,6 +115,7 @@ impl<'a> Assessor<'a> {
         for (id, name, target, recovery) in recoveries {
             let is_down = recovery.obstacle().is_some_and(|obstacle| obstacle.code == Code::Down);
             let recovery = evacuation_off.clone().filter(|_| !is_down).map_or(recovery, Outlook::Blocked);
+            let recovery = recovery.then(&self.secrets);
             let fence = self.fences.of_guest(&fences, host, id);
             let outlooks =
                 fence.0.each_ref().map(|fenced| if is_down { recovery.clone() } else { fenced.then(&recovery) });

@@ -113,6 +113,8 @@ codes! {
         "While another machine answers for it, the host is not fenced.";
     ProbesNotSent = "probes_not_sent", Host, "hosts have a probe that cannot be sent",
         "Such a controller never counts the host as silent, so a hung host may not be fenced.";
+    SecretsUnreadable = "secrets_unreadable", Controller, "",
+        "It cannot log in to a fencing device or start a guest whose secret it cannot open.";
     CloudUnusable = "cloud_unusable", Controller, "",
         "While that controller leads, a dead host is powered off and its servers stay down.";
     CloudListStale = "cloud_list_stale", Cluster, "",

@@ -44,6 +44,8 @@ pub struct ControllerObservation {
     pub hypervisors_down: BTreeSet<HostId>,
     /// Why it could not have a server evacuated.
     pub cloud_failure: Option<String>,
+    /// Which stored secrets its cluster key does not open.
+    pub unreadable_secrets: Option<String>,
     /// Why its deliveries to a notification target fail, by target. Empty unless it leads.
     pub delivery_failures: BTreeMap<String, String>,
     /// The Ceph clusters that it has checked, as segments name them, each with why it could not blocklist a host there.

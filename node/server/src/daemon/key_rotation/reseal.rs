@@ -1,52 +1,12 @@
-//! Finds the values in the state that an earlier cluster key has sealed, and seals them with the present one.
+//! Seals with the present cluster key what an earlier one has sealed.
 
-use std::sync::Arc;
+use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::{AgentReport, Resealed};
 
-use quorumfence_drivers::secret::{self, ClusterKey, Purpose, SealedSecret, SecretPart};
-use quorumfence_machine::{AgentReport, HostId, InstanceId, IntegrationId, Resealed, SealedPlace, State, StateCopy};
+use crate::sealed::SealedValue;
 
 /// A batch ends with the value that takes it past this size. Small entries do not hold up a fence behind them.
 const BATCH_BYTES: usize = 256 << 10;
-
-/// A sealed value, with what it is bound to.
-#[derive(Debug)]
-pub(super) enum SealedValue {
-    /// A device's password, or its secret option of this name.
-    Device {
-        host: HostId,
-        address: String,
-        option: Option<String>,
-        sealed: SealedSecret,
-    },
-    Target(IntegrationId, Vec<u8>),
-    Authority(Vec<u8>),
-    Definition(InstanceId, Arc<str>),
-    StateCopy(StateCopy),
-}
-
-/// Lists every sealed value. The large ones are shared with the state.
-pub(super) fn sealed_values(state: &State) -> Vec<SealedValue> {
-    let mut values = Vec::new();
-    values.extend(state.instances().map(|guest| SealedValue::Definition(guest.id, Arc::clone(&guest.definition))));
-    values.extend(state.state_copies().cloned().map(SealedValue::StateCopy));
-    values.extend(state.notify_targets().map(|target| SealedValue::Target(target.id.clone(), target.sealed.clone())));
-    values.extend(state.authority().map(|authority| SealedValue::Authority(authority.signer.sealed_key.clone())));
-    for host in state.hosts() {
-        for device in host.devices() {
-            let options = device.details.sealed_secrets.iter().map(|(name, sealed)| (Some(name.clone()), sealed));
-            for (option, sealed) in options.chain([(None, &device.sealed_password)]) {
-                let sealed = SealedSecret(sealed.clone());
-                values.push(SealedValue::Device {
-                    host: host.id.clone(),
-                    address: device.address.clone(),
-                    option,
-                    sealed,
-                });
-            }
-        }
-    }
-    values
-}
 
 /// Takes values from the end of the list, until those that need it make up one log entry.
 pub(super) fn take_batch(keys: &ClusterKey, values: &mut Vec<SealedValue>) -> Vec<Resealed> {
@@ -64,7 +24,7 @@ pub(super) fn take_batch(keys: &ClusterKey, values: &mut Vec<SealedValue>) -> Ve
                 bytes += sealed.len();
                 batch.push(Resealed { place: value.place(), was: Resealed::fingerprint(value.bytes()), sealed });
             }
-            // No key opens it, so it tells nothing to the holder of an old one either.
+            // No key opens it, so it tells nothing to the holder of an old one either. The assessment reports it.
             Err(error) => tracing::warn!(place = ?value.place(), %error, "a sealed value is left as it is"),
         }
     }
@@ -80,70 +40,16 @@ pub(super) fn report(keys: &ClusterKey, report: &mut AgentReport) {
     }
 }
 
-fn purpose<'a>(host: &'a HostId, address: &'a str, option: Option<&'a str>) -> Purpose<'a> {
-    Purpose { host, address, part: option.map_or(SecretPart::Password, SecretPart::Option) }
-}
-
-impl SealedValue {
-    fn place(&self) -> SealedPlace {
-        match self {
-            Self::Device { host, .. } => SealedPlace::Devices(host.clone()),
-            Self::Target(id, _) => SealedPlace::Target(id.clone()),
-            Self::Authority(_) => SealedPlace::Authority,
-            Self::Definition(id, _) => SealedPlace::Definition(*id),
-            Self::StateCopy(copy) => SealedPlace::StateCopy(copy.file()),
-        }
-    }
-
-    fn bytes(&self) -> &[u8] {
-        match self {
-            Self::Device { sealed, .. } => &sealed.0,
-            Self::Target(_, sealed) | Self::Authority(sealed) => sealed,
-            Self::Definition(_, sealed) => sealed.as_bytes(),
-            Self::StateCopy(copy) => &copy.data.0,
-        }
-    }
-
-    fn opens_with(&self, key: &ClusterKey) -> bool {
-        match self {
-            Self::Device { host, address, option, sealed } => {
-                key.open(&purpose(host, address, option.as_deref()), sealed).is_ok()
-            }
-            Self::Target(id, sealed) => key.open_target(id.as_str(), sealed).is_ok(),
-            Self::Authority(sealed) => key.open_authority(sealed).is_ok(),
-            Self::Definition(id, sealed) => key.open_definition(*id, sealed).is_ok(),
-            Self::StateCopy(copy) => key.open_state(copy).is_ok(),
-        }
-    }
-
-    /// Keeps the nonce, so that nothing takes the value for one that an operator has given anew.
-    fn seal_again(&self, keys: &ClusterKey) -> Result<Vec<u8>, secret::Error> {
-        let nonce = secret::nonce_of(self.bytes())?;
-        Ok(match self {
-            Self::Device { host, address, option, sealed } => {
-                let purpose = purpose(host, address, option.as_deref());
-                keys.seal(&purpose, &keys.open(&purpose, sealed)?, nonce)?.0
-            }
-            Self::Target(id, sealed) => {
-                keys.seal_target(id.as_str(), &keys.open_target(id.as_str(), sealed)?, nonce)?.0
-            }
-            Self::Authority(sealed) => keys.seal_authority(&keys.open_authority(sealed)?, nonce)?.0,
-            // As a report is sealed, so that the next one does not look like a change.
-            Self::Definition(id, sealed) => {
-                keys.compress_and_seal_definition(*id, &keys.open_definition(*id, sealed)?).into_bytes()
-            }
-            Self::StateCopy(copy) => keys.seal_state(&keys.open_state(copy)?, nonce).data.0.to_vec(),
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use quorumfence_drivers::secret;
     use quorumfence_machine::{
-        Actor, Change, ClusterId, Command, KeyStep, LogIndex, Record, Settings, StateData, StateKind, Version,
+        Actor, Change, ClusterId, Command, InstanceId, KeyStep, LogIndex, Record, Settings, State, StateCopy,
+        StateData, StateKind, Version,
     };
 
     use super::*;
+    use crate::sealed::{describe_unreadable, sealed_values};
 
     fn key(byte: u8) -> ClusterKey {
         ClusterKey::from_bytes(&[byte; 32]).unwrap()
@@ -190,5 +96,8 @@ mod tests {
         let nonces = Vec::from_iter(state.state_copies().map(|sealed| secret::nonce_of(&sealed.data.0).unwrap()[0]));
         assert_eq!(nonces, [0, 1, 2, 3, 4]);
         assert_eq!(take_batch(&keys, &mut sealed_values(&state)), []);
+        let left =
+            format!("1 of 5 stored secrets, such as the TPM state or UEFI variables of guest {}", copy(4).instance);
+        assert_eq!(describe_unreadable(&sealed_values(&state), &keys), Some(left));
     }
 }

@@ -30,7 +30,7 @@ const ANSWER_LIFE: Millis = Millis(10_000);
 /// A notification target that fails for a shorter time may only be busy.
 const DELIVERY_GRACE: Millis = Millis(10_000);
 
-/// The search for the guest that this controller runs in opens every definition, so it is made only this often.
+/// The search for the guest that this controller runs in reads every guest, so it is made only this often.
 const OWN_GUEST_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Another controller's last answer.
@@ -52,7 +52,10 @@ pub(crate) struct Leadership {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Observer(Mutex<Kept>);
+pub(crate) struct Observer {
+    kept: Mutex<Kept>,
+    pub(in crate::service) not_own_guests: own_guest::Excluded,
+}
 
 #[derive(Debug, Default)]
 struct Kept {
@@ -64,11 +67,13 @@ struct Kept {
     own: Leadership,
     /// The guest that this controller runs in.
     own_guest: Option<InstanceId>,
+    /// Which stored secrets its cluster key does not open.
+    unreadable_secrets: Option<String>,
 }
 
 impl Observer {
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes whether this controller leads, in a term that has a leader.
@@ -80,6 +85,10 @@ impl Observer {
 
     pub(crate) fn note_no_leader(&self) {
         self.kept().own.leads_since = None;
+    }
+
+    pub(super) fn note_unreadable_secrets(&self, which: Option<String>) {
+        self.kept().unreadable_secrets = which;
     }
 
     /// Returns what this controller and those that answer it have seen of leaders.
@@ -101,10 +110,12 @@ fn own<E: Environment>(node: &Node<E>) -> ControllerObservation {
     let unconfigured = || node.nova.is_none().then(|| "its configuration has no [openstack] section".into());
     let has_nova = node.controller.replica().read(servers::has_nova);
     let observation = node.controller.observation();
+    let unreadable_secrets = node.assessor.observer.kept().unreadable_secrets.clone();
     ControllerObservation {
         boot: boot_of_hypervisor(node).or(observation.boot),
         cloud_failure: node.cloud_access.refusal().or_else(unconfigured).filter(|_| has_nova),
         delivery_failures: lasting.map(|(target, failure)| (target.into(), failure.why)).collect(),
+        unreadable_secrets,
         ..observation
     }
 }

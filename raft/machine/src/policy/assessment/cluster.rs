@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Findings;
-use crate::protection::{Code, Finding, Observations};
+use crate::protection::{Code, Finding, Observations, Outlook};
 use crate::{Cluster, Event, Host, HostId, Millis, PolicyEvent, ProofClass, Segment, SegmentId, State, WallMillis};
 
 /// What an operator has switched off counts as planned for this long. After that it may have been forgotten.
@@ -85,6 +85,20 @@ impl<'a> Switches<'a> {
         let since = self.maintenance.get(id).copied();
         Finding::new(Code::Maintenance, id, text, advice).needs_person_if(self.is_overdue(since))
     }
+}
+
+/// Returns whether every controller can open the stored secrets. Any of them may lead by the time that one is needed.
+pub(super) fn secrets(observations: &Observations, findings: &mut Findings) -> Outlook {
+    let mut outlook = Outlook::After(Millis::ZERO);
+    for (id, seen) in &observations.controllers {
+        let Some(which) = &seen.unreadable_secrets else { continue };
+        let text = format!("the cluster key of {id} does not open {which}");
+        let advice = "Give it the cluster.key and cluster.key.history of a controller that has no such finding, and \
+                      restart it. If all have it, enter those secrets again.";
+        outlook =
+            outlook.then(&Outlook::Unknown(findings.add(Finding::new(Code::SecretsUnreadable, id, text, advice))));
+    }
+    outlook
 }
 
 /// Returns what holds back every fence.

@@ -102,6 +102,14 @@ fn the_forecast_names_the_host_that_the_recovery_takes() {
 }
 
 #[test]
+fn nothing_is_promised_while_one_controller_cannot_open_the_secrets() {
+    let mut site = Site::new();
+    site.voter(3).unreadable_secrets = Some("4 of 4 stored secrets".into());
+    assert_eq!(site.outlooks(), ["secrets_unreadable?", "secrets_unreadable?", "no_outlets"]);
+    assert_eq!(site.urgent(), ["secrets_unreadable"]);
+}
+
+#[test]
 fn a_device_counts_by_the_newest_check() {
     let mut site = Site::new();
     site.check(2).failure = Some("no answer".into());
