@@ -125,7 +125,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The cluster key is missing.
-    #[error("there is no {}, and no {CLUSTER_KEY} in $CREDENTIALS_DIRECTORY; run this with systemd's credential (LoadCredentialEncrypted), or copy the file from another controller", path.display())]
+    #[error("there is no {}, and no {CLUSTER_KEY} in $CREDENTIALS_DIRECTORY; run this with systemd's credential (LoadCredentialEncrypted), or copy it from another controller, with {CLUSTER_KEY}.history if there is one", path.display())]
     NoClusterKey {
         /// Where the file would be.
         path: PathBuf,

@@ -113,7 +113,7 @@ fn an_older_backup_opens_with_either_directory_and_a_newer_one_names_the_key_tha
     rotate(&lab);
     rotate(&lab);
     let after = shown(&lab);
-    lab.must(&words("cluster backup after.backup"));
+    assert_eq!(lab.items(&words("cluster backup after.backup"))[0]["key"], after["key"]);
     lab.stop(controller);
 
     lose(&lab, "c1");
@@ -175,4 +175,50 @@ fn a_controller_with_a_credential_starts_after_a_rotation_and_asks_for_a_new_one
     move_into_credential(&lab);
     start_with_credential(&mut lab);
     assert!(!lab.run(&["doctor"]).out.contains(OUTDATED) && !lab.path("c1/cluster.key").exists());
+}
+
+#[test]
+fn a_controller_that_was_given_the_key_without_its_history_says_so() {
+    const MISSING: &str = "controller-1 has a cluster key that replaced another, and no cluster.key.history";
+    let mut lab = Lab::empty();
+    lab.found();
+    let controller = start(&mut lab);
+    rotate(&lab);
+    lab.stop(controller);
+
+    std::fs::rename(lab.path("c1/cluster.key.history"), lab.path("history")).expect("a rotation has made it");
+    let controller = start(&mut lab);
+    lab.eventually(&["doctor"], |ran| ran.out.contains(MISSING));
+    lab.stop(controller);
+
+    std::fs::rename(lab.path("history"), lab.path("c1/cluster.key.history")).expect("it is there");
+    start(&mut lab);
+    assert!(!lab.run(&["doctor"]).out.contains(MISSING));
+}
+
+#[test]
+fn a_wrong_key_is_a_finding_and_restores_a_backup_only_when_its_secrets_are_given_up() {
+    const WHICH: &str = "does not open 1 of 1 stored secrets, such as the notification target chat";
+    const TARGET: &str = "notify set chat --protocol slack --url http://127.0.0.1:9/hook --topic instance.double_run";
+    let mut lab = Lab::empty();
+    lab.found();
+    let controller = start(&mut lab);
+    lab.must(&words(TARGET));
+    lab.must(&words("cluster backup lab.backup"));
+    lab.stop(controller);
+
+    std::fs::write(lab.path("c1/cluster.key"), "07".repeat(32)).expect("its owner may");
+    let controller = start(&mut lab);
+    lab.eventually(&words("status --check"), |ran| ran.code == 4 && ran.out.contains(WHICH));
+    lab.stop(controller);
+
+    lose(&lab, "c1");
+    let restore = "cluster restore lab.backup --data-dir c1 --reason fire --yes";
+    let refused = lab.run(&words(restore));
+    assert!(refused.code == 7 && refused.err.contains(WHICH) && !lab.path("c1/store").exists(), "{refused:?}");
+    lab.must(&words(&format!("{restore} --lose-secrets")));
+    start(&mut lab);
+    lab.eventually(&words("finding list"), |ran| ran.out.contains("secrets_unreadable"));
+    lab.must(&words(TARGET));
+    lab.eventually(&words("finding list"), |ran| !ran.out.contains("secrets_unreadable"));
 }

@@ -182,7 +182,11 @@ impl<E: Environment> StateMachine<E> {
         let is_behind = applied.filter(|applied| log.last_log_id < Some(*applied));
         let begins = log.last_purged_log_id.max(is_behind).map(|id| id.index);
         if applied.is_some() && (!found.skipped.is_empty() || newest < begins) {
-            tracing::warn!("the newest snapshot is damaged or gone; another one is written in its place");
+            // A restored database has no snapshot yet, and its log has never had an entry.
+            let is_restored = found.skipped.is_empty() && newest.is_none() && log.last_log_id.is_none();
+            if !is_restored {
+                tracing::warn!("the newest snapshot is damaged or gone; another one is written in its place");
+            }
             publish(&snapshots, &loaded).await?;
         }
         let rows = loaded.records.iter().map(|record| row_from_value(&record.value)).collect::<Result<Vec<_>, _>>()?;

@@ -54,6 +54,8 @@ struct BackupView {
     members: Vec<String>,
     rows: BTreeMap<&'static str, u64>,
     digest: String,
+    /// The fingerprint of the cluster key that a restore needs; null if that key was never replaced.
+    key: Option<String>,
     /// The invariants that the state violates.
     flaws: Vec<String>,
 }
@@ -163,6 +165,7 @@ fn show(globals: &Globals, path: &Path, bytes: &[u8]) -> Result<(), Failure> {
         members: backup.members.peers.iter().map(ToString::to_string).collect(),
         rows: rows(&backup.state),
         digest: backup.state.digest().to_string(),
+        key: backup.state.key_rotation().and_then(|rotation| rotation.key).map(|key| key.to_string()),
         flaws: backup.state.check().iter().map(ToString::to_string).collect(),
     };
     let flaws = view.flaws.clone();
@@ -183,5 +186,6 @@ fn text(backup: &BackupView) -> String {
         ("members", backup.members.join(", ")),
         ("state", describe_rows(&backup.rows)),
         ("digest", backup.digest.clone()),
+        ("key", backup.key.clone().unwrap_or_else(|| "the cluster's first".into())),
     ])
 }

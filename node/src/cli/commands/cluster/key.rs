@@ -3,8 +3,9 @@
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{KeyRotation, KeyStage, Record, State};
 use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::sealed::{describe_unreadable, sealed_values};
 
-/// Refuses a state that these keys do not open.
+/// Refuses a state from after a rotation that these keys have missed.
 pub(super) fn require(state: &State, keys: &ClusterKey) -> Result<(), Failure> {
     let needed = state.key_rotation().and_then(|rotation| rotation.key);
     let Some(missing) = needed.filter(|key| keys.only(*key).is_none()) else { return Ok(()) };
@@ -12,6 +13,16 @@ pub(super) fn require(state: &State, keys: &ClusterKey) -> Result<(), Failure> {
         "the secrets are encrypted with cluster key {missing}, and this directory has only the older key {}, so nothing \
          was written; use a directory that was saved after that rotation, or a backup from before it",
         keys.id()
+    );
+    Err(Failure::new(Exit::Conflict, message))
+}
+
+/// Refuses a state with secrets that these keys do not open. Its first key has no fingerprint there, so each is tried.
+pub(super) fn require_secrets(state: &State, keys: &ClusterKey) -> Result<(), Failure> {
+    let Some(which) = describe_unreadable(&sealed_values(state), keys) else { return Ok(()) };
+    let message = format!(
+        "this directory's cluster key does not open {which}, so nothing was written; copy both cluster.key and \
+         cluster.key.history from one of this cluster's controllers. If they are lost, add --lose-secrets"
     );
     Err(Failure::new(Exit::Conflict, message))
 }

@@ -37,6 +37,9 @@ pub(super) struct RebuildArgs {
     /// Your name, for the audit trail.
     #[arg(long, value_name = "NAME", default_value = "admin")]
     operator: HostId,
+    /// Go on although the cluster key does not open all passwords, notification targets, definitions and TPM state.
+    #[arg(long)]
+    lose_secrets: bool,
     #[command(flatten)]
     dead: DeadArgs,
 }
@@ -78,7 +81,12 @@ impl Printed for Rebuilt {
 
 impl Rebuild {
     /// Opens a controller's directory. Fails if the controller could not start from it, or decrypt passwords.
-    pub(super) fn new(data_dir: &Path, backup: Backup, trust_mode: TrustMode) -> Result<Self, Failure> {
+    pub(super) fn new(
+        data_dir: &Path,
+        backup: Backup,
+        trust_mode: TrustMode,
+        options: &RebuildArgs,
+    ) -> Result<Self, Failure> {
         let unusable = |error| Failure::of(Exit::Failed, &error);
         let directory = ControllerDirectory::open(data_dir).map_err(unusable)?;
         let description = directory.description().map_err(unusable)?;
@@ -87,6 +95,9 @@ impl Rebuild {
         let cluster_key = directory.cluster_key().map_err(unusable)?;
         let own = member(&backup, &description)?;
         key::require(&backup.state, &cluster_key)?;
+        if !options.lose_secrets {
+            key::require_secrets(&backup.state, &cluster_key)?;
+        }
         offline::require_own(data_dir).map_err(|error| Failure::of(Exit::Usage, &error))?;
         Ok(Self {
             data_dir: data_dir.into(),

@@ -44,7 +44,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let files = args.store.files()?;
     let known = offline::survivor(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
-    let rebuild = Rebuild::new(data_dir, known, TrustMode::SameCluster)?;
+    let rebuild = Rebuild::new(data_dir, known, TrustMode::SameCluster, &args.options)?;
     if args.dry_run.is_wanted {
         return rebuild.dry_run(&args.options).await?.print(globals.output);
     }

@@ -32,7 +32,7 @@ pub struct Args {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let trust_mode = if args.new_cluster { TrustMode::NewCluster } else { TrustMode::SameCluster };
-    let rebuild = Rebuild::new(&args.data_dir, backup::open(&args.file)?, trust_mode)?;
+    let rebuild = Rebuild::new(&args.data_dir, backup::open(&args.file)?, trust_mode, &args.options)?;
     let place = controller::place_in(&rebuild.store);
     if args.dry_run.is_wanted {
         let report = rebuild.dry_run(&args.options).await?;
