@@ -15,6 +15,25 @@ pub fn check_address(key: &str, address: &str) -> Result<(), String> {
     Err(format!("{key} is '{address}'; write host:port with a port from 1 to 65535, such as 192.0.2.1:7420"))
 }
 
+/// Checks that no two of these keys would listen on one TCP port, which would keep the node from starting.
+pub(super) fn check_distinct(listeners: &[(&str, Option<&String>)]) -> Result<(), String> {
+    let set = Vec::from_iter(listeners.iter().filter_map(|(key, address)| Some((*key, (*address)?))));
+    for (index, (key, address)) in set.iter().enumerate() {
+        if let Some((other, taken)) = set[..index].iter().find(|(_, taken)| overlap(address, taken)) {
+            return Err(format!("{key} is {address}, and {other} is {taken}; give each its own port"));
+        }
+    }
+    Ok(())
+}
+
+fn overlap(left: &str, right: &str) -> bool {
+    let Some((one, other)) = left.parse::<SocketAddr>().ok().zip(right.parse::<SocketAddr>().ok()) else {
+        return left == right;
+    };
+    let has_wildcard = one.is_ipv4() == other.is_ipv4() && (one.ip().is_unspecified() || other.ip().is_unspecified());
+    one.port() == other.port() && (one.ip() == other.ip() || has_wildcard)
+}
+
 /// Checks that `endpoint` is a plain HTTP URL.
 pub(super) fn check_collector(endpoint: &str) -> Result<(), String> {
     if endpoint.contains('@') {
@@ -40,6 +59,20 @@ pub fn is_unspecified(address: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_listeners_may_share_a_port_only_on_different_addresses() {
+        let check = |first: &str, second: &str| {
+            check_distinct(&[("a", Some(&first.into())), ("b", None), ("c", Some(&second.into()))])
+        };
+        assert_eq!(
+            check("0.0.0.0:1", "127.0.0.1:1"),
+            Err("c is 127.0.0.1:1, and a is 0.0.0.0:1; give each its own port".into())
+        );
+        assert!(check("name:1", "name:1").is_err());
+        assert_eq!(check("192.0.2.1:1", "127.0.0.1:1"), Ok(()));
+        assert_eq!(check("0.0.0.0:1", "0.0.0.0:2"), Ok(()));
+    }
 
     #[test]
     fn a_collector_is_asked_over_plain_http() {

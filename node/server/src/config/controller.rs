@@ -209,6 +209,13 @@ impl Controller {
         }
         masakari::check(&config).map_err(invalid)?;
         super::console::check(&config).map_err(invalid)?;
+        super::address::check_distinct(&[
+            ("listen", Some(&config.listen)),
+            ("metrics_listen", config.metrics_listen.as_ref()),
+            ("masakari_listen", config.masakari_listen.as_ref()),
+            ("console_listen", config.console_listen.as_ref()),
+        ])
+        .map_err(invalid)?;
         for entry in &config.fence_agents {
             agent::allowed_program(entry).map_err(|error| invalid(format!("fence_agents: {error}")))?;
         }

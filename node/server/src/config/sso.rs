@@ -53,7 +53,18 @@ impl Sso {
 
     pub(super) fn check(&self) -> Result<(), String> {
         if !reqwest::Url::parse(&self.issuer).is_ok_and(|url| is_protected(&url)) {
-            return Err("console_sso.issuer must be an https:// URL, such as https://sso.example.org/realms/ops".into());
+            return Err(
+                "console_sso.issuer must be an https:// URL, such as https://sso.example.org/realms/ops; plain \
+                        HTTP needs a loopback address such as 127.0.0.1"
+                    .into(),
+            );
+        }
+        if let Some((issuer, _)) = self.issuer.split_once("/.well-known/") {
+            return Err(format!("console_sso.issuer is the URL of a document of the provider; write {issuer}"));
+        }
+        let mut names = self.operator_groups.iter().chain(&self.reader_groups).chain(&self.groups_claim);
+        if names.any(|name| name.trim().is_empty()) {
+            return Err("console_sso has an empty group or an empty groups_claim; fill it in, or take it out".into());
         }
         if self.client_id.is_empty() {
             return Err(
@@ -92,5 +103,22 @@ mod tests {
         assert_eq!(issuers.map(|issuer| table(issuer).check().is_ok()), [true, true, true, false, false]);
         let nobody = Sso { reader_groups: Vec::new(), ..table(issuers[0]) };
         assert!(nobody.check().is_err_and(|why| why.contains("nobody could log in")));
+    }
+
+    #[test]
+    fn what_an_unfilled_template_or_a_pasted_link_leaves_is_refused() {
+        let good = Sso {
+            issuer: "https://sso.example/a".into(),
+            client_id: "c".into(),
+            reader_groups: vec!["g".into()],
+            ..Sso::default()
+        };
+        let pasted = Sso { issuer: "https://sso.example/a/.well-known/openid-configuration".into(), ..good.clone() };
+        assert!(pasted.check().is_err_and(|why| why.ends_with("write https://sso.example/a")));
+        assert!(Sso { operator_groups: vec![String::new()], ..good.clone() }.check().is_err());
+        assert!(Sso { groups_claim: Some(String::new()), ..good.clone() }.check().is_err());
+        let secret = tempfile::NamedTempFile::new().expect("a file");
+        let no_secret = Sso { client_secret_file: Some(secret.path().into()), ..good };
+        assert!(no_secret.check_files().is_err_and(|why| why.contains("is empty")));
     }
 }

@@ -84,6 +84,11 @@ impl Provider {
     pub(crate) fn open(config: &Sso) -> Result<Self, String> {
         let secret = config.client_secret_file.as_deref().map(file::read_private).transpose();
         let secret = secret.map_err(|error| format!("console_sso.client_secret_file: {}", with_causes(&error)))?;
+        if secret.as_ref().is_some_and(|text| text.trim().is_empty()) {
+            return Err(
+                "console_sso.client_secret_file is empty; fill it in, or take the key out for a public client".into()
+            );
+        }
         let mut authorities = Vec::new();
         if let Some(path) = &config.ca_file {
             let pem = file::read_pem(path).map_err(|error| format!("console_sso.ca_file: {}", with_causes(&error)))?;
