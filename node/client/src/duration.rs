@@ -41,6 +41,9 @@ pub fn millis_or_zero(text: &str) -> Result<Millis, String> {
 
 /// Returns a number of milliseconds as [`parse`] takes it, in the largest unit that leaves nothing over.
 pub fn written(millis: u64) -> String {
+    if millis == 0 {
+        return "0s".into();
+    }
     let whole = UNITS.iter().rev().find(|(_, unit)| millis.is_multiple_of(*unit));
     let (name, unit) = whole.expect("every number is a number of milliseconds");
     format!("{}{name}", millis / unit)

@@ -168,12 +168,13 @@ fn convert(
         Source::Pacemaker => pacemaker::read,
     };
     let found = reader(text, &mut remarks).map_err(|why| vec![why])?;
+    let advice = if found.is_empty() { "; check --from" } else { "" };
     let found = Vec::from_iter(found.into_iter().filter_map(|node| Some((naming.name_of(&node, &mut remarks)?, node))));
+    if found.is_empty() {
+        return Err([vec![format!("it has no host that can be imported{advice}")], remarks.lines()].concat());
+    }
     if source == Source::Instackenv && matches!(naming, Naming::Inventory) {
         remarks.add(&"all nodes", "the names are Ironic's; if the agents join under others, add --match-agents");
-    }
-    if found.is_empty() {
-        return Err([vec!["it has no host that can be imported; check --from".into()], remarks.lines()].concat());
     }
     let (mut secrets, mut hosts) = (BTreeMap::new(), Vec::new());
     for (name, Found { place, mut host, devices, .. }) in found {

@@ -134,7 +134,8 @@ fn a_guest_is_restarted_after_a_panic_and_after_its_watchdog_fires() {
 fn only_a_guest_that_is_silent_and_does_no_io_is_reset() {
     let site = Site::armed();
     site.configure_agent(1, "instance_check_interval = 600");
-    site.run("segment set demo --guest-check-interval 1s");
+    let changed = site.run("segment set demo --guest-check-interval 1s");
+    assert!(changed.contains("a guest hangs after each agent's own number of checks, 1s apart"), "{changed}");
     let names = ["busy", "babbles", "hangs"];
     for (name, number) in names.into_iter().zip(1..) {
         site.start(1, name, &linux(&site, name, number, ""));

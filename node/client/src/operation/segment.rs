@@ -196,8 +196,7 @@ async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) ->
 /// Repeating that a setting is off must work at every cluster version, also at one that does not have the setting.
 async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> Result<(), Failure> {
     let has_switches = patch.storage_heartbeat.is_some() || patch.recover_after_shutdown.is_some();
-    let has_guest_checks = patch.guest_check_interval.is_some() || patch.guest_check_threshold.is_some();
-    if !has_switches && !has_guest_checks && patch.planning.is_unset() && patch.fencing.is_unset() {
+    if !has_switches && !has_guest_checks(patch) && patch.planning.is_unset() && patch.fencing.is_unset() {
         return Ok(());
     }
     let version = read::cluster(client).await?.version;
@@ -310,8 +309,23 @@ async fn describe(client: &Client, change: &Change, result: &Segment) -> String 
         Change::SegmentRecovery { .. } => format!("segment {id} recovers by method {method}, with {rules}"),
         Change::HostService { host, step: ServiceStep::Reserve } => format!("host {host} is reserved"),
         Change::HostService { host, .. } => format!("host {host} is not reserved"),
+        Change::Policy(PolicyChange::Segment { patch, .. }) if has_guest_checks(patch) => {
+            format!("segment {id} changed; {}{}", guest_checks(result), in_force(client.clone(), id).await)
+        }
         _ => format!("segment {id} changed{}", in_force(client.clone(), id).await),
     }
+}
+
+fn has_guest_checks(patch: &SegmentPatch) -> bool {
+    patch.guest_check_interval.is_some() || patch.guest_check_threshold.is_some()
+}
+
+/// Says when a segment's guests count as hung.
+fn guest_checks(segment: &Segment) -> String {
+    let timing = *segment.policy.guest_checks;
+    let count = if timing.threshold == 0 { "each agent's own number of".into() } else { timing.threshold.to_string() };
+    let interval = if timing.interval.0 == 0 { "each agent's own interval".into() } else { written(timing.interval.0) };
+    format!("a guest hangs after {count} checks, {interval} apart")
 }
 
 /// Says how long a segment waits for a host that is only silent.

@@ -330,7 +330,8 @@ impl Listed for HostView {
         Column::wide("LEASE LEFT", |host| age(host.lease_left_ms)),
         Column::new("LEVELS", |host| host.levels.len().to_string()),
         Column::wide("FENCEABLE", |host| dash(host.readiness.as_ref().map(ReadinessView::cell))),
-        Column::new("INSTANCES", |host| host.running.to_string()),
+        // A fenced host's last report is from before its fence.
+        Column::new("INSTANCES", |host| dash((host.state != "fenced").then_some(host.running))),
         Column::wide("MEMORY MIB", |host| dash(host.memory_mib)),
         Column::wide("LABELS", |host| dash((!host.labels.is_empty()).then(|| host.labels.join(",")))),
         Column::wide("MACHINE", |host| dash(host.system_uuid)),
