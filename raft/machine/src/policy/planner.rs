@@ -61,6 +61,8 @@ pub(super) struct Target<'a> {
     unavailable: Option<&'static str>,
     /// It flaps or is being drained, which is still better than no host.
     is_last_resort: bool,
+    /// Its free memory when the targets were sorted. No layout leaves it more.
+    most_free_mib: u64,
 }
 
 /// A [`Request`] with indexes in place of names.
@@ -76,7 +78,7 @@ pub(super) struct Guest<'a> {
 }
 
 /// One arrangement of the guests on the hosts.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Layout {
     pub(super) rooms: Vec<Room>,
     reserves: Vec<Reserve>,
@@ -84,7 +86,7 @@ pub(super) struct Layout {
     places: Vec<Place>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Place {
     /// The host that it is on, or was on last.
     host: usize,
@@ -126,6 +128,7 @@ impl<'a> Planner<'a> {
             unavailable: excluded(row).or_else(|| unavailable(row)),
             is_last_resort: row.life.quarantined_until.is_some()
                 || row.open_relocation().is_some_and(|open| open.kind.is_drain()),
+            most_free_mib: 0,
         }));
         let layout = Layout {
             rooms: hosts.iter().map(|host| Room::of(state, segment, host.row, None)).collect(),
@@ -163,8 +166,11 @@ impl<'a> Planner<'a> {
     }
 
     fn list_targets(&mut self) {
+        for (host, room) in self.hosts.iter_mut().zip(&self.layout.rooms) {
+            host.most_free_mib = room.memory_mib(0);
+        }
         self.targets = (0..self.hosts.len()).filter(|host| self.hosts[*host].unavailable.is_none()).collect();
-        self.targets.sort_by_key(|host| Reverse(self.layout.rooms[*host].memory_mib(0)));
+        self.targets.sort_by_key(|host| Reverse(self.hosts[*host].most_free_mib));
     }
 
     pub(super) fn add(&mut self, request: &Request<'a>) {
@@ -265,6 +271,21 @@ impl Layout {
         let displaced = Vec::from_iter(displaced);
         self.lift(&displaced);
         displaced
+    }
+
+    /// Makes this a copy of `start` again, after these hosts were lost and these guests displaced or planned.
+    ///
+    /// A whole new copy for the loss of each host would take time that grows with the square of the fleet.
+    pub(super) fn restore(&mut self, start: &Self, lost: &[usize], guests: &[usize]) {
+        for host in lost {
+            self.is_lost[*host] = start.is_lost[*host];
+        }
+        for guest in guests {
+            let host = self.places[*guest].host;
+            self.rooms[host].clone_from(&start.rooms[host]);
+            self.reserves[host].clone_from(&start.reserves[host]);
+            self.places[*guest] = start.places[*guest];
+        }
     }
 
     pub(super) fn is_lost(&self, host: usize) -> bool {

@@ -106,6 +106,7 @@ fn plan_segment(state: &State, planner: &Planner<'_>, together: Option<&BTreeSet
         None => by_host.keys().map(|host| vec![*host]).collect(),
     };
     let steps_max = SEARCH_STEPS + 4 * (planner.hosts.len() as u64) * (planner.guests.len() as u64);
+    let mut layout = planner.layout.clone();
     for lost in losses {
         if planner.steps() > steps_max {
             plans.is_cut_short = true;
@@ -113,12 +114,13 @@ fn plan_segment(state: &State, planner: &Planner<'_>, together: Option<&BTreeSet
         }
         let own = Vec::from_iter(lost.iter().filter_map(|host| by_host.get(host)).flatten().copied());
         let all = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(&due).copied()));
-        let mut layout = planner.layout.clone();
-        layout.lose(&lost);
+        let displaced = layout.lose(&lost);
         layout.lift(&all);
         planner.plan(&mut layout, &all, Goal::Best);
         record(state, planner, &layout, own, plans);
+        layout.restore(&planner.layout, &lost, &[all, displaced].concat());
     }
+    assert!(layout == planner.layout, "a plan changes only the places of its guests, and the hosts that take them");
 }
 
 /// Records what a plan means for these guests.

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 
 use super::search::{Candidates, Search};
-use super::{Layout, Planner};
+use super::{Layout, Place, Planner};
+use crate::Reserve;
 
 /// Steps of all searches that decide which guests are left over. Higher priorities spend them first.
 const SELECTION_STEPS: u64 = 4_000_000;
@@ -37,10 +38,15 @@ impl Planner<'_> {
     ///
     /// Which guests of a priority get a place does not depend on those of lower priorities.
     pub(in crate::policy) fn plan(&self, layout: &mut Layout, guests: &[usize], goal: Goal) -> Vec<usize> {
-        let start = layout.clone();
-        let first_pass = self.place_in_one_pass(layout, guests);
+        let mut undo = Vec::new();
+        let first_pass = self.place_with_undo(layout, guests, &mut undo);
         if first_pass.is_some_and(|breaches| breaches == 0 || goal == Goal::Fit) {
             return Vec::new();
+        }
+        // Most plans end above, and so need no copy of the layout.
+        let mut start = layout.clone();
+        for (guest, before) in undo.into_iter().rev() {
+            self.take_back(&mut start, guest, before);
         }
         let candidates = Candidates::of(self, &start, guests);
         let (mut placed, mut left): (Vec<usize>, Vec<usize>) =
@@ -64,6 +70,16 @@ impl Planner<'_> {
 
     /// Gives each guest its best host in turn. Returns the breaches of soft rules, or `None` once a guest has no host.
     fn place_in_one_pass(&self, layout: &mut Layout, guests: &[usize]) -> Option<usize> {
+        self.place_with_undo(layout, guests, &mut Vec::new())
+    }
+
+    /// The same, and notes for each guest that it places what takes it back.
+    fn place_with_undo(
+        &self,
+        layout: &mut Layout,
+        guests: &[usize],
+        undo: &mut Vec<(usize, (Place, Reserve))>,
+    ) -> Option<usize> {
         let mut order = guests.to_vec();
         // Guests that belong together go one after the other, as one large guest.
         order.sort_by_cached_key(|guest| {
@@ -77,7 +93,7 @@ impl Planner<'_> {
         order.into_iter().try_fold(0, |breaches, guest| {
             let host = self.best_host(layout, guest)?;
             let cost = self.cost(layout, guest, host)?;
-            self.put(layout, guest, host);
+            undo.push((guest, self.put(layout, guest, host)));
             Some(breaches + cost)
         })
     }
@@ -134,6 +150,9 @@ impl Planner<'_> {
         self.count_steps(self.targets.len());
         let mut best: Option<Rank> = None;
         for host in self.targets.iter().copied() {
+            if best.is_some_and(|best| best <= self.rank_bound(guest, host)) {
+                break;
+            }
             // Rules and eligibility are costly, so they are checked only for a host that could be the best.
             let beats_best = |rank: &Rank| best.is_none_or(|best| *rank < best);
             let Some(rank) = self.plain_rank(layout, guest, host).filter(beats_best) else { continue };
@@ -151,6 +170,24 @@ impl Planner<'_> {
             }
         }
         best.map(|rank| rank.host)
+    }
+
+    /// Returns a rank that neither this target nor a later one can beat.
+    fn rank_bound(&self, guest: usize, host: usize) -> Rank {
+        let guest = &self.guests[guest];
+        // The order of the targets says nothing about their huge pages.
+        let free_mib = if guest.demand.page_kib == 0 { self.hosts[host].most_free_mib } else { u64::MAX };
+        Rank {
+            is_shunned: false,
+            leaves_queue: guest.queued.is_none(),
+            splits_group: false,
+            breaches: 0,
+            is_last_resort: false,
+            is_foreign: !guest.prefers_own || guest.own.is_none(),
+            pool: (0, 0),
+            free_mib: Reverse(free_mib),
+            host,
+        }
     }
 
     /// Returns the rank of a target apart from rules; `None` if it has no room, or the recovery method does not use it.
