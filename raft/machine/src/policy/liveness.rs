@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::access::{self, Access};
-use super::verdict::{fresh, judge_host};
+use super::verdict::{fresh, judge_host, verdict_on};
 use crate::state::unclear_since;
 use crate::{
     ClusterTime, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Segment, Settings,
@@ -53,6 +53,10 @@ fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, He
         is_wanted.then(|| judge_host(state, host, observed, &settings, view, now))?
     };
     let mut votes: Vec<Vote> = view.of_hosts(state).filter_map(judged).collect();
+    // What follows changes only dead votes, and counting takes another pass over all hosts.
+    if votes.iter().all(|vote| vote.verdict != Verdict::Unreachable) {
+        return votes;
+    }
     let counts = HeartbeatCounts::of(state, &settings, view, now);
     if counts.late.len() > counts.heard {
         for vote in votes.iter_mut().filter(|vote| vote.verdict == Verdict::Unreachable) {
@@ -112,12 +116,9 @@ impl HeartbeatCounts {
         // A host that is off, in maintenance or fenced is expected to be silent, and one that answers probes is
         // reachable. A heartbeat from any host shows that this controller's network works.
         let should_be_heard = |host: &Host, observed| {
-            let vote = judge_host(state, host, observed, settings, view, now);
-            let has_a_reason = vote.is_some_and(|vote| match vote.verdict {
-                Verdict::Unreachable | Verdict::Alive { .. } | Verdict::CannotTell(Uncertainty::Waiting) => false,
-                Verdict::PoweredOff | Verdict::CannotTell(_) => true,
-            });
-            host.admitted_boot().is_some() && host.maintenance.is_none() && !has_a_reason
+            host.admitted_boot().is_some()
+                && host.maintenance.is_none()
+                && !verdict_on(state, host, observed, settings, view, now).is_some_and(explains_silence)
         };
         let silences = || {
             view.of_hosts(state)
@@ -134,11 +135,18 @@ impl HeartbeatCounts {
     }
 }
 
+fn explains_silence(verdict: Verdict) -> bool {
+    match verdict {
+        Verdict::Unreachable | Verdict::Alive { .. } | Verdict::CannotTell(Uncertainty::Waiting) => false,
+        Verdict::PoweredOff | Verdict::CannotTell(_) => true,
+    }
+}
+
 /// Returns how long a host may be silent before it is voted dead.
 ///
 /// A shorter heartbeat interval is in force before the agents know: each learns it from the answer to its next
 /// heartbeat, which it sends at the old interval.
-pub(super) fn silence_max(state: &State, view: &View, host: &HostId, settings: &Settings) -> Millis {
+fn silence_max(state: &State, view: &View, host: &HostId, settings: &Settings) -> Millis {
     silence_wanted(state, state.host(host), settings) + view.slack(host, settings.heartbeat_interval)
 }
 
@@ -147,7 +155,7 @@ pub fn failure_timeout(state: &State, host: &Host) -> Millis {
     silence_wanted(state, Some(host), &state.settings())
 }
 
-fn silence_wanted(state: &State, host: Option<&Host>, settings: &Settings) -> Millis {
+pub(super) fn silence_wanted(state: &State, host: Option<&Host>, settings: &Settings) -> Millis {
     let segment = host.and_then(Host::segment).and_then(|segment| state.segment(segment));
     segment.map_or(silence_min(settings), |segment| segment.silence_limit(settings))
 }

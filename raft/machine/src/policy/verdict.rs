@@ -1,7 +1,7 @@
 //! One controller's verdict on one host. How long it waits depends on the evidence (`deploy/docs/hosts.md`).
 
 use super::bmc_heartbeat::TimerVerdict;
-use super::liveness::{silence_max, silence_min};
+use super::liveness::{silence_min, silence_wanted};
 use super::quorum::boot_of;
 use crate::{
     Added, Evidence, Heartbeat, Host, HostObservation, Millis, Power, STORAGE_SILENCE, Segment, Settings, State,
@@ -35,7 +35,7 @@ pub(super) fn judge_host(
     view: &View,
     now: Millis,
 ) -> Option<Vote> {
-    state.segment(host.segment()?)?;
+    let verdict = verdict_on(state, host, observed, settings, view, now)?;
     let announcement = observed.heartbeat.map(|beat| beat.announcement());
     let evidence = Evidence {
         heartbeat_age: observed.heartbeat.map(|beat| now - beat.at),
@@ -46,11 +46,22 @@ pub(super) fn judge_host(
             announcement.filter(|new| state.protects_hosts() && host.is_changed_by(*new)).map(Box::new),
         ),
     };
+    Some(Vote { host: host.id.clone(), verdict, evidence })
+}
+
+/// Returns the verdict of that vote alone.
+pub(super) fn verdict_on(
+    state: &State,
+    host: &Host,
+    observed: &HostObservation,
+    settings: &Settings,
+    view: &View,
+    now: Millis,
+) -> Option<Verdict> {
+    state.segment(host.segment()?)?;
     let verdict = VerdictInput { state, host, observed, settings, view, now }.verdict()?;
     // Older cluster versions know fewer reasons. This one never makes a host lost either.
-    let verdict =
-        if verdict.since() > state.version() { Verdict::CannotTell(Uncertainty::AgentSilent) } else { verdict };
-    Some(Vote { host: host.id.clone(), verdict, evidence })
+    Some(if verdict.since() > state.version() { Verdict::CannotTell(Uncertainty::AgentSilent) } else { verdict })
 }
 
 /// Returns how long a host may be silent. A stopped storage heartbeat shortens the default threshold, and a shorter
@@ -111,7 +122,8 @@ impl VerdictInput<'_> {
         }
         let (stop, last) = (self.planned_stop(), observed.heartbeat.map_or(view.since, |beat| beat.at));
         let reads_off = observed.power.is_some_and(|reading| reading.power == Power::Off && reading.at > last);
-        let threshold = silence_max(state, view, &host.id, settings);
+        let slack = observed.heartbeat.map_or(Millis::ZERO, |beat| beat.slack(settings.heartbeat_interval));
+        let threshold = silence_wanted(state, Some(host), settings) + slack;
         // Off is no evidence against a host that answers (rule 12 in deploy/docs/safety.md).
         let answers =
             observed.answered_without_heartbeats(settings).is_some_and(|at| now - at <= threshold.min(ANSWER_FRESH));
@@ -120,11 +132,7 @@ impl VerdictInput<'_> {
         if reads_off && !answers && !writes && !runs_here && !state.waits_although_off(host, stop) {
             return Some(Verdict::PoweredOff);
         }
-        let first_vote = if state.protects_hosts() {
-            silence_min(settings) + view.slack(&host.id, settings.heartbeat_interval)
-        } else {
-            threshold
-        };
+        let first_vote = if state.protects_hosts() { silence_min(settings) + slack } else { threshold };
         if stop.is_none() && now - view.last_heard(observed) <= first_vote {
             return None;
         }
