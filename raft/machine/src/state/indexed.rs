@@ -23,7 +23,7 @@ pub(super) struct Indexed<K, V, G> {
     lent: Option<K>,
 }
 
-impl<K: Ord + Clone, V: Grouped<G>, G: Ord> Indexed<K, V, G> {
+impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord> Indexed<K, V, G> {
     /// Returns the rows of a group, by key.
     pub(super) fn group(&self, group: &G) -> impl Iterator<Item = &V> + use<'_, K, V, G> {
         let mut filed = self.groups.get(group).into_iter().flatten().peekable();

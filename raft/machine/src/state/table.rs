@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
+use std::sync::Arc;
 
+/// A copy shares each row until one side changes it. Assessments and dry runs work on copies of the whole state, which
+/// are taken under the lock that entries need.
 #[derive(Debug, Clone)]
 pub(super) struct Table<K, V> {
-    rows: BTreeMap<K, V>,
+    rows: BTreeMap<K, Arc<V>>,
     changed: BTreeSet<K>,
 }
 
@@ -24,32 +27,32 @@ impl<K: PartialEq, V: PartialEq> PartialEq for Table<K, V> {
 
 impl<K: Eq, V: Eq> Eq for Table<K, V> {}
 
-impl<K: Ord + Clone, V> Table<K, V> {
+impl<K: Ord + Clone, V: Clone> Table<K, V> {
     pub(super) fn get(&self, key: &K) -> Option<&V> {
-        self.rows.get(key)
+        self.rows.get(key).map(Arc::as_ref)
     }
 
     /// Counts as a change even when the caller then changes nothing.
     pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let row = self.rows.get_mut(key)?;
         self.changed.insert(key.clone());
-        Some(row)
+        Some(Arc::make_mut(row))
     }
 
     pub(super) fn insert(&mut self, key: K, row: V) {
         self.changed.insert(key.clone());
-        self.rows.insert(key, row);
+        self.rows.insert(key, Arc::new(row));
     }
 
     /// Puts a row that is on disk already.
     pub(super) fn load(&mut self, key: K, row: V) {
-        self.rows.insert(key, row);
+        self.rows.insert(key, Arc::new(row));
     }
 
     pub(super) fn remove(&mut self, key: &K) -> Option<V> {
         let row = self.rows.remove(key)?;
         self.changed.insert(key.clone());
-        Some(row)
+        Some(Arc::unwrap_or_clone(row))
     }
 
     pub(super) fn contains(&self, key: &K) -> bool {
@@ -57,15 +60,15 @@ impl<K: Ord + Clone, V> Table<K, V> {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.rows.iter()
+        self.rows.iter().map(|(key, row)| (key, row.as_ref()))
     }
 
     pub(super) fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
-        self.rows.values()
+        self.rows.values().map(Arc::as_ref)
     }
 
     pub(super) fn range(&self, keys: impl RangeBounds<K>) -> impl Iterator<Item = &V> {
-        self.rows.range(keys).map(|(_, row)| row)
+        self.rows.range(keys).map(|(_, row)| row.as_ref())
     }
 
     pub(super) fn keys(&self) -> impl DoubleEndedIterator<Item = &K> {
@@ -87,6 +90,27 @@ impl<K: Ord + Clone, V> Table<K, V> {
     /// Returns the changed keys with their rows, `None` for removed ones, and forgets that they changed.
     pub(super) fn take_changed(&mut self) -> Vec<(K, Option<&V>)> {
         let changed = std::mem::take(&mut self.changed);
-        changed.into_iter().map(|key| (key.clone(), self.rows.get(&key))).collect()
+        changed.into_iter().map(|key| (key.clone(), self.rows.get(&key).map(Arc::as_ref))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_keeps_its_rows_and_shares_those_that_did_not_change() {
+        let mut table = Table::default();
+        for key in 1..=3 {
+            table.insert(key, "old");
+        }
+        let copy = table.clone();
+
+        *table.get_mut(&1).unwrap() = "new";
+        assert_eq!(table.remove(&2), Some("old"));
+
+        assert_eq!(Vec::from_iter(table.iter()), [(&1, &"new"), (&3, &"old")]);
+        assert_eq!(Vec::from_iter(copy.values()), [&"old"; 3]);
+        assert!(std::ptr::eq(table.get(&3).unwrap(), copy.get(&3).unwrap()));
     }
 }
