@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_machine::protection::Code;
-use quorumfence_machine::{Fence, Host, HostState, RecoveryStage, Stage, State};
+use quorumfence_machine::{Digest, Fence, Host, HostState, LogIndex, RecoveryStage, Stage, State};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 
@@ -18,10 +18,37 @@ pub async fn show<E: Environment>(
 ) -> Result<pb::StatusReply, Error> {
     caller.authorize_read()?;
     node.read_barrier(request.local).await?;
-    Ok(summary(node, &*Protection::now(node).await?))
+    let protection = Protection::now(node).await?;
+    let digested = DigestedState::of(node).await?;
+    Ok(summary(node, &protection, &digested))
 }
 
-fn summary<E: Environment>(node: &Node<E>, protection: &Protection) -> pb::StatusReply {
+/// A copy of the state, with its digest and its place in the log.
+struct DigestedState {
+    state: State,
+    digest: Digest,
+    applied: LogIndex,
+}
+
+impl DigestedState {
+    /// A digest reads every definition. Under the state's lock that would hold up the next entry, and all heartbeats
+    /// behind it.
+    async fn of<E: Environment>(node: &Node<E>) -> Result<Self, Error> {
+        let replica = node.controller.replica().clone();
+        let digesting = tokio::task::spawn_blocking(move || {
+            // The index that linearizable reads wait for. Raft's status lags it, and the state omits a leader's blank
+            // entry.
+            let applied = *replica.applied().borrow();
+            let state = replica.read(State::clone);
+            let applied = state.cluster().map_or(applied, |cluster| cluster.applied.max(applied));
+            Self { digest: state.digest(), state, applied }
+        });
+        digesting.await.map_err(|error| Error::Internal(format!("the digest of the state failed: {error}")))
+    }
+}
+
+fn summary<E: Environment>(node: &Node<E>, protection: &Protection, digested: &DigestedState) -> pb::StatusReply {
+    let DigestedState { state, digest, applied } = digested;
     let replica = node.controller.replica();
     let raft = replica.status();
     let members = members::reports(node);
@@ -29,19 +56,17 @@ fn summary<E: Environment>(node: &Node<E>, protection: &Protection) -> pb::Statu
     let lease_left = replica.quorum_silence().filter(|_| raft.leads).map(|silence| lease.saturating_sub(silence));
     // Only the leader's cluster clock advances between entries; a follower uses the last entry's time.
     let now = replica.cluster_time();
-    // The index that linearizable reads wait for. Raft's status lags it, and the state omits a leader's blank entry.
-    let applied = *replica.applied().borrow();
     let hypervisors_down = node.controller.hypervisors_down().into_iter().map(Into::into).collect();
     let assessed = protection.summary();
     let servers = servers::has_nova(&protection.state).then(|| {
         servers::summary(&servers::all(&protection.state, &protection.listing), &protection.listing, protection)
     });
-    replica.read(|state| pb::StatusReply {
+    pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
         leader: raft.leader.as_ref().map(members::peer),
         term: raft.term.0,
-        applied: state.cluster().map_or(applied, |cluster| cluster.applied.max(applied)).0,
+        applied: applied.0,
         members,
         hosts: Some(counts(state)),
         instances: count(state.instances()).saturating_add(servers.as_ref().map_or(0, |servers| servers.count)),
@@ -59,7 +84,7 @@ fn summary<E: Environment>(node: &Node<E>, protection: &Protection) -> pb::Statu
         parked: parked(state),
         laboratory: node.laboratory,
         version: env!("CARGO_PKG_VERSION").into(),
-        digest: state.digest().to_string(),
+        digest: digest.to_string(),
         hypervisors_down,
         host_problems: problems::grouped(&protection.host_problems),
         segments_off: state.segments().filter(|row| !row.policy.enabled).map(|row| row.id.to_string()).collect(),
@@ -71,7 +96,7 @@ fn summary<E: Environment>(node: &Node<E>, protection: &Protection) -> pb::Statu
         never_armed: state.cluster().is_none_or(|cluster| !cluster.was_armed()),
         rearm_in_ms: state.cluster().and_then(|cluster| Some(cluster.rearm.0?.since(now.unwrap_or(cluster.clock)).0)),
         lease_left_ms: lease_left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
-    })
+    }
 }
 
 fn about_placement(finding: &pb::ProtectionFinding) -> Option<pb::PlacementFinding> {
