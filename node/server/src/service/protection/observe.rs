@@ -21,6 +21,12 @@ use crate::service::{Caller, Error, Node, own_guest};
 const INTERVAL: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// An answer names every host and is made under the lock that heartbeats need, so a large fleet asks less often.
+const INTERVAL_PER_HOST: Duration = Duration::from_micros(500);
+
+/// Even then, one question may fail without the last answer outliving [`ANSWER_LIFE`].
+const INTERVAL_MAX: Duration = Duration::from_secs(3);
+
 /// How long a request waits for newer answers.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -238,6 +244,23 @@ async fn follow_others<E: Environment>(node: &Node<E>) {
     loop {
         let (client, ids) = others(node);
         join_all(ids.into_iter().map(|id| ask(node, client.clone(), id, ANSWER_TIMEOUT))).await;
-        sleep(INTERVAL).await;
+        let hosts = node.controller.replica().read(|state| state.hosts().count());
+        sleep(interval(hosts)).await;
+    }
+}
+
+fn interval(hosts: usize) -> Duration {
+    let hosts = u32::try_from(hosts).unwrap_or(u32::MAX);
+    INTERVAL_PER_HOST.saturating_mul(hosts).clamp(INTERVAL, INTERVAL_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_outlives_one_failed_question_in_a_fleet_of_any_size() {
+        assert_eq!([3, 2000, 4000].map(interval), [1, 1, 2].map(Duration::from_secs));
+        assert!(2 * (interval(usize::MAX) + ANSWER_TIMEOUT) <= Duration::from(ANSWER_LIFE));
     }
 }
