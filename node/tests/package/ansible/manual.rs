@@ -82,6 +82,7 @@ fn a_misspelt_or_empty_group_fails_every_playbook() {
 #[ignore = "needs root, systemd and the packaging tools"]
 fn the_page_deploys_a_site_that_is_changed_and_repaired_while_a_controller_is_dead() {
     let mut site = Site::new();
+    site.deploy(&["-e", "quorumfence_merge=true quorumfence_prune=true"]).failed_with("Set only one of them");
     let plan = site.deploy(&["--check"]).succeeded();
     plan.says("host2 would become a voting controller at host2:7420");
     plan.says("host3 would join as the host host3");

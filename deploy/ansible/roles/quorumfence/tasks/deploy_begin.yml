@@ -5,6 +5,13 @@
   vars:
     quorumfence_file_variables: [quorumfence_openstack_clouds, quorumfence_ceph_keyring, quorumfence_ceph_config]
 
+- name: Check that merging and pruning are not both asked for  # noqa: run-once[task]
+  ansible.builtin.assert:
+    that: not (quorumfence_merge | bool and quorumfence_prune | bool)
+    fail_msg: quorumfence_merge keeps what the inventory lacks, and quorumfence_prune removes it. Set only one of them.
+    quiet: true
+  run_once: true
+
 - name: Find the cluster
   ansible.builtin.include_tasks: find_cluster.yml
 
