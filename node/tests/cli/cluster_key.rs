@@ -222,3 +222,29 @@ fn a_wrong_key_is_a_finding_and_restores_a_backup_only_when_its_secrets_are_give
     lab.must(&words(TARGET));
     lab.eventually(&words("finding list"), |ran| !ran.out.contains("secrets_unreadable"));
 }
+
+#[test]
+fn a_backup_whose_rotated_key_is_lost_is_restored_without_its_secrets() {
+    const TARGET: &str = "notify set chat --protocol slack --url http://127.0.0.1:9/hook --topic instance.double_run";
+    let mut lab = Lab::empty();
+    lab.found();
+    let controller = start(&mut lab);
+    lab.must(&words(TARGET));
+    copy(&lab, "c1/cluster.key", "old.key");
+    let before = shown(&lab);
+    rotate(&lab);
+    lab.must(&words("cluster backup lab.backup"));
+    lab.stop(controller);
+
+    lose(&lab, "c1");
+    copy(&lab, "old.key", "c1/cluster.key");
+    std::fs::remove_file(lab.path("c1/cluster.key.history")).expect("a rotation has made it");
+    lab.must(&words("cluster restore lab.backup --data-dir c1 --reason fire --yes --lose-secrets"));
+    start(&mut lab);
+    assert_eq!(shown(&lab), before);
+    lab.eventually(&words("finding list"), |ran| ran.out.contains("secrets_unreadable"));
+
+    lab.must(&words(TARGET));
+    rotate(&lab);
+    assert_eq!(target_url(&lab), "http://127.0.0.1:9/hook");
+}

@@ -11,7 +11,8 @@ pub(super) fn require(state: &State, keys: &ClusterKey) -> Result<(), Failure> {
     let Some(missing) = needed.filter(|key| keys.only(*key).is_none()) else { return Ok(()) };
     let message = format!(
         "the secrets are encrypted with cluster key {missing}, and this directory has only the older key {}, so nothing \
-         was written; use a directory that was saved after that rotation, or a backup from before it",
+         was written; use a directory that was saved after that rotation, or a backup from before it. If that key is \
+         lost, add --lose-secrets",
         keys.id()
     );
     Err(Failure::new(Exit::Conflict, message))
@@ -28,10 +29,11 @@ pub(super) fn require_secrets(state: &State, keys: &ClusterKey) -> Result<(), Fa
 }
 
 /// Returns a state in which the restored controller encrypts everything with the newer key of the two. A key that was
-/// only being distributed is given up.
+/// only being distributed is given up, and so is one that is lost: no controller could ever hand it over.
 pub(super) fn continued(state: &State, keys: &ClusterKey) -> State {
     let earlier = keys.earlier();
-    let of_backup = state.key_rotation().and_then(|rotation| rotation.key).filter(|key| !earlier.contains(key));
+    let of_backup = state.key_rotation().and_then(|rotation| rotation.key);
+    let of_backup = of_backup.filter(|key| keys.only(*key).is_some() && !earlier.contains(key));
     let key = of_backup.or_else(|| (!earlier.is_empty()).then(|| keys.id()));
     let mut records = state.records();
     records.retain(|record| !matches!(record, Record::KeyRotation(_)));

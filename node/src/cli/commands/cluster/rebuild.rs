@@ -94,8 +94,8 @@ impl Rebuild {
         let signer = Signer { found: Arc::new(directory.authority().map_err(unusable)?), as_of, life: None };
         let cluster_key = directory.cluster_key().map_err(unusable)?;
         let own = member(&backup, &description)?;
-        key::require(&backup.state, &cluster_key)?;
         if !options.lose_secrets {
+            key::require(&backup.state, &cluster_key)?;
             key::require_secrets(&backup.state, &cluster_key)?;
         }
         offline::require_own(data_dir).map_err(|error| Failure::of(Exit::Usage, &error))?;
