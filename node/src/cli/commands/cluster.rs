@@ -26,8 +26,9 @@ pub enum Verb {
     Status(status::Args),
     /// Save the cluster's state to a file, or verify such a file.
     ///
-    /// BMC passwords and instance definitions in it are encrypted with cluster.key. It has no unencrypted key, but keep
-    /// it private. A restore also needs a saved copy of a controller's data directory.
+    /// Passwords, notification targets, definitions, TPM state and UEFI variables in it are encrypted with cluster.key.
+    /// It has no unencrypted key, but keep it private. A restore also needs a saved copy of a controller's data
+    /// directory.
     Backup(backup::Args),
     /// Enable a new release's features, once every controller runs it.
     ///

@@ -53,7 +53,7 @@ pub enum Verb {
     Show(show::Args),
     /// Put a host into maintenance, where it is not fenced automatically, or take it out.
     Maintenance(maintenance::Args),
-    /// Live-migrate a host's protected guests away, copying local disks, then put it into maintenance.
+    /// Live-migrate a host's protected guests (copying local disks) or its Nova servers away, then put it into maintenance.
     Drain(drain::Args),
     /// Live-migrate back the guests that a drain or a recovery took from a host.
     Restore(restore::Args),

@@ -19,7 +19,7 @@ const REQUEST_TIME: Duration = Duration::from_secs(300);
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Create an application credential that is limited to the Nova calls that controllers make.
+    /// Create an application credential that is limited to the calls that controllers make.
     BootstrapCredential(bootstrap_credential::Args),
     /// Copy segments, hosts and rules from a running Masakari, with their UUIDs.
     ImportMasakari(import::Args),

@@ -39,7 +39,7 @@ struct SettingsArgs {
     /// How long a controller may spend on one fence attempt. At least four times --device-deadline, at most 10m.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     permit_life: Option<Duration>,
-    /// How long to wait for each answer from a BMC: 100ms to 1m. Raise it for slow BMCs.
+    /// The least time to wait for each answer from a BMC without an answer timeout of its own: 100ms to 1m.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     device_deadline: Option<Duration>,
     /// How many times a fencing level is tried before the next one: 1 to 20.

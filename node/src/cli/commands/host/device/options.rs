@@ -59,7 +59,8 @@ pub(in super::super) struct CommonArgs {
     /// How long the device may take for a login [default: 10s].
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     login_timeout: Option<Duration>,
-    /// How long it may take for one answer [default: 3s, or the setting device_deadline if that is longer; 8s for a fence agent].
+    /// How long it may take for one answer [default: 3s, or the setting device_deadline if that is longer, and more for
+    /// a slow BMC or a retry; 8s for a fence agent].
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     answer_timeout: Option<Duration>,
     /// How long after the order it may take to read Off [default: 60s].
