@@ -163,7 +163,7 @@ fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
         .output()
         .expect("'deploy/test.sh web' installs schemathesis");
     let said = String::from_utf8_lossy(&ran.stdout);
-    assert!(ran.status.success() && said.contains("Tested: 74"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
+    assert!(ran.status.success() && said.contains("Tested: 76"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
     assert_eq!(api.get("/settings").status, 200, "the token was valid to the end");
 }
 
