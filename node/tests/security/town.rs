@@ -95,7 +95,7 @@ impl TestCluster {
             let status = &status["items"][0];
             status["hosts"]["up"].as_u64() == u64::try_from(hosts).ok() && status["instances"] == status["hosts"]["up"]
         });
-        town.lab.must(&["arm", "--reason", "every host is up"]);
+        town.lab.must(&["arm", "--reason", "every host is up", "--despite", "the attacker's host is not enrolled"]);
         town
     }
 
