@@ -42,7 +42,7 @@ fn a_thousand_guests_and_a_megabyte_are_protected_and_what_is_past_that_is_named
         format!("define {file};")
     };
     site.sh(1, &format!("virsh -q '{}'", (1..1000).map(define).collect::<String>()));
-    site.says("doctor", "1000 of 1001 guests are protected");
+    site.says("doctor", "1000 of 1001 guests have protection switched on");
     site.says("doctor", "Every protected guest could run on another host");
     site.wait_for_table(1, "vm999");
     site.define(1, &guest("extra", ""));

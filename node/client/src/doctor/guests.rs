@@ -28,7 +28,8 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
             "Opt each guest in with 'quorumfence instance set GUEST --protection on'.",
         ));
     }
-    let seen = format!("{} of {} guests are protected", protected.len(), cluster.instances.len());
+    // Whether they would be recovered is for the protection check to say.
+    let seen = format!("{} of {} guests have protection switched on", protected.len(), cluster.instances.len());
     Check { name: "guests", seen, findings }
 }
 
