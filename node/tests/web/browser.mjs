@@ -35,9 +35,13 @@ const press = (page, name) => page.getByRole("button", { name, exact: typeof nam
 const follow = (page, name) => page.getByRole("link", { name, exact: typeof name === "string" }).first().click();
 const type = (page, label, text) => page.getByLabel(label, { exact: true }).fill(text);
 
-// Checks the page with axe, in both colour schemes.
+// Checks that the page's tables fit, and checks it with axe in both colour schemes.
 async function inspect(page, name, schemes = ["light", "dark"]) {
   await page.waitForLoadState();
+  const isClipped = (table) => table.scrollWidth > table.clientWidth;
+  for (const table of await page.locator(".scroll").elementHandles()) {
+    if (await table.evaluate(isClipped)) faults.push(`${name}: a table is wider than the window`);
+  }
   await page.evaluate(axe);
   for (const colorScheme of schemes) {
     await page.emulateMedia({ colorScheme });

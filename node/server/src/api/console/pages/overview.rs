@@ -38,7 +38,7 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         Stat {
             label: "Hosts up",
             value: if up == all { Tone::Plain } else { Tone::Warn }.cell(format!("{up} of {all}")).to("/hosts"),
-            detail: format!("{running} guests, {} unprotected", exposed.len() + exposed_servers.len()),
+            detail: format!("{running} guest(s), {} unprotected", exposed.len() + exposed_servers.len()),
         },
         tolerance(snapshot, cluster),
     ];
