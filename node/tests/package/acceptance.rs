@@ -8,7 +8,7 @@ use crate::ansible::control::{Control, serve_ssh};
 use crate::ansible::tool;
 use crate::fleet::Fleet;
 use crate::package;
-use crate::state_copies::IS_COPIED;
+use crate::state_copies::wait_for_copies;
 use crate::storage::{CEPH, RBD_DISK, start_ceph};
 
 const FIRST_BOOT: &str = "earlier boots: 0 in UEFI, 0 in the TPM\n";
@@ -37,11 +37,11 @@ fn a_uefi_guest_with_a_tpm_on_ceph_writes_again_where_the_forecast_said() {
     ));
     fleet.host(1).must("virsh define /shared/web.xml && virsh start web");
     let written = format!("{CEPH}; rbd export --no-progress vms/web - | tr -d '\\0'");
-    let third = &mut fleet.machines[2];
-    third.until_prints(&written, FIRST_BOOT);
-    third.until_prints(IS_COPIED, "True");
+    fleet.machines[2].until_prints(&written, FIRST_BOOT);
+    wait_for_copies(&mut fleet);
 
     // The guest's TPM must also survive a change of the key that encrypts its copy.
+    let third = &mut fleet.machines[2];
     third.must("quorumfence cluster-key rotate --yes");
     third.until_prints("quorumfence cluster-key show", "finished");
 
