@@ -6,6 +6,7 @@
 
 pub(super) mod actions;
 mod backend;
+mod cache;
 pub(super) mod call;
 pub(super) mod jobs;
 pub mod playground;
@@ -28,9 +29,10 @@ use quorumfence_node_client::operation::read;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_raft::{Clock, SystemClock};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 pub use self::backend::{Backend, Credential};
+use self::cache::Cache;
 use self::jobs::Jobs;
 use self::playground::FaultSender;
 use self::sso::Provider;
@@ -49,9 +51,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A page does without what only the leader knows, rather than wait longer than this.
 pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// All consoles share a snapshot for this long, so their number does not matter to the state's lock.
-const SNAPSHOT_LIFE: Duration = Duration::from_secs(1);
 
 /// The ends of logins that found no quorum are proposed again this often.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);
@@ -80,7 +79,7 @@ pub(crate) struct Web {
     provider: Mutex<Option<Arc<Provider>>>,
     /// The client whose connections all requests share, and the certificate and addresses that it was made for.
     connections: Mutex<Option<(String, Client)>>,
-    snapshot: tokio::sync::Mutex<Option<(Option<Instant>, Arc<Snapshot>)>>,
+    snapshots: Cache<Snapshot>,
     pub(super) jobs: Jobs,
     pub(super) failed_logins: console::session::FailedLogins,
     pub(super) reads: Semaphore,
@@ -98,7 +97,7 @@ impl Web {
             provider: Mutex::default(),
             backend: Mutex::new(backend),
             connections: Mutex::default(),
-            snapshot: tokio::sync::Mutex::default(),
+            snapshots: Cache::new(),
             jobs: Jobs::default(),
             failed_logins: Default::default(),
             reads: Semaphore::new(READS_MAX),
@@ -153,26 +152,32 @@ impl Web {
         client.on_behalf_of(user.peer.clone().into(), user.as_of, leader).patient()
     }
 
-    /// Returns a recent snapshot.
+    /// Returns a snapshot that is at most a second old.
     pub(super) async fn snapshot(&self, user: &User) -> Arc<Snapshot> {
-        let mut kept = self.snapshot.lock().await;
-        if let Some((Some(taken), snapshot)) = &*kept
-            && taken.elapsed() < SNAPSHOT_LIFE
-        {
-            return Arc::clone(snapshot);
-        }
-        let mut snapshot = self.backend().snapshot(kept.take().map(|(_, earlier)| earlier)).await;
+        self.snapshots.current(|earlier| self.take_snapshot(user, earlier)).await
+    }
+
+    /// The same, but a large fleet's page gets the last snapshot while the next one is taken.
+    pub(super) async fn page_snapshot(self: &Arc<Self>, user: &User) -> Arc<Snapshot> {
+        let Some(recent) = self.snapshots.recent_if_slow() else { return self.snapshot(user).await };
+        let (web, user) = (Arc::clone(self), user.clone());
+        self.jobs.spawn(async move { drop(web.snapshot(&user).await) });
+        recent
+    }
+
+    async fn take_snapshot(&self, user: &User, earlier: Option<Arc<Snapshot>>) -> Snapshot {
+        let mut snapshot = self.backend().snapshot(earlier).await;
         if snapshot.leader.is_some_and(|leader| leader != snapshot.controller)
             && let Ok(Ok(members)) = timeout(LEADER_TIMEOUT, read::members(&mut self.client(user), false)).await
         {
             snapshot.members = members;
         }
-        Arc::clone(&kept.insert((Some(Instant::now()), Arc::new(snapshot))).1)
+        snapshot
     }
 
     /// Makes the next snapshot show every change that is committed by now.
     pub(super) async fn expire_snapshot(&self) {
-        self.snapshot.lock().await.iter_mut().for_each(|(taken, _)| *taken = None);
+        self.snapshots.expire().await;
     }
 }
 

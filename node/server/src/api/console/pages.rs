@@ -111,7 +111,7 @@ impl FromRequestParts<Arc<Web>> for PageRequest {
             Path::<Parameters>::from_request_parts(parts, web).await.map(|path| path.0).unwrap_or_default();
         Ok(Self {
             web: Arc::clone(web),
-            snapshot: web.snapshot(&session.user).await,
+            snapshot: web.page_snapshot(&session.user).await,
             query: form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect(),
             uri: parts.uri.clone(),
             is_cross_site: session::is_cross_site(&parts.headers),

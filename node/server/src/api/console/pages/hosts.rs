@@ -55,8 +55,9 @@ fn guest_names(host: &Host, guests: &[Entry<'_>]) -> Cell {
     if guests.is_empty() {
         return text("-").sorted_by(0);
     }
-    let names = named(&Vec::from_iter(guests.iter().map(|guest| guest.name().to_string())));
-    text(names).to(format!("/instances?host={}", host.id)).sorted_by(guests.len() as u64)
+    let mut names = Vec::from_iter(guests.iter().map(|guest| guest.name().to_string()));
+    names.sort_unstable();
+    text(named(&names)).to(format!("/instances?host={}", host.id)).sorted_by(guests.len() as u64)
 }
 
 pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
@@ -69,7 +70,7 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
             && (state.is_empty() || (condition(snapshot, host).tone == Tone::Ok) == (state == "up"))
     };
     let mut running = BTreeMap::<_, Vec<_>>::new();
-    for guest in Entry::all(snapshot, Entry::is_running) {
+    for guest in Entry::unsorted(snapshot).filter(Entry::is_running) {
         running.entry(guest.host()).or_default().push(guest);
     }
     let row = |host: &&Host| {

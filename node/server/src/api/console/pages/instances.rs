@@ -46,10 +46,13 @@ pub(super) enum Entry<'a> {
 impl<'a> Entry<'a> {
     /// Returns the guests and the servers, sorted by name.
     pub(super) fn all(snapshot: &'a Snapshot, is_wanted: impl Fn(&Self) -> bool) -> Vec<Self> {
-        let all = snapshot.state.instances().map(Self::Guest).chain(snapshot.servers().into_iter().map(Self::Server));
-        let mut wanted = Vec::from_iter(all.filter(is_wanted));
-        wanted.sort_unstable_by_key(|entry| (entry.name(), entry.id()));
+        let mut wanted = Vec::from_iter(Self::unsorted(snapshot).filter(is_wanted));
+        wanted.sort_by_cached_key(|entry| (entry.name(), entry.id()));
         wanted
+    }
+
+    pub(super) fn unsorted(snapshot: &'a Snapshot) -> impl Iterator<Item = Self> {
+        snapshot.state.instances().map(Self::Guest).chain(snapshot.servers().into_iter().map(Self::Server))
     }
 
     fn id(&self) -> InstanceId {
