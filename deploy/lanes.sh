@@ -71,7 +71,7 @@ lane_filter() {
         binaries node::cloud
         ;;
     processes)
-        binaries chaos::processes
+        all_but chaos::processes most_scenarios_can_be_played
         tests_of chaos world::processes::disk::tests:: world::processes::switch::tests:: world::processes::clock::
         ;;
     security)

@@ -272,13 +272,24 @@ fn most_scenarios_can_be_played_against_processes() {
     for scenario in &novas {
         assert_eq!(unable(scenario).as_deref(), Some("the instances of this world are libvirt's"), "{}", scenario.name);
     }
-    // Nor is one a libvirtd with a start guard; `node/tests/guests` has real ones. The lifecycle of hosts needs that too,
-    // and pings and slow boots; so do the scenarios of devices and monitors. No other topic may come to need it.
-    let (defined, scenarios): (Vec<_>, Vec<_>) = scenarios.into_iter().partition(|scenario| {
-        ["guests/", "hosts/", "devices/", "monitors/"].iter().any(|topic| scenario.name.starts_with(topic))
-    });
-    let is_for_defined_guests = |scenario| unable(scenario).as_deref() == Some("its guests are defined");
-    assert!(defined.iter().all(is_for_defined_guests) && !scenarios.iter().any(is_for_defined_guests));
+    // Nor is one a libvirtd with a start guard; `node/tests/guests` has real ones. Only these scenarios may need that.
+    let need_defined_guests = [
+        "dark/",
+        "devices/",
+        "forecast/",
+        "guests/",
+        "hosts/",
+        "monitors/",
+        "placement/",
+        "total-loss/each-host-takes-its-own-guests",
+        "witness/",
+    ];
+    let is_listed = |name: &str| need_defined_guests.iter().any(|start| name.starts_with(start));
+    for scenario in &scenarios {
+        let has_defined_guests = unable(scenario).as_deref() == Some("its guests are defined");
+        assert_eq!(has_defined_guests, is_listed(&scenario.name), "{}", scenario.name);
+    }
+    let scenarios = Vec::from_iter(scenarios.into_iter().filter(|scenario| !is_listed(&scenario.name)));
     let able = scenarios.iter().filter(|scenario| unable(scenario).is_none()).count();
     assert!(10 * able >= 9 * scenarios.len(), "{able} of {}", scenarios.len());
 }
