@@ -24,10 +24,15 @@ fn check_requests(site: &Site, servers: usize, failed: SystemTime) {
     let polls = usize::try_from(failed.elapsed().expect("time goes on").as_secs() / POLL_SECONDS).expect("it fits");
     // Where Nova is slow with the list of a host, each server has one of its own.
     let lists = if count("instance_uuid=") > 0 { servers } else { 1 };
-    let most = REQUESTS_PER_HOST + REQUESTS_PER_SERVER * servers + polls * lists;
+    // Nova may never update a record that has no target yet, so its server is read too.
+    let unscheduled: usize = site.cloud.ask("unscheduled");
+    let most = REQUESTS_PER_HOST + REQUESTS_PER_SERVER * servers + polls * lists + unscheduled;
     assert!(requests.len() <= most, "more than {most}: {requests:#?}");
     let naming_a_server = count("/servers/") - count("/servers/detail");
-    assert!(naming_a_server <= (REQUESTS_PER_SERVER - 1) * servers, "time excuses lists alone: {requests:#?}");
+    assert!(
+        naming_a_server <= (REQUESTS_PER_SERVER - 1) * servers + unscheduled,
+        "servers were read without need: {requests:#?}"
+    );
     eprintln!("{} requests of at most {most}, of which {naming_a_server} name a server", requests.len());
 }
 

@@ -39,6 +39,7 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
     GET  /_box/asked                  how many requests Nova was sent, and under how many tokens
     GET  /_box/names                  the global request ids that Nova took
     GET  /_box/requests               those requests: ["GET /path?query"]
+    GET  /_box/unscheduled            how many evacuations without a target the answers to them have listed
 
 Clients go through the api-paste.ini that Nova ships. Requests for the versions are not counted. The environment may say:
 
@@ -140,6 +141,7 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         self.ailments, self.traps, self.trapped, self.tokens = [], [], 0, []
         self.queries, self.requests, self.regrets, self.names = set(), [], set(), []
         self.delay, self.outage, self.snapshot = 0, None, None
+        self.unscheduled = 0
 
     def test_serve(self):
         for host in hosts:
@@ -199,7 +201,11 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         request += f' after-{self.calls[-1][0]}' if self.calls else ''
         trap = next((trap for trap in self.traps if all(word in request for word in trap[1:])), None)
         if not trap:
-            return self.carry_out(environ, start)
+            answer = b''.join(self.carry_out(environ, start))
+            if 'migration_type=evacuation' in request and answer.startswith(b'{'):
+                rows = json.loads(answer).get('migrations', [])
+                self.unscheduled += sum(row['status'] == 'accepted' and not row['dest_compute'] for row in rows)
+            return [answer]
         self.traps.remove(trap)
         if trap[0] == 'done':
             list(self.carry_out(environ, lambda *_: None))
@@ -380,6 +386,9 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
 
     def box_requests(self):
         return self.requests
+
+    def box_unscheduled(self):
+        return self.unscheduled
 
     def box_lose(self, count):
         self.to_lose = int(count)
