@@ -185,6 +185,9 @@ impl Drop for Machine {
     }
 }
 
+/// Options of cargo-deb. Its own xz takes half a minute for each package, and its own gzip several minutes.
+const PACK_QUICKLY: [&str; 3] = ["--fast", "--compress-type=gz", "--compress-system"];
+
 /// Makes the package of a program that has RocksDB linked statically, as a packaged one must.
 fn package(place: &Path) -> String {
     let script = std::env::current_dir().expect("tests run in their package").join("../deploy/package/build.sh");
@@ -192,8 +195,7 @@ fn package(place: &Path) -> String {
     let program =
         program.expect("'./deploy/test.sh package' installs a program and names it in QUORUMFENCE_TEST_INSTALLED");
     let mut build = Command::new(script);
-    // To pack it tightly takes half a minute.
-    build.arg(place).arg(program).arg("--fast");
+    build.arg(place).arg(program).args(PACK_QUICKLY);
     let built = build.output().expect("a shell");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     String::from_utf8(built.stdout).expect("a path").trim().into()

@@ -26,7 +26,8 @@ fn released_package(place: &Path, release: &str, commit: &str) -> String {
     let program = std::env::var_os(format!("QUORUMFENCE_TEST_RELEASE_{}", release.replace('.', "_")))
         .expect("'./deploy/test.sh deploy' builds the releases and names them");
     must(Command::new("sh").args(["-c", "git -C .. archive $1 | tar -x -C \"$0\""]).arg(place).arg(commit));
-    must(Command::new(place.join("deploy/package/build.sh")).arg(place).arg(program).arg("--fast")).trim().into()
+    let script = place.join("deploy/package/build.sh");
+    must(Command::new(script).arg(place).arg(program).args(crate::PACK_QUICKLY)).trim().into()
 }
 
 #[test]
