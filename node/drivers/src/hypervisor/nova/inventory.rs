@@ -1,4 +1,4 @@
-//! A copy of Nova's list of servers, for display. No recovery depends on it.
+//! A copy of Nova's list of servers, for display and the forecast. No recovery depends on it.
 //!
 //! After one whole list it asks only for what has changed. Nova does not count the removal of a tag, or new tags of an
 //! image or an aggregate, as a change of the server, so the whole list is read again every hour.
@@ -77,12 +77,21 @@ pub struct Lister {
     listed: Option<(Instant, WallMillis)>,
     /// Whether the volumes were listed since the last whole list began, and whether that worked.
     knows_volumes: Option<bool>,
+    /// The servers with an image or a volume that could not be read. Nova would not list them again.
+    unread: BTreeMap<InstanceId, Server>,
 }
 
 impl Lister {
     /// Its first list is a whole one.
     pub fn new(nova: Arc<Nova>) -> Self {
-        Self { nova, obstacles: Obstacles::default(), rules: RulesByHost::new(), listed: None, knows_volumes: None }
+        Self {
+            nova,
+            obstacles: Obstacles::default(),
+            rules: RulesByHost::new(),
+            listed: None,
+            knows_volumes: None,
+            unread: BTreeMap::new(),
+        }
     }
 
     /// Returns the inventory that follows `known`, which MUST be the last one that it returned.
@@ -107,18 +116,28 @@ impl Lister {
             }
             None => {
                 (self.obstacles, self.knows_volumes) = (Obstacles::default(), None);
+                self.unread.clear();
                 (Instant::now(), Inventory::new())
             }
         };
-        let mut pages = self.nova.pages(&path);
+        let nova = Arc::clone(&self.nova);
+        let mut pages = nova.pages(&path);
         while let Some(mut page) = in_time(pages.next::<Servers>()).await? {
             read_obstacles(&self.nova, &mut self.obstacles, &mut self.knows_volumes, &page).await;
             self.read_tags(&mut page).await;
             page.iter().for_each(|server| self.take(&mut inventory, server));
         }
         in_time(self.check_cells()).await?;
+        self.retry_unread(&mut inventory).await;
         self.listed = Some((whole_at, now));
         Ok(inventory)
+    }
+
+    async fn retry_unread(&mut self, inventory: &mut Inventory) {
+        let servers = Vec::from_iter(self.unread.values().cloned());
+        drop(timeout(OBSTACLES_TIMEOUT, self.obstacles.read_volumes(&self.nova, &servers)).await);
+        drop(timeout(OBSTACLES_TIMEOUT, self.obstacles.read_images(&self.nova, &servers)).await);
+        servers.iter().for_each(|server| self.take(inventory, server));
     }
 
     /// A paged list silently omits the servers of a cell that is down.
@@ -143,12 +162,17 @@ impl Lister {
         }
     }
 
-    fn take(&self, inventory: &mut Inventory, server: &Server) {
+    fn take(&mut self, inventory: &mut Inventory, server: &Server) {
         let Ok(id) = server.id.parse() else { return };
         match self.listed_server(server) {
             Some(listed) => inventory.insert(id, Arc::new(listed)),
             None => inventory.remove(&id),
         };
+        if inventory.contains_key(&id) && !self.obstacles.knows(server) {
+            self.unread.insert(id, server.clone());
+        } else {
+            self.unread.remove(&id);
+        }
     }
 
     /// Returns `None` for a server that is deleted or on no host.
@@ -175,7 +199,7 @@ impl Lister {
     }
 }
 
-/// What cannot be read counts as no obstacle. `doctor openstack` says so.
+/// What cannot be read counts as no obstacle until a later refresh reads it. `doctor openstack` says so.
 async fn read_obstacles(nova: &Nova, obstacles: &mut Obstacles, knows_volumes: &mut Option<bool>, page: &[Server]) {
     if knows_volumes.is_none() && page.iter().any(|server| !server.volumes.is_empty()) {
         *knows_volumes = Some(in_time(obstacles.list_volumes(nova)).await.is_ok());

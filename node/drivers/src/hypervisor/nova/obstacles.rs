@@ -1,15 +1,20 @@
 //! What keeps a server from moving that only its flavor, its image or its volumes show.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use hyper::Method;
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use super::dependencies::CINDER_TYPES;
 use super::diagnostics::{ENCRYPTED_STAYS, TPM_STAYS};
 use super::messages::{Image, ImageProperties, Server};
 use super::session::Error;
 use super::{Nova, PAGE, PAGES_MAX};
+
+/// An image or a volume that could not be read is asked for again after this time.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why the evacuation of a server would fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,11 +35,13 @@ impl Obstacle {
     }
 }
 
-/// The images and volumes that were asked for, by id. One that could not be read counts as no obstacle.
+/// The images and volumes that were read, by id. Until then one counts as no obstacle.
 #[derive(Debug, Default)]
 pub(super) struct Obstacles {
     images: BTreeMap<String, Option<Obstacle>>,
     volumes: BTreeMap<String, Option<Obstacle>>,
+    /// When each was last asked for by its id.
+    attempts: BTreeMap<String, Instant>,
 }
 
 #[derive(Deserialize)]
@@ -81,14 +88,34 @@ impl Obstacles {
         volumes.chain(image).flatten().copied().chain(server.has_tpm().then_some(Obstacle::Tpm)).min()
     }
 
+    /// Returns whether a server's image and volumes were all read.
+    pub(super) fn knows(&self, server: &Server) -> bool {
+        server.image_id().is_none_or(|id| self.images.contains_key(id))
+            && server.volumes.iter().all(|volume| self.volumes.contains_key(&volume.id))
+    }
+
+    /// Notes an attempt to read an image or a volume. Returns false if it is too soon after the last one.
+    fn begin_attempt(&mut self, id: &str) -> bool {
+        let is_due = self.attempts.get(id).is_none_or(|last| last.elapsed() >= RETRY_INTERVAL);
+        if is_due {
+            self.attempts.insert(id.into(), Instant::now());
+        }
+        is_due
+    }
+
     /// Reads the images of these servers that are not known yet, and returns the first failure. Nova answers 500 for an
     /// image with certain properties, which must not hide the others.
     pub(super) async fn read_images(&mut self, nova: &Nova, servers: &[Server]) -> Result<(), Error> {
         let mut result = Ok(());
         for server in servers {
             let Some(id) = server.image_id().filter(|id| !self.images.contains_key(*id)) else { continue };
+            if !self.begin_attempt(id) {
+                continue;
+            }
             let read = nova.image(id).await;
-            self.images.insert(id.clone(), read.as_ref().ok().and_then(ImageProperties::obstacle));
+            if let Ok(image) = &read {
+                self.images.insert(id.clone(), image.obstacle());
+            }
             result = result.and(read.map(drop));
         }
         result
@@ -98,11 +125,14 @@ impl Obstacles {
     pub(super) async fn read_volumes(&mut self, nova: &Nova, servers: &[Server]) -> Result<(), Error> {
         for server in servers {
             for attached in &server.volumes {
-                if !self.volumes.contains_key(&attached.id) {
-                    self.volumes.insert(attached.id.clone(), None);
+                if !self.volumes.contains_key(&attached.id) && self.begin_attempt(&attached.id) {
                     let url = format!("{}/volumes/{}", nova.cinder().await?, attached.id);
-                    let OneVolume { volume } = nova.session.call(Method::GET, &url, None).await?;
-                    self.volumes.insert(attached.id.clone(), volume.obstacle());
+                    let obstacle = match nova.session.call(Method::GET, &url, None).await {
+                        Ok(OneVolume { volume }) => volume.obstacle(),
+                        Err(error) if error.is_not_found() => None,
+                        Err(error) => return Err(error),
+                    };
+                    self.volumes.insert(attached.id.clone(), obstacle);
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! Tests of the copy of Nova's list of servers.
 
+use std::cell::Cell;
 use std::sync::Mutex;
 
 use quorumfence_machine::{InstanceId, NovaState, Rules, WallMillis};
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::super::inventory::{Inventory, Lister, RulesByHost, ServerStatus};
-use super::super::obstacles::Obstacle;
+use super::super::obstacles::{Obstacle, RETRY_INTERVAL};
 use super::host;
 use super::troubles::{answer, login, nova_at, question};
 
@@ -82,5 +83,63 @@ async fn after_one_whole_list_only_changes_are_asked_for_and_none_is_lost_while_
     tokio::select! {
         () = play => {}
         () = serve(listener, &cloud) => panic!("too many requests"),
+    }
+}
+
+/// Serves two servers that never change: one from an image with a vTPM, and one with an encrypted volume.
+async fn serve_with_outage(listener: TcpListener, is_down: &Cell<bool>, failed: &Cell<u32>) {
+    let (address, mut open) = (listener.local_addr().unwrap().to_string(), Vec::new());
+    let mut token: Value = serde_json::from_str(&login(&address, "compute")).unwrap();
+    let catalog = token["token"]["catalog"].as_array_mut().unwrap();
+    catalog.push(json!({"type": "block-storage", "endpoints": catalog[0]["endpoints"]}));
+    let mut encrypted = server(2, "active", "plain");
+    encrypted["os-extended-volumes:volumes_attached"] = json!([{"id": "secret"}]);
+    for _ in 0..100 {
+        let (mut stream, path) = question(&listener).await;
+        let (status, body) = match path.split('?').next().unwrap() {
+            "/v3/auth/tokens" => (200, token.clone()),
+            "/v2.1/" => (200, json!({"version": {"version": "2.100"}})),
+            "/v2.1/os-services" => (200, json!({"services": []})),
+            "/v2.1/servers/detail" if path == WHOLE => {
+                (200, json!({"servers": [server(1, "active", "windows"), encrypted]}))
+            }
+            "/v2.1/servers/detail" => (200, json!({"servers": []})),
+            "/v2.1/images/plain" => (200, json!({"image": {}})),
+            _ if is_down.get() => {
+                failed.set(failed.get() + 1);
+                (500, json!({}))
+            }
+            "/v2.1/images/windows" => (200, json!({"image": {"metadata": {"hw_tpm_version": "2.0"}}})),
+            "/v2.1/volumes/secret" => (200, json!({"volume": {"id": "secret", "encrypted": true}})),
+            other => panic!("unexpected request {other}"),
+        };
+        answer(&mut stream, status, &body.to_string()).await;
+        open.push(stream);
+    }
+}
+
+#[tokio::test]
+async fn obstacles_that_an_outage_hid_are_found_after_it_although_no_server_changes() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut lister = Lister::new(nova_at(&listener.local_addr().unwrap().to_string()).into());
+    let (is_down, failed) = (Cell::new(true), Cell::new(0));
+    let play = async {
+        let mut refresh =
+            async |known: Inventory| lister.refresh(&known, RulesByHost::new(), WallMillis(0)).await.unwrap();
+        let first = refresh(Inventory::new()).await;
+        let failed_at_first = failed.get();
+        let second = refresh(first).await;
+        assert_eq!(failed.get(), failed_at_first, "what failed is not asked for at each refresh");
+
+        is_down.set(false);
+        tokio::time::pause();
+        tokio::time::advance(RETRY_INTERVAL).await;
+        tokio::time::resume();
+        let obstacles = Vec::from_iter(refresh(second).await.values().map(|row| row.obstacle));
+        assert_eq!(obstacles, [Some(Obstacle::Tpm), Some(Obstacle::Encryption)]);
+    };
+    tokio::select! {
+        () = play => {}
+        () = serve_with_outage(listener, &is_down, &failed) => panic!("too many requests"),
     }
 }
