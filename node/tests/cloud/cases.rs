@@ -85,8 +85,9 @@ fn doctor_claims_only_what_it_has_tested(cloud: &Cloud) {
     cloud.says("doctor", "cannot use OpenStack: Cinder is down or refuses this credential");
     cloud.says("status --check", "Cinder is down or refuses this credential");
     std::fs::remove_file(mistyped).unwrap();
-    cloud.is_green();
+    cloud.says("status --check", "because: enc would stay on host1: it has an encrypted volume");
     cloud.delete(&encrypted);
+    cloud.is_green();
 }
 
 fn orders_that_were_sent_to_a_dead_host_do_no_harm(cloud: &Cloud) {
@@ -121,6 +122,8 @@ fn orders_that_were_sent_to_a_dead_host_do_no_harm(cloud: &Cloud) {
 
     // Nova refuses the old rebuild, and sets the server to ERROR although it runs.
     cloud.says("status", "3 in Nova, 1 unprotected, 1 in ERROR");
+    cloud.says("status --check", "because: rebuilt would stay on");
+    cloud.act(&cloud.admin, &rebuilt, &json!({"os-resetState": {"state": "active"}}));
 
     a_second_copy_is_stopped_without_the_guard(cloud, &db);
 
@@ -130,6 +133,8 @@ fn orders_that_were_sent_to_a_dead_host_do_no_harm(cloud: &Cloud) {
     cloud.settles(&db, "ACTIVE");
     cloud.settles(&migrated, "VERIFY_RESIZE");
     assert_eq!([&db, &migrated].map(|server| cloud.qemus(server)), [[1], [1]]);
+    cloud.says("status --check", "because: migrated would stay on host1: its resize is not confirmed");
+    cloud.act(&cloud.admin, &migrated, &json!({"confirmResize": null}));
     cloud.is_green();
     [db, rebuilt, migrated].iter().for_each(|server| cloud.delete(server));
 }
@@ -191,9 +196,9 @@ fn a_server_leaves_a_host_that_is_only_blocklisted(cloud: &Cloud) {
     eventually(log, |log| log.contains("stopping a guest: Ceph has blocklisted this host"));
     assert_ne!(cloud.is_recovered(&db), 3);
 
+    // The cluster keeps trying to power it off.
     host.bmc().wake();
-    host.reset().unwrap();
-    cloud.site.wait_for_admission(3);
+    cloud.says("event list", "host host3 is powered off");
     cloud.bring_back(&[3]);
     assert!(
         !cloud.ceph.run("ceph", &["osd", "blocklist", "ls"]).unwrap().contains(&format!("{}:0/0 ", host.address()))
@@ -230,6 +235,9 @@ fn an_evacuation_is_tried_again_when_its_cause_has_passed(cloud: &Cloud) {
     cloud.bring_back(&[3]);
     cloud.says("status --check", "locked is down since host3 failed");
     has(&cloud.site.run("instance forget locked"), "locked is dismissed");
+    // The controllers cannot know that they may read the other key.
+    cloud.says("status --check", "because: allowed would stay on");
+    cloud.site.run(&format!("finding accept server_stays {} --reason ACL", allowed.id));
     cloud.is_green();
     [db, locked, allowed].iter().for_each(|server| cloud.delete(server));
 }

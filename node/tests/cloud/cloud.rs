@@ -90,7 +90,12 @@ impl Cloud {
         let timing = "--check-interval 5s --failure-threshold 3 --minimum-healthy 0";
         self.site.run(&format!("segment create north --instances nova-shared-disks {timing}"));
         for host in 1..=3 {
-            self.site.run(&format!("host enrol host{host} --segment north --wait"));
+            // Keystone takes seconds for each controller's first token, so an enrolment may ask to be tried again.
+            let enrol = || self.site.attempt(&format!("host enrol host{host} --segment north --wait"));
+            eventually(enrol, |(code, said)| {
+                assert!(*code == 0 || said.contains("Nova did not list its compute services within"), "{said}");
+                *code == 0
+            });
         }
         self.site.arm();
     }

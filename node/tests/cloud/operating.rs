@@ -30,7 +30,7 @@ pub(crate) fn servers_are_shown_with_their_protection(cloud: &Cloud) {
         json!(["scratch", "host2", "running", false, false]),
     ];
     eventually(listed, |rows| *rows == expected);
-    has(&cloud.site.run("instance show enc"), "it would stay down: it has an encrypted volume");
+    has(&cloud.site.run("instance show enc"), "NOT recovered: enc would stay on host1: it has an encrypted volume");
     has(&cloud.site.attempt("instance stop enc").1, "enc is a server of Nova");
     let (code, said) = cloud.site.attempt("whatif host1 --check");
     assert!(code == 4 && said.contains("Nova would be asked to place 1 of its 2 server(s)"), "{said}");
