@@ -249,7 +249,7 @@ fn an_evacuation_whose_target_dies_goes_to_the_third_host(cloud: &Cloud) {
     std::fs::write(&stalled, "").unwrap();
     cloud.site.kill(1);
     let path = format!("/os-migrations?instance_uuid={}", db.id);
-    let evacuation = || cloud.admin.nova("GET", &path, &Value::Null)["migrations"][0].take();
+    let evacuation = || cloud.admin.nova("GET", &path, &Value::Null)["migrations"][0].clone();
     eventually(evacuation, |evacuation| evacuation["status"] == "pre-migrating");
     let (target, third) = if evacuation()["dest_compute"] == "host2" { (2, 3) } else { (3, 2) };
     cloud.site.kill(target);
