@@ -13,7 +13,7 @@
 //!
 //! A bug that shows only where the swarm hardly ever comes, such as on a clock at half its rate, has a case of its own
 //! beside its patch, of the same name. That case is played first, then variations of all cases, unless people start
-//! guests by hand in it. A bug that no promise forbids has a line `# scenario: topic/name` in its head: that
+//! guests by hand in it. A bug that no promise forbids has a line `# story: topic/name` in its head: that
 //! scenario must not be told as it is written. So has one that needs the very moments of a scenario to break its promise.
 
 use std::fmt::Write as _;
