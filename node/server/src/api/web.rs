@@ -160,7 +160,8 @@ impl Web {
     /// The same, but a large fleet's page gets the last snapshot while the next one is taken.
     pub(super) async fn page_snapshot(self: &Arc<Self>, user: &User) -> Arc<Snapshot> {
         let Some(recent) = self.snapshots.recent_if_slow() else { return self.snapshot(user).await };
-        let (web, user) = (Arc::clone(self), user.clone());
+        let web = Arc::clone(self);
+        let user = user.clone();
         self.jobs.spawn(async move { drop(web.snapshot(&user).await) });
         recent
     }
