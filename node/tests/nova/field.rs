@@ -31,6 +31,9 @@ fn a_host_is_recovered_and_returned_on_an_installers_cloud_with_a_cell_down() {
     site.cloud.ask::<String>(&format!("attach/{local}"));
     let doctor = site.lab.run(&["doctor"]).out;
     assert!(doctor.contains("3 of 3 hosts have a compute service"), "{doctor}");
+    // This cloud's catalog has no Cinder to read the volume from.
+    let explained = site.lab.must(&["instance", "explain", &servers[0], "--config", "c1/controller.toml"]);
+    assert!(explained.contains("could not be checked for a vTPM or encryption"), "{explained}");
 
     site.cloud.ask::<()>("cell/down");
     site.fail_first_host();

@@ -72,6 +72,11 @@ impl Server<'_> {
         self.listed.is_none_or(|row| ![NovaState::OptedOut, NovaState::NotOptedIn].contains(&row.instance.state))
     }
 
+    /// Says which of its images or volumes has not been read.
+    pub(crate) fn unread(&self) -> Option<String> {
+        self.listed?.unread.clone()
+    }
+
     pub(crate) fn memory_mib(&self) -> u64 {
         self.listed.map_or(0, |row| row.memory_mib)
     }

@@ -127,6 +127,8 @@ codes! {
         "If its host dies, it stays down until a host has room.";
     ServerStays = "server_stays", Guest, "servers would not be evacuated",
         "If its host dies, it stays down until that host is back.";
+    ServerUnchecked = "server_unchecked", Guest, "servers have an image or a volume that could not be read",
+        "If it has a vTPM or an encrypted volume, its evacuation fails.";
     RoomUnknown = "room_unknown", Guest, "servers may find no room",
         "Nova may overcommit or use other hosts. If it does not, the server stays down.";
     WeakStorageKey = "weak_storage_key", Host, "hosts have a Ceph key that is too weak",

@@ -90,4 +90,6 @@ pub struct ServerObservation {
     pub is_opted_in: bool,
     /// Why Nova would not be asked to move it, or would refuse.
     pub stays: Option<String>,
+    /// Which of its images or volumes has not been read, and so may hide a reason to stay.
+    pub unread: Option<String>,
 }

@@ -13,6 +13,7 @@ use super::obstacles::{Obstacle, Obstacles};
 use super::service::AddHost;
 use super::session::Error;
 use super::{Nova, User, instance, tags};
+use crate::hypervisor::describe::one_line;
 use crate::order::SendDeadline;
 
 #[doc(hidden)]
@@ -161,13 +162,17 @@ impl Nova {
         }
     }
 
-    /// Returns why the evacuation of a server would fail, as far as its image and its volumes can be read.
-    pub async fn obstacle(&self, Found(server): &Found) -> Option<Obstacle> {
+    /// Returns why the evacuation of a server would fail.
+    ///
+    /// # Errors
+    /// If no obstacle was found, says which image or volume could not be read.
+    pub async fn obstacle(&self, Found(server): &Found) -> Result<Option<Obstacle>, String> {
         let (mut obstacles, alone) = (Obstacles::default(), std::slice::from_ref(server));
-        if let Err(error) = obstacles.read_images(self, alone).await.and(obstacles.read_volumes(self, alone).await) {
-            tracing::warn!(why = error.with_causes(), "cannot tell whether it has a vTPM or an encrypted volume");
+        let read = obstacles.read_images(self, alone).await.and(obstacles.read_volumes(self, alone).await);
+        match (obstacles.of(server), obstacles.unread(server), read) {
+            (None, Some(unread), Err(error)) => Err(format!("{unread}: {}", one_line(&error.with_causes()))),
+            (obstacle, ..) => Ok(obstacle),
         }
-        obstacles.of(server)
     }
 
     /// Returns what a survey under these rules would say of a server.

@@ -17,7 +17,7 @@ use super::{Nova, instance};
 use crate::calendar;
 use crate::hypervisor::describe::one_line;
 
-const WHOLE_LIST_INTERVAL: Duration = Duration::from_secs(3600);
+pub(super) const WHOLE_LIST_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Changes are asked for from this long before the last list began: Nova stamps them by its own clocks.
 const OVERLAP: Duration = Duration::from_secs(120);
@@ -46,6 +46,8 @@ pub struct ListedServer {
     pub has_power: bool,
     /// Why its evacuation would fail.
     pub obstacle: Option<Obstacle>,
+    /// Which of its images or volumes has not been read, and so may hide an obstacle.
+    pub unread: Option<String>,
     /// Its flavor's memory.
     pub memory_mib: u64,
     /// Nova's message, if it is in ERROR.
@@ -115,7 +117,8 @@ impl Lister {
                 (whole_at, known.clone())
             }
             None => {
-                (self.obstacles, self.knows_volumes) = (Obstacles::default(), None);
+                self.obstacles.expire();
+                self.knows_volumes = None;
                 self.unread.clear();
                 (Instant::now(), Inventory::new())
             }
@@ -138,6 +141,7 @@ impl Lister {
         drop(timeout(OBSTACLES_TIMEOUT, self.obstacles.read_volumes(&self.nova, &servers)).await);
         drop(timeout(OBSTACLES_TIMEOUT, self.obstacles.read_images(&self.nova, &servers)).await);
         servers.iter().for_each(|server| self.take(inventory, server));
+        self.obstacles.keep_expired_for(&servers);
     }
 
     /// A paged list silently omits the servers of a cell that is down.
@@ -193,13 +197,14 @@ impl Lister {
             status,
             has_power: server.ran(),
             obstacle: self.obstacles.of(server),
+            unread: self.obstacles.unread(server),
             memory_mib: server.flavor.ram,
             fault: server.fault.as_ref().map(|fault| one_line(&fault.message)).unwrap_or_default(),
         })
     }
 }
 
-/// What cannot be read counts as no obstacle until a later refresh reads it. `doctor openstack` says so.
+/// What cannot be read is left to a later refresh. `doctor openstack` shows the cause.
 async fn read_obstacles(nova: &Nova, obstacles: &mut Obstacles, knows_volumes: &mut Option<bool>, page: &[Server]) {
     if knows_volumes.is_none() && page.iter().any(|server| !server.volumes.is_empty()) {
         *knows_volumes = Some(in_time(obstacles.list_volumes(nova)).await.is_ok());

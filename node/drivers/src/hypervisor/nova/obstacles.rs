@@ -35,11 +35,13 @@ impl Obstacle {
     }
 }
 
-/// The images and volumes that were read, by id. Until then one counts as no obstacle.
+/// The images and volumes that were read, by id.
 #[derive(Debug, Default)]
 pub(super) struct Obstacles {
     images: BTreeMap<String, Option<Obstacle>>,
     volumes: BTreeMap<String, Option<Obstacle>>,
+    /// Readings from before the last [`Self::expire`]. Each counts until a new one succeeds.
+    expired: BTreeMap<String, Option<Obstacle>>,
     /// When each was last asked for by its id.
     attempts: BTreeMap<String, Instant>,
 }
@@ -79,16 +81,44 @@ impl Server {
     fn image_id(&self) -> Option<&String> {
         if let Image::Some { id } = &self.image { Some(id) } else { None }
     }
+
+    /// Returns the kind and the id of its image and of each volume.
+    fn sources(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let volumes = self.volumes.iter().map(|volume| ("volume", &volume.id));
+        self.image_id().map(|id| ("image", id)).into_iter().chain(volumes)
+    }
 }
 
 impl Obstacles {
     pub(super) fn of(&self, server: &Server) -> Option<Obstacle> {
-        let image = server.image_id().and_then(|id| self.images.get(id));
-        let volumes = server.volumes.iter().filter_map(|volume| self.volumes.get(&volume.id));
-        volumes.chain(image).flatten().copied().chain(server.has_tpm().then_some(Obstacle::Tpm)).min()
+        let read = server.sources().filter_map(|(_, id)| *self.last_reading(id)?);
+        read.chain(server.has_tpm().then_some(Obstacle::Tpm)).min()
     }
 
-    /// Returns whether a server's image and volumes were all read.
+    /// Says which image or volume of a server was never read.
+    pub(super) fn unread(&self, server: &Server) -> Option<String> {
+        let (kind, id) = server.sources().find(|(_, id)| self.last_reading(id).is_none())?;
+        Some(format!("its {kind} {} could not be checked for a vTPM or encryption", id.escape_debug()))
+    }
+
+    fn last_reading(&self, id: &str) -> Option<&Option<Obstacle>> {
+        [&self.images, &self.volumes, &self.expired].into_iter().find_map(|readings| readings.get(id))
+    }
+
+    /// Makes every image and volume due for a new reading.
+    pub(super) fn expire(&mut self) {
+        self.expired.append(&mut self.images);
+        self.expired.append(&mut self.volumes);
+        self.attempts.clear();
+    }
+
+    /// Drops the expired readings that none of these servers needs.
+    pub(super) fn keep_expired_for(&mut self, servers: &[Server]) {
+        let sources = servers.iter().flat_map(Server::sources);
+        self.expired = sources.filter_map(|(_, id)| self.expired.remove_entry(id)).collect();
+    }
+
+    /// Returns whether a server's image and volumes all have a current reading.
     pub(super) fn knows(&self, server: &Server) -> bool {
         server.image_id().is_none_or(|id| self.images.contains_key(id))
             && server.volumes.iter().all(|volume| self.volumes.contains_key(&volume.id))

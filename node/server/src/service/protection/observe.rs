@@ -180,6 +180,7 @@ pub(super) fn add_servers(observations: &mut Observations, state: &State, listin
             memory_mib: server.memory_mib(),
             is_opted_in: server.takes_part(),
             stays: server.stays.map(servers::Hindrance::text),
+            unread: server.unread(),
         });
     }
     observations.stale_servers.clone_from(&listing.stale);

@@ -13,6 +13,7 @@ use quorumfence_node_client::view::instance::instance_facts;
 use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_proto::pb;
+use serde::Serialize;
 use tokio::time::timeout;
 
 use super::super::openstack::cloud_of;
@@ -29,29 +30,45 @@ pub struct Args {
     config: PathBuf,
 }
 
+/// A forecast, and what casts doubt on it.
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    forecast: RecoveryForecast,
+    /// Which image or volume could not be read, and why.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unchecked: Option<String>,
+}
+
+impl output::Printed for Report {
+    const KIND: &'static str = <RecoveryForecast as output::Printed>::KIND;
+}
+
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let Guest::Id(server) = args.instance else {
         let guest = show::view(&mut globals.client()?, &args.instance, false).await?;
         return output::print(globals.output, &[guest], |shown| shown.iter().map(instance_facts).collect());
     };
     let nova = cloud_of(&args.config)?.nova();
-    let forecast = forecast(&nova, &mut globals.client()?, server).await?;
+    let report = report(&nova, &mut globals.client()?, server).await?;
+    let forecast = &report.forecast;
     let then = match &forecast.stays {
         Some(why) => format!("it stays: {why}"),
         None if forecast.gives_up_disks => format!("it is evacuated by method {}; {DISKS_GIVEN_UP}", forecast.method),
         None => format!("it is evacuated by method {}", forecast.method),
     };
-    let lines = [
+    let mut lines = vec![
         ("server", forecast.name.escape_debug().to_string()),
         ("host", format!("{}, in segment {}", forecast.host, forecast.segment)),
         ("if that dies", then),
         ("in or out by", forecast.decided_by.clone()),
         ("priority", format!("{}, by {}", forecast.priority, forecast.priority_by)),
     ];
-    output::print(globals.output, &[forecast], |_| facts(&lines))
+    lines.extend(report.unchecked.clone().map(|why| ("in doubt", why)));
+    output::print(globals.output, &[report], |_| facts(&lines))
 }
 
-async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<RecoveryForecast, Failure> {
+async fn report(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Report, Failure> {
     let late =
         |_| Failure::new(Exit::TimedOut, "Nova does not answer in time; 'quorumfence doctor openstack' shows more");
     let failed = |error| Failure::of(Exit::Failed, &error);
@@ -70,8 +87,9 @@ async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Re
     let obstacle = timeout(client.limit(), nova.obstacle(&found)).await.map_err(late)?;
     let switched_off = (!segment.evacuation_enabled).then(|| Parking::EvacuationDisabled.to_string());
     let left = Evacuee::would_stay(&instance, segment.platform).map(|why| why.to_string());
-    Ok(RecoveryForecast {
-        stays: switched_off.or(left).or_else(|| obstacle.map(|why| why.text().into())),
+    let known = obstacle.as_ref().ok().copied().flatten();
+    let forecast = RecoveryForecast {
+        stays: switched_off.or(left).or_else(|| known.map(|why| why.text().into())),
         gives_up_disks: found.gives_up_disks(&segment.rules),
         name: instance.name,
         host,
@@ -80,7 +98,8 @@ async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Re
         decided_by: part_by,
         priority: instance.priority,
         priority_by,
-    })
+    };
+    Ok(Report { forecast, unchecked: obstacle.err() })
 }
 
 /// Returns the host that has a compute service, and its segment.

@@ -76,17 +76,27 @@ impl<'a> Cloud<'a> {
                 let advice = "Remove the cause, or take it out of protection with its metadata.";
                 return Outlook::Blocked(findings.add(of_guest(Code::ServerStays, named, &what, advice)));
             }
+            let evacuation = self.evacuation(server, findings);
             if placed.as_ref().is_some_and(|placed| placed.contains(&server.id)) {
-                return self.access.clone();
+                return evacuation;
             }
             let what = format!(
                 "may find no room if {} died: no host that the cluster knows has {} MiB left",
                 host.id, server.memory_mib
             );
             let advice = "Add a host or bring one back. If Nova overcommits memory on purpose, accept this finding.";
-            self.access.then(&Outlook::Unknown(findings.add(of_guest(Code::RoomUnknown, named, &what, advice))))
+            evacuation.then(&Outlook::Unknown(findings.add(of_guest(Code::RoomUnknown, named, &what, advice))))
         };
         servers.iter().map(|server| (server, server.is_opted_in.then(|| outlook(server, findings)))).collect()
+    }
+
+    /// Returns the outlook of a server that has no known reason to stay, if it finds room.
+    fn evacuation(&self, server: &ServerObservation, findings: &mut Findings) -> Outlook {
+        let Some(unread) = &server.unread else { return self.access.clone() };
+        let what = format!("may not be movable: {unread}");
+        let advice = "Run 'quorumfence doctor openstack' on a controller's machine to see why.";
+        let finding = of_guest(Code::ServerUnchecked, (server.id, server.name.as_str()), &what, advice);
+        self.access.then(&Outlook::Unknown(findings.add(finding)))
     }
 
     /// Returns the servers of the lost hosts that fit. Like Nova's default, each takes the host with the most free memory.

@@ -9,7 +9,10 @@ use crate::protection::{
     ServerObservation, assess, assess_loss, plan_losses,
 };
 use crate::state::tests_rig::{boot, host, instance};
-use crate::{Change, ClusterTime, ControllerId, InstanceState, Millis, Settings, Uncertainty, Verdict, WallMillis};
+use crate::{
+    Change, ClusterTime, ControllerId, InstanceState, Millis, Platform, Segment, Settings, Uncertainty, Verdict,
+    WallMillis,
+};
 
 const RECOVERED: [&str; 3] = ["ok", "ok", "no_outlets"];
 
@@ -270,13 +273,47 @@ fn hosts_that_fail_together_are_assessed_together() {
     assert_eq!([together(&[1, 2]), together(&[1, 2, 3])], ["ok", "minimum_healthy"]);
 }
 
+fn server() -> ServerObservation {
+    ServerObservation {
+        id: instance(40),
+        name: "web".into(),
+        memory_mib: 64,
+        is_opted_in: true,
+        stays: None,
+        unread: None,
+    }
+}
+
+#[test]
+fn nothing_is_promised_for_a_server_whose_image_was_not_read() {
+    let mut site = Site::with(Vec::new());
+    let rig = &mut site.fleet.rig;
+    let cloud = Segment {
+        id: "cloud".parse().unwrap(),
+        platform: Platform::Nova,
+        minimum_healthy_percent: 30,
+        ..Segment::default()
+    };
+    rig.ok(Change::SegmentCreate { segment: cloud.clone() });
+    for number in 1..=3 {
+        let Change::HostEnrol { host, mut enrolment } = rig.enrolment(number, 1) else { panic!("not an enrolment") };
+        enrolment.segment = cloud.id.clone();
+        rig.ok(Change::HostEnrol { host, enrolment });
+    }
+    site.seen.servers.insert(host(1), vec![server()]);
+    assert_eq!(site.assessment().tally(None).recovered, 1);
+
+    let unread = Some("its image could not be read".into());
+    site.seen.servers.insert(host(1), vec![ServerObservation { unread, ..server() }]);
+    assert_eq!(site.assessment().tally(None).recovered, 0);
+    assert_eq!(site.urgent(), ["server_unchecked"]);
+}
+
 #[test]
 fn a_host_that_is_not_enrolled_and_one_that_has_not_joined_need_a_person() {
     let mut site = Site::new();
     site.fleet.rig.join(4);
-    let server =
-        ServerObservation { id: instance(40), name: "web".into(), memory_mib: 64, is_opted_in: true, stays: None };
-    site.seen.servers.insert(host(5), vec![server]);
+    site.seen.servers.insert(host(5), vec![server()]);
     assert_eq!(site.urgent(), ["not_enrolled"; 2]);
     assert_eq!(site.assessment().tally(None).blocked, 1);
 }

@@ -7,7 +7,7 @@ use quorumfence_machine::{InstanceId, NovaState, Rules, WallMillis};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::super::inventory::{Inventory, Lister, RulesByHost, ServerStatus};
+use super::super::inventory::{Inventory, Lister, RulesByHost, ServerStatus, WHOLE_LIST_INTERVAL};
 use super::super::obstacles::{Obstacle, RETRY_INTERVAL};
 use super::host;
 use super::troubles::{answer, login, nova_at, question};
@@ -27,7 +27,8 @@ fn server(number: u8, state: &str, image: &str) -> Value {
 }
 
 async fn serve(listener: TcpListener, cloud: &Mutex<Cloud>) {
-    let (address, mut open) = (listener.local_addr().unwrap().to_string(), Vec::new());
+    let address = listener.local_addr().unwrap().to_string();
+    let mut open = Vec::new();
     for _ in 0..100 {
         let (mut stream, path) = question(&listener).await;
         let body = match path.split('?').next().unwrap() {
@@ -88,7 +89,8 @@ async fn after_one_whole_list_only_changes_are_asked_for_and_none_is_lost_while_
 
 /// Serves two servers that never change: one from an image with a vTPM, and one with an encrypted volume.
 async fn serve_with_outage(listener: TcpListener, is_down: &Cell<bool>, failed: &Cell<u32>) {
-    let (address, mut open) = (listener.local_addr().unwrap().to_string(), Vec::new());
+    let address = listener.local_addr().unwrap().to_string();
+    let mut open = Vec::new();
     let mut token: Value = serde_json::from_str(&login(&address, "compute")).unwrap();
     let catalog = token["token"]["catalog"].as_array_mut().unwrap();
     catalog.push(json!({"type": "block-storage", "endpoints": catalog[0]["endpoints"]}));
@@ -118,25 +120,43 @@ async fn serve_with_outage(listener: TcpListener, is_down: &Cell<bool>, failed: 
     }
 }
 
+async fn skip(time: std::time::Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
 #[tokio::test]
-async fn obstacles_that_an_outage_hid_are_found_after_it_although_no_server_changes() {
+async fn an_outage_leaves_obstacles_unknown_until_it_ends_and_a_later_one_does_not_hide_them() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut lister = Lister::new(nova_at(&listener.local_addr().unwrap().to_string()).into());
-    let (is_down, failed) = (Cell::new(true), Cell::new(0));
+    let is_down = Cell::new(true);
+    let failed = Cell::new(0);
     let play = async {
         let mut refresh =
             async |known: Inventory| lister.refresh(&known, RulesByHost::new(), WallMillis(0)).await.unwrap();
         let first = refresh(Inventory::new()).await;
+        let unread = Vec::from_iter(first.values().map(|row| row.unread.as_deref().unwrap()));
+        assert!(unread[0].starts_with("its image windows could not"), "{unread:?}");
+        assert!(unread[1].starts_with("its volume secret could not"), "{unread:?}");
         let failed_at_first = failed.get();
         let second = refresh(first).await;
         assert_eq!(failed.get(), failed_at_first, "what failed is not asked for at each refresh");
 
         is_down.set(false);
-        tokio::time::pause();
-        tokio::time::advance(RETRY_INTERVAL).await;
-        tokio::time::resume();
-        let obstacles = Vec::from_iter(refresh(second).await.values().map(|row| row.obstacle));
+        skip(RETRY_INTERVAL).await;
+        let read = refresh(second).await;
+        assert!(read.values().all(|row| row.unread.is_none()));
+        let obstacles = Vec::from_iter(read.values().map(|row| row.obstacle));
         assert_eq!(obstacles, [Some(Obstacle::Tpm), Some(Obstacle::Encryption)]);
+
+        is_down.set(true);
+        for _ in 0..2 {
+            failed.set(0);
+            skip(WHOLE_LIST_INTERVAL).await;
+            assert_eq!(refresh(read.clone()).await, read);
+            assert!(failed.get() > 0, "a whole list asks again");
+        }
     };
     tokio::select! {
         () = play => {}
