@@ -3,6 +3,7 @@
 pub(crate) mod control;
 mod excuses;
 mod manual;
+mod slow_nova;
 mod upgrade;
 
 use std::fs;

@@ -33,6 +33,11 @@
       check_mode: false
       no_log: true
       register: quorumfence_apply
+      # The first login to a cloud can be slow. Nothing else is retried, since a BMC may lock out a wrong password.
+      # The last attempt does not fail here, where no_log would hide its error.
+      until: "'Nova did not list' not in quorumfence_apply.stderr | default('') or quorumfence_apply.attempts == 3"
+      retries: 3
+      delay: 5
       failed_when: false
       changed_when: >-
         (quorumfence_items | selectattr('action', 'in', ['add', 'change', 'remove']) if ansible_check_mode
