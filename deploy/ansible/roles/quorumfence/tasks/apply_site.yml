@@ -26,6 +26,7 @@
     - name: Apply it, with the secrets on standard input
       vars:
         quorumfence_items: "{{ (quorumfence_apply.stdout | from_json)['items'] if quorumfence_apply.stdout != '' else [] }}"
+        quorumfence_causes: "{{ quorumfence_apply.stderr_lines | default([]) | select('match', '  because: ') }}"
       ansible.builtin.command:
         argv: >-
           {{ ['quorumfence', 'site', 'apply', quorumfence_site_file] + quorumfence_site_argv + (['--dry-run'] if ansible_check_mode else []) }}
@@ -35,7 +36,10 @@
       register: quorumfence_apply
       # The first login to a cloud can be slow. Nothing else is retried, since a BMC may lock out a wrong password.
       # The last attempt does not fail here, where no_log would hide its error.
-      until: "'Nova did not list' not in quorumfence_apply.stderr | default('') or quorumfence_apply.attempts == 3"
+      until: >-
+        quorumfence_causes | length == 0
+        or quorumfence_causes | reject('search', 'Nova did not list') | length > 0
+        or quorumfence_apply.attempts == 3
       retries: 3
       delay: 5
       failed_when: false
