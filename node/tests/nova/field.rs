@@ -34,6 +34,7 @@ fn a_host_is_recovered_and_returned_on_an_installers_cloud_with_a_cell_down() {
     // This cloud's catalog has no Cinder to read the volume from.
     let explained = site.lab.must(&["instance", "explain", &servers[0], "--config", "c1/controller.toml"]);
     assert!(explained.contains("could not be checked for a vTPM or encryption"), "{explained}");
+    assert!(explained.contains("its evacuation may fail") && !explained.contains("it is evacuated"), "{explained}");
 
     site.cloud.ask::<()>("cell/down");
     site.fail_first_host();

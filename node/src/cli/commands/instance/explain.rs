@@ -52,10 +52,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let nova = cloud_of(&args.config)?.nova();
     let report = report(&nova, &mut globals.client()?, server).await?;
     let forecast = &report.forecast;
+    let outcome = if report.unchecked.is_some() { "its evacuation may fail; it is tried" } else { "it is evacuated" };
     let then = match &forecast.stays {
         Some(why) => format!("it stays: {why}"),
-        None if forecast.gives_up_disks => format!("it is evacuated by method {}; {DISKS_GIVEN_UP}", forecast.method),
-        None => format!("it is evacuated by method {}", forecast.method),
+        None if forecast.gives_up_disks => format!("{outcome} by method {}; {DISKS_GIVEN_UP}", forecast.method),
+        None => format!("{outcome} by method {}", forecast.method),
     };
     let mut lines = vec![
         ("server", forecast.name.escape_debug().to_string()),
