@@ -57,8 +57,9 @@ async fn until_shown(fleet: &Fleet, segment: &str, is_full: bool) -> Duration {
     let began = Instant::now();
     for _ in 0..300 {
         let findings = item(fleet, "status").await["findings"].take();
-        if findings.as_array().unwrap().iter().any(|group| group["count"].as_u64() > Some(SIZE.hosts.into())) == is_full
-        {
+        let without_target = findings.as_array().unwrap().iter().find(|group| group["code"] == "no_target");
+        let count = without_target.map_or(0, |group| group["count"].as_u64().unwrap());
+        if count == if is_full { u64::from(SIZE.instances) } else { 0 } {
             return began.elapsed();
         }
         sleep(Duration::from_millis(200)).await;

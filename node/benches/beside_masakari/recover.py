@@ -58,7 +58,7 @@ def start_ours(place, program, cloud, ending):
     (place / 'clouds.yaml').touch(mode=0o600)
     (place / 'clouds.yaml').write_text(CLOUDS.format(url=cloud.url))
     ours = Ours(place, program, ending, profile='fast', tables='[openstack]\nclouds = "clouds.yaml"\ncloud = "bench"\n')
-    ours.run('segment', 'create', 'north', '--instances', 'nova')
+    ours.run('segment', 'create', 'north', '--instances', 'nova', '--check-interval', '1s')
     agents = {}
     for number, host in enumerate(HOSTS):
         bmc = start_bmc(place / f'bmc-{host}', 25880 + number, ending) if host in VICTIMS else []
