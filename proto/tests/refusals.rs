@@ -1,4 +1,4 @@
-//! What does not fit is refused with the path to it, and never replaced by a default.
+//! Invalid messages: a bad value is refused with the path of its field, and never replaced by a default.
 
 use prost::Message;
 use quorumfence_machine::{Command, Host, HostId, Outcome, Power, Record, Settings};

@@ -1,4 +1,4 @@
-//! Whatever the machine writes, it reads back unchanged.
+//! Round trips: every value that the machine writes is read back unchanged.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

@@ -1,4 +1,4 @@
-//! What people write: the files of controllers and agents, `clouds.yaml`, join tokens and definitions of instances.
+//! Fuzzes the parsers of controller and agent configuration, `clouds.yaml`, join tokens and guest definitions.
 #![no_main]
 
 use std::fmt::Debug;

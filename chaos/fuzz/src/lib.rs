@@ -1,4 +1,4 @@
-//! How one input holds several pieces, and how one that is protobuf is changed.
+//! Helpers for the fuzz targets: splitting one input into several pieces, and mutating protobuf messages.
 //!
 //! Lengths and checksums are what a fuzzer cannot guess, so an input has neither: the targets put them around its pieces, as a
 //! forger would.

@@ -1,4 +1,4 @@
-//! What the check of a small model has found.
+//! The result of checking a small model.
 
 use std::collections::BTreeSet;
 use std::hash::Hash;

@@ -1,4 +1,4 @@
-//! What every fencing driver must do, with this BMC as its bench.
+//! The conformance suite for fencing drivers, run against this BMC.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a store of bytes may hold, after what was done to it.
+//! A reference model of the store: the contents that it may have after a sequence of operations.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What is done to a store: the shapes that the log, the vote and the state machine write, and some that they do not.
+//! Operations on a store: the writes that the log, the vote and the state machine make, and some that they do not.
 
 use quorumfence_chaos::rng::Rng;
 use quorumfence_storage::{Batch, Column, Range};

@@ -1,4 +1,4 @@
-//! Which package may use which: `deploy/docs/architecture.md`, enforced on the manifests and on the judge's imports.
+//! The dependency rules of `deploy/docs/architecture.md`, enforced on the manifests and on the judge's imports.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What agents' monitors find, and the remedies.
+//! Samples of the failures that agents' monitors report, and of their remedies.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! How many hosts a segment may lose, as `doctor`, `status` and the console say it.
+//! The number of host failures that a segment tolerates, worded for `doctor`, `status` and the console.
 
 use quorumfence_machine::{Segment, Tolerance};
 

@@ -1,4 +1,4 @@
-//! What a controller contributes to the assessment. No decision depends on it.
+//! A controller's observations for the protection assessment. No decision depends on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};

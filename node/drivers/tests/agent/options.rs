@@ -1,4 +1,4 @@
-//! Which agents and options are accepted.
+//! Validation of fence agents and their options.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! Which certificate gets the password: the pinned one, or one from a CA.
+//! Certificate checks: the password goes only to a BMC whose certificate is pinned or comes from a trusted CA.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! What would follow if some hosts died now.
+//! The what-if analysis: a forecast of the consequences if some hosts died now.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What the log knows of Nova's servers: what agents list, which have left a host, and which are down.
+//! The log's records of Nova's servers: those that agents list, those that have left a host, and those that are down.
 
 use std::collections::{BTreeMap, BTreeSet};
 

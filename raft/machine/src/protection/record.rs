@@ -1,4 +1,4 @@
-//! What the log keeps about findings: which are accepted, and which were announced. No decision depends on it.
+//! The log's record of accepted and announced findings. No decision depends on it.
 //!
 //! Codes are stored by name, so that a release can add one without a new cluster version.
 

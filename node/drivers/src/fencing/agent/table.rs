@@ -1,4 +1,4 @@
-//! What is known about fence agents by name, from `agents.txt`.
+//! The table of known fence agents, read from `agents.txt`.
 
 use std::collections::BTreeMap;
 

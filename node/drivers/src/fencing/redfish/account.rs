@@ -1,4 +1,4 @@
-//! Whether a Redfish account may reset its System. Each answer is `None` where the service does not tell.
+//! Checks that a Redfish account may reset its System. Each answer is `None` where the service does not tell.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Where Nova has a server, for the start guard of a host that it was evacuated from.
+//! Looks up a server's host in Nova, for the start guard of a host that the server was evacuated from.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What keeps a server from moving that only its flavor, its image or its volumes show.
+//! Obstacles to moving a server that show only in its flavor, its image or its volumes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

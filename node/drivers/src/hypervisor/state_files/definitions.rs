@@ -1,4 +1,4 @@
-//! Which state file is whose, according to the definitions that libvirt has written on this host.
+//! Maps state files to their guests, according to the definitions that libvirt has written on this host.
 
 use std::collections::BTreeMap;
 use std::fs;

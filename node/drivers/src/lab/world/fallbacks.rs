@@ -1,4 +1,4 @@
-//! What Ceph fencing, self-fencing and the BMC heartbeat act on: watchdogs, mailboxes, BMC timers and the blocklist.
+//! Simulated watchdogs, mailboxes, BMC timers and Ceph's blocklist, for self-fencing, the BMC heartbeat and Ceph fencing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

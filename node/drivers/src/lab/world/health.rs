@@ -1,4 +1,4 @@
-//! What the monitors of a simulated host look at: crashed and hung guests, a service, and a shared directory.
+//! The health of a simulated host as its monitors see it: crashed and hung guests, a service, and a shared directory.
 
 use std::collections::BTreeMap;
 

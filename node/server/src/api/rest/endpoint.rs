@@ -1,4 +1,4 @@
-//! What every endpoint does: authentication, limits, decoding, paging, and the shapes of answers and errors.
+//! The parts that all endpoints share: authentication, limits, decoding, paging, and the shapes of answers and errors.
 
 use std::sync::Arc;
 use std::time::Duration;
