@@ -1,13 +1,21 @@
-//! Liveness policy: turns one controller's evidence into its votes.
+//! Liveness policy: turns one controller's evidence into its votes. Rule numbers refer to `deploy/docs/safety.md`.
+//!
+//! | step | function | result |
+//! | --- | --- | --- |
+//! | 1 | [`VerdictInput::vote`] | Each host is judged by its own evidence. |
+//! | 2 | [`discount_own_outage`] | Silence that this controller's own network may have caused does not count. |
+//! | 3 | [`changed_votes`] | Only the votes that the log needs are cast. |
+//!
+//! Invariant: a controller that misses more hosts than it hears votes none of them `Unreachable` (rule 21).
 
 use std::collections::BTreeSet;
 
 use super::access::{self, Access};
-use super::verdict::{fresh, judge_host, verdict_on};
+use super::verdict::{VerdictInput, fresh_heartbeat};
 use crate::state::unclear_since;
 use crate::{
-    ClusterTime, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Segment, Settings,
-    State, Uncertainty, Verdict, View, Vote,
+    BootId, CastVote, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Segment,
+    Settings, State, Uncertainty, Verdict, View, Vote,
 };
 
 /// The longest that an agent needs to reconnect once its controllers are reachable: one backoff, one failed attempt and
@@ -26,51 +34,80 @@ const BEATS_MISSED_MIN: u64 = 3;
 /// Returns this controller's verdicts on the enrolled hosts for which it has one.
 ///
 /// Silence counts from `view.since` at the earliest, so a controller that just started waits the full threshold
-/// (rule 19 in deploy/docs/safety.md). So does one that just had an outage. A host without a verdict keeps its vote.
+/// (rule 19). So does one that just had an outage. A host without a verdict keeps its vote.
 /// The caller stores the result of [`outage`] in `view.outage`.
 pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
-    judge_some(state, view, now, |_, _| true)
+    judge_hosts(state, view, now, Scope::AllHosts)
 }
 
 /// Returns what [`changed_votes`] would leave of [`judge`], without making a vote for each host that is well.
 pub fn judge_changes(state: &State, view: &View, controller: ControllerId, now: Millis) -> Vec<Vote> {
-    let may_need_vote = |host: &Host, beat: Heartbeat| {
-        host.up_boot().is_none()
-            || host.life.drill.is_some()
-            || host.watchdog_drill().is_some()
-            || host.is_changed_by(beat.announcement())
-            || needs_vote(state, controller, host, Verdict::Alive { boot: beat.boot })
-    };
-    let votes = judge_some(state, view, now, may_need_vote);
+    let votes = judge_hosts(state, view, now, Scope::ChangesOf(controller));
     changed_votes(state, controller, votes)
 }
 
-/// Judges all hosts, except those with a fresh heartbeat that are not `wanted`.
-fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, Heartbeat) -> bool) -> Vec<Vote> {
-    let settings = state.settings();
-    let judged = |(host, observed)| {
-        let is_wanted = fresh(observed, &settings, now).is_none_or(|beat| wanted(host, beat));
-        is_wanted.then(|| judge_host(state, host, observed, &settings, view, now))?
-    };
-    let mut votes: Vec<Vote> = view.of_hosts(state).filter_map(judged).collect();
-    // What follows changes only dead votes, and counting takes another pass over all hosts.
-    if votes.iter().all(|vote| vote.verdict != Verdict::Unreachable) {
-        return votes;
+/// The hosts to judge.
+#[derive(Clone, Copy)]
+enum Scope {
+    AllHosts,
+    /// All hosts but the live ones on which this controller has nothing new to say.
+    ChangesOf(ControllerId),
+}
+
+fn judge_hosts(state: &State, view: &View, now: Millis, scope: Scope) -> Vec<Vote> {
+    let settings = &state.settings();
+    let mut votes = Vec::new();
+    for (host, observed) in view.of_hosts(state) {
+        if let Scope::ChangesOf(controller) = scope
+            && let Some(beat) = fresh_heartbeat(observed, settings, now)
+            && !live_host_may_need_vote(state, controller, host, beat)
+        {
+            continue;
+        }
+        votes.extend(VerdictInput { state, host, observed, settings, view, now }.vote());
     }
-    let counts = HeartbeatCounts::of(state, &settings, view, now);
-    if counts.late.len() > counts.heard {
+    discount_own_outage(state, settings, view, now, &mut votes);
+    votes
+}
+
+fn live_host_may_need_vote(state: &State, controller: ControllerId, host: &Host, beat: Heartbeat) -> bool {
+    // The verdict on such a host can be `RunsThere` instead of `Alive`.
+    let may_be_powered_off = host.up_boot().is_none() || host.life.drill.is_some() || host.watchdog_drill().is_some();
+    may_be_powered_off
+        || host.is_changed_by(beat.announcement())
+        || needs_vote(state, controller, host, Verdict::Alive { boot: beat.boot })
+}
+
+/// Turns `Unreachable` votes into `CutOff` while most hosts are late, and drops them for a while after such an outage.
+fn discount_own_outage(state: &State, settings: &Settings, view: &View, now: Millis, votes: &mut Vec<Vote>) {
+    // Counting takes another pass over all hosts, so it is left out when it could change no vote.
+    if votes.iter().all(|vote| vote.verdict != Verdict::Unreachable) {
+        return;
+    }
+    let counts = HeartbeatCounts::of(state, settings, view, now);
+    if counts.most_are_late() {
         for vote in votes.iter_mut().filter(|vote| vote.verdict == Verdict::Unreachable) {
             vote.verdict = Verdict::CannotTell(Uncertainty::CutOff);
         }
-    } else if let Some(outage) = view.outage {
-        // Hosts do not all reconnect at once. The silence of the remaining ones is still due to the outage.
-        votes.retain(|vote| {
-            let grace = || silence_max(state, view, &vote.host, &settings).max(RECONNECT_TIME);
-            let is_excused = || outage.since - last_heard(view, &vote.host) <= EXCUSED_MAX;
-            vote.verdict != Verdict::Unreachable || now - outage.seen > grace() || !is_excused()
-        });
+        return;
     }
-    votes
+    votes.retain(|vote| vote.verdict != Verdict::Unreachable || !is_excused(state, settings, view, now, &vote.host));
+}
+
+/// Returns whether this controller's last outage still explains a host's silence. Hosts do not all reconnect at once,
+/// so each gets its whole timeout again after the outage.
+fn is_excused(state: &State, settings: &Settings, view: &View, now: Millis, host: &HostId) -> bool {
+    let Some(outage) = view.outage else { return false };
+    let grace = silence_max(state, view, host, settings).max(RECONNECT_TIME);
+    if now - outage.seen > grace {
+        return false;
+    }
+    let last_heard = match view.hosts.get(host) {
+        Some(observed) => view.last_heard(observed),
+        None => view.since,
+    };
+    let silence_before_outage = outage.since - last_heard;
+    silence_before_outage <= EXCUSED_MAX
 }
 
 /// Detects an outage of this controller's network: more hosts fell silent at once than still send heartbeats.
@@ -80,13 +117,20 @@ fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, He
 /// last one do not count, or one slow host would excuse dead ones for ever.
 pub fn outage(state: &State, view: &View, now: Millis) -> Option<Outage> {
     let settings = state.settings();
-    let HeartbeatCounts { heard, late } = HeartbeatCounts::of(state, &settings, view, now);
-    let since = late.iter().copied().max().filter(|_| late.len() > heard)?;
-    let beats = view.of_hosts(state).filter_map(|(_, observed)| observed.heartbeat);
-    let slack = beats.map(|beat| beat.slack(settings.heartbeat_interval)).max().unwrap_or_default();
-    let apart = settings.heartbeat_interval.times(BEATS_MISSED_MIN) + slack;
-    let at_once = late.iter().filter(|last| since - **last <= apart);
-    (at_once.count() > heard).then_some(Outage { since, seen: now })
+    let counts = HeartbeatCounts::of(state, &settings, view, now);
+    if !counts.most_are_late() {
+        return None;
+    }
+    // The outage began with the newest heartbeat of a late host. Hosts fell silent "at once" if their last heartbeat
+    // lies in a short window before that.
+    let since = counts.late.iter().copied().max()?;
+    let slacks = view.of_hosts(state).map(|(_, observed)| observed.slack(settings.heartbeat_interval));
+    let window = settings.heartbeat_interval.times(BEATS_MISSED_MIN) + slacks.max().unwrap_or_default();
+    let silent_at_once = counts.late.iter().filter(|last_heard| since - **last_heard <= window).count();
+    if silent_at_once <= counts.on_time {
+        return None;
+    }
+    Some(Outage { since, seen: now })
 }
 
 /// Returns after how long without a heartbeat a host is late, which is long before it is voted dead.
@@ -94,51 +138,59 @@ pub fn late_after(heartbeat_interval: Millis) -> Millis {
     Millis(heartbeat_interval.0.saturating_mul(3) / 2)
 }
 
-/// Returns the time of a host's last heartbeat, or the start of the view if that is later.
-fn last_heard(view: &View, host: &HostId) -> Millis {
-    view.hosts.get(host).map_or(view.since, |observed| view.last_heard(observed))
-}
-
 /// The number of hosts that are on time, and the last heartbeat of each host that is unexpectedly late.
 ///
 /// A host is late after one and a half intervals. When a network fails, one host reaches the threshold first, while the
 /// others still seem healthy. The threshold is at least three intervals and hosts are at most one apart, so all of them
-/// are late by then (rule 21 in deploy/docs/safety.md).
+/// are late by then (rule 21).
 struct HeartbeatCounts {
     /// Capped at the number of late hosts, since only the comparison matters.
-    heard: usize,
+    on_time: usize,
     late: Vec<Millis>,
 }
 
 impl HeartbeatCounts {
     fn of(state: &State, settings: &Settings, view: &View, now: Millis) -> Self {
         let late_after = late_after(settings.heartbeat_interval);
-        // A host that is off, in maintenance or fenced is expected to be silent, and one that answers probes is
-        // reachable. A heartbeat from any host shows that this controller's network works.
-        let should_be_heard = |host: &Host, observed| {
-            host.admitted_boot().is_some()
-                && host.maintenance.is_none()
-                && !verdict_on(state, host, observed, settings, view, now).is_some_and(explains_silence)
-        };
-        let silences = || {
-            view.of_hosts(state)
-                .filter_map(|(host, observed)| Some((host, observed, observed.heartbeat?, view.last_heard(observed))))
-        };
-        // Within its slack an agent does not know the shorter interval yet, so its silence means nothing.
-        let late: Vec<Millis> = silences()
-            .filter(|(_, _, beat, last)| now - *last > late_after + beat.slack(settings.heartbeat_interval))
-            .filter(|(host, observed, ..)| host.enrolment.is_some() && should_be_heard(host, observed))
-            .map(|(.., last)| last)
-            .collect();
-        let heard = silences().filter(|(host, .., last)| now - *last <= late_after && host.enrolment.is_some());
-        Self { heard: heard.take(late.len()).count(), late }
+        let mut late = Vec::new();
+        for (host, observed) in view.of_hosts(state) {
+            let Some(beat) = observed.heartbeat else { continue };
+            let last_heard = view.last_heard(observed);
+            // Within its slack an agent does not know the shorter interval yet, so its silence means nothing.
+            let is_late = now - last_heard > late_after + beat.slack(settings.heartbeat_interval);
+            if is_late && is_silence_unexplained(&VerdictInput { state, host, observed, settings, view, now }) {
+                late.push(last_heard);
+            }
+        }
+        // A heartbeat from an enrolled host, in whichever state, shows that this controller's network works.
+        let mut on_time = 0;
+        for (host, observed) in view.of_hosts(state) {
+            if on_time == late.len() {
+                break;
+            }
+            let is_on_time = observed.heartbeat.is_some() && now - view.last_heard(observed) <= late_after;
+            if is_on_time && host.enrolment.is_some() {
+                on_time += 1;
+            }
+        }
+        Self { on_time, late }
+    }
+
+    fn most_are_late(&self) -> bool {
+        self.late.len() > self.on_time
     }
 }
 
-fn explains_silence(verdict: Verdict) -> bool {
-    match verdict {
-        Verdict::Unreachable | Verdict::Alive { .. } | Verdict::CannotTell(Uncertainty::Waiting) => false,
-        Verdict::PoweredOff | Verdict::CannotTell(_) => true,
+/// Returns whether a late host should be sending heartbeats, and nothing is known about why it does not.
+fn is_silence_unexplained(input: &VerdictInput<'_>) -> bool {
+    let host = input.host;
+    if host.enrolment.is_none() || host.admitted_boot().is_none() || host.maintenance.is_some() {
+        return false;
+    }
+    match input.verdict() {
+        None | Some(Verdict::Unreachable | Verdict::Alive { .. } | Verdict::CannotTell(Uncertainty::Waiting)) => true,
+        // For example, a host that is off is expected to be silent, and one that answers probes is reachable.
+        Some(Verdict::PoweredOff | Verdict::CannotTell(_)) => false,
     }
 }
 
@@ -147,17 +199,24 @@ fn explains_silence(verdict: Verdict) -> bool {
 /// A shorter heartbeat interval is in force before the agents know: each learns it from the answer to its next
 /// heartbeat, which it sends at the old interval.
 fn silence_max(state: &State, view: &View, host: &HostId, settings: &Settings) -> Millis {
-    silence_wanted(state, state.host(host), settings) + view.slack(host, settings.heartbeat_interval)
+    let timeout = match state.segment_of(host) {
+        Some(segment) => segment.silence_limit(settings),
+        None => silence_min(settings),
+    };
+    timeout + view.slack(host, settings.heartbeat_interval)
 }
 
 /// Returns the silence after which a host is voted dead, once its agent knows the current heartbeat interval.
 pub fn failure_timeout(state: &State, host: &Host) -> Millis {
-    silence_wanted(state, Some(host), &state.settings())
+    failure_timeout_under(state, host, &state.settings())
 }
 
-pub(super) fn silence_wanted(state: &State, host: Option<&Host>, settings: &Settings) -> Millis {
-    let segment = host.and_then(Host::segment).and_then(|segment| state.segment(segment));
-    segment.map_or(silence_min(settings), |segment| segment.silence_limit(settings))
+/// Returns the [`failure_timeout`] for a caller that already has a copy of the settings.
+pub(super) fn failure_timeout_under(state: &State, host: &Host, settings: &Settings) -> Millis {
+    match host.segment().and_then(|id| state.segment(id)) {
+        Some(segment) => segment.silence_limit(settings),
+        None => silence_min(settings),
+    }
 }
 
 impl Segment {
@@ -174,97 +233,141 @@ pub(crate) fn silence_min(settings: &Settings) -> Millis {
 
 /// Returns the hosts whose BMC should be asked now whether the power is off.
 ///
-/// Only hosts that are admitted, enrolled with a device, and whose heartbeats are late. One that a monitor reports dead
-/// is suspect as soon as a heartbeat is missing.
+/// A host is suspect if its heartbeats are late, it has a fencing device, and a reading could affect its fence. A host
+/// that a monitor reports dead is suspect as soon as one heartbeat is missing.
 pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
     let settings = state.settings();
     let reported: BTreeSet<&HostId> = state.reported_dead().collect();
     let missing_after = late_after(settings.heartbeat_interval).min(settings.suspect_after);
-    view.of_hosts(state)
-        .filter(|(host, observed)| {
-            let silent_for = now - view.last_heard(observed);
-            silent_for > settings.suspect_after || (silent_for > missing_after && reported.contains(&host.id))
-        })
-        .map(|(host, _)| host)
-        .filter(|host| match host.state {
-            HostState::Up { .. } | HostState::Lost { .. } => host.maintenance.is_none(),
-            // An executor that may order has the devices to itself. Any other fence depends on what the voters read.
-            HostState::Fencing { token } => {
-                state.fence(&token).is_some_and(|fence| match access::of_fence(state, fence) {
-                    Ok(Access::Order) => false,
-                    Ok(Access::Read) => fence.attempt > 1,
-                    Err(_) => true,
-                })
-            }
-            HostState::New | HostState::Fenced { .. } => false,
-        })
-        .filter(|host| host.enrolment.as_ref().is_some_and(|enrolment| !enrolment.levels.is_empty()))
-        .map(|host| host.id.clone())
-        .collect()
-}
-
-/// Returns the votes that differ from what this controller has in the log.
-///
-/// A committed dead vote stays if the host was merely not seen since a restart (rule 19 in deploy/docs/safety.md). An
-/// alive vote is repeated after the host becomes lost, which distinguishes this controller from one that died earlier.
-/// A minority vote, dead or alive, is repeated too, because it would otherwise expire.
-pub fn changed_votes(state: &State, controller: ControllerId, votes: Vec<Vote>) -> Vec<Vote> {
-    let changed = |mut vote: Vote| {
-        let Some(host) = state.host(&vote.host) else { return Some(vote) };
-        if let Some(cast) = host.votes.get(&controller).filter(|_| state.protects_hosts()) {
-            vote.verdict = after(state, host, cast.verdict, &vote)?;
+    let mut suspects = Vec::new();
+    for (host, observed) in view.of_hosts(state) {
+        let silent_for = now - view.last_heard(observed);
+        let is_late =
+            silent_for > settings.suspect_after || (silent_for > missing_after && reported.contains(&host.id));
+        if is_late && should_voters_read_power(state, host) && has_fencing_device(host) {
+            suspects.push(host.id.clone());
         }
-        (vote.evidence.announcement.is_some() || needs_vote(state, controller, host, vote.verdict)).then_some(vote)
-    };
-    votes.into_iter().filter_map(changed).collect()
+    }
+    suspects
 }
 
-/// Combines a verdict with what this controller had committed before its timers restarted; `None` keeps the committed
-/// vote.
-fn after(state: &State, host: &Host, cast: Verdict, vote: &Vote) -> Option<Verdict> {
-    let Evidence { heartbeat_age, ping_age, health_age, power, .. } = vote.evidence;
-    let silent_for = [heartbeat_age, ping_age, health_age].into_iter().flatten().min();
-    let booting = Verdict::CannotTell(Uncertainty::Booting);
-    match (cast, vote.verdict) {
-        (Verdict::PoweredOff, Verdict::CannotTell(Uncertainty::NeverSeen)) if power == Some(Power::On) => Some(booting),
-        (_, Verdict::CannotTell(Uncertainty::NeverSeen)) if cast == booting => None,
-        (Verdict::Unreachable, Verdict::CannotTell(Uncertainty::Waiting))
-            if silent_for > Some(failure_timeout(state, host)) =>
+fn should_voters_read_power(state: &State, host: &Host) -> bool {
+    match host.state {
+        HostState::Up { .. } | HostState::Lost { .. } => host.maintenance.is_none(),
+        HostState::Fencing { token } => {
+            let Some(fence) = state.fence(&token) else { return false };
+            match access::of_fence(state, fence) {
+                // An executor that may order a power-off has the devices to itself.
+                Ok(Access::Order) => false,
+                // An executor that only confirms Off has them to itself for its first attempt.
+                Ok(Access::Read) => fence.attempt > 1,
+                // The fence is paused, and whether it goes on depends on what the voters read.
+                Err(_) => true,
+            }
+        }
+        HostState::New | HostState::Fenced { .. } => false,
+    }
+}
+
+fn has_fencing_device(host: &Host) -> bool {
+    host.enrolment.as_ref().is_some_and(|enrolment| !enrolment.levels.is_empty())
+}
+
+/// Returns the votes that this controller must cast: those that differ from its votes in the log, those that carry a
+/// new announcement, and those that count only if they are repeated.
+///
+/// A committed dead vote stays if the host was merely not seen since a restart (rule 19 in deploy/docs/safety.md).
+pub fn changed_votes(state: &State, controller: ControllerId, votes: Vec<Vote>) -> Vec<Vote> {
+    let mut changed = Vec::new();
+    for mut vote in votes {
+        let Some(host) = state.host(&vote.host) else {
+            changed.push(vote);
+            continue;
+        };
+        if state.protects_hosts()
+            && let Some(committed) = host.votes.get(&controller)
         {
-            None
+            let Some(verdict) = merge_with_committed(state, host, committed.verdict, &vote) else { continue };
+            vote.verdict = verdict;
+        }
+        if vote.evidence.announcement.is_some() || needs_vote(state, controller, host, vote.verdict) {
+            changed.push(vote);
+        }
+    }
+    changed
+}
+
+/// Returns the verdict to cast, or `None` to keep the committed one.
+///
+/// A controller forgets its evidence when it restarts, and its timers begin again when the leader changes. Its
+/// committed vote may then know more than its new one (rule 19).
+fn merge_with_committed(state: &State, host: &Host, committed: Verdict, vote: &Vote) -> Option<Verdict> {
+    let Evidence { heartbeat_age, ping_age, health_age, power, .. } = vote.evidence;
+    match (committed, vote.verdict) {
+        // The controller read Off before its restart and reads On now, so the host gets time to boot.
+        (Verdict::PoweredOff, Verdict::CannotTell(Uncertainty::NeverSeen)) if power == Some(Power::On) => {
+            Some(Verdict::CannotTell(Uncertainty::Booting))
+        }
+        // The time to boot is counted from the committed vote, so that vote must stay.
+        (Verdict::CannotTell(Uncertainty::Booting), Verdict::CannotTell(Uncertainty::NeverSeen)) => None,
+        // A timer that began again does not take a dead vote back. Only a sign of life within the timeout does.
+        (Verdict::Unreachable, Verdict::CannotTell(Uncertainty::Waiting)) => {
+            match [heartbeat_age, ping_age, health_age].into_iter().flatten().min() {
+                Some(silent_for) if silent_for > failure_timeout(state, host) => None,
+                Some(_) | None => Some(vote.verdict),
+            }
         }
         (_, verdict) => Some(verdict),
     }
 }
 
+/// Returns whether a verdict must be cast, given this controller's committed vote on the host.
 fn needs_vote(state: &State, controller: ControllerId, host: &Host, verdict: Verdict) -> bool {
-    let Some(cast) = host.votes.get(&controller) else { return true };
-    let is_old = || {
-        let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-        clock.since(cast.clock) >= VOTE_REFRESH
-    };
-    let refutes_a_proof = |boot| {
-        let fence = state.proven_fence(host).filter(|fence| state.protects_hosts() && fence.boot == Some(boot));
-        fence.is_some_and(|fence| !fence.is_refuted_by(cast))
-    };
+    let Some(committed) = host.votes.get(&controller) else { return true };
+    // A controller that has restarted keeps its dead vote (rule 19).
+    if verdict == Verdict::CannotTell(Uncertainty::NeverSeen) && committed.verdict.is_dead() {
+        return false;
+    }
+    if verdict != committed.verdict {
+        return true;
+    }
     match verdict {
-        Verdict::Alive { boot } if refutes_a_proof(boot) => true,
-        Verdict::Alive { .. } if host.ordered_off_at().is_some_and(|at| cast.at < at) => true,
-        Verdict::CannotTell(Uncertainty::NeverSeen) => !cast.verdict.is_dead() && cast.verdict != verdict,
-        Verdict::Alive { .. } if state.lost_at(host).is_some_and(|lost_at| cast.at <= lost_at) => true,
-        Verdict::Alive { .. } if cast.verdict == verdict && unclear_since(state, host).is_some() => is_old(),
-        _ if cast.verdict == verdict && is_minority_dead_vote(host, verdict) => is_old(),
-        Verdict::Alive { .. } | Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => {
-            cast.verdict != verdict
-        }
+        Verdict::Alive { boot } => must_repeat_alive_vote(state, host, committed, boot),
+        // While the host is up, a dead vote is in the minority, and would expire before the others join it.
+        Verdict::Unreachable | Verdict::PoweredOff => host.up_boot().is_some() && is_due_for_refresh(state, committed),
+        Verdict::CannotTell(_) => false,
     }
 }
 
-/// Returns whether a verdict counts as dead for a host that is not lost.
-fn is_minority_dead_vote(host: &Host, verdict: Verdict) -> bool {
-    host.up_boot().is_some_and(|admitted| match verdict {
-        Verdict::Alive { boot } => boot != admitted,
-        Verdict::Unreachable | Verdict::PoweredOff => true,
-        Verdict::CannotTell(_) => false,
-    })
+/// Returns whether a committed vote that `boot` is alive must be cast again.
+fn must_repeat_alive_vote(state: &State, host: &Host, committed: &CastVote, boot: BootId) -> bool {
+    // The boot was declared fenced. Only a heartbeat from after the proof shows that the proof is wrong (rule 42).
+    if let Some(fence) = state.proven_fence(host)
+        && state.protects_hosts()
+        && fence.boot == Some(boot)
+        && !fence.is_refuted_by(committed)
+    {
+        return true;
+    }
+    // Only a vote from after an order to power the host off shows that this controller runs elsewhere (rule 27).
+    if let Some(ordered_at) = host.ordered_off_at()
+        && committed.at < ordered_at
+    {
+        return true;
+    }
+    // Only votes from after a loss make the host up again. An older vote may be that of a controller that has died.
+    if let Some(lost_at) = state.lost_at(host)
+        && committed.at <= lost_at
+    {
+        return true;
+    }
+    // An alive vote expires in two cases: a majority misses the host, or the vote is for another boot than the admitted
+    // one, and so counts as a dead vote (rule 40).
+    let is_other_boot = host.up_boot().is_some_and(|admitted| admitted != boot);
+    let expires = unclear_since(state, host).is_some() || is_other_boot;
+    expires && is_due_for_refresh(state, committed)
+}
+
+fn is_due_for_refresh(state: &State, committed: &CastVote) -> bool {
+    state.clock().since(committed.clock) >= VOTE_REFRESH
 }

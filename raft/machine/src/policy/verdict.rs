@@ -1,11 +1,27 @@
-//! One controller's verdict on one host. How long it waits depends on the evidence (`deploy/docs/hosts.md`).
+//! One controller's verdict on one host. Rule numbers refer to `deploy/docs/safety.md`.
+//!
+//! The first line that applies gives the verdict:
+//!
+//! | evidence | verdict |
+//! | --- | --- |
+//! | The last heartbeat is fresh and announces no stop. | `Alive` |
+//! | The BMC reads Off, and neither a sign of life nor an announced shutdown speaks against it. | `PoweredOff` |
+//! | The next heartbeat is only a little late. | none, so the last vote stands |
+//! | The host may still be running or may come back, or its wait is not over. | `CannotTell`, with the reason |
+//! | The host was silent for the whole wait. | `Unreachable` |
+//!
+//! `PoweredOff` and `Unreachable` are the dead verdicts, and a majority of them makes a host lost. The length of the
+//! wait depends on the evidence (`deploy/docs/hosts.md`).
+//!
+//! Invariant: a controller gives no dead verdict on a host that answers probes or writes storage heartbeats (S10), nor
+//! on the host that the controller itself runs on (rule 27).
 
 use super::bmc_heartbeat::TimerVerdict;
-use super::liveness::{silence_min, silence_wanted};
+use super::liveness::{failure_timeout_under, silence_min};
 use super::quorum::boot_of;
 use crate::{
     Added, Evidence, Heartbeat, Host, HostObservation, Millis, Power, STORAGE_SILENCE, Segment, Settings, State,
-    StopKind, Uncertainty, Verdict, Version, View, Vote,
+    StopKind, Uncertainty, Verdict, View, Vote,
 };
 
 /// A probe's answer shows for this long that the host is running. Several probes are sent in that time.
@@ -20,186 +36,281 @@ const FIRST_DUMP_MESSAGE: Millis = Millis(60_000);
 /// Longest time from a host's last heartbeat for which kdump messages delay its power-off. Anybody can forge them.
 const DUMP_MAX: Millis = Millis(600_000);
 
-/// Returns the heartbeat by which a host counts as alive.
-pub(super) fn fresh(observed: &HostObservation, settings: &Settings, now: Millis) -> Option<Heartbeat> {
-    let beat = observed.heartbeat.filter(|beat| beat.stop.is_none());
-    beat.filter(|beat| now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval))
-}
-
-/// Returns the vote on one host; `None` while its heartbeats are only a little late.
-pub(super) fn judge_host(
-    state: &State,
-    host: &Host,
-    observed: &HostObservation,
-    settings: &Settings,
-    view: &View,
-    now: Millis,
-) -> Option<Vote> {
-    let verdict = verdict_on(state, host, observed, settings, view, now)?;
-    let announcement = observed.heartbeat.map(|beat| beat.announcement());
-    let evidence = Evidence {
-        heartbeat_age: observed.heartbeat.map(|beat| now - beat.at),
-        ping_age: observed.ping.map(|at| now - at),
-        health_age: observed.health.map(|at| now - at),
-        power: observed.power.map(|reading| reading.power),
-        announcement: Added(
-            announcement.filter(|new| state.protects_hosts() && host.is_changed_by(*new)).map(Box::new),
-        ),
-    };
-    Some(Vote { host: host.id.clone(), verdict, evidence })
-}
-
-/// Returns the verdict of that vote alone.
-pub(super) fn verdict_on(
-    state: &State,
-    host: &Host,
-    observed: &HostObservation,
-    settings: &Settings,
-    view: &View,
-    now: Millis,
-) -> Option<Verdict> {
-    state.segment(host.segment()?)?;
-    let verdict = VerdictInput { state, host, observed, settings, view, now }.verdict()?;
-    // Older cluster versions know fewer reasons. This one never makes a host lost either.
-    Some(if verdict.since() > state.version() { Verdict::CannotTell(Uncertainty::AgentSilent) } else { verdict })
-}
-
-/// Returns how long a host may be silent. A stopped storage heartbeat shortens the default threshold, and a shorter
-/// threshold waits for the witnesses.
-pub(super) fn silence_needed(
-    state: &State,
-    host: &Host,
-    threshold: Millis,
-    has_stopped: bool,
-    hears_dumps: bool,
-) -> Millis {
-    let is_default = || {
-        let settings = state.settings();
-        state.segment_of(&host.id).map(|segment| segment.silence_limit(&settings))
-            == Some(Segment::default().silence_limit(&settings))
-    };
-    match (has_stopped, host.working_directories().next()) {
-        // A crash kernel writes no storage heartbeats either.
-        (true, _) if is_default() && hears_dumps => threshold.min(FIRST_DUMP_MESSAGE),
-        (true, _) if is_default() => threshold.min(STORAGE_SILENCE),
-        (false, Some(_)) => threshold.max(STORAGE_SILENCE),
-        (true, _) | (false, None) => threshold,
+/// Returns the last heartbeat if it shows that the host is alive: it is recent, and announces no stop.
+pub(super) fn fresh_heartbeat(observed: &HostObservation, settings: &Settings, now: Millis) -> Option<Heartbeat> {
+    let beat = observed.heartbeat?;
+    let age_max = settings.suspect_after + beat.slack(settings.heartbeat_interval);
+    if beat.stop.is_some() || now - beat.at > age_max {
+        return None;
     }
+    Some(beat)
 }
 
-/// Returns how long a host may be silent whose BMC heartbeat has stopped too.
-pub(super) fn silence_of_hung(settings: &Settings, threshold: Millis, hears_dumps: bool) -> Millis {
-    // A crash kernel restarts no timer either.
-    threshold.min(if hears_dumps { FIRST_DUMP_MESSAGE } else { silence_min(settings) })
-}
-
-/// Everything that a verdict depends on.
-struct VerdictInput<'a> {
-    state: &'a State,
-    host: &'a Host,
-    observed: &'a HostObservation,
-    settings: &'a Settings,
-    view: &'a View,
-    now: Millis,
+/// Everything that a verdict depends on. All moments are on this controller's clock.
+pub(super) struct VerdictInput<'a> {
+    pub(super) state: &'a State,
+    pub(super) host: &'a Host,
+    /// The part of `view` that is about `host`.
+    pub(super) observed: &'a HostObservation,
+    pub(super) settings: &'a Settings,
+    pub(super) view: &'a View,
+    pub(super) now: Millis,
 }
 
 impl VerdictInput<'_> {
-    fn verdict(&self) -> Option<Verdict> {
-        let &Self { state, host, observed, settings, view, now } = self;
-        // A controller never votes to fence the machine it runs on; the others must form the majority.
-        let runs_here = view.boot.is_some() && boot_of(state, host) == view.boot;
-        if let Some(beat) = fresh(observed, settings, now) {
-            // A live host is powered off only by an order or after a wrong proof. The leader must know which
-            // controllers run on it.
-            let is_at_stake =
-                host.ordered_off_at().is_some() || (state.protects_hosts() && state.proven_fence(host).is_some());
-            let goes_with_it = runs_here && is_at_stake && view.boot == Some(beat.boot);
-            return Some(if goes_with_it {
-                Verdict::CannotTell(Uncertainty::RunsThere)
-            } else {
-                Verdict::Alive { boot: beat.boot }
-            });
+    /// Returns the verdict together with the evidence that the log keeps beside it.
+    pub(super) fn vote(&self) -> Option<Vote> {
+        let verdict = self.verdict()?;
+        let mut evidence = Evidence {
+            heartbeat_age: self.observed.heartbeat.map(|beat| self.now - beat.at),
+            ping_age: self.observed.ping.map(|at| self.now - at),
+            health_age: self.observed.health.map(|at| self.now - at),
+            power: self.observed.power.map(|reading| reading.power),
+            announcement: Added(None),
+        };
+        // Heartbeats are not replicated, so a vote tells the log that a planned stop begins, changes or ends.
+        if let Some(beat) = self.observed.heartbeat
+            && self.state.protects_hosts()
+            && self.host.is_changed_by(beat.announcement())
+        {
+            evidence.announcement = Added(Some(Box::new(beat.announcement())));
         }
-        let (stop, last) = (self.planned_stop(), observed.heartbeat.map_or(view.since, |beat| beat.at));
-        let reads_off = observed.power.is_some_and(|reading| reading.power == Power::Off && reading.at > last);
-        let slack = observed.heartbeat.map_or(Millis::ZERO, |beat| beat.slack(settings.heartbeat_interval));
-        let threshold = silence_wanted(state, Some(host), settings) + slack;
-        // Off is no evidence against a host that answers (rule 12 in deploy/docs/safety.md).
-        let answers =
-            observed.answered_without_heartbeats(settings).is_some_and(|at| now - at <= threshold.min(ANSWER_FRESH));
-        let writes =
-            observed.storage.wrote.is_some_and(|at| at - last > settings.suspect_after && now - at <= ANSWER_FRESH);
-        if reads_off && !answers && !writes && !runs_here && !state.waits_although_off(host, stop) {
+        Some(Vote { host: self.host.id.clone(), verdict, evidence })
+    }
+
+    /// Returns the verdict, or `None` if the host is in no segment or its heartbeats are only a little late.
+    pub(super) fn verdict(&self) -> Option<Verdict> {
+        // Only hosts that are enrolled in an existing segment are judged.
+        self.state.segment(self.host.segment()?)?;
+        let verdict = match fresh_heartbeat(self.observed, self.settings, self.now) {
+            Some(beat) => self.verdict_on_live_host(beat),
+            None => self.verdict_on_silent_host()?,
+        };
+        if verdict.since() > self.state.version() {
+            // Older cluster versions know fewer reasons for `CannotTell`. This one never makes a host lost either.
+            return Some(Verdict::CannotTell(Uncertainty::AgentSilent));
+        }
+        Some(verdict)
+    }
+
+    fn verdict_on_live_host(&self, beat: Heartbeat) -> Verdict {
+        // A live host is powered off only for an operator's order or a drill, or because the proof of its fence was
+        // wrong. The leader must then know which controllers run on it.
+        let is_declared_fenced = self.state.protects_hosts() && self.state.proven_fence(self.host).is_some();
+        let may_be_powered_off = self.host.ordered_off_at().is_some() || is_declared_fenced;
+        if may_be_powered_off && self.controller_runs_on_host() && self.view.boot == Some(beat.boot) {
+            return Verdict::CannotTell(Uncertainty::RunsThere);
+        }
+        Verdict::Alive { boot: beat.boot }
+    }
+
+    /// Judges a host whose last heartbeat is missing, is too old, or announced a stop.
+    fn verdict_on_silent_host(&self) -> Option<Verdict> {
+        // The slack is the extra time of an agent that has not yet learnt of a shorter heartbeat interval.
+        let slack = self.observed.slack(self.settings.heartbeat_interval);
+        let timeout = failure_timeout_under(self.state, self.host, self.settings) + slack;
+        // A host that is off needs no wait, so this comes first.
+        if self.is_powered_off(timeout) {
             return Some(Verdict::PoweredOff);
         }
-        let first_vote = if state.protects_hosts() { silence_min(settings) + slack } else { threshold };
-        if stop.is_none() && now - view.last_heard(observed) <= first_vote {
+        // A cluster version that protects hosts has the verdict `Waiting`, so it can vote before the timeout. An
+        // announced stop is voted on at once, because the vote carries it into the log.
+        let first_vote_after = if self.state.protects_hosts() { silence_min(self.settings) + slack } else { timeout };
+        let silent_for = self.now - self.view.last_heard(self.observed);
+        if self.planned_stop().is_none() && silent_for <= first_vote_after {
             return None;
         }
-        let doubt = if runs_here { Some(Uncertainty::RunsThere) } else { self.doubt(threshold) };
-        Some(doubt.map_or(Verdict::Unreachable, Verdict::CannotTell))
+        // A controller never votes to fence the machine that it runs on. The others must form the majority.
+        if self.controller_runs_on_host() {
+            return Some(Verdict::CannotTell(Uncertainty::RunsThere));
+        }
+        match self.reason_not_to_vote_dead(timeout) {
+            Some(reason) => Some(Verdict::CannotTell(reason)),
+            None => Some(Verdict::Unreachable),
+        }
     }
 
-    /// Returns why a silent host is not voted dead.
-    fn doubt(&self, threshold: Millis) -> Option<Uncertainty> {
-        let &Self { state, host, observed, view, now, .. } = self;
-        let enrolment = host.enrolment.as_ref()?;
-        let heard = observed.heartbeat.map(|beat| beat.at);
-        let answered = observed
-            .ping
-            .filter(|_| enrolment.ping.is_some())
-            .max(observed.health.filter(|_| enrolment.health.is_some()));
-        let is_recent = |moment: Option<Millis>, within| moment > heard && moment.is_some_and(|at| now - at <= within);
-        // The silence of a boot that was fenced says nothing about a later one, which was never seen here.
-        let is_seen = observed.heartbeat.is_some_and(|beat| {
-            host.admitted_boot().is_none_or(|admitted| admitted == beat.boot)
-                || !state.is_fenced_boot(&host.id, beat.boot)
-        });
-        let is_detailed = state.version() >= Version::PROTECTS_HOSTS;
-        let has_stopped = observed.storage.stopped > heard;
-        // If the storage stalls for the witnesses too, a host that was seen writing may still be running.
-        let may_write =
-            observed.storage.wrote > heard && (!has_stopped || is_recent(observed.storage.wrote, STORAGE_SILENCE));
-        if is_detailed && is_recent(observed.powered_on, state.stop_grace(host)) {
-            Some(Uncertainty::Booting)
-        } else if is_detailed && is_recent(answered, threshold.min(ANSWER_FRESH)) {
-            Some(Uncertainty::AgentSilent)
-        } else if may_write {
-            Some(Uncertainty::Writing)
-        } else if self.planned_stop().is_some() {
-            Some(Uncertainty::Stopping)
-        } else if !is_seen {
-            Some(Uncertainty::NeverSeen)
-        } else if is_detailed && is_recent(observed.dumping, DUMP_FRESH) && heard.is_some_and(|at| now - at <= DUMP_MAX)
+    /// Returns whether the BMC has read Off since the last heartbeat, and nothing speaks against acting on that.
+    fn is_powered_off(&self, timeout: Millis) -> bool {
+        let Some(reading) = self.observed.power else { return false };
+        let last_heard = self.observed.last_heartbeat_at().unwrap_or(self.view.since);
+        if reading.power != Power::Off || reading.at <= last_heard {
+            return false;
+        }
+        // A device can be wrong, so its Off is no evidence against a host that shows a sign of life (rule 12): it
+        // answers a probe, writes to its storage well after its last heartbeat, or runs this very controller.
+        if let Some(answered) = self.observed.answered_without_heartbeats(self.settings)
+            && self.now - answered <= timeout.min(ANSWER_FRESH)
         {
-            Some(Uncertainty::Dumping)
-        } else if now - view.last_heard(observed).max(answered.unwrap_or_default())
-            <= self.silence_needed(threshold, has_stopped)
+            return false;
+        }
+        if let Some(wrote) = self.observed.storage.wrote
+            && wrote - last_heard > self.settings.suspect_after
+            && self.now - wrote <= ANSWER_FRESH
         {
-            Some(Uncertainty::Waiting)
+            return false;
+        }
+        if self.controller_runs_on_host() {
+            return false;
+        }
+        // An announced reboot can read Off for a moment.
+        !self.state.waits_although_off(self.host, self.planned_stop())
+    }
+
+    /// Returns the first reason why a silent host is not voted dead.
+    fn reason_not_to_vote_dead(&self, timeout: Millis) -> Option<Uncertainty> {
+        let protects_hosts = self.state.protects_hosts();
+        let answered = self.last_probe_answer();
+        // A host that read Off and is on again gets time to boot.
+        if protects_hosts && self.is_recent(self.observed.powered_on, self.state.stop_grace(self.host)) {
+            return Some(Uncertainty::Booting);
+        }
+        if protects_hosts && self.is_recent(answered, timeout.min(ANSWER_FRESH)) {
+            return Some(Uncertainty::AgentSilent);
+        }
+        if self.may_still_write() {
+            return Some(Uncertainty::Writing);
+        }
+        if self.planned_stop().is_some() {
+            return Some(Uncertainty::Stopping);
+        }
+        // A controller counts the silence only of a host that it has heard (rule 24).
+        if !self.has_heard_host() {
+            return Some(Uncertainty::NeverSeen);
+        }
+        if protects_hosts && self.is_dumping() {
+            return Some(Uncertainty::Dumping);
+        }
+        // Each answer to a probe begins the wait again.
+        let silent_since = self.view.last_heard(self.observed).max(answered.unwrap_or_default());
+        if self.now - silent_since <= self.wait(timeout) {
+            return Some(Uncertainty::Waiting);
+        }
+        // The host might have answered a probe that could not be sent (rule 25).
+        if self.is_recent(self.observed.probe_failed, timeout.max(ANSWER_FRESH)) {
+            return Some(Uncertainty::ProbeFailed);
+        }
+        None
+    }
+
+    fn controller_runs_on_host(&self) -> bool {
+        self.view.boot.is_some() && boot_of(self.state, self.host) == self.view.boot
+    }
+
+    /// Returns whether something happened after the last heartbeat, and at most `age_max` ago.
+    fn is_recent(&self, moment: Option<Millis>, age_max: Millis) -> bool {
+        let Some(at) = moment else { return false };
+        self.observed.is_after_last_heartbeat(moment) && self.now - at <= age_max
+    }
+
+    /// Returns when the host last answered a probe of a kind that is still configured for it.
+    fn last_probe_answer(&self) -> Option<Millis> {
+        let enrolment = self.host.enrolment.as_ref()?;
+        let ping = if enrolment.ping.is_some() { self.observed.ping } else { None };
+        let health = if enrolment.health.is_some() { self.observed.health } else { None };
+        ping.max(health)
+    }
+
+    /// Returns whether the host wrote a storage heartbeat after it fell silent, and may still be writing.
+    fn may_still_write(&self) -> bool {
+        let wrote = self.observed.storage.wrote;
+        if self.has_stopped_writing() {
+            self.is_recent(wrote, STORAGE_SILENCE)
         } else {
-            is_recent(observed.probe_failed, threshold.max(ANSWER_FRESH)).then_some(Uncertainty::ProbeFailed)
+            // The write counts however old it is, because the storage may have stalled for the witnesses too.
+            self.observed.is_after_last_heartbeat(wrote)
         }
     }
 
-    fn silence_needed(&self, threshold: Millis, has_stopped_writing: bool) -> Millis {
-        let &Self { state, host, observed, settings, view, .. } = self;
-        let has_timer = state.fencing_options(host).is_some_and(|options| options.bmc_heartbeat);
-        match if has_timer { observed.timer_verdict() } else { TimerVerdict::Unknown } {
-            TimerVerdict::Hung => silence_of_hung(settings, threshold, view.hears_dumps),
-            // One switch may carry its storage too.
-            TimerVerdict::Running => silence_needed(state, host, threshold, false, view.hears_dumps),
-            TimerVerdict::Unknown => silence_needed(state, host, threshold, has_stopped_writing, view.hears_dumps),
+    /// Returns whether a witness has said, since the host fell silent, that its storage heartbeat has stopped.
+    /// Witnesses are other hosts that read the same storage.
+    fn has_stopped_writing(&self) -> bool {
+        self.observed.is_after_last_heartbeat(self.observed.storage.stopped)
+    }
+
+    /// Returns whether this controller has received a heartbeat from which it can count the host's silence.
+    fn has_heard_host(&self) -> bool {
+        let Some(beat) = self.observed.heartbeat else { return false };
+        match self.host.admitted_boot() {
+            // The silence of a boot that was fenced says nothing about the boot that was admitted after it.
+            Some(admitted) if admitted != beat.boot => !self.state.is_fenced_boot(&self.host.id, beat.boot),
+            Some(_) | None => true,
         }
+    }
+
+    /// Returns whether the host's crash kernel is saving a dump, and has not used up its time.
+    fn is_dumping(&self) -> bool {
+        let Some(beat) = self.observed.heartbeat else { return false };
+        self.is_recent(self.observed.dumping, DUMP_FRESH) && self.now - beat.at <= DUMP_MAX
+    }
+
+    /// Returns how long the host may be silent. Its BMC heartbeat and its storage heartbeat adjust the `timeout`.
+    fn wait(&self, timeout: Millis) -> Millis {
+        let timer = match self.state.fencing_options(self.host) {
+            Some(options) if options.bmc_heartbeat => self.observed.timer_verdict(),
+            Some(_) | None => TimerVerdict::Unknown,
+        };
+        let has_stopped_writing = match timer {
+            TimerVerdict::Hung => return silence_of_hung(self.settings, timeout, self.view.hears_dumps),
+            // The kernel runs, so stopped writes must not shorten the wait: one failed switch may have cut the host
+            // off from both the controllers and its storage.
+            TimerVerdict::Running => false,
+            TimerVerdict::Unknown => self.has_stopped_writing(),
+        };
+        silence_needed(self.state, self.host, timeout, has_stopped_writing, self.view.hears_dumps)
     }
 
     /// Returns the stop that the last heartbeat announced, while its grace lasts and the log knows of nothing later.
     fn planned_stop(&self) -> Option<StopKind> {
         let beat = self.observed.heartbeat?;
         let stop = beat.stop?;
-        let is_over = self.host.agent.as_ref().is_some_and(|agent| agent.earlier.contains(&beat.boot))
-            && self.host.admitted_boot() != Some(beat.boot);
-        let has_resumed = self.host.supersedes(beat.announcement()) && self.host.announced_stop().is_none();
-        (!is_over && !has_resumed && self.now - beat.at <= self.state.stop_grace(self.host)).then_some(stop)
+        // The host has booted again, and the boot that announced the stop is no longer the admitted one.
+        if let Some(agent) = &self.host.agent
+            && agent.earlier.contains(&beat.boot)
+            && self.host.admitted_boot() != Some(beat.boot)
+        {
+            return None;
+        }
+        // The log has a later heartbeat of the same boot, which says that the agent is running again.
+        if self.host.supersedes(beat.announcement()) && self.host.announced_stop().is_none() {
+            return None;
+        }
+        if self.now - beat.at > self.state.stop_grace(self.host) {
+            return None;
+        }
+        Some(stop)
     }
+}
+
+/// Returns how long a host may be silent, given its segment's `timeout` and the state of its storage heartbeat.
+pub(super) fn silence_needed(
+    state: &State,
+    host: &Host,
+    timeout: Millis,
+    has_stopped_writing: bool,
+    hears_dumps: bool,
+) -> Millis {
+    if !has_stopped_writing {
+        // However short the timeout is, the witnesses get the time to say whether the host still writes.
+        let has_storage_heartbeat = host.working_directories().next().is_some();
+        return if has_storage_heartbeat { timeout.max(STORAGE_SILENCE) } else { timeout };
+    }
+    // A stopped storage heartbeat shortens only the default timeout, and never one that an operator has chosen.
+    if !has_default_timeout(state, host) {
+        return timeout;
+    }
+    // A crash kernel writes no storage heartbeats either, so it gets the time to send its first kdump message.
+    if hears_dumps { timeout.min(FIRST_DUMP_MESSAGE) } else { timeout.min(STORAGE_SILENCE) }
+}
+
+fn has_default_timeout(state: &State, host: &Host) -> bool {
+    let Some(segment) = state.segment_of(&host.id) else { return false };
+    let settings = state.settings();
+    segment.silence_limit(&settings) == Segment::default().silence_limit(&settings)
+}
+
+/// Returns how long a host may be silent if its BMC heartbeat has stopped too.
+pub(super) fn silence_of_hung(settings: &Settings, timeout: Millis, hears_dumps: bool) -> Millis {
+    // A crash kernel does not restart the BMC's timer either, so it gets the time to send its first kdump message.
+    if hears_dumps { timeout.min(FIRST_DUMP_MESSAGE) } else { timeout.min(silence_min(settings)) }
 }

@@ -10,7 +10,8 @@ use crate::{
 /// Everything that one controller has seen, on its own monotonic clock.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct View {
-    /// Since when this controller watches: silence from before does not count.
+    /// Silence counts from this moment at the earliest. It is set when the controller starts, when it was paused, and
+    /// when the leader changes.
     pub since: Millis,
     /// The boot of the machine that this controller runs on, if known. A host with that boot is its own machine.
     pub boot: Option<BootId>,
@@ -64,8 +65,35 @@ impl HostObservation {
     /// Returns when the host last answered a probe, if its next heartbeat was overdue by then. An earlier answer says no
     /// more than the last heartbeat did.
     pub fn answered_without_heartbeats(&self, settings: &Settings) -> Option<Millis> {
-        let due = self.heartbeat.map(|beat| beat.at + settings.heartbeat_interval.max(beat.next_within));
-        self.ping.max(self.health).filter(|at| Some(*at) > due)
+        let answered = self.ping.max(self.health)?;
+        if let Some(beat) = self.heartbeat {
+            let next_heartbeat_due = beat.at + settings.heartbeat_interval.max(beat.next_within);
+            if answered <= next_heartbeat_due {
+                return None;
+            }
+        }
+        Some(answered)
+    }
+
+    pub(super) fn last_heartbeat_at(&self) -> Option<Millis> {
+        self.heartbeat.map(|beat| beat.at)
+    }
+
+    /// Returns whether something has happened, and no heartbeat has arrived since.
+    pub(super) fn is_after_last_heartbeat(&self, moment: Option<Millis>) -> bool {
+        match (moment, self.heartbeat) {
+            (None, _) => false,
+            (Some(_), None) => true,
+            (Some(at), Some(beat)) => at > beat.at,
+        }
+    }
+
+    /// Returns the [`Heartbeat::slack`] of the last heartbeat, or zero if none has arrived.
+    pub(super) fn slack(&self, heartbeat_interval: Millis) -> Millis {
+        match self.heartbeat {
+            Some(beat) => beat.slack(heartbeat_interval),
+            None => Millis::ZERO,
+        }
     }
 }
 
@@ -118,6 +146,7 @@ impl View {
 
     /// Notes a heartbeat. `gap` is the silence after which heartbeats are not steady any more.
     pub fn heard(&mut self, host: &HostId, boot: BootId, at: Millis, gap: Millis) {
+        // The name is cloned only for a host's first observation.
         let observed = match self.hosts.get_mut(host) {
             Some(observed) => observed,
             None => self.hosts.entry(host.clone()).or_default(),
@@ -133,27 +162,35 @@ impl View {
     /// Records the interval that the last heartbeat announced. It is capped at the largest valid setting, or the host
     /// might never be missed.
     pub fn next_within(&mut self, host: &HostId, time: Millis) {
-        if let Some(beat) = self.hosts.get_mut(host).and_then(|observed| observed.heartbeat.as_mut()) {
+        if let Some(beat) = self.last_heartbeat_mut(host) {
             beat.next_within = time.min(HEARTBEAT_INTERVAL_MAX);
         }
     }
 
     /// Records when the last heartbeat was sent, and whether it announces a stop.
     pub fn announced(&mut self, host: &HostId, sent: Millis, stop: Option<StopKind>) {
-        if let Some(beat) = self.hosts.get_mut(host).and_then(|observed| observed.heartbeat.as_mut()) {
-            (beat.sent, beat.stop) = (sent, stop);
+        if let Some(beat) = self.last_heartbeat_mut(host) {
+            beat.sent = sent;
+            beat.stop = stop;
         }
+    }
+
+    fn last_heartbeat_mut(&mut self, host: &HostId) -> Option<&mut Heartbeat> {
+        self.hosts.get_mut(host)?.heartbeat.as_mut()
     }
 
     /// Notes what a host's BMC says.
     pub fn read_power(&mut self, host: &HostId, reading: PowerReading) {
         let observed = self.hosts.entry(host.clone()).or_default();
-        let heard = observed.heartbeat.map(|beat| beat.at);
-        let was_off =
-            observed.power.replace(reading).is_some_and(|last| last.power == Power::Off && Some(last.at) > heard);
-        if was_off && reading.power == Power::On {
+        // On after Off means that the host is booting, unless a heartbeat has arrived since the Off.
+        if let Some(previous) = observed.power
+            && previous.power == Power::Off
+            && reading.power == Power::On
+            && observed.is_after_last_heartbeat(Some(previous.at))
+        {
             observed.powered_on = Some(reading.at);
         }
+        observed.power = Some(reading);
     }
 
     /// Returns every host with its observation. Both maps are sorted by name, so this merges them without lookups; a
@@ -172,19 +209,28 @@ impl View {
         };
         let mut observations = self.hosts.iter().peekable();
         state.named_hosts().map(move |(name, host)| {
+            // Skip the observations of hosts that the state does not have.
             while observations.next_if(|(id, _)| *id < name).is_some() {}
-            (host, observations.next_if(|(id, _)| *id == name).map_or(&UNSEEN, |(_, observed)| observed))
+            match observations.next_if(|(id, _)| *id == name) {
+                Some((_, observed)) => (host, observed),
+                None => (host, &UNSEEN),
+            }
         })
     }
 
     /// Returns the time of a host's last heartbeat, or `since` if that is later.
     pub fn last_heard(&self, observed: &HostObservation) -> Millis {
-        observed.heartbeat.map_or(self.since, |beat| beat.at.max(self.since))
+        match observed.heartbeat {
+            Some(beat) => beat.at.max(self.since),
+            None => self.since,
+        }
     }
 
     /// Returns how much longer than an interval the next heartbeat of a host may take.
     pub(crate) fn slack(&self, host: &HostId, heartbeat_interval: Millis) -> Millis {
-        let beat = self.hosts.get(host).and_then(|observed| observed.heartbeat);
-        beat.map_or(Millis::ZERO, |beat| beat.slack(heartbeat_interval))
+        match self.hosts.get(host) {
+            Some(observed) => observed.slack(heartbeat_interval),
+            None => Millis::ZERO,
+        }
     }
 }
