@@ -1,4 +1,15 @@
 //! Fencing policy: which lost hosts are fenced, and which fences a new boot proves.
+//!
+//! | the host is | the leader proposes | otherwise it reports |
+//! | --- | --- | --- |
+//! | `Up` | nothing | why the host is not lost, if it is silent or has announced a stop |
+//! | `Lost` | `FenceDecide`, which makes it `Fencing` | what holds the fence back |
+//! | `Fencing` | `FenceNewBoot` once it has rebooted, which makes it `Fenced` | why the fence is stuck, if it is |
+//!
+//! The controller's executor, and not this module, switches the power and reports that proof.
+//!
+//! Invariant: the leader opens a fence only if the limits allow it ([`guard`]) and a quorum of controllers survives it
+//! ([`SurvivingVoters`]).
 
 use super::access::VoteCount;
 use super::guard::{self, LimitCache};
@@ -15,19 +26,26 @@ pub(super) fn decide(
     decision: &mut Decision,
 ) {
     match host.state {
-        HostState::Lost { at, .. } => match guard::holds(state, host, cache).or_else(|| survivors.holds(state, host)) {
-            None => decision.propose(Change::FenceDecide { host: host.id.clone(), lost_at: at }),
-            Some(reason) => {
-                let is_untripped = state.cluster().is_some_and(|cluster| cluster.storm.is_none());
-                if reason == Reason::StormBrake && is_untripped {
-                    decision.propose(Change::FenceDecide { host: host.id.clone(), lost_at: at });
-                }
-                decision.report.note(&host.id, reason);
+        HostState::Lost { at, .. } => {
+            // The quorum is checked last, because a host that passes that check is counted as powered off.
+            let hold = guard::holds(state, host, cache).or_else(|| survivors.holds(state, host));
+            let fence = Change::FenceDecide { host: host.id.clone(), lost_at: at };
+            let Some(reason) = hold else {
+                decision.propose(fence);
+                return;
+            };
+            // The storm brake trips when the log refuses a fence for it, so the fence is proposed until it has tripped.
+            if reason == Reason::StormBrake
+                && let Some(cluster) = state.cluster()
+                && cluster.storm.is_none()
+            {
+                decision.propose(fence);
             }
-        },
+            decision.report.note(&host.id, reason);
+        }
         HostState::Fencing { token } => {
             if let Some(fence) = state.fence(&token) {
-                check_new_boot(state, host, fence, decision);
+                follow_open_fence(state, host, fence, decision);
             }
         }
         HostState::Up { .. } => {
@@ -45,15 +63,27 @@ fn why_not_lost(state: &State, host: &Host, clock: ClusterTime) -> Option<Reason
         return Some(Reason::Host(Hold::PlannedStop));
     }
     let votes = VoteCount::of(state, host, clock);
-    let hold =
-        votes.missed_since(host).and(votes.objection()).filter(|hold| state.protects_hosts() && *hold != Hold::Heard);
-    hold.map(Reason::Host)
-        .or_else(|| unclear_since(state, host).map(|_| Reason::NobodyCanTell { host: host.id.clone() }))
+    if state.protects_hosts()
+        && votes.missed_since(host).is_some()
+        && let Some(objection) = votes.objection()
+        && objection != Hold::Heard
+    {
+        return Some(Reason::Host(objection));
+    }
+    if unclear_since(state, host).is_some() {
+        return Some(Reason::NobodyCanTell { host: host.id.clone() });
+    }
+    None
 }
 
-fn check_new_boot(state: &State, host: &Host, fence: &Fence, decision: &mut Decision) {
-    let new_boot = host.agent.as_ref().map(|agent| agent.boot).filter(|boot| Some(*boot) != fence.boot);
-    if let Some(boot) = new_boot {
+/// Proves an open fence by the host's new boot, or reports why the fence is stuck.
+fn follow_open_fence(state: &State, host: &Host, fence: &Fence, decision: &mut Decision) {
+    // A new boot shows that the old one has ended, even if the fence is paused or waits for a person (rule 20 in
+    // deploy/docs/safety.md).
+    if let Some(agent) = &host.agent
+        && fence.boot != Some(agent.boot)
+    {
+        let boot = agent.boot;
         if state.settings().proofs.contains(&ProofClass::NewBootId) {
             decision.propose(Change::FenceNewBoot { token: fence.token, boot });
         } else {

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::guard;
+use super::guard::{self, saturating_u32};
 use super::report::Reason;
 use crate::{BootId, ControllerId, DrillPhase, Host, HostId, HostState, LeaseStage, State, Uncertainty, Verdict, View};
 
@@ -17,35 +17,49 @@ pub(super) struct SurvivingVoters(BTreeSet<ControllerId>);
 
 impl SurvivingVoters {
     pub(super) fn of(state: &State, view: &View) -> Self {
-        let is_voter = |id: &&ControllerId| state.cluster().is_some_and(|cluster| cluster.voters.contains(id));
-        let mut survivors: BTreeSet<ControllerId> = view.answering.iter().filter(is_voter).copied().collect();
-        let is_decided = |host: &&Host| {
-            matches!(host.state, HostState::Fencing { .. })
-                || host.life.drill.is_some_and(|drill| drill.phase == DrillPhase::Off)
-                || host.lease().is_some_and(|lease| matches!(lease.stage, LeaseStage::Revoked | LeaseStage::Closed))
-        };
-        for host in state.hosts_going_off().filter(is_decided) {
-            survivors.retain(|voter| !may_be_on(state, host, *voter));
+        let Some(cluster) = state.cluster() else { return Self(BTreeSet::new()) };
+        let mut survivors: BTreeSet<ControllerId> = view.answering.intersection(&cluster.voters).copied().collect();
+        for host in state.hosts_going_off().filter(|host| is_power_off_decided(host)) {
+            survivors.retain(|voter| !may_run_on(state, host, *voter));
         }
         Self(survivors)
     }
 
-    /// Returns why a lost host's power may not be cut: a controller that may be there is needed. Otherwise it counts as
-    /// cut.
+    /// Returns `Reason::BreaksQuorum` if the quorum needs a voter that may run on a host that is to be powered off.
+    ///
+    /// Otherwise this takes the host's voters out of the survivors, so that two power-offs of one decision cannot break
+    /// the quorum together. Call it after every other check.
     pub(super) fn holds(&mut self, state: &State, host: &Host) -> Option<Reason> {
         if !guard::needs_power(state, host) {
             return None;
         }
         let needed = state.cluster()?.majority();
-        let elsewhere: BTreeSet<ControllerId> =
-            self.0.iter().copied().filter(|voter| !may_be_on(state, host, *voter)).collect();
-        if elsewhere.len() < self.0.len() && elsewhere.len() < needed {
-            let count = |controllers| u32::try_from(controllers).unwrap_or(u32::MAX);
-            return Some(Reason::BreaksQuorum { remain: count(elsewhere.len()), needed: count(needed) });
+        let remaining: BTreeSet<ControllerId> =
+            self.0.iter().copied().filter(|voter| !may_run_on(state, host, *voter)).collect();
+        let loses_a_voter = remaining.len() < self.0.len();
+        if loses_a_voter && remaining.len() < needed {
+            return Some(Reason::BreaksQuorum {
+                remain: saturating_u32(remaining.len()),
+                needed: saturating_u32(needed),
+            });
         }
-        self.0 = elsewhere;
+        self.0 = remaining;
         None
     }
+}
+
+/// Returns whether the log has decided to stop a host: by a fence, by a drill, or by letting its watchdog expire.
+fn is_power_off_decided(host: &Host) -> bool {
+    if matches!(host.state, HostState::Fencing { .. }) {
+        return true;
+    }
+    if let Some(drill) = host.life.drill
+        && drill.phase == DrillPhase::Off
+    {
+        return true;
+    }
+    let Some(lease) = host.lease() else { return false };
+    matches!(lease.stage, LeaseStage::Revoked | LeaseStage::Closed)
 }
 
 /// Returns the host of a controller that runs in this boot, if that host is lost, being fenced or drilled.
@@ -58,14 +72,15 @@ pub fn lost_host_of(state: &State, boot: BootId) -> Option<&HostId> {
 
 /// Returns the voters that may lead while hosts are lost: those that are on none of them.
 pub fn successors(state: &State) -> BTreeSet<ControllerId> {
-    let mut voters = state.cluster().map(|cluster| cluster.voters.clone()).unwrap_or_default();
+    let Some(cluster) = state.cluster() else { return BTreeSet::new() };
+    let mut voters = cluster.voters.clone();
     for host in state.hosts_going_off() {
-        voters.retain(|voter| !may_be_on(state, host, *voter));
+        voters.retain(|voter| !may_run_on(state, host, *voter));
     }
     voters
 }
 
-/// Returns the boot of a host that controllers on it run in: the admitted one, or the one that is fenced.
+/// Returns a host's admitted boot, or the boot that its fence is against. A controller in that boot runs on the host.
 pub(super) fn boot_of(state: &State, host: &Host) -> Option<BootId> {
     match host.state {
         HostState::Up { boot } | HostState::Lost { boot, .. } => Some(boot),
@@ -74,13 +89,17 @@ pub(super) fn boot_of(state: &State, host: &Host) -> Option<BootId> {
     }
 }
 
-fn may_be_on(state: &State, host: &Host, voter: ControllerId) -> bool {
-    host.votes.get(&voter).is_some_and(|vote| match vote.verdict {
-        // After an order, a controller on the host votes `RunsThere` even while it receives heartbeats.
-        Verdict::Alive { boot } => {
-            boot_of(state, host) == Some(boot) && host.ordered_off_at().is_none_or(|at| vote.at < at)
-        }
+/// Returns whether a voter may run on a host, as far as its vote on that host tells.
+fn may_run_on(state: &State, host: &Host, voter: ControllerId) -> bool {
+    let Some(vote) = host.votes.get(&voter) else { return false };
+    match vote.verdict {
+        Verdict::Alive { boot } if boot_of(state, host) == Some(boot) => match host.ordered_off_at() {
+            // After an order to power it off, a controller on the host votes `RunsThere` even while it receives
+            // heartbeats. A later `Alive` therefore comes from elsewhere.
+            Some(ordered_at) => vote.at < ordered_at,
+            None => true,
+        },
         Verdict::CannotTell(Uncertainty::RunsThere) => true,
-        Verdict::CannotTell(_) | Verdict::Unreachable | Verdict::PoweredOff => false,
-    })
+        Verdict::Alive { .. } | Verdict::CannotTell(_) | Verdict::Unreachable | Verdict::PoweredOff => false,
+    }
 }
