@@ -1,5 +1,14 @@
 //! Target eligibility: whether a host has what a guest needs. The planner, `doctor` and `instance show` share these
 //! checks.
+//!
+//! Each check returns the first obstacle that it finds, or `None` if there is none.
+//!
+//! | check | question |
+//! | --- | --- |
+//! | [`pinned`] | Is the guest tied to its owner, which is the host that it belongs to now? |
+//! | [`unavailable`] | Does the host take no guests at all? |
+//! | [`recovery_obstacle`] | May a recovery start this guest on this host? The planner checks availability and room. |
+//! | [`obstacle`] | Could this host take this guest now, counting its availability and its room? |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -32,27 +41,36 @@ pub enum Obstacle {
 
 /// Returns what keeps a guest on its owner, whatever other hosts offer.
 pub fn pinned(guest: &Instance, placement: &Placement) -> Option<Obstacle> {
-    let local = needed_files(guest, placement).filter(|file| !placement.is_shared(file));
-    let local: Vec<GuestFile> = local.cloned().collect();
+    let local: Vec<GuestFile> =
+        needed_files(guest, placement).filter(|file| !placement.is_shared(file)).cloned().collect();
     if !local.is_empty() {
         return Some(Obstacle::LocalState(local));
     }
-    let missing = needed_copies(guest, placement).find_map(|kind| Some((kind, guest.missing_copy(kind)?)));
-    let missing = missing.map(|(kind, why)| Obstacle::NoStateCopy(kind, why.into()));
-    missing.or(guest.tracking.definition_outdated.then_some(Obstacle::DefinitionOutdated))
+    // A guest never starts from older state or an older definition (rule 53 in deploy/docs/safety.md).
+    for kind in needed_copies(guest, placement) {
+        if let Some(why) = guest.missing_copy(kind) {
+            return Some(Obstacle::NoStateCopy(kind, why.into()));
+        }
+    }
+    if guest.tracking.definition_outdated {
+        return Some(Obstacle::DefinitionOutdated);
+    }
+    None
 }
 
+/// Returns whether an operator has accepted that a recovery leaves this kind of the guest's state behind.
 fn may_lose(guest: &Instance, kind: StateKind) -> bool {
     guest.details.as_ref().is_some_and(|details| details.may_lose.contains(&kind))
 }
 
-/// Returns the files that a guest must find on its next host.
+/// Returns the files that a guest must find on its next host: all but those that it may lose, and those that the
+/// cluster copies there.
 fn needed_files<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iterator<Item = &'a GuestFile> {
     let files = guest.details.iter().flat_map(|details| &details.files);
     files.filter(|file| !may_lose(guest, file.kind) && guest.copied_state(placement).all(|kind| kind != file.kind))
 }
 
-/// Returns the state that the cluster must bring to a guest's next host.
+/// Returns the kinds of state, such as that of a TPM, that the cluster must copy to a guest's next host.
 fn needed_copies<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iterator<Item = StateKind> {
     guest.copied_state(placement).filter(|kind| !may_lose(guest, *kind))
 }
@@ -60,82 +78,114 @@ fn needed_copies<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iter
 pub(super) const CANNOT_RESTORE: &str =
     "cannot restore TPM state or UEFI variables, because quorumfence-state.service does not run there";
 
+/// Returns an obstacle if the guest needs copies of its state, and the host cannot put them in place.
 fn restore_obstacle(guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
-    let is_needed = needed_copies(guest, placement).next().is_some();
-    (is_needed && !host.restores_state()).then_some(Obstacle::Unavailable(CANNOT_RESTORE))
+    let needs_copies = needed_copies(guest, placement).next().is_some();
+    if needs_copies && !host.restores_state() {
+        return Some(Obstacle::Unavailable(CANNOT_RESTORE));
+    }
+    None
 }
 
-/// Returns the stores that a guest needs wherever it starts, each with the identity that it had when the guest last
-/// ran. For a guest that has not run there, its owner's reading counts.
+/// Returns the stores (folders, block devices and network storage) that a guest needs wherever it starts.
 ///
-/// Local folders are left out: no other host is taken to have them, and their mounts are compared by name.
+/// Each comes with the identity that it had when the guest last ran, because one path can lead to different storage on
+/// different hosts (rule 52 in deploy/docs/safety.md). Local folders are left out: no other host is taken to have them,
+/// and their mounts are compared by name.
 pub fn store_needs(guest: &Instance, placement: &Placement, owner: Option<&Host>) -> Vec<StoreNeed> {
-    let mut written: BTreeMap<Store, bool> = BTreeMap::new();
+    // Several disks can share a store. It counts as written if any of them is.
+    let mut is_written_by_store: BTreeMap<Store, bool> = BTreeMap::new();
     for file in needed_files(guest, placement) {
-        if let Some(store) = file.store().filter(|store| matches!(store, Store::Device(_)) || placement.is_shared(file))
-        {
-            *written.entry(store).or_default() |= file.kind != StateKind::Media;
+        let Some(store) = file.store() else { continue };
+        if matches!(store, Store::Device(_)) || placement.is_shared(file) {
+            *is_written_by_store.entry(store).or_default() |= file.kind != StateKind::Media;
         }
     }
     for disk in guest.details.iter().flat_map(|details| details.network_disks.iter()) {
-        *written.entry(disk.store.clone()).or_default() |= disk.is_written;
+        *is_written_by_store.entry(disk.store.clone()).or_default() |= disk.is_written;
     }
-    let needs = written.into_iter().map(|(store, is_written)| {
-        let identity =
-            guest.tracking.stores.of(&store).or_else(|| Some(&owner?.storage()?.stores.get(&store)?.identity));
-        StoreNeed { identity: identity.cloned().unwrap_or_default(), store, is_written }
-    });
-    needs.collect()
+    let mut needs = Vec::new();
+    for (store, is_written) in is_written_by_store {
+        let mut identity = guest.tracking.stores.of(&store);
+        // If the guest has not run on this store yet, the identity that its owner reads counts.
+        if identity.is_none()
+            && let Some(storage) = owner.and_then(Host::storage)
+            && let Some(reading) = storage.stores.get(&store)
+        {
+            identity = Some(&reading.identity);
+        }
+        needs.push(StoreNeed { identity: identity.cloned().unwrap_or_default(), store, is_written });
+    }
+    needs
 }
 
 /// Returns why a host cannot serve these needs. A store without a reading passes: the agent checks it before a start.
 pub fn storage_obstacle(needs: &[StoreNeed], host: &Host) -> Option<Obstacle> {
     let readings = &host.storage()?.stores;
-    needs.iter().find_map(|need| need.objection(readings.get(&need.store)?)).map(Obstacle::Storage)
+    for need in needs {
+        if let Some(reading) = readings.get(&need.store)
+            && let Some(why) = need.objection(reading)
+        {
+            return Some(Obstacle::Storage(why));
+        }
+    }
+    None
 }
 
-/// Like [`storage_obstacle`] for all that a guest needs. It applies to the guest's own host too.
+/// Returns why a host cannot serve the stores that a guest needs.
 fn storage_mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
+    // A host that reports no storage passes, so the guest's needs are not worked out for it.
     host.storage()?;
     let placement = &state.segment_of(&guest.owner)?.placement;
-    storage_obstacle(&store_needs(guest, placement, state.host(&guest.owner)), host)
+    let needs = store_needs(guest, placement, state.host(&guest.owner));
+    storage_obstacle(&needs, host)
 }
 
-/// Returns why a host cannot run a guest that is not pinned. Agents of release 0.1.0 report nothing to check.
-fn mismatch(state: &State, guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
-    mismatch_with(state, guest, host, needed_files(guest, placement))
-        .or_else(|| restore_obstacle(guest, placement, host))
-}
-
-fn mismatch_with<'a>(
+/// Returns the first thing that a host lacks for a guest: the mount of one of `files`, another resource such as a
+/// network, a store, or a free name.
+fn unmet_need<'a>(
     state: &State,
     guest: &'a Instance,
     host: &Host,
     files: impl Iterator<Item = &'a GuestFile>,
 ) -> Option<Obstacle> {
+    // Agents of release 0.1.0 report no details, so their guests and hosts pass.
     let details = guest.details.as_ref()?;
     let offered = host.agent.as_ref()?.details.as_ref()?;
-    let mounts = files.filter(|file| !file.mount.is_empty()).map(|file| (Resource::Mount, &file.mount));
-    let mut needs = mounts.chain(details.needs.iter().map(|need| (need.resource, &need.name)));
-    if let Some((resource, name)) = needs.find(|(resource, name)| !offered.has(*resource, name)) {
-        return Some(Obstacle::Lacks(Need { resource, name: name.clone() }));
+    for file in files {
+        if !file.mount.is_empty() && !offered.has(Resource::Mount, &file.mount) {
+            return Some(Obstacle::Lacks(Need { resource: Resource::Mount, name: file.mount.clone() }));
+        }
+    }
+    for need in &details.needs {
+        if !offered.has(need.resource, &need.name) {
+            return Some(Obstacle::Lacks(need.clone()));
+        }
     }
     if let Some(obstacle) = storage_mismatch(state, guest, host) {
         return Some(obstacle);
     }
-    let has_same_name =
-        |other: &Instance| other.name == guest.name && other.id != guest.id && !other.tracking.undefined;
-    state.instances_of(&host.id).any(has_same_name).then_some(Obstacle::NameConflict)
+    for other in state.instances_of(&host.id) {
+        if other.name == guest.name && other.id != guest.id && !other.tracking.undefined {
+            return Some(Obstacle::NameConflict);
+        }
+    }
+    None
 }
 
 /// Returns why a host of a segment could not take a guest that is not pinned, if that guest alone had to move now.
 pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
-    obstacle_with(state, segment, guest, host, needed_files(guest, &segment.placement), false)
-        .or_else(|| restore_obstacle(guest, &segment.placement, host))
+    let files = needed_files(guest, &segment.placement);
+    let goes_home = false;
+    if let Some(obstacle) = obstacle_with(state, segment, guest, host, files, goes_home) {
+        return Some(obstacle);
+    }
+    restore_obstacle(guest, &segment.placement, host)
 }
 
-/// Like [`obstacle`], for a guest that needs the mounts of these files. A guest that goes home may leave the hosts
-/// that the recovery method uses, but takes no reserved host.
+/// Returns why a host could not take a guest that needs the mounts of `files`. Copies of its state are not checked.
+///
+/// `goes_home` says that the guest returns to the host from which a drain or a recovery took it.
 pub(super) fn obstacle_with<'a>(
     state: &State,
     segment: &Segment,
@@ -144,26 +194,40 @@ pub(super) fn obstacle_with<'a>(
     files: impl Iterator<Item = &'a GuestFile>,
     goes_home: bool,
 ) -> Option<Obstacle> {
-    let reserve = &host.service.reserve;
-    let is_in_pool = segment.method.rank(reserve, &guest.owner).is_some() || (goes_home && *reserve == Reserve::No);
-    if let Some(why) = unavailable(host).or((!is_in_pool).then(|| outside_pool(reserve))) {
+    if let Some(why) = unavailable(host) {
         return Some(Obstacle::Unavailable(why));
     }
-    mismatch_with(state, guest, host, files)
-        .or_else(|| Room::of(state, segment, host, Some(guest.id)).lack(Demand::of(guest, segment)))
+    // The pool is the hosts that the segment's recovery method uses. A guest may go home to a host outside the pool,
+    // unless that host is reserved.
+    let reserve = &host.service.reserve;
+    let is_in_pool = segment.method.rank(reserve, &guest.owner).is_some();
+    let may_leave_pool = goes_home && *reserve == Reserve::No;
+    if !is_in_pool && !may_leave_pool {
+        return Some(Obstacle::Unavailable(outside_pool(reserve)));
+    }
+    if let Some(obstacle) = unmet_need(state, guest, host, files) {
+        return Some(obstacle);
+    }
+    Room::of(state, segment, host, Some(guest.id)).lack(Demand::of(guest, segment))
 }
 
-/// Returns why a host takes no guests.
+/// Returns why a host takes no guests, as the rest of a sentence that begins with its name.
 pub(super) fn unavailable(host: &Host) -> Option<&'static str> {
-    let Some(agent) = host.agent.as_ref().filter(|agent| host.up_boot() == Some(agent.boot)) else {
-        return Some("is not up");
+    let agent = match &host.agent {
+        Some(agent) if host.up_boot() == Some(agent.boot) => agent,
+        Some(_) | None => return Some("is not up"),
     };
-    let reasons = [
-        (host.maintenance.is_some(), "is in maintenance"),
-        (host.life.monitors.degraded, "is degraded by a failed service or lost storage"),
-        (agent.cannot_refuse, "has an agent that cannot write to its disk"),
-    ];
-    reasons.into_iter().find(|(holds, _)| *holds).map(|(_, why)| why)
+    if host.maintenance.is_some() {
+        return Some("is in maintenance");
+    }
+    if host.life.monitors.degraded {
+        return Some("is degraded by a failed service or lost storage");
+    }
+    // An agent that cannot store a refusal could not safely refuse a start.
+    if agent.cannot_refuse {
+        return Some("has an agent that cannot write to its disk");
+    }
+    None
 }
 
 /// Says why the recovery method does not use a host.
@@ -173,17 +237,27 @@ pub(super) fn outside_pool(reserve: &Reserve) -> &'static str {
 
 /// Returns why a recovery cannot start a guest on a host, whatever room that has.
 pub(super) fn recovery_obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
+    // The guest's own host has its local state, but other storage may have taken the place of a store (rule 52 in
+    // deploy/docs/safety.md).
     if host.id == guest.owner {
         return storage_mismatch(state, guest, host);
     }
-    // A reserved host is kept for the guests of a dead host.
+    // A reserved host is kept for the guests of a dead host. A relocated guest was stopped by an owner that is alive.
     if guest.is_relocated() && host.service.reserve == Reserve::Reserved {
         return Some(Obstacle::Unavailable(outside_pool(&Reserve::Reserved)));
     }
-    pinned(guest, &segment.placement).or_else(|| mismatch(state, guest, &segment.placement, host))
+    let placement = &segment.placement;
+    if let Some(obstacle) = pinned(guest, placement) {
+        return Some(obstacle);
+    }
+    if let Some(obstacle) = unmet_need(state, guest, host, needed_files(guest, placement)) {
+        return Some(obstacle);
+    }
+    restore_obstacle(guest, placement, host)
 }
 
-/// All that [`mismatch`] asks of a host for a guest, apart from a free name.
+/// All that [`unmet_need`] and [`restore_obstacle`] ask of a host for a guest, apart from a free name. Guests with equal
+/// requirements need to be checked against a host only once.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Requirements<'a> {
     needs: Option<&'a [Need]>,
