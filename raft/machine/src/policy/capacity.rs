@@ -1,7 +1,8 @@
 //! Failover capacity: how many hosts a segment can lose, together or in turn, before a guest is parked.
 //!
-//! The figure never errs high. A bound proves as many losses as it can, and the planner plays each further one in every
-//! order for as long as that is cheap.
+//! The figure never errs high. First [`bound`] proves by counting that some number of losses is survived. Then a
+//! [`Trial`] adds one loss at a time, and lets the planner play every combination and order of hosts, until a guest is
+//! parked or the steps run out.
 
 mod bound;
 
@@ -9,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::planner::{Goal, Layout, Planner};
+use super::planner::{Goal, Layout, Planner, Request};
 use super::recovery::loss;
 use crate::{Host, HostId, HostState, Instance, Record, Segment, SegmentId, State, Version};
 
@@ -25,9 +26,9 @@ const STEPS_MAX: u64 = 20_000_000;
 pub struct Capacity {
     /// Hosts that are up and not in maintenance.
     pub hosts: usize,
-    /// Instances on them that take part in recovery.
+    /// Guests on them that take part in recovery.
     pub protected: usize,
-    /// Any so many hosts may be lost, [`LOSSES_MAX`] at most, and every such instance finds a place.
+    /// Any so many hosts may be lost, [`LOSSES_MAX`] at most, and every such guest finds a place.
     pub losses: usize,
     /// The smallest loss that is known to exceed the capacity, if any.
     pub shortfall: Option<Shortfall>,
@@ -38,7 +39,7 @@ pub struct Capacity {
 pub struct Shortfall {
     /// The hosts, in the order in which they are lost, and the largest first among those that are lost at once.
     pub lost: Vec<HostId>,
-    /// Instances that would be parked.
+    /// Guests that would be parked.
     pub parked: usize,
 }
 
@@ -67,16 +68,23 @@ pub struct Limit {
 impl Segment {
     /// Returns how many more of these hosts may be lost before the segment's minimum healthy share holds a fence back.
     pub fn losses_allowed<'a>(&self, hosts: impl IntoIterator<Item = &'a Host>, version: Version) -> usize {
-        let (mut counted, mut healthy) = (0, 0);
+        let mut counted: usize = 0;
+        let mut healthy: usize = 0;
         for host in hosts.into_iter().filter(|host| host.segment() == Some(&self.id) && host.state != HostState::New) {
-            counted += usize::from(host.maintenance.is_none() || version < Version::PROTECTS_HOSTS);
-            healthy += usize::from(host.maintenance.is_none() && host.up_boot().is_some());
+            // A host in maintenance is left out. Older cluster versions count it as unhealthy instead.
+            if host.maintenance.is_none() || version < Version::PROTECTS_HOSTS {
+                counted += 1;
+            }
+            if is_in_service(host) {
+                healthy += 1;
+            }
         }
-        healthy.saturating_sub((counted * usize::from(self.minimum_healthy_percent)).div_ceil(100))
+        let needed = (counted * usize::from(self.minimum_healthy_percent)).div_ceil(100);
+        healthy.saturating_sub(needed)
     }
 }
 
-/// Returns how many losses a segment has room for, of these hosts and instances of the whole cluster. It knows no
+/// Returns how many losses a segment has room for, of these hosts and guests of the whole cluster. It knows no
 /// rules; [`tolerances`] does.
 pub fn capacity(segment: &Segment, hosts: &[Host], instances: &[Instance]) -> Capacity {
     let records = hosts.iter().cloned().map(Record::Host).chain(instances.iter().cloned().map(Record::Instance));
@@ -94,43 +102,75 @@ pub fn tolerances(state: &State, hypervisors_down: &BTreeSet<HostId>) -> BTreeMa
 }
 
 fn tolerance(state: &State, segment: &Segment, unheard: &BTreeMap<&HostId, &'static str>) -> Tolerance {
-    // A host in maintenance is not fenced, so the planner has no say in what becomes of its guests.
-    let members = state.hosts().filter(|host| host.segment() == Some(&segment.id));
-    let guests = members.flat_map(|host| {
-        state.instances_of(&host.id).filter(|row| row.recovery.is_some() || host.maintenance.is_none())
-    });
-    let requests = Vec::from_iter(guests.filter(|row| loss::is_recovered(row)).map(loss::request));
+    let requests = guests_to_recover(state, segment);
     let excluded = |host: &Host| unheard.get(&host.id).copied();
     let planner = Planner::new(state, segment, &requests, &excluded, loss::eligibility(state, segment));
-
-    // The guests of hosts that are lost already come first.
-    let mut layout = planner.layout.clone();
-    let is_lost = |host: &Host| !matches!(host.state, HostState::New | HostState::Up { .. });
-    layout.lose(&Vec::from_iter((0..planner.hosts.len()).filter(|host| is_lost(planner.hosts[*host].row))));
-    let waiting = Vec::from_iter((0..requests.len()).filter(|guest| layout.place_of(*guest).is_none()));
-    planner.plan(&mut layout, &waiting, Goal::Best);
-
-    let mut weights = Vec::from_iter(layout.rooms.iter().map(|room| room.memory_mib(0)));
-    let mut hosts = Vec::from_iter((0..planner.hosts.len()).filter(|host| may_be_lost(planner.hosts[*host].row)));
-    let mut protected = 0;
-    for (guest, host) in (0..requests.len()).filter_map(|guest| Some((guest, layout.place_of(guest)?))) {
-        weights[host] = weights[host].saturating_add(planner.guests[guest].demand.memory_mib);
-        protected += usize::from(may_be_lost(planner.hosts[host].row));
-    }
-    hosts.sort_by_key(|host| Reverse(weights[*host]));
+    let layout = layout_after_pending_recoveries(&planner);
+    let hosts = hosts_largest_first(&planner, &layout);
+    let places = (0..requests.len()).filter_map(|guest| planner.host_of(&layout, guest));
+    let protected = places.filter(|host| is_in_service(host)).count();
 
     let most = hosts.len().min(LOSSES_MAX);
     let proven = if protected == 0 { most } else { bound::proven_losses(state, &planner, &layout, most) };
     let (losses, failure) = Trial { planner: &planner, hosts: &hosts, steps_end: u64::MAX }.run(&layout, proven, most);
-    let shortfall = failure.as_ref().map(|(limit, parked)| Shortfall { lost: limit.lost.concat(), parked: *parked });
-    Tolerance {
-        is_exact: losses == hosts.len() || shortfall.as_ref().is_some_and(|loss| loss.lost.len() == losses + 1),
-        capacity: Capacity { hosts: hosts.len(), protected, losses, shortfall },
-        limit: failure.map(|(limit, _)| limit),
-    }
+
+    let mut capacity = Capacity { hosts: hosts.len(), protected, losses, shortfall: None };
+    let Some(FailedLoss { limit, parked }) = failure else {
+        return Tolerance { capacity, is_exact: losses == hosts.len(), limit: None };
+    };
+    let lost = limit.lost.concat();
+    let is_exact = lost.len() == losses + 1;
+    capacity.shortfall = Some(Shortfall { lost, parked });
+    Tolerance { capacity, is_exact, limit: Some(limit) }
 }
 
-fn may_be_lost(host: &Host) -> bool {
+/// Returns the guests of a segment that are being recovered, or would be if their host died.
+fn guests_to_recover<'a>(state: &'a State, segment: &Segment) -> Vec<Request<'a>> {
+    let mut requests = Vec::new();
+    for host in state.hosts().filter(|host| host.segment() == Some(&segment.id)) {
+        for guest in state.instances_of(&host.id) {
+            // A host in maintenance is not fenced, so no new recovery begins for its guests.
+            if host.maintenance.is_some() && guest.recovery.is_none() {
+                continue;
+            }
+            if loss::is_recovered(guest) {
+                requests.push(loss::request(guest));
+            }
+        }
+    }
+    requests
+}
+
+/// Places the guests of hosts that are lost already, because they get their room before any further loss.
+fn layout_after_pending_recoveries(planner: &Planner<'_>) -> Layout {
+    let mut lost = Vec::new();
+    for (index, host) in planner.hosts.iter().enumerate() {
+        match host.row.state {
+            HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => lost.push(index),
+            HostState::New | HostState::Up { .. } => {}
+        }
+    }
+    let mut layout = planner.layout.clone();
+    layout.lose(&lost);
+    let waiting = Vec::from_iter((0..planner.guests.len()).filter(|guest| layout.place_of(*guest).is_none()));
+    planner.plan(&mut layout, &waiting, Goal::Best);
+    layout
+}
+
+/// Returns the hosts that are in service. A host's size is its free memory and that of its protected guests.
+fn hosts_largest_first(planner: &Planner<'_>, layout: &Layout) -> Vec<usize> {
+    let mut sizes_mib = Vec::from_iter(layout.rooms.iter().map(|room| room.memory_mib(0)));
+    for (index, guest) in planner.guests.iter().enumerate() {
+        if let Some(host) = layout.place_of(index) {
+            sizes_mib[host] = sizes_mib[host].saturating_add(guest.demand.memory_mib);
+        }
+    }
+    let mut hosts = Vec::from_iter((0..planner.hosts.len()).filter(|host| is_in_service(planner.hosts[*host].row)));
+    hosts.sort_by_key(|host| Reverse(sizes_mib[*host]));
+    hosts
+}
+
+fn is_in_service(host: &Host) -> bool {
     host.up_boot().is_some() && host.maintenance.is_none()
 }
 
@@ -139,74 +179,91 @@ struct Trial<'s, 'a> {
     planner: &'s Planner<'a>,
     /// Largest first, so that a loss that is too much is found early.
     hosts: &'s [usize],
+    /// The trial gives up when the planner has counted so many steps.
     steps_end: u64,
 }
 
-/// Why the losses of some number of hosts are not all survived.
+/// A loss that leaves guests without a host.
+struct FailedLoss {
+    limit: Limit,
+    /// The number of those guests.
+    parked: usize,
+}
+
+/// The reason why a trial ends before it has played every loss of some number of hosts.
 enum Stop {
-    /// With the number of guests that are parked.
-    Parked(Limit, usize),
+    Failed(FailedLoss),
     OutOfSteps,
 }
 
 impl Trial<'_, '_> {
-    /// Returns how many losses are survived, beginning with those that are proven, and a loss that is not.
-    fn run(mut self, layout: &Layout, proven: usize, most: usize) -> (usize, Option<(Limit, usize)>) {
+    /// Returns how many losses are survived, from `proven` up to `most`, and a loss that is not if it finds one.
+    fn run(mut self, layout: &Layout, proven: usize, most: usize) -> (usize, Option<FailedLoss>) {
         for count in proven + 1..=most {
+            // Single losses are played to the end. All larger ones share one budget, which begins with the first.
             if count > 1 {
                 self.steps_end = self.steps_end.min(self.planner.steps() + STEPS_MAX);
             }
-            match self.lose(layout, count) {
+            match self.play_every_loss(layout, count) {
                 Ok(()) => {}
-                Err(Stop::Parked(limit, parked)) => return (count - 1, Some((limit, parked))),
+                Err(Stop::Failed(failure)) => return (count - 1, Some(failure)),
                 Err(Stop::OutOfSteps) => return (count - 1, self.lose_largest(layout, count + 1, most)),
             }
         }
         (most, None)
     }
 
-    fn lose_largest(&self, layout: &Layout, least: usize, most: usize) -> Option<(Limit, usize)> {
-        (least..=most).find_map(|count| match self.recover(layout, &self.hosts[..count], Goal::Fit) {
-            Err(Stop::Parked(limit, parked)) => Some((limit, parked)),
-            Ok(_) | Err(Stop::OutOfSteps) => None,
-        })
+    /// Looks cheaply for a loss that is too much: it loses only the largest hosts, from `least` up to `most` of them.
+    fn lose_largest(&self, layout: &Layout, least: usize, most: usize) -> Option<FailedLoss> {
+        for count in least..=most {
+            if let Err(failure) = self.recover(layout, &self.hosts[..count], Goal::Fit) {
+                return Some(failure);
+            }
+        }
+        None
     }
 
-    /// Plays every way to lose so many more hosts: some at once, and the rest after their guests were recovered.
-    fn lose(&self, layout: &Layout, count: usize) -> Result<(), Stop> {
+    /// Plays every way to lose `count` more hosts: some at once, and the rest after their guests were recovered.
+    fn play_every_loss(&self, layout: &Layout, count: usize) -> Result<(), Stop> {
         let alive = Vec::from_iter(self.hosts.iter().copied().filter(|host| !layout.is_lost(*host)));
-        for size in (1..=count).rev() {
-            each_subset(&alive, size, &mut Vec::new(), &mut |lost| {
-                if self.planner.steps() >= self.steps_end {
-                    return Err(Stop::OutOfSteps);
-                }
-                if size == count {
-                    return self.recover(layout, lost, Goal::Fit).map(drop);
-                }
-                let mut rest = self.lose(&self.recover(layout, lost, Goal::Best)?, count - size);
-                if let Err(Stop::Parked(limit, _)) = &mut rest {
-                    limit.lost.insert(0, self.names(lost));
-                }
-                rest
-            })?;
+        for at_once in (1..=count).rev() {
+            each_subset(&alive, at_once, &mut Vec::new(), &mut |lost| self.play_loss(layout, lost, count - at_once))?;
         }
         Ok(())
     }
 
-    fn recover(&self, before: &Layout, lost: &[usize], goal: Goal) -> Result<Layout, Stop> {
+    /// Plays the loss of these hosts at once, followed by every way to lose `further` hosts.
+    fn play_loss(&self, layout: &Layout, lost: &[usize], further: usize) -> Result<(), Stop> {
+        if self.planner.steps() >= self.steps_end {
+            return Err(Stop::OutOfSteps);
+        }
+        if further == 0 {
+            self.recover(layout, lost, Goal::Fit).map_err(Stop::Failed)?;
+            return Ok(());
+        }
+        // The next loss finds the guests where a real recovery would have put them, so the goal is `Best`.
+        let recovered = self.recover(layout, lost, Goal::Best).map_err(Stop::Failed)?;
+        let mut result = self.play_every_loss(&recovered, further);
+        if let Err(Stop::Failed(failure)) = &mut result {
+            failure.limit.lost.insert(0, self.names(lost));
+        }
+        result
+    }
+
+    /// Returns the layout after these hosts were lost and all their guests were recovered.
+    fn recover(&self, before: &Layout, lost: &[usize], goal: Goal) -> Result<Layout, FailedLoss> {
         /// What a plan costs besides its comparisons: copies of the layout, and sorting.
         const OVERHEAD_STEPS: usize = 200;
         let planner = self.planner;
         planner.count_steps(OVERHEAD_STEPS + planner.hosts.len() + planner.guests.len());
         let mut layout = before.clone();
         let displaced = layout.lose(lost);
-        let left = planner.plan(&mut layout, &displaced, goal);
-        let Some(guest) = left.iter().copied().min_by_key(|guest| Reverse(planner.guests[*guest].row.priority)) else {
-            return Ok(layout);
-        };
+        let parked = planner.plan(&mut layout, &displaced, goal);
+        let most_important = parked.iter().copied().min_by_key(|guest| Reverse(planner.guests[*guest].row.priority));
+        let Some(guest) = most_important else { return Ok(layout) };
         let name = planner.guests[guest].row.name.clone();
         let limit = Limit { lost: vec![self.names(lost)], guest: name, lack: loss::lack(planner, &layout, guest) };
-        Err(Stop::Parked(limit, left.len()))
+        Err(FailedLoss { limit, parked: parked.len() })
     }
 
     fn names(&self, hosts: &[usize]) -> Vec<HostId> {

@@ -2,6 +2,12 @@
 //! of hosts that may be lost all use it, so they cannot disagree. `deploy/docs/placement.md` describes its choices.
 //!
 //! It is pure, counts in integers, and limits its work in steps and not in time.
+//!
+//! A [`Planner`] holds what a plan does not change: the hosts, the guests and the rules. A [`Layout`] says where each
+//! guest is and how much room is left. A caller copies the planner's layout, takes guests off their hosts with
+//! [`Layout::lift`] or [`Layout::lose`], and has [`Planner::plan`] place them again.
+//!
+//! In the planner, a `host` or a `guest` of type `usize` is an index into `Planner::hosts` or `Planner::guests`.
 
 mod constraint;
 mod explain;
@@ -21,14 +27,14 @@ use crate::{Host, HostId, Instance, PlacementRule, Reserve, Segment, State};
 /// Returns why a host cannot run a guest, whatever room it has, as the rest of a sentence that begins with its name.
 pub(super) type Eligibility<'a> = Box<dyn Fn(&Instance, &Host) -> Option<String> + 'a>;
 
-/// Returns a reason against a target that the log does not know, in the same form.
+/// Returns the caller's own reason why a host takes no guests, such as "sends no heartbeats".
 pub(super) type Excluded<'a> = &'a dyn Fn(&Host) -> Option<&'static str>;
 
 /// A guest that the planner may place, and what its caller prefers for it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Request<'a> {
     pub(super) row: &'a Instance,
-    /// A host that may take it under every recovery method.
+    /// The guest's own host, which may take it even if the recovery method would not use that host.
     pub(super) own: Option<&'a HostId>,
     /// Whether that host comes before the others.
     pub(super) prefers_own: bool,
@@ -41,8 +47,9 @@ pub(super) struct Request<'a> {
 /// The hosts of one segment, the guests that may move, and the rules about them.
 pub(super) struct Planner<'a> {
     pub(super) segment: &'a Segment,
-    /// By name. Everything else refers to hosts and guests by their index.
+    /// All hosts of the segment, sorted by name.
     pub(super) hosts: Vec<Target<'a>>,
+    /// The guests, in the order of their requests.
     pub(super) guests: Vec<Guest<'a>>,
     /// The hosts that take guests, most free memory first.
     pub(super) targets: Vec<usize>,
@@ -59,7 +66,7 @@ pub(super) struct Target<'a> {
     pub(super) row: &'a Host,
     /// Why it takes no guests.
     unavailable: Option<&'static str>,
-    /// It flaps or is being drained, which is still better than no host.
+    /// It is in quarantine or is being drained, which is still better than no host.
     is_last_resort: bool,
     /// Its free memory when the targets were sorted. No layout leaves it more.
     most_free_mib: u64,
@@ -72,12 +79,15 @@ pub(super) struct Guest<'a> {
     own: Option<usize>,
     prefers_own: bool,
     shunned: Option<usize>,
+    /// The target that an earlier plan chose for it, where it waits for its turn to start.
     queued: Option<usize>,
     is_anticipated: bool,
+    /// The rules about it, as indexes into `Planner::constraints`.
     constraints: Vec<usize>,
 }
 
-/// One arrangement of the guests on the hosts.
+/// One arrangement of the guests on the hosts. `places` has an entry for each guest, and the other lists have one for
+/// each host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Layout {
     pub(super) rooms: Vec<Room>,
@@ -91,6 +101,25 @@ struct Place {
     /// The host that it is on, or was on last.
     host: usize,
     is_there: bool,
+}
+
+/// The values that [`Planner::put`] has replaced, and that [`Planner::take_back`] puts back.
+struct Undo {
+    guest: usize,
+    place: Place,
+    reserve: Reserve,
+}
+
+impl<'a> Target<'a> {
+    fn of(host: &'a Host, excluded: Excluded<'_>) -> Self {
+        let is_draining = host.open_relocation().is_some_and(|open| open.kind.is_drain());
+        Self {
+            row: host,
+            unavailable: excluded(host).or_else(|| unavailable(host)),
+            is_last_resort: host.life.quarantined_until.is_some() || is_draining,
+            most_free_mib: 0,
+        }
+    }
 }
 
 impl<'a> Request<'a> {
@@ -123,13 +152,7 @@ impl<'a> Planner<'a> {
         eligibility: Eligibility<'a>,
     ) -> Self {
         let members = state.hosts().filter(|host| host.segment() == Some(&segment.id));
-        let hosts = Vec::from_iter(members.map(|row| Target {
-            row,
-            unavailable: excluded(row).or_else(|| unavailable(row)),
-            is_last_resort: row.life.quarantined_until.is_some()
-                || row.open_relocation().is_some_and(|open| open.kind.is_drain()),
-            most_free_mib: 0,
-        }));
+        let hosts = Vec::from_iter(members.map(|host| Target::of(host, excluded)));
         let layout = Layout {
             rooms: hosts.iter().map(|host| Room::of(state, segment, host.row, None)).collect(),
             reserves: hosts.iter().map(|host| host.row.service.reserve.clone()).collect(),
@@ -146,20 +169,25 @@ impl<'a> Planner<'a> {
             eligibility,
             steps: Cell::new(0),
         };
-        for row in state.instances_in_recovery() {
-            if let Some(target) = row.assignment().and_then(|order| planner.index_of(&order.host)) {
-                planner.layout.rooms[target].take(Demand::of(row, segment));
+        // `Room::of` leaves out guests in recovery, but one that is being started takes room on its target.
+        for guest in state.instances_in_recovery() {
+            if let Some(assignment) = guest.assignment()
+                && let Some(target) = planner.index_of(&assignment.host)
+            {
+                planner.layout.rooms[target].take(Demand::of(guest, segment));
             }
         }
         planner.list_targets();
-        requests.iter().for_each(|request| planner.add(request));
+        for request in requests {
+            planner.add(request);
+        }
         planner
     }
 
-    /// Takes every host that has an agent for up and empty.
+    /// Assumes that every host that has an agent is up and empty.
     pub(super) fn assume_ideal_hosts(&mut self) {
         for (host, room) in self.hosts.iter_mut().zip(&mut self.layout.rooms) {
-            host.unavailable = host.row.agent.is_none().then_some("has not reported yet");
+            host.unavailable = if host.row.agent.is_none() { Some("has not reported yet") } else { None };
             *room = Room::of_empty(self.segment, host.row);
         }
         self.list_targets();
@@ -173,17 +201,21 @@ impl<'a> Planner<'a> {
         self.targets.sort_by_key(|host| Reverse(self.hosts[*host].most_free_mib));
     }
 
+    /// Adds a guest on the host that runs it or is starting it. A guest that waits for a target is on no host.
     pub(super) fn add(&mut self, request: &Request<'a>) {
-        let row = request.row;
-        let holder = row.assignment().map_or(&row.owner, |order| &order.host);
-        let host = self.index_of(holder).or_else(|| self.index_of(&row.owner)).expect("its owner is in the segment");
-        self.layout.places.push(Place { host, is_there: row.holder().is_some() });
+        let guest = request.row;
+        let holder = match guest.assignment() {
+            Some(assignment) => &assignment.host,
+            None => &guest.owner,
+        };
+        let host = self.index_of(holder).or_else(|| self.index_of(&guest.owner)).expect("its owner is in the segment");
+        self.layout.places.push(Place { host, is_there: guest.holder().is_some() });
         let own = request.own.and_then(|own| self.available(own));
         // A host that is back takes its own guests, whatever was planned while it was away.
-        let queued = row.tracking.queued_for.as_ref().filter(|_| row.recovery.is_some() && own.is_none());
+        let queued = if guest.recovery.is_some() && own.is_none() { guest.tracking.queued_for.as_ref() } else { None };
         self.guests.push(Guest {
-            row,
-            demand: Demand::of(row, self.segment),
+            row: guest,
+            demand: Demand::of(guest, self.segment),
             own,
             prefers_own: request.prefers_own,
             shunned: request.shunned.and_then(|host| self.index_of(host)),
@@ -211,10 +243,16 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns where a host stands in the recovery method's order for a guest; `None` if the method does not use it.
+    ///
+    /// The first number ranks the host's pool (the ordinary or the reserved hosts), and the second the host in it.
     fn pool_rank(&self, layout: &Layout, guest: usize, host: usize) -> Option<(usize, u8)> {
         let from = &self.hosts[layout.places[guest].host].row.id;
         let rank = self.segment.method.rank(&layout.reserves[host], from);
-        rank.or_else(|| (self.guests[guest].own == Some(host)).then_some((usize::MAX, 0)))
+        // A guest's own host may always take it, and then ranks behind every pool.
+        if rank.is_none() && self.guests[guest].own == Some(host) {
+            return Some((usize::MAX, 0));
+        }
+        rank
     }
 
     /// Returns whether a target could run a guest, if it had room and the other guests did not matter.
@@ -222,25 +260,27 @@ impl<'a> Planner<'a> {
         /// The checks of mounts, networks and stores take about as long as this many plain comparisons.
         const STEPS: usize = 100;
         self.count_steps(STEPS);
-        let row = self.hosts[host].row;
+        let target = self.hosts[host].row;
         !layout.is_lost[host]
             && self.pool_rank(layout, guest, host).is_some()
-            && !self.constraints_of(guest).any(|rule| rule.is_hard && rule.kind.excludes(row))
-            && (self.eligibility)(self.guests[guest].row, row).is_none()
+            && !self.constraints_of(guest).any(|rule| rule.is_hard && rule.kind.excludes(target))
+            && (self.eligibility)(self.guests[guest].row, target).is_none()
     }
 
     /// Puts a guest on a host that has room for it. Returns what undoes that.
-    fn put(&self, layout: &mut Layout, guest: usize, host: usize) -> (Place, Reserve) {
-        let before = (layout.places[guest], layout.reserves[host].clone());
+    fn put(&self, layout: &mut Layout, guest: usize, host: usize) -> Undo {
+        let undo = Undo { guest, place: layout.places[guest], reserve: layout.reserves[host].clone() };
         layout.rooms[host].take(self.guests[guest].demand);
+        // A reserved host stands in for the host that its first guest comes from.
         if layout.reserves[host] == Reserve::Reserved {
-            layout.reserves[host] = Reserve::StandsIn(self.hosts[before.0.host].row.id.clone());
+            layout.reserves[host] = Reserve::StandsIn(self.hosts[undo.place.host].row.id.clone());
         }
         layout.places[guest] = Place { host, is_there: true };
-        before
+        undo
     }
 
-    fn take_back(&self, layout: &mut Layout, guest: usize, (place, reserve): (Place, Reserve)) {
+    fn take_back(&self, layout: &mut Layout, undo: Undo) {
+        let Undo { guest, place, reserve } = undo;
         let host = layout.places[guest].host;
         layout.rooms[host].give_back(self.guests[guest].demand);
         layout.reserves[host] = reserve;
@@ -255,20 +295,28 @@ impl<'a> Planner<'a> {
 
 impl Layout {
     pub(super) fn place_of(&self, guest: usize) -> Option<usize> {
-        Some(self.places[guest]).filter(|place| place.is_there).map(|place| place.host)
+        let place = self.places[guest];
+        if place.is_there { Some(place.host) } else { None }
     }
 
     /// Takes guests off their hosts. Their room there stays taken.
     pub(super) fn lift(&mut self, guests: &[usize]) {
-        guests.iter().for_each(|guest| self.places[*guest].is_there = false);
+        for guest in guests {
+            self.places[*guest].is_there = false;
+        }
     }
 
     /// Takes hosts away, and returns the guests that were on them.
     pub(super) fn lose(&mut self, hosts: &[usize]) -> Vec<usize> {
-        hosts.iter().for_each(|host| self.is_lost[*host] = true);
-        let displaced =
-            (0..self.places.len()).filter(|guest| self.place_of(*guest).is_some_and(|host| self.is_lost[host]));
-        let displaced = Vec::from_iter(displaced);
+        for host in hosts {
+            self.is_lost[*host] = true;
+        }
+        let mut displaced = Vec::new();
+        for (guest, place) in self.places.iter().enumerate() {
+            if place.is_there && self.is_lost[place.host] {
+                displaced.push(guest);
+            }
+        }
         self.lift(&displaced);
         displaced
     }

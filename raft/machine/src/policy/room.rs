@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Obstacle;
 use crate::{Host, Instance, InstanceId, Segment, State};
 
-/// Stands for no limit, and leaves room for sums.
+/// The vCPUs of a host that has no limit. The number is small enough that adding to it cannot overflow.
 const UNLIMITED: u64 = u64::MAX / 4;
 
 /// What one guest takes, or several with the same kind of memory.
@@ -14,7 +14,7 @@ pub(super) struct Demand {
     pub(super) memory_mib: u64,
     /// The size of its huge pages; 0 for ordinary memory.
     pub(super) page_kib: u64,
-    /// 0 unless the segment has a vCPU ratio.
+    /// Its vCPUs, or 0 if the segment has no vCPU ratio and so does not count them.
     pub(super) vcpus: u64,
 }
 
@@ -22,7 +22,7 @@ pub(super) struct Demand {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Room {
     memory_mib: u64,
-    /// By the size of a page.
+    /// The free memory in huge pages, by the size of a page in KiB.
     huge_pages_mib: BTreeMap<u64, u64>,
     pub(super) vcpus: u64,
 }
@@ -41,26 +41,33 @@ impl Room {
         let Some(agent) = &host.agent else { return Self::default() };
         let hardware = agent.details.as_ref().map(|details| details.hardware.0.clone()).unwrap_or_default();
         // Huge pages are lost to ordinary guests, and cannot be overcommitted.
-        let ordinary = hardware.huge_pages_mib.values().fold(agent.memory_mib, |rest, pool| rest.saturating_sub(*pool));
+        let mut ordinary = agent.memory_mib;
+        for pool_mib in hardware.huge_pages_mib.values() {
+            ordinary = ordinary.saturating_sub(*pool_mib);
+        }
         let vcpus = match u64::from(hardware.cpus) * u64::from(segment.policy.planning.vcpu_percent) {
+            // The segment has no vCPU ratio, or the host has not reported its CPUs.
             0 => UNLIMITED,
             hundredths => hundredths / 100,
         };
         Self { memory_mib: segment.placement.usable_mib(ordinary), huge_pages_mib: hardware.huge_pages_mib, vcpus }
     }
 
-    /// Returns what is free beside the guests that run on a host or are migrating there, without one of them.
+    /// Returns what is free beside the guests that run on a host or are migrating there. The guest `without` is not
+    /// counted, so that a guest that is being placed does not compete with itself.
     pub(super) fn of(state: &State, segment: &Segment, host: &Host, without: Option<InstanceId>) -> Self {
         let mut room = Self::of_empty(segment, host);
         let running =
-            state.instances_of(&host.id).filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner());
-        for row in running.chain(state.instances_arriving_at(&host.id)).filter(|row| Some(row.id) != without) {
-            room.take(Demand::of(row, segment));
+            state.instances_of(&host.id).filter(|guest| guest.recovery.is_none() && guest.state.dies_with_its_owner());
+        for guest in running.chain(state.instances_arriving_at(&host.id)) {
+            if Some(guest.id) != without {
+                room.take(Demand::of(guest, segment));
+            }
         }
         room
     }
 
-    /// Returns the free memory of one kind.
+    /// Returns the free memory in huge pages of this size, or the free ordinary memory if `page_kib` is 0.
     pub(super) fn memory_mib(&self, page_kib: u64) -> u64 {
         if page_kib == 0 { self.memory_mib } else { self.huge_pages_mib.get(&page_kib).copied().unwrap_or(0) }
     }
@@ -69,7 +76,7 @@ impl Room {
         demand.memory_mib <= self.memory_mib(demand.page_kib) && demand.vcpus <= self.vcpus
     }
 
-    /// Returns what there is too little of.
+    /// Returns the resource that is too scarce for a demand, or `None` if the demand fits.
     pub(super) fn lack(&self, demand: Demand) -> Option<Obstacle> {
         if self.fits(demand) {
             None

@@ -1,8 +1,8 @@
-//! What-if analysis: what the fencing limits and the planner would do if some hosts died at once.
+//! The analysis behind `whatif`: what the fencing limits and the planner would do if some hosts died at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::assessment::plans::plan_loss;
+use super::assessment::plans::{LossPlans, plan_loss};
 use super::guard;
 use super::recovery::loss;
 use crate::{Destination, Host, HostId, Instance, InstanceId, Reason, State};
@@ -16,7 +16,7 @@ pub struct Loss<'a> {
     pub held: Option<Reason>,
     /// Its running libvirt guests, each with its destination once the host is fenced; `None` if it is not protected.
     pub guests: Vec<(&'a Instance, Option<Destination>)>,
-    /// What those are lacking that would find no place.
+    /// For each guest that would find no place, what the hosts lack for it.
     pub lacks: BTreeMap<InstanceId, String>,
 }
 
@@ -32,22 +32,38 @@ pub fn what_if_without<'a>(
     hypervisors_down: &BTreeSet<HostId>,
 ) -> Vec<Loss<'a>> {
     let plans = plan_loss(state, lost, hypervisors_down);
-    let destination = |guest: &Instance| match guest.assignment().filter(|order| !lost.contains(&order.host)) {
-        Some(order) => Some(Destination::Host { host: order.host.clone(), boot: order.boot }),
-        None => match loss::without_recovery(state, guest) {
-            Some(why) => Some(Destination::Parked(why)),
-            None => plans.of(guest).map(|plan| plan.destination.clone()),
-        },
-    };
-    let running = |host: &'a Host| {
-        let is_libvirt = !state.platform(&host.id).is_nova();
-        state.instances_of(&host.id).filter(move |row| is_libvirt && row.state.dies_with_its_owner())
-    };
-    let loss = |host: &'a Host| Loss {
-        host,
-        held: guard::holds_if_dead(state, host, lost),
-        guests: running(host).map(|row| (row, row.ha_enabled.then(|| destination(row)).flatten())).collect(),
-        lacks: running(host).filter_map(|row| Some((row.id, plans.of(row)?.lack.clone()?))).collect(),
-    };
-    lost.iter().filter_map(|id| state.host(id)).map(loss).collect()
+    let hosts = lost.iter().filter_map(|id| state.host(id));
+    hosts.map(|host| loss_of(state, host, lost, &plans)).collect()
+}
+
+fn loss_of<'a>(state: &'a State, host: &'a Host, lost: &BTreeSet<HostId>, plans: &LossPlans) -> Loss<'a> {
+    let held = guard::holds_if_dead(state, host, lost);
+    let mut loss = Loss { host, held, guests: Vec::new(), lacks: BTreeMap::new() };
+    // Nova places its own servers.
+    if state.platform(&host.id).is_nova() {
+        return loss;
+    }
+    for guest in state.instances_of(&host.id).filter(|guest| guest.state.dies_with_its_owner()) {
+        let destination = if guest.ha_enabled { destination_of(state, guest, lost, plans) } else { None };
+        loss.guests.push((guest, destination));
+        if let Some(plan) = plans.of(guest)
+            && let Some(lack) = &plan.lack
+        {
+            loss.lacks.insert(guest.id, lack.clone());
+        }
+    }
+    loss
+}
+
+fn destination_of(state: &State, guest: &Instance, lost: &BTreeSet<HostId>, plans: &LossPlans) -> Option<Destination> {
+    // A start that is under way goes on, unless its target dies too.
+    if let Some(assignment) = guest.assignment()
+        && !lost.contains(&assignment.host)
+    {
+        return Some(Destination::Host { host: assignment.host.clone(), boot: assignment.boot });
+    }
+    if let Some(why) = loss::without_recovery(state, guest) {
+        return Some(Destination::Parked(why));
+    }
+    plans.of(guest).map(|plan| plan.destination.clone())
 }

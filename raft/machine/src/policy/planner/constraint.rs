@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Layout, Planner};
-use crate::{Host, InstanceId, PlacementRule, RuleId, RuleKind, State};
+use crate::{InstanceId, LabelText, PlacementRule, RuleId, RuleKind, State};
 
 /// A rule, or the fact that libvirt runs no two guests of one name on a host.
 pub(super) struct Constraint<'a> {
@@ -18,19 +18,33 @@ pub(super) struct Constraint<'a> {
 }
 
 impl<'a> Planner<'a> {
+    /// Adds the constraints for these rules and for guests of one name. Call it after all guests were added.
     pub(in crate::policy) fn constrain(&mut self, state: &'a State, rules: impl Iterator<Item = &'a PlacementRule>) {
         let indexes: BTreeMap<InstanceId, usize> = self.guests.iter().map(|guest| guest.row.id).zip(0..).collect();
         for rule in rules.filter(|rule| rule.start_order().is_none()) {
-            let others = rule.guests.iter().filter(|id| !indexes.contains_key(id));
-            let fixed = others.filter_map(|id| self.index_of(&state.running_place(state.instance(id)?)?.id)).collect();
-            let guests = rule.guests.iter().filter_map(|id| indexes.get(id)).copied().collect();
+            let mut guests = Vec::new();
+            let mut fixed = Vec::new();
+            for id in &rule.guests {
+                if let Some(index) = indexes.get(id) {
+                    guests.push(*index);
+                } else if let Some(guest) = state.instance(id)
+                    && let Some(host) = state.running_place(guest)
+                {
+                    fixed.extend(self.index_of(&host.id));
+                }
+            }
             self.push(Constraint { rule: Some(&rule.id), kind: &rule.kind, is_hard: rule.is_hard, guests, fixed });
         }
-        // Eligibility covers the guests that a target has already. Agents of release 0.1.0 report nothing to check.
+        self.keep_namesakes_apart();
+    }
+
+    /// Keeps guests of one name from going to the same host. Eligibility covers the guests that a target has already.
+    fn keep_namesakes_apart(&mut self) {
+        // Agents of release 0.1.0 report no details, and their guests are not checked.
         let checked = (0..self.guests.len()).filter(|guest| self.guests[*guest].row.details.is_some());
         let mut names = Vec::from_iter(checked.map(|guest| (self.guests[guest].row.name.as_str(), guest)));
         names.sort_unstable();
-        for same in names.chunk_by(|one, next| one.0 == next.0).filter(|same| same.len() > 1) {
+        for same in names.chunk_by(|(name, _), (next_name, _)| name == next_name).filter(|same| same.len() > 1) {
             let guests = same.iter().map(|(_, guest)| *guest).collect();
             self.push(Constraint {
                 rule: None,
@@ -49,9 +63,11 @@ impl<'a> Planner<'a> {
         self.constraints.push(constraint);
     }
 
-    /// Lets no rule be broken.
+    /// Treats every rule as a hard one.
     pub(in crate::policy) fn harden_rules(&mut self) {
-        self.constraints.iter_mut().for_each(|constraint| constraint.is_hard = true);
+        for constraint in &mut self.constraints {
+            constraint.is_hard = true;
+        }
     }
 
     pub(super) fn constraints_of(&self, guest: usize) -> impl Iterator<Item = &Constraint<'a>> {
@@ -81,35 +97,52 @@ impl<'a> Planner<'a> {
 
     /// Returns how often a guest would break soft rules on a host; `None` if it would break a hard one.
     pub(super) fn cost(&self, layout: &Layout, guest: usize, host: usize) -> Option<usize> {
-        self.constraints_of(guest).try_fold(0, |sum, constraint| {
+        let mut total = 0;
+        for constraint in self.constraints_of(guest) {
             let breaches = self.breaches(layout, constraint, guest, host);
-            (breaches == 0 || !constraint.is_hard).then_some(sum + breaches)
-        })
+            if constraint.is_hard && breaches > 0 {
+                return None;
+            }
+            total += breaches;
+        }
+        Some(total)
     }
 
-    /// Returns the guests that must go wherever a guest goes, with itself; `None` unless they are all on its host now.
+    /// Returns a guest and those that a hard rule keeps together with it. Returns `None` if they cannot move as one,
+    /// because they are on different hosts or the planner may not place them all.
     pub(in crate::policy) fn inseparable(&self, layout: &Layout, guest: usize) -> Option<Vec<usize>> {
-        let Some(group) = self.together(guest).filter(|group| group.is_hard) else { return Some(vec![guest]) };
-        let is_whole = group.guests.iter().all(|other| layout.place_of(*other) == layout.place_of(guest));
-        (is_whole && group.fixed.is_empty()).then(|| group.guests.clone())
+        let group = match self.together(guest) {
+            Some(group) if group.is_hard => group,
+            Some(_) | None => return Some(vec![guest]),
+        };
+        let is_on_one_host = group.guests.iter().all(|other| layout.place_of(*other) == layout.place_of(guest));
+        if !is_on_one_host || !group.fixed.is_empty() {
+            return None;
+        }
+        Some(group.guests.clone())
     }
 
     /// Returns at most how many hosts other guests can close to a guest through hard rules that keep them apart.
     pub(in crate::policy) fn hosts_closed_by_rules(&self, guest: usize) -> usize {
-        let apart = self.constraints_of(guest).filter(|constraint| constraint.is_hard);
-        let closed = apart.filter_map(|constraint| {
-            let RuleKind::Apart(domain) = constraint.kind else { return None };
-            let others = constraint.guests.len() + constraint.fixed.len() - 1;
-            Some(others * domain.as_ref().map_or(1, |key| self.largest_domain(|host| host.life.labels.get(key))))
-        });
-        closed.sum()
+        let mut closed = 0;
+        for constraint in self.constraints_of(guest).filter(|constraint| constraint.is_hard) {
+            let closed_by_each = match constraint.kind {
+                RuleKind::Apart(None) => 1,
+                RuleKind::Apart(Some(key)) => self.largest_domain(key),
+                RuleKind::Together | RuleKind::On(_) | RuleKind::After(_) => continue,
+            };
+            let other_guests = constraint.guests.len() + constraint.fixed.len() - 1;
+            closed += other_guests * closed_by_each;
+        }
+        closed
     }
 
-    fn largest_domain<K: Ord>(&self, domain_of: impl Fn(&'a Host) -> K) -> usize {
+    /// Returns the size of the largest domain: the targets that share a value of this label, or that all lack it.
+    fn largest_domain(&self, key: &LabelText) -> usize {
         self.count_steps(self.targets.len());
-        let mut sizes: BTreeMap<K, usize> = BTreeMap::new();
+        let mut sizes: BTreeMap<Option<&LabelText>, usize> = BTreeMap::new();
         for host in &self.targets {
-            *sizes.entry(domain_of(self.hosts[*host].row)).or_default() += 1;
+            *sizes.entry(self.hosts[*host].row.life.labels.get(key)).or_default() += 1;
         }
         sizes.into_values().max().unwrap_or(0)
     }

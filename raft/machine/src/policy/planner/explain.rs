@@ -1,25 +1,38 @@
-//! Why a guest is left over: what each host lacks for it.
+//! Explanations for a guest that a plan leaves over: what each host lacks for it.
 
 use super::{Layout, Planner};
 use crate::Parking;
 use crate::policy::eligibility::outside_pool;
 
-/// Hosts that are looked at for one guest, the most promising first, and those of them that are named.
+/// So many hosts are examined for one guest, the most promising first.
 const HOSTS_EXAMINED: usize = 32;
+
+/// So many of the examined hosts are named in an explanation.
 const HOSTS_NAMED: usize = 5;
+
+/// The reason why one host cannot take the guest.
+struct HostReason {
+    host: usize,
+    why: String,
+    /// An earlier host has the same reason.
+    is_repeated: bool,
+}
 
 impl Planner<'_> {
     /// Returns the kind of reason for a guest that is left over.
     pub(in crate::policy) fn parking(&self, layout: &Layout, guest: usize) -> Parking {
-        let in_pool = |host: &usize| !layout.is_lost[*host] && self.pool_rank(layout, guest, *host).is_some();
-        let mut hosts = self.targets.iter().copied().filter(in_pool).peekable();
-        if hosts.peek().is_none() {
-            Parking::NoHost
-        } else if hosts.any(|host| self.cost(layout, guest, host).is_some() && self.is_eligible(layout, guest, host)) {
-            Parking::NoRoom
-        } else {
-            Parking::NoEligibleHost
+        let mut pool_has_host = false;
+        for host in self.targets.iter().copied() {
+            if layout.is_lost[host] || self.pool_rank(layout, guest, host).is_none() {
+                continue;
+            }
+            pool_has_host = true;
+            // Nothing else speaks against this host, so it must lack room.
+            if self.cost(layout, guest, host).is_some() && self.is_eligible(layout, guest, host) {
+                return Parking::NoRoom;
+            }
         }
+        if pool_has_host { Parking::NoEligibleHost } else { Parking::NoHost }
     }
 
     /// Says what the hosts lack for a guest that is left over. Each different reason is named before any is repeated.
@@ -28,23 +41,27 @@ impl Planner<'_> {
         let unavailable = (0..self.hosts.len()).filter(|host| self.hosts[*host].unavailable.is_some() && *host != from);
         let hosts = self.targets.iter().copied().chain(unavailable).filter(|host| !layout.is_lost[*host]);
         let count = hosts.clone().count();
-        let mut reasons: Vec<(bool, usize, String)> = Vec::new();
+        let mut reasons: Vec<HostReason> = Vec::new();
         for host in hosts.take(HOSTS_EXAMINED) {
             let why = self.why_not(layout, guest, host);
-            reasons.push((reasons.iter().any(|(_, _, known)| *known == why), host, why));
+            let is_repeated = reasons.iter().any(|known| known.why == why);
+            reasons.push(HostReason { host, why, is_repeated });
         }
-        reasons.sort_by_key(|(is_repeated, ..)| *is_repeated);
+        reasons.sort_by_key(|reason| reason.is_repeated);
         reasons.truncate(HOSTS_NAMED);
-        reasons.sort_by_key(|(_, host, _)| (self.hosts[*host].unavailable.is_some(), *host));
-        let mut parts =
-            Vec::from_iter(reasons.iter().map(|(_, host, why)| format!("{} {why}", self.hosts[*host].row.id)));
+        // The text lists the hosts by name, and those that take no guests at all come last.
+        reasons.sort_by_key(|reason| (self.hosts[reason.host].unavailable.is_some(), reason.host));
+        let mut parts = Vec::new();
+        for HostReason { host, why, .. } in reasons {
+            parts.push(format!("{} {why}", self.hosts[host].row.id));
+        }
         if count > parts.len() {
             parts.push(format!("{} more cannot take it either", count - parts.len()));
         }
         if parts.is_empty() { "its segment has no other host".into() } else { parts.join("; ") }
     }
 
-    /// Returns the rest of a sentence that begins with the host's name.
+    /// Returns why a host cannot take a guest, as the rest of a sentence that begins with the host's name.
     pub(in crate::policy) fn why_not(&self, layout: &Layout, guest: usize, host: usize) -> String {
         if let Some(why) = self.hosts[host].unavailable {
             return why.into();
@@ -55,14 +72,17 @@ impl Planner<'_> {
         if let Some(why) = (self.eligibility)(self.guests[guest].row, self.hosts[host].row) {
             return why;
         }
-        let mut hard = self.constraints_of(guest).filter(|constraint| constraint.is_hard);
-        match hard.find(|constraint| self.breaches(layout, constraint, guest, host) > 0).map(|broken| broken.rule) {
-            Some(Some(rule)) => format!("would break rule {rule}"),
-            Some(None) => "gets another guest of the same name".into(),
-            None => {
-                let lack = layout.rooms[host].lack(self.guests[guest].demand);
-                lack.map_or_else(|| "cannot take it now".into(), |lack| lack.to_string())
+        for constraint in self.constraints_of(guest) {
+            if constraint.is_hard && self.breaches(layout, constraint, guest, host) > 0 {
+                return match constraint.rule {
+                    Some(rule) => format!("would break rule {rule}"),
+                    None => "gets another guest of the same name".into(),
+                };
             }
+        }
+        match layout.rooms[host].lack(self.guests[guest].demand) {
+            Some(lack) => lack.to_string(),
+            None => "cannot take it now".into(),
         }
     }
 }

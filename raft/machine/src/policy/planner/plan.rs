@@ -1,10 +1,20 @@
 //! The stages of a plan: one pass that takes the best host for each guest, and searches where that is not enough.
+//!
+//! | stage | runs if | what it does |
+//! | --- | --- | --- |
+//! | first pass | always | It gives each guest its best host in turn. |
+//! | second pass | a guest found no host | It does that again, without the guests that no host could take. |
+//! | search | the second pass failed | It backtracks until all of those guests fit. |
+//! | selection | the search failed | It decides by priority which guests are left over. |
+//! | improvement | the goal is `Best`, and soft rules are broken | It backtracks to break fewer. |
+//!
+//! Invariant: no stage puts a guest on a host that lacks room, is not eligible, or would break a hard rule.
 
 use std::cmp::Reverse;
 
 use super::search::{Candidates, Search};
-use super::{Layout, Place, Planner};
-use crate::Reserve;
+use super::{Layout, Planner, Undo};
+use crate::InstanceId;
 
 /// Steps of all searches that decide which guests are left over. Higher priorities spend them first.
 const SELECTION_STEPS: u64 = 4_000_000;
@@ -21,16 +31,51 @@ pub(in crate::policy) enum Goal {
 /// How good a host is for a guest. The lowest is the best, and earlier fields count more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
+    /// The host has just refused the guest.
     pub(super) is_shunned: bool,
+    /// The host is not the target that an earlier plan chose.
     pub(super) leaves_queue: bool,
-    /// It cannot also take the guests that must run with this one.
+    /// The host cannot also take the guests that must run with this one.
     pub(super) splits_group: bool,
+    /// The guest would break soft rules this often.
     pub(super) breaches: usize,
+    /// The host is in quarantine or is being drained.
     pub(super) is_last_resort: bool,
+    /// The host is not the guest's own, or the guest does not prefer its own.
     pub(super) is_foreign: bool,
+    /// The host's place in the order of the recovery method.
     pub(super) pool: (usize, u8),
     pub(super) free_mib: Reverse<u64>,
     pub(super) host: usize,
+}
+
+impl Rank {
+    fn beats(self, best: Option<Self>) -> bool {
+        match best {
+            Some(best) => self < best,
+            None => true,
+        }
+    }
+}
+
+/// A guest's claim to scarce room. The lowest comes first, and earlier fields count more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Precedence {
+    priority: Reverse<u16>,
+    /// Its host is not proven dead yet.
+    is_anticipated: bool,
+    /// Guests that can return to their own host come first, so that others do not take their room there.
+    has_no_own_host: bool,
+}
+
+/// A guest's turn in a pass. Guests that belong together go one after the other, as one large guest, so all fields but
+/// the last describe the whole group.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    precedence: Option<Precedence>,
+    memory_mib: Reverse<u64>,
+    first_member: Option<InstanceId>,
+    guest: InstanceId,
 }
 
 impl Planner<'_> {
@@ -40,23 +85,26 @@ impl Planner<'_> {
     pub(in crate::policy) fn plan(&self, layout: &mut Layout, guests: &[usize], goal: Goal) -> Vec<usize> {
         let mut undo = Vec::new();
         let first_pass = self.place_with_undo(layout, guests, &mut undo);
-        if first_pass.is_some_and(|breaches| breaches == 0 || goal == Goal::Fit) {
+        if let Some(breaches) = first_pass
+            && (breaches == 0 || goal == Goal::Fit)
+        {
             return Vec::new();
         }
-        // Most plans end above, and so need no copy of the layout.
+        // The later stages begin with the layout as it was. It is rebuilt here because most plans end above, and so
+        // need no copy of it.
         let mut start = layout.clone();
-        for (guest, before) in undo.into_iter().rev() {
-            self.take_back(&mut start, guest, before);
+        for placement in undo.into_iter().rev() {
+            self.take_back(&mut start, placement);
         }
         let candidates = Candidates::of(self, &start, guests);
-        let (mut placed, mut left): (Vec<usize>, Vec<usize>) =
+        let (mut placed, mut left_over): (Vec<usize>, Vec<usize>) =
             guests.iter().partition(|guest| candidates.has_any(**guest));
         if first_pass.is_none() {
             *layout = start.clone();
             if self.place_in_one_pass(layout, &placed).is_none() {
                 match Search::new(self, &candidates).any(&start, &placed) {
                     Some(found) => *layout = found,
-                    None => left.extend(self.select(layout, &start, &candidates, &mut placed)),
+                    None => left_over.extend(self.select(layout, &start, &candidates, &mut placed)),
                 }
             }
         }
@@ -65,7 +113,7 @@ impl Planner<'_> {
         {
             *layout = better;
         }
-        left
+        left_over
     }
 
     /// Gives each guest its best host in turn. Returns the breaches of soft rules, or `None` once a guest has no host.
@@ -73,29 +121,32 @@ impl Planner<'_> {
         self.place_with_undo(layout, guests, &mut Vec::new())
     }
 
-    /// The same, and notes for each guest that it places what takes it back.
-    fn place_with_undo(
-        &self,
-        layout: &mut Layout,
-        guests: &[usize],
-        undo: &mut Vec<(usize, (Place, Reserve))>,
-    ) -> Option<usize> {
+    /// Does the work of [`Self::place_in_one_pass`], and records in `undo` how to take each placement back.
+    fn place_with_undo(&self, layout: &mut Layout, guests: &[usize], undo: &mut Vec<Undo>) -> Option<usize> {
         let mut order = guests.to_vec();
-        // Guests that belong together go one after the other, as one large guest.
-        order.sort_by_cached_key(|guest| {
-            let group = self.together(*guest).map_or(std::slice::from_ref(guest), |group| &group.guests);
-            let members = group.iter().filter(|member| layout.place_of(**member).is_none());
-            let memory =
-                members.clone().map(|member| self.guests[*member].demand.memory_mib).fold(0, u64::saturating_add);
-            let id = members.clone().map(|member| self.guests[*member].row.id).min();
-            (members.map(|member| self.precedence(*member)).min(), Reverse(memory), id, self.guests[*guest].row.id)
-        });
-        order.into_iter().try_fold(0, |breaches, guest| {
+        order.sort_by_cached_key(|guest| self.turn(layout, *guest));
+        let mut breaches = 0;
+        for guest in order {
             let host = self.best_host(layout, guest)?;
-            let cost = self.cost(layout, guest, host)?;
-            undo.push((guest, self.put(layout, guest, host)));
-            Some(breaches + cost)
-        })
+            breaches += self.cost(layout, guest, host)?;
+            undo.push(self.put(layout, guest, host));
+        }
+        Some(breaches)
+    }
+
+    fn turn(&self, layout: &Layout, guest: usize) -> Turn {
+        let group = match self.together(guest) {
+            Some(rule) => rule.guests.as_slice(),
+            None => std::slice::from_ref(&guest),
+        };
+        let unplaced = group.iter().copied().filter(|member| layout.place_of(*member).is_none());
+        let memories = unplaced.clone().map(|member| self.guests[member].demand.memory_mib);
+        Turn {
+            precedence: unplaced.clone().map(|member| self.precedence(member)).min(),
+            memory_mib: Reverse(memories.fold(0, u64::saturating_add)),
+            first_member: unplaced.map(|member| self.guests[member].row.id).min(),
+            guest: self.guests[guest].row.id,
+        }
     }
 
     /// Adds the guests in order of priority, and rearranges the earlier ones where that makes room. Of a priority that
@@ -110,13 +161,13 @@ impl Planner<'_> {
         guests: &mut Vec<usize>,
     ) -> Vec<usize> {
         let mut order = std::mem::take(guests);
-        order.sort_by_key(|guest| {
-            let row = self.guests[*guest].row;
-            (self.precedence(*guest), row.memory_mib, row.id)
+        order.sort_by_key(|index| {
+            let guest = self.guests[*index].row;
+            (self.precedence(*index), guest.memory_mib, guest.id)
         });
         *layout = start.clone();
         let steps_end = self.steps() + SELECTION_STEPS;
-        let mut left = Vec::new();
+        let mut left_over = Vec::new();
         for peers in order.chunk_by(|one, other| self.precedence(*one) == self.precedence(*other)) {
             let mut with_all = layout.clone();
             if self.place_in_one_pass(&mut with_all, peers).is_some() {
@@ -128,21 +179,26 @@ impl Planner<'_> {
                 guests.push(guest);
                 if let Some(host) = self.best_host(layout, guest) {
                     self.put(layout, guest, host);
-                    continue;
-                }
-                match (self.steps() < steps_end).then(|| Search::new(self, candidates).any(start, guests)).flatten() {
-                    Some(found) => *layout = found,
-                    None => left.extend(guests.pop()),
+                } else if self.steps() < steps_end
+                    && let Some(rearranged) = Search::new(self, candidates).any(start, guests)
+                {
+                    *layout = rearranged;
+                } else {
+                    guests.pop();
+                    left_over.push(guest);
                 }
             }
         }
-        left
+        left_over
     }
 
-    /// Within a priority, a host's own guests get its room first.
-    fn precedence(&self, guest: usize) -> (Reverse<u16>, bool, bool) {
+    fn precedence(&self, guest: usize) -> Precedence {
         let guest = &self.guests[guest];
-        (Reverse(guest.row.priority), guest.is_anticipated, guest.own.is_none())
+        Precedence {
+            priority: Reverse(guest.row.priority),
+            is_anticipated: guest.is_anticipated,
+            has_no_own_host: guest.own.is_none(),
+        }
     }
 
     /// Returns the best host that a guest can go to as the layout is.
@@ -150,22 +206,29 @@ impl Planner<'_> {
         self.count_steps(self.targets.len());
         let mut best: Option<Rank> = None;
         for host in self.targets.iter().copied() {
-            if best.is_some_and(|best| best <= self.rank_bound(guest, host)) {
+            // The targets are sorted by free memory, so the rest can often be skipped.
+            if let Some(best) = best
+                && best <= self.rank_bound(guest, host)
+            {
                 break;
             }
-            // Rules and eligibility are costly, so they are checked only for a host that could be the best.
-            let beats_best = |rank: &Rank| best.is_none_or(|best| *rank < best);
-            let Some(rank) = self.plain_rank(layout, guest, host).filter(beats_best) else { continue };
-            let Some(breaches) = self.cost(layout, guest, host) else { continue };
-            let mut rank = Rank { breaches, ..rank };
-            if !beats_best(&rank) || !self.is_eligible(layout, guest, host) {
+            let Some(mut rank) = self.plain_rank(layout, guest, host) else { continue };
+            // Rules and eligibility are costly, so they are checked only for a host that could still be the best.
+            if !rank.beats(best) {
                 continue;
             }
-            if let Some(group) = self.together(guest).filter(|group| !self.takes_all(layout, &group.guests, host)) {
+            let Some(breaches) = self.cost(layout, guest, host) else { continue };
+            rank.breaches = breaches;
+            if !rank.beats(best) || !self.is_eligible(layout, guest, host) {
+                continue;
+            }
+            if let Some(group) = self.together(guest)
+                && !self.takes_all(layout, &group.guests, host)
+            {
                 rank.splits_group = group.is_hard;
                 rank.breaches += 1;
             }
-            if beats_best(&rank) {
+            if rank.beats(best) {
                 best = Some(rank);
             }
         }
@@ -203,7 +266,7 @@ impl Planner<'_> {
             splits_group: false,
             breaches: 0,
             is_last_resort: self.hosts[host].is_last_resort,
-            // It has their newest state (rule 41 in deploy/docs/safety.md).
+            // A guest's own host has its newest state (rule 41 in deploy/docs/safety.md).
             is_foreign: !guest.prefers_own || guest.own != Some(host),
             pool: self.pool_rank(layout, index, host)?,
             free_mib: Reverse(room.memory_mib(guest.demand.page_kib)),
@@ -214,11 +277,14 @@ impl Planner<'_> {
     /// Returns whether a host could take all of these guests that have no place yet.
     fn takes_all(&self, layout: &Layout, guests: &[usize], host: usize) -> bool {
         let mut room = layout.rooms[host].clone();
-        guests.iter().copied().filter(|guest| layout.place_of(*guest).is_none()).all(|guest| {
+        for guest in guests.iter().copied().filter(|guest| layout.place_of(*guest).is_none()) {
             let demand = self.guests[guest].demand;
-            let fits = room.fits(demand);
+            if !room.fits(demand) || self.cost(layout, guest, host).is_none() || !self.is_eligible(layout, guest, host)
+            {
+                return false;
+            }
             room.take(demand);
-            fits && self.cost(layout, guest, host).is_some() && self.is_eligible(layout, guest, host)
-        })
+        }
+        true
     }
 }

@@ -1,4 +1,8 @@
 //! Backtracking search for a place for every guest, and for fewer broken rules.
+//!
+//! The search takes the guest that has the fewest hosts left, and tries each of them. It gives a branch up when a guest
+//! has no host, when the free memory cannot hold the remaining guests, or when the branch cannot break fewer soft rules
+//! than the best layout so far. Its steps are limited, so it can miss a layout that exists.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,19 +22,25 @@ pub(super) struct Candidates(BTreeMap<usize, Vec<usize>>);
 
 impl Candidates {
     pub(super) fn of(planner: &Planner<'_>, layout: &Layout, guests: &[usize]) -> Self {
-        let hosts_for = |guest: usize| {
+        let mut candidates = BTreeMap::new();
+        for guest in guests.iter().copied() {
             planner.count_steps(planner.targets.len());
             let with_room = planner.targets.iter().filter_map(|host| planner.plain_rank(layout, guest, *host));
             let mut ranked = Vec::from_iter(with_room);
             ranked.sort_unstable();
-            let hosts = ranked.into_iter().map(|rank| rank.host);
-            let allowed = hosts.filter(|host| {
-                planner.cost(layout, guest, *host).is_some() && planner.is_eligible(layout, guest, *host)
-            });
-            let most = if planner.is_constrained(guest) { usize::MAX } else { guests.len() + SPARE_CANDIDATES };
-            allowed.take(most).collect()
-        };
-        Self(guests.iter().map(|guest| (*guest, hosts_for(*guest))).collect())
+            let hosts_max = if planner.is_constrained(guest) { usize::MAX } else { guests.len() + SPARE_CANDIDATES };
+            let mut hosts = Vec::new();
+            for Rank { host, .. } in ranked {
+                if hosts.len() == hosts_max {
+                    break;
+                }
+                if planner.cost(layout, guest, host).is_some() && planner.is_eligible(layout, guest, host) {
+                    hosts.push(host);
+                }
+            }
+            candidates.insert(guest, hosts);
+        }
+        Self(candidates)
     }
 
     pub(super) fn has_any(&self, guest: usize) -> bool {
@@ -47,11 +57,14 @@ pub(super) struct Search<'s, 'a> {
     best: Option<Layout>,
 }
 
-/// The guest to place next, and what the others need at least.
+/// The guest to place next.
 struct Choice {
+    /// Its position among the pending guests.
     position: usize,
+    /// The hosts to try for it, in this order.
     hosts: Vec<Rank>,
-    breaches_min: usize,
+    /// The other pending guests will break soft rules at least this often.
+    breaches_of_others: usize,
 }
 
 impl<'s, 'a> Search<'s, 'a> {
@@ -64,7 +77,7 @@ impl<'s, 'a> Search<'s, 'a> {
         self.run(start, guests)
     }
 
-    /// Returns a layout in which they break soft rules less often than in `known`, if one is found.
+    /// Returns a layout in which these guests break soft rules less often than in `known`, if one is found.
     pub(super) fn better(self, start: &Layout, guests: &[usize], known: &Layout) -> Option<Layout> {
         let mut replay = start.clone();
         let mut breaches = 0;
@@ -78,9 +91,9 @@ impl<'s, 'a> Search<'s, 'a> {
 
     fn run(mut self, start: &Layout, guests: &[usize]) -> Option<Layout> {
         let mut pending = guests.to_vec();
-        pending.sort_by_key(|guest| {
-            let row = self.planner.guests[*guest].row;
-            (Reverse(row.memory_mib), row.id)
+        pending.sort_by_key(|index| {
+            let guest = self.planner.guests[*index].row;
+            (Reverse(guest.memory_mib), guest.id)
         });
         self.planner.count_steps(start.rooms.len());
         match self.descend(&mut start.clone(), &mut pending, 0) {
@@ -88,27 +101,32 @@ impl<'s, 'a> Search<'s, 'a> {
         }
     }
 
+    /// Tries the ways to place the `pending` guests, after those placed so far have broken soft rules `breaches` times.
+    ///
+    /// `Break` ends the whole search. After `Continue`, `layout` and `pending` are as they were.
     fn descend(&mut self, layout: &mut Layout, pending: &mut Vec<usize>, breaches: usize) -> ControlFlow<()> {
         if pending.is_empty() {
             self.best = Some(layout.clone());
-            let goes_on = self.breaches_to_beat.is_some() && breaches > 0;
+            let seeks_better = self.breaches_to_beat.is_some() && breaches > 0;
             self.breaches_to_beat = Some(breaches);
-            return if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
+            return if seeks_better { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
         }
         if self.planner.steps() >= self.steps_end {
             return ControlFlow::Break(());
         }
-        let Some(Choice { position, hosts, breaches_min }) = self.choose(layout, pending) else {
+        let Some(Choice { position, hosts, breaches_of_others }) = self.choose(layout, pending) else {
             return ControlFlow::Continue(());
         };
         let guest = pending.remove(position);
         for rank in hosts {
-            if self.breaches_to_beat.is_some_and(|limit| breaches + rank.breaches + breaches_min >= limit) {
+            if let Some(limit) = self.breaches_to_beat
+                && breaches + rank.breaches + breaches_of_others >= limit
+            {
                 continue;
             }
-            let before = self.planner.put(layout, guest, rank.host);
+            let undo = self.planner.put(layout, guest, rank.host);
             self.descend(layout, pending, breaches + rank.breaches)?;
-            self.planner.take_back(layout, guest, before);
+            self.planner.take_back(layout, undo);
         }
         pending.insert(position, guest);
         ControlFlow::Continue(())
@@ -116,43 +134,62 @@ impl<'s, 'a> Search<'s, 'a> {
 
     /// Returns the guest with the fewest hosts left, the largest among equals; `None` if they cannot all fit any more.
     fn choose(&self, layout: &Layout, pending: &[usize]) -> Option<Choice> {
-        let mut usable: Vec<(usize, u64)> = Vec::new();
-        let mut breaches_min = 0;
-        let mut choice: Option<Choice> = None;
+        let mut usable_memory = Vec::new();
+        let mut breaches_of_all = 0;
+        let mut most_constrained: Option<(usize, Vec<Rank>)> = None;
         for (position, guest) in pending.iter().copied().enumerate() {
-            let hosts = self.options(layout, guest);
-            let least = hosts.iter().map(|rank| rank.breaches).min()?;
-            breaches_min += least;
+            let hosts = self.hosts_left(layout, guest);
+            breaches_of_all += fewest_breaches(&hosts)?;
             let page_kib = self.planner.guests[guest].demand.page_kib;
-            usable.extend(hosts.iter().map(|rank| (rank.host, page_kib)));
-            if choice.as_ref().is_none_or(|choice| hosts.len() < choice.hosts.len()) {
-                choice = Some(Choice { position, hosts, breaches_min: least });
+            usable_memory.extend(hosts.iter().map(|rank| (rank.host, page_kib)));
+            match &most_constrained {
+                // `pending` is sorted by size, so the first among equals is the largest.
+                Some((_, fewest)) if fewest.len() <= hosts.len() => {}
+                Some(_) | None => most_constrained = Some((position, hosts)),
             }
         }
-        // Memory that none of them can use any more is lost.
+        if !self.has_enough_memory(layout, pending, usable_memory) {
+            return None;
+        }
+        let (position, mut hosts) = most_constrained?;
+        if self.breaches_to_beat.is_some() {
+            hosts.sort_unstable();
+        } else {
+            // The pass that prefers the emptiest host has failed, so the tightest fit comes first.
+            hosts.sort_unstable_by_key(|rank| Rank { free_mib: Reverse(u64::MAX - rank.free_mib.0), ..*rank });
+        }
+        let breaches_of_others = breaches_of_all - fewest_breaches(&hosts)?;
+        Some(Choice { position, hosts, breaches_of_others })
+    }
+
+    /// Returns whether the pending guests together fit into the memory that at least one of them can still use.
+    /// `usable` names that memory by host and page size.
+    fn has_enough_memory(&self, layout: &Layout, pending: &[usize], mut usable: Vec<(usize, u64)>) -> bool {
         usable.sort_unstable();
         usable.dedup();
         let free: u128 =
             usable.into_iter().map(|(host, page_kib)| u128::from(layout.rooms[host].memory_mib(page_kib))).sum();
         let needed: u128 = pending.iter().map(|guest| u128::from(self.planner.guests[*guest].demand.memory_mib)).sum();
-        let mut choice = choice.filter(|_| needed <= free)?;
-        choice.breaches_min = breaches_min - choice.breaches_min;
-        if self.breaches_to_beat.is_some() {
-            choice.hosts.sort_unstable();
-        } else {
-            // Spreading has failed, so the tightest fit comes first.
-            choice.hosts.sort_unstable_by_key(|rank| Rank { free_mib: Reverse(u64::MAX - rank.free_mib.0), ..*rank });
-        }
-        Some(choice)
+        needed <= free
     }
 
-    fn options(&self, layout: &Layout, guest: usize) -> Vec<Rank> {
-        let hosts = &self.candidates.0[&guest];
-        self.planner.count_steps(hosts.len());
-        let ranks = hosts.iter().filter_map(|host| {
-            let rank = self.planner.plain_rank(layout, guest, *host)?;
-            Some(Rank { breaches: self.planner.cost(layout, guest, *host)?, ..rank })
-        });
-        ranks.collect()
+    /// Returns the candidates of a guest that still have room for it, and on which it breaks no hard rule.
+    fn hosts_left(&self, layout: &Layout, guest: usize) -> Vec<Rank> {
+        let candidates = &self.candidates.0[&guest];
+        self.planner.count_steps(candidates.len());
+        let mut ranks = Vec::new();
+        for host in candidates.iter().copied() {
+            if let Some(rank) = self.planner.plain_rank(layout, guest, host)
+                && let Some(breaches) = self.planner.cost(layout, guest, host)
+            {
+                ranks.push(Rank { breaches, ..rank });
+            }
+        }
+        ranks
     }
+}
+
+/// Returns the fewest breaches on any of these hosts, or `None` if there is no host.
+fn fewest_breaches(hosts: &[Rank]) -> Option<usize> {
+    hosts.iter().map(|rank| rank.breaches).min()
 }
