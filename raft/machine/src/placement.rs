@@ -91,9 +91,9 @@ pub enum PlacementChange {
     Labels { host: HostId, labels: Labels },
     /// Begins a drain or a restore, or goes on with the open one under these options.
     Relocate { host: HostId, kind: RelocationKind, options: LiveOptions },
-    /// Ends it after the migration that is under way.
+    /// Ends a host's drain or restore after the migration that is under way.
     RelocationCancel(HostId),
-    /// The leader goes on with the one that the entry `began` began.
+    /// The leader goes on with the drain or restore that began at the entry `began`.
     RelocationStep { host: HostId, began: LogIndex, step: RelocationStep },
     /// The leader records the planned targets of guests that wait for their start.
     Queue(Vec<(InstanceId, HostId)>),
@@ -169,7 +169,7 @@ impl fmt::Display for HostLabel {
     }
 }
 
-/// Each setting that is on, after a comma.
+/// Writes each setting that is on, with a comma before it.
 impl fmt::Display for Planning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.vcpu_percent > 0 {

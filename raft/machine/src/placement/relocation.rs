@@ -37,7 +37,7 @@ pub struct Relocation {
     pub began: LogIndex,
     /// The boot of the host that it is about.
     pub boot: BootId,
-    /// The first migration waits for this.
+    /// No migration begins before this time.
     pub not_before: ClusterTime,
     /// The guests that were tried, each once. Only the last can be under way.
     pub guests: Vec<RelocatedGuest>,
@@ -54,7 +54,7 @@ pub enum RelocationKind {
     Drain { to: BTreeSet<HostId>, reason: String },
     /// The guests that a drain or a recovery took from the host go back.
     Restore,
-    /// The same by the segment's policy.
+    /// A restore that the cluster begins by itself, under the segment's policy.
     AutomaticRestore,
 }
 
@@ -95,7 +95,7 @@ pub enum RelocationStep {
     Migrate { instance: InstanceId, to: HostId },
     /// Records how the last migration ended.
     Settle,
-    /// Ends it.
+    /// Ends the relocation.
     End(RelocationEnd),
 }
 
@@ -104,7 +104,7 @@ pub enum RelocationStep {
 pub enum RelocationEnd {
     /// Every guest that had to move has moved.
     Done,
-    /// The guests with these names have not.
+    /// The guests with these names could not be moved.
     Incomplete(String),
     /// An operator cancelled it.
     Cancelled,
@@ -122,6 +122,7 @@ impl LiveOptions {
     /// Checks a migration URI with `{host}` in it.
     pub fn check_template(text: &str) -> Result<(), String> {
         Migration::check_uri(&text.replace(PLACEHOLDER, "host"))?;
+        // A placeholder before an `@` is part of the user's name, and does not name the target.
         let names_target = text.rsplit('@').next().is_some_and(|server| server.contains(PLACEHOLDER));
         if names_target { Ok(()) } else { Err(format!("write {PLACEHOLDER} where the target's name belongs")) }
     }

@@ -31,13 +31,14 @@ pub struct PlacementRule {
 /// What a rule asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RuleKind {
-    /// No two run on one host, or on hosts with one value of this label. Hosts without it count as one domain.
+    /// No two of the guests run on one host, or on hosts with the same value of this label. All hosts without the label
+    /// count as having the same value.
     Apart(Option<LabelText>),
-    /// All run on one host.
+    /// All the guests run on one host.
     Together,
-    /// They run on hosts with this label.
+    /// The guests run on hosts with this label.
     On(HostLabel),
-    /// They start after other guests.
+    /// The guests start after other guests.
     After(StartOrder),
 }
 

@@ -1,4 +1,7 @@
 //! Policy of start orders: the leader keeps their gates up to date.
+//!
+//! A start order makes some guests wait for others, and its gate records whether they may start yet. The stages of a
+//! gate are in `state/placement/start_order.rs`.
 
 use super::report::Decision;
 use crate::{Change, ClusterTime, Host, Millis, PlacementChange, State};
@@ -9,14 +12,16 @@ const CLOCK_INTERVAL: Millis = Millis(2000);
 
 pub(super) fn decide(state: &State, healthy: &dyn Fn(&Host) -> bool, clock: ClusterTime, decision: &mut Decision) {
     let is_log_quiet = clock.since(state.clock()) >= CLOCK_INTERVAL;
-    let outdated = state.start_orders().filter_map(|record| {
-        let mut awaited = state.awaited(record.rule.start_order()?);
-        let is_heard = awaited.all(|row| state.host(&row.owner).is_some_and(healthy));
-        let keeps_time = is_log_quiet && !record.gate.waiting.is_empty();
-        (keeps_time || state.next_gate(record, is_heard, clock) != record.gate)
-            .then(|| (record.rule.id.clone(), is_heard))
-    });
-    let gates = Vec::from_iter(outdated);
+    let mut gates = Vec::new();
+    for record in state.start_orders() {
+        let Some(order) = record.rule.start_order() else { continue };
+        // Heartbeats are not replicated, so the entry says whether the leader hears the hosts of the awaited guests.
+        let hosts_are_heard = state.awaited(order).all(|guest| state.host(&guest.owner).is_some_and(healthy));
+        let must_record_time = is_log_quiet && !record.gate.waiting.is_empty();
+        if must_record_time || state.next_gate(record, hosts_are_heard, clock) != record.gate {
+            gates.push((record.rule.id.clone(), hosts_are_heard));
+        }
+    }
     if !gates.is_empty() {
         decision.propose(Change::Placement(PlacementChange::Gates(gates)));
     }

@@ -17,16 +17,19 @@ impl State {
 
     /// Returns the guests of a name. One that was deleted does not compete with the one that was made in its place.
     pub fn instances_named(&self, name: &str) -> Vec<&Instance> {
-        let mut named = Vec::from_iter(self.instances().filter(|row| row.name == name));
-        if named.iter().any(|row| !row.tracking.undefined) {
-            named.retain(|row| !row.tracking.undefined);
+        let mut named = Vec::from_iter(self.instances().filter(|guest| guest.name == name));
+        if named.iter().any(|guest| !guest.tracking.undefined) {
+            named.retain(|guest| !guest.tracking.undefined);
         }
         named
     }
 
     /// Returns a guest's name, or its UUID while it is not registered, as after the restore of a backup.
     pub fn guest_name(&self, id: &InstanceId) -> String {
-        self.instance(id).map_or_else(|| id.to_string(), |row| row.name.clone())
+        match self.instance(id) {
+            Some(guest) => guest.name.clone(),
+            None => id.to_string(),
+        }
     }
 }
 
@@ -52,16 +55,19 @@ fn set_labels(state: &mut State, name: &HostId, labels: &Labels) -> Effect {
         )));
     }
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    let before = std::mem::replace(&mut *host.life.labels, labels.clone());
-    let event = (before != *labels).then(|| host.event(HostEvent::Labelled(labels.clone())));
-    Ok((Reply::Done, Vec::from_iter(event)))
+    if *host.life.labels == *labels {
+        return Ok((Reply::Done, Vec::new()));
+    }
+    *host.life.labels = labels.clone();
+    Ok((Reply::Done, vec![host.event(HostEvent::Labelled(labels.clone()))]))
 }
 
+/// Records the planned targets of guests in recovery that still wait for their start. Later plans prefer those targets.
 fn queue(state: &mut State, guests: &[(InstanceId, HostId)]) -> Effect {
     for (id, target) in guests {
-        let waiting = state.instances.get_mut(id).filter(|row| row.recovery.is_some() && row.assignment().is_none());
-        if let Some(row) = waiting {
-            *row.tracking.queued_for = Some(target.clone());
+        let Some(guest) = state.instances.get_mut(id) else { continue };
+        if guest.recovery.is_some() && guest.assignment().is_none() {
+            *guest.tracking.queued_for = Some(target.clone());
         }
     }
     Ok((Reply::Done, Vec::new()))

@@ -1,4 +1,4 @@
-//! Where guests run as rules see it, and which rules that breaks.
+//! Broken placement rules: the host on which each guest counts as running, and the rules that this breaks.
 
 use std::collections::BTreeMap;
 
@@ -35,22 +35,29 @@ impl RuleKind {
 
 impl State {
     /// Returns the host that runs a guest, or is about to.
-    pub(crate) fn running_place(&self, row: &Instance) -> Option<&Host> {
-        if let Some(order) = row.assignment() {
+    pub(crate) fn running_place(&self, guest: &Instance) -> Option<&Host> {
+        if let Some(order) = guest.assignment() {
             return self.host(&order.host);
         }
-        if let Some(migration) = self.unexpired_migration(row).filter(|migration| !*migration.is_offline) {
+        if let Some(migration) = self.unexpired_migration(guest)
+            && !*migration.is_offline
+        {
             return self.host(&migration.to);
         }
-        let runs = row.recovery.is_none() && row.state.dies_with_its_owner() && self.presence(row) != Presence::Down;
-        self.host(&row.owner).filter(|_| runs)
+        let runs =
+            guest.recovery.is_none() && guest.state.dies_with_its_owner() && self.presence(guest) != Presence::Down;
+        if runs { self.host(&guest.owner) } else { None }
     }
 
     /// Returns the rules that are broken now, by name.
     pub fn broken_rules(&self) -> Vec<BrokenRule> {
-        let rules = self.rules().filter(|rule| rule.start_order().is_none());
-        let broken = rules.filter_map(|rule| Some((rule, self.why_broken(rule)?)));
-        broken.map(|(rule, text)| BrokenRule { rule: rule.id.clone(), is_hard: rule.is_hard, text }).collect()
+        let mut broken = Vec::new();
+        for rule in self.rules().filter(|rule| rule.start_order().is_none()) {
+            if let Some(text) = self.why_broken(rule) {
+                broken.push(BrokenRule { rule: rule.id.clone(), is_hard: rule.is_hard, text });
+            }
+        }
+        broken
     }
 
     /// Returns the rules that a guest breaks at its planned place. `plan` has the host of each guest that moves, and
@@ -65,38 +72,57 @@ impl State {
             None => self.running_place(self.instance(id)?),
         };
         let Some(host) = place_of(&guest) else { return Vec::new() };
-        let broken = self.rules_of(guest).filter(|rule| {
-            let mut others = rule.guests.iter().filter(|other| **other != guest).filter_map(place_of);
-            rule.kind.excludes(host) || others.any(|other| rule.kind.excludes_pair(host, other))
-        });
-        broken.collect()
+        let mut broken = Vec::new();
+        for rule in self.rules_of(guest) {
+            let mut other_hosts = rule.guests.iter().filter(|other| **other != guest).filter_map(place_of);
+            if rule.kind.excludes(host) || other_hosts.any(|other| rule.kind.excludes_pair(host, other)) {
+                broken.push(rule);
+            }
+        }
+        broken
     }
 
+    /// Names the first guest, or the first pair of guests, that breaks a rule.
     fn why_broken(&self, rule: &PlacementRule) -> Option<String> {
-        let guests = rule.guests.iter().filter_map(|id| self.instance(id));
-        let placed: Vec<(&str, &Host)> =
-            guests.filter_map(|row| Some((row.name.as_str(), self.running_place(row)?))).collect();
-        // Guests that belong together move one after the other.
-        if rule.kind == RuleKind::Together && placed.iter().any(|(_, host)| host.open_relocation().is_some()) {
+        let mut placed = Vec::new();
+        for guest in rule.guests.iter().filter_map(|id| self.instance(id)) {
+            if let Some(host) = self.running_place(guest) {
+                placed.push(PlacedGuest { name: &guest.name, host });
+            }
+        }
+        // A drain or a restore moves guests that belong together one after the other, so they are apart for a while.
+        if rule.kind == RuleKind::Together && placed.iter().any(|guest| guest.host.open_relocation().is_some()) {
             return None;
         }
-        for (place, (name, host)) in placed.iter().enumerate() {
+        for (position, guest) in placed.iter().enumerate() {
             if let RuleKind::On(label) = &rule.kind
-                && rule.kind.excludes(host)
+                && rule.kind.excludes(guest.host)
             {
-                return Some(format!("{name} runs on {}, which lacks {label}", host.id));
+                return Some(format!("{} runs on {}, which lacks {label}", guest.name, guest.host.id));
             }
-            let Some((second, other)) = placed[..place].iter().find(|(_, other)| rule.kind.excludes_pair(host, other))
-            else {
-                continue;
-            };
-            let places = format!("{second} runs on {} and {name} on {}", other.id, host.id);
-            return Some(match &rule.kind {
-                _ if host.id == other.id => format!("{second} and {name} both run on {}", host.id),
-                RuleKind::Apart(Some(key)) => format!("{places}, which do not differ in {key}"),
-                RuleKind::Apart(None) | RuleKind::Together | RuleKind::On(_) | RuleKind::After(_) => places,
-            });
+            for earlier in &placed[..position] {
+                if rule.kind.excludes_pair(guest.host, earlier.host) {
+                    return Some(describe_pair(&rule.kind, earlier, guest));
+                }
+            }
         }
         None
+    }
+}
+
+struct PlacedGuest<'a> {
+    name: &'a str,
+    host: &'a Host,
+}
+
+/// Says where two guests run that break a rule of this kind.
+fn describe_pair(kind: &RuleKind, first: &PlacedGuest<'_>, second: &PlacedGuest<'_>) -> String {
+    if first.host.id == second.host.id {
+        return format!("{} and {} both run on {}", first.name, second.name, first.host.id);
+    }
+    let places = format!("{} runs on {} and {} on {}", first.name, first.host.id, second.name, second.host.id);
+    match kind {
+        RuleKind::Apart(Some(key)) => format!("{places}, which do not differ in {key}"),
+        RuleKind::Apart(None) | RuleKind::Together | RuleKind::On(_) | RuleKind::After(_) => places,
     }
 }

@@ -1,4 +1,19 @@
 //! Drains and restores in the log: their beginning, each migration, and their end.
+//!
+//! A drain migrates the guests off a host and then puts it into maintenance. A restore brings back the guests whose
+//! home it is, which are those that a drain or a recovery took from it. Both are called relocations, and
+//! `policy/relocation.rs` chooses their steps.
+//!
+//! | stage | change | next stage |
+//! | --- | --- | --- |
+//! | none, or ended | [`begin`] | idle |
+//! | idle | `Migrate` | migrating, or idle if the migration is refused |
+//! | migrating | `Settle`, once the migration has succeeded or failed | idle |
+//! | idle | `End` | ended |
+//! | idle or migrating | [`cancel`] | the same, but no further migration begins |
+//!
+//! Invariant: a relocation follows one migration at a time and tries each guest once. A drain begins maintenance only
+//! if no protected guest runs on the host or is on its way there.
 
 use crate::policy::{copied_files, drainable, restorable};
 use crate::state::host::set_maintenance;
@@ -9,7 +24,8 @@ use crate::{
     MoveState, Rejected, RelocatedGuest, Relocation, RelocationEnd, RelocationKind, RelocationStep,
 };
 
-/// A target's check takes a second or two, and a report of a migration's end as long.
+/// A migration fails if an agent's report is this late. The target's check, and the report of a migration's end, each
+/// take a second or two.
 const REPORT_WAIT: Millis = Millis(120_000);
 
 impl Host {
@@ -22,49 +38,70 @@ impl Host {
 impl State {
     /// Returns the guests that a drain or a recovery has taken from their homes, by id.
     pub fn instances_away(&self) -> impl Iterator<Item = &Instance> {
-        self.instances.group(&Group::Away).filter(|row| row.tracking.home.as_ref() != Some(&row.owner))
+        self.instances.group(&Group::Away).filter(|guest| guest.tracking.home.as_ref() != Some(&guest.owner))
     }
 
     /// Returns how far a requested migration is at this time.
-    pub(crate) fn move_state(&self, guest: &RelocatedGuest, clock: ClusterTime) -> MoveState {
-        let Some(row) = self.instance(&guest.instance) else { return MoveState::Failed("it was forgotten".into()) };
-        if row.owner != guest.from && row.recovery.is_none() {
+    pub(crate) fn move_state(&self, moving: &RelocatedGuest, clock: ClusterTime) -> MoveState {
+        let Some(guest) = self.instance(&moving.instance) else { return MoveState::Failed("it was forgotten".into()) };
+        if guest.owner != moving.from && guest.recovery.is_none() {
             return MoveState::Moved;
         }
-        let late = match row.migration() {
-            Some(open) if !open.target_ready && clock.since(open.requested_at) > REPORT_WAIT => &guest.to,
-            None if row.state != InstanceState::Migrated && row.tracking.failure.is_empty() => {
-                let id = row.id;
-                return MoveState::Failed(format!(
-                    "the request was withdrawn; see 'quorumfence explain instance {id}'"
-                ));
+        let awaited_host = if let Some(migration) = guest.migration() {
+            // The request is still open. First the target must report that it is ready, and then the source migrates.
+            if !migration.target_ready && clock.since(migration.requested_at) > REPORT_WAIT {
+                return failed_without_report(&moving.to);
             }
-            None if row.state != InstanceState::Migrated => return MoveState::Failed(row.tracking.failure.clone()),
-            Some(_) | None if clock.since(guest.deadline) <= REPORT_WAIT => return MoveState::UnderWay,
-            Some(_) => &guest.from,
-            None => &guest.to,
+            &moving.from
+        } else if guest.state == InstanceState::Migrated {
+            // The guest has left the source, and the target has yet to report it.
+            &moving.to
+        } else {
+            return MoveState::Failed(why_request_ended(guest));
         };
-        MoveState::Failed(format!("{late} has not reported on it; check the agent and libvirt there"))
+        if clock.since(moving.deadline) > REPORT_WAIT {
+            return failed_without_report(awaited_host);
+        }
+        MoveState::UnderWay
     }
 
     /// Returns whether a host runs no protected guest, and none is on its way there.
     fn is_drained(&self, name: &HostId) -> bool {
-        let mut own = self.instances_of(name).filter(|row| row.recovery.is_none() && !row.tracking.undefined);
-        !own.any(|row| row.ha_enabled && row.state == InstanceState::Running) && self.bound_for(name).next().is_none()
+        for guest in self.instances_of(name) {
+            let is_on_host = guest.recovery.is_none() && !guest.tracking.undefined;
+            if is_on_host && guest.ha_enabled && guest.state == InstanceState::Running {
+                return false;
+            }
+        }
+        self.bound_for(name).next().is_none()
     }
 
     /// Returns the guests that a recovery is starting on a host, or a migration is bringing there.
     pub(crate) fn bound_for<'a>(&'a self, name: &'a HostId) -> impl Iterator<Item = &'a Instance> {
-        let starting = self.instances_in_recovery().filter(|row| row.assignment().is_some_and(|to| to.host == *name));
+        let starting =
+            self.instances_in_recovery().filter(|guest| guest.assignment().is_some_and(|to| to.host == *name));
         starting.chain(self.instances_arriving_at(name))
     }
 
     /// Returns the guests whose migration to a host is open and has not run out of time.
     pub(crate) fn instances_arriving_at<'a>(&'a self, name: &HostId) -> impl Iterator<Item = &'a Instance> + use<'a> {
-        self.instances_migrating_to(name).filter(|row| self.unexpired_migration(row).is_some())
+        self.instances_migrating_to(name).filter(|guest| self.unexpired_migration(guest).is_some())
     }
 }
 
+fn failed_without_report(host: &HostId) -> MoveState {
+    MoveState::Failed(format!("{host} has not reported on it; check the agent and libvirt there"))
+}
+
+/// Says why the request to migrate a guest has ended although the guest has not moved.
+fn why_request_ended(guest: &Instance) -> String {
+    if guest.tracking.failure.is_empty() {
+        return format!("the request was withdrawn; see 'quorumfence explain instance {}'", guest.id);
+    }
+    guest.tracking.failure.clone()
+}
+
+/// Begins a drain or a restore. It takes the place of the host's last one.
 pub(super) fn begin(
     state: &mut State,
     at: LogIndex,
@@ -92,25 +129,28 @@ pub(super) fn begin(
         end: None,
     };
     let mut events = Vec::new();
-    match host.open_relocation() {
-        Some(open) if is_automatic || (open.kind.is_drain() && !kind.is_drain()) => {
+    if let Some(open) = host.open_relocation() {
+        // The cluster never replaces an open relocation by itself, and a restore never replaces a drain.
+        if is_automatic || (open.kind.is_drain() && !kind.is_drain()) {
             let noun = open.kind.noun();
             return Err(Rejected::Conflict(format!(
                 "the {noun} of {name} is under way; wait for its end, or run 'quorumfence host {noun} {name} --cancel'"
             )));
         }
-        // A repeated command goes on with the migration that is under way, and tries the failed ones again.
-        Some(open) if open.kind.is_drain() == kind.is_drain() => next.guests.extend(open.under_way().cloned()),
-        Some(_) => {
-            events.push(host.event(HostEvent::RelocationEnded { is_drain: false, end: RelocationEnd::Cancelled }))
+        if open.kind.is_drain() == kind.is_drain() {
+            // A repeated command goes on with the migration that is under way, and tries the failed ones again.
+            next.guests.extend(open.under_way().cloned());
+        } else {
+            // A drain cancels the open restore.
+            events.push(host.event(HostEvent::RelocationEnded { is_drain: false, end: RelocationEnd::Cancelled }));
         }
-        None => {}
     }
     *host.life.relocation = Some(Box::new(next));
     events.push(host.event(HostEvent::RelocationBegan(kind.clone())));
     Ok(events)
 }
 
+/// Marks the open relocation as cancelled. The leader ends it after the migration that is under way.
 pub(super) fn cancel(state: &mut State, name: &HostId) -> Result<Vec<Event>, Rejected> {
     let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     let Some(mut open) = host.open_relocation().cloned() else {
@@ -121,6 +161,8 @@ pub(super) fn cancel(state: &mut State, name: &HostId) -> Result<Vec<Event>, Rej
     Ok(Vec::new())
 }
 
+/// Applies the leader's next step to the relocation that began at the entry `began`. A step that a later entry has
+/// made stale is refused with `NoParent`.
 pub(super) fn step(
     state: &mut State,
     at: LogIndex,
@@ -128,8 +170,10 @@ pub(super) fn step(
     began: LogIndex,
     step: &RelocationStep,
 ) -> Result<Vec<Event>, Rejected> {
-    let open = state.host(name).and_then(Host::open_relocation).filter(|open| open.began == began);
-    let mut open = open.cloned().ok_or(Rejected::NoParent(began))?;
+    let mut open = match state.host(name).and_then(Host::open_relocation) {
+        Some(open) if open.began == began => open.clone(),
+        Some(_) | None => return Err(Rejected::NoParent(began)),
+    };
     let is_idle = open.under_way().is_none();
     let events = match step {
         RelocationStep::Settle => {
@@ -160,48 +204,62 @@ fn migrate(
     id: InstanceId,
     to: &HostId,
 ) -> Result<Vec<Event>, Rejected> {
-    let row = state.instance(&id).ok_or(Rejected::NoAssignment(id))?;
-    let segment = state.segment_of(&row.owner).ok_or(Rejected::NoAssignment(id))?;
-    let mut guest = RelocatedGuest {
+    let guest = state.instance(&id).ok_or(Rejected::NoAssignment(id))?;
+    let segment = state.segment_of(&guest.owner).ok_or(Rejected::NoAssignment(id))?;
+    let mut moving = RelocatedGuest {
         instance: id,
-        name: row.name.clone(),
-        from: row.owner.clone(),
+        name: guest.name.clone(),
+        from: guest.owner.clone(),
         to: to.clone(),
-        copy_files: copied_files(state, segment, row).unwrap_or_default(),
+        copy_files: copied_files(state, segment, guest).unwrap_or_default(),
         deadline: state.clock().after(open.options.timeout),
         state: MoveState::UnderWay,
     };
-    let action = GuestAction::Migrate(Box::new(open.options.migration(to, &guest.copy_files)));
+    let action = GuestAction::Migrate(Box::new(open.options.migration(to, &moving.copy_files)));
     let events = match guest::request(state, at, id, &action) {
         Ok((_, events)) => events,
         Err(why) => {
-            guest.state = MoveState::Failed(why.to_string());
+            moving.state = MoveState::Failed(why.to_string());
             Vec::new()
         }
     };
-    // A guest that is here only for its home's outage keeps that home.
-    if let Some(row) = state.instances.get_mut(&id).filter(|_| open.kind.is_drain() && !events.is_empty()) {
-        row.tracking.home.get_or_insert_with(|| guest.from.clone());
+    // A drain records the guest's home for a later restore. A guest that is here only for its home's outage keeps
+    // that home.
+    let was_requested = !events.is_empty();
+    if let Some(guest) = state.instances.get_mut(&id)
+        && open.kind.is_drain()
+        && was_requested
+    {
+        guest.tracking.home.get_or_insert_with(|| moving.from.clone());
     }
-    open.guests.push(guest);
+    open.guests.push(moving);
     Ok(events)
 }
 
+/// Records how the migration that was under way has ended, if it has.
 fn settle(state: &mut State, open: &mut Relocation) {
-    let Some(guest) = open.guests.last_mut().filter(|guest| guest.state == MoveState::UnderWay) else { return };
-    guest.state = state.move_state(guest, state.clock());
-    let Some(row) = state.instances.get_mut(&guest.instance) else { return };
-    match guest.state {
+    let Some(moving) = open.guests.last_mut() else { return };
+    if moving.state != MoveState::UnderWay {
+        return;
+    }
+    moving.state = state.move_state(moving, state.clock());
+    let Some(guest) = state.instances.get_mut(&moving.instance) else { return };
+    match moving.state {
         MoveState::UnderWay => {}
-        MoveState::Moved => guest.to = row.owner.clone(),
+        MoveState::Moved => moving.to = guest.owner.clone(),
         MoveState::Failed(_) => {
-            row.tracking.home.take_if(|home| *home == row.owner);
-            // A target that answers late must not set the migration off.
-            row.tracking.requests.retain(|open| open.action.migration().is_none_or(|open| open.target_ready));
+            // A guest that never left its home needs no restore.
+            guest.tracking.home.take_if(|home| *home == guest.owner);
+            // A request that still waits for its target is withdrawn, so that a late answer does not set it off.
+            guest.tracking.requests.retain(|request| match request.action.migration() {
+                Some(migration) => migration.target_ready,
+                None => true,
+            });
         }
     }
 }
 
+/// Ends a relocation. A drain that is complete puts its host into maintenance.
 fn finish(
     state: &mut State,
     at: LogIndex,
@@ -212,10 +270,13 @@ fn finish(
     let what = HostEvent::RelocationEnded { is_drain: open.kind.is_drain(), end: end.clone() };
     let mut events = vec![Event::HostChanged { host: name.clone(), what }];
     if let (RelocationKind::Drain { reason, .. }, RelocationEnd::Done) = (&open.kind, end) {
+        // Since the leader proposed this, an operator may have cancelled the drain or a guest may have arrived. A host
+        // in maintenance is not fenced, so that guest would not be recovered.
         if open.is_cancelled || !state.is_drained(name) {
             return Err(Rejected::NoParent(open.began));
         }
-        events.extend(set_maintenance(state, at, name, Some(reason))?.1);
+        let (_, maintenance_events) = set_maintenance(state, at, name, Some(reason))?;
+        events.extend(maintenance_events);
     }
     open.end = Some(end.clone());
     Ok(events)

@@ -13,16 +13,22 @@ use crate::{
 /// Secondary index keys of rules.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::state) enum Group {
+    /// The rules that place this guest or make it wait.
     About(InstanceId),
+    /// The start orders that wait for this guest.
     Awaits(InstanceId),
+    /// All start orders.
     StartOrder,
 }
 
 impl Grouped<Group> for RuleRecord {
     fn groups(&self) -> impl Iterator<Item = Group> {
-        let order = self.rule.start_order();
-        let awaited = order.into_iter().flat_map(|order| &order.awaited).copied().map(Group::Awaits);
-        self.rule.guests.iter().copied().map(Group::About).chain(awaited).chain(order.map(|_| Group::StartOrder))
+        let mut groups = Vec::from_iter(self.rule.guests.iter().copied().map(Group::About));
+        if let Some(order) = self.rule.start_order() {
+            groups.extend(order.awaited.iter().copied().map(Group::Awaits));
+            groups.push(Group::StartOrder);
+        }
+        groups.into_iter()
     }
 }
 
@@ -40,14 +46,22 @@ impl State {
     /// Returns why a rule cannot be set beside the others, whatever room there is.
     pub fn check_rule(&self, rule: &PlacementRule) -> Result<(), Rejected> {
         let refusal = |why| format!("rule {} cannot be set: {why}", rule.id);
-        check_form(self, rule).and_then(|()| check_names(self, rule)).map_err(refusal).map_err(Rejected::Invalid)?;
-        contradiction(self, rule).map(refusal).map_or(Ok(()), |why| Err(Rejected::Conflict(why)))
+        if let Err(why) = check_valid(self, rule) {
+            return Err(Rejected::Invalid(refusal(why)));
+        }
+        if let Some(why) = contradiction(self, rule) {
+            return Err(Rejected::Conflict(refusal(why)));
+        }
+        Ok(())
     }
 }
 
 pub(super) fn set(state: &mut State, rule: &PlacementRule) -> Result<Vec<Event>, Rejected> {
     state.check_rule(rule)?;
-    if state.rules.get(&rule.id).is_some_and(|known| known.rule == *rule) {
+    // A rule that is set again unchanged keeps its gate, and with it the timers of the guests that wait.
+    if let Some(known) = state.rules.get(&rule.id)
+        && known.rule == *rule
+    {
         return Ok(Vec::new());
     }
     let gate = start_order::first_gate(state, rule);
@@ -86,8 +100,25 @@ pub(in crate::state) fn remove_guest(state: &mut State, guest: InstanceId) -> Ve
     events
 }
 
+/// Checks a rule by itself, without comparing it with the others.
+fn check_valid(state: &State, rule: &PlacementRule) -> Result<(), String> {
+    check_form(state, rule)?;
+    if let Some(unknown) = rule.named_guests().find(|id| state.instance(id).is_none()) {
+        return Err(format!("guest {unknown} is not known; 'quorumfence instance list' shows the known ones"));
+    }
+    // A start order places no guest, so it names no label and may span segments.
+    if rule.start_order().is_some() {
+        return Ok(());
+    }
+    check_label_exists(state, rule)?;
+    check_same_segment(state, rule)
+}
+
 fn check_form(state: &State, rule: &PlacementRule) -> Result<(), String> {
-    let awaited = rule.start_order().map_or(0, |order| order.awaited.len());
+    let awaited = match rule.start_order() {
+        Some(order) => order.awaited.len(),
+        None => 0,
+    };
     if rule.guests.len().max(awaited) > RULE_GUESTS_MAX {
         return Err(format!("a rule is about at most {RULE_GUESTS_MAX} guests, and waits for at most as many"));
     }
@@ -114,40 +145,44 @@ fn check_form(state: &State, rule: &PlacementRule) -> Result<(), String> {
     Ok(())
 }
 
-fn check_names(state: &State, rule: &PlacementRule) -> Result<(), String> {
-    if let Some(unknown) = rule.named_guests().find(|id| state.instance(id).is_none()) {
-        return Err(format!("guest {unknown} is not known; 'quorumfence instance list' shows the known ones"));
-    }
-    let mut labels = state.hosts().map(|host| &*host.life.labels);
-    let unknown = match &rule.kind {
-        RuleKind::After(_) => return Ok(()),
-        RuleKind::Apart(Some(key)) if !labels.any(|labels| labels.contains_key(key)) => Some(key.to_string()),
-        RuleKind::On(label) if !labels.any(|labels| label.is_in(labels)) => Some(label.to_string()),
-        RuleKind::Apart(_) | RuleKind::On(_) | RuleKind::Together => None,
+fn check_label_exists(state: &State, rule: &PlacementRule) -> Result<(), String> {
+    let label = match &rule.kind {
+        RuleKind::Apart(Some(key)) if !state.hosts().any(|host| host.life.labels.contains_key(key)) => key.to_string(),
+        RuleKind::On(label) if !state.hosts().any(|host| label.is_in(&host.life.labels)) => label.to_string(),
+        RuleKind::Apart(_) | RuleKind::On(_) | RuleKind::Together | RuleKind::After(_) => return Ok(()),
     };
-    if let Some(label) = unknown {
-        return Err(format!("no host has the label {label}; give it to hosts first, with 'quorumfence host label'"));
+    Err(format!("no host has the label {label}; give it to hosts first, with 'quorumfence host label'"))
+}
+
+fn check_same_segment(state: &State, rule: &PlacementRule) -> Result<(), String> {
+    let mut last_guest_by_segment = BTreeMap::new();
+    for guest in rule.guests.iter().filter_map(|id| state.instance(id)) {
+        let segment = state.segment_of(&guest.owner).map(|segment| &segment.id);
+        last_guest_by_segment.insert(segment, &guest.name);
     }
-    let guests = rule.guests.iter().filter_map(|id| state.instance(id));
-    let segments: BTreeMap<_, _> =
-        guests.map(|row| (state.segment_of(&row.owner).map(|segment| &segment.id), &row.name)).collect();
-    match Vec::from_iter(segments.into_values())[..] {
+    match Vec::from_iter(last_guest_by_segment.into_values())[..] {
         [one, other, ..] => Err(format!("{one} and {other} are not in the same segment")),
         _ => Ok(()),
     }
 }
 
 /// Returns the stored rules about a guest, without the one that `new` replaces.
-fn others<'a>(state: &'a State, new: &'a PlacementRule, guest: InstanceId) -> impl Iterator<Item = &'a PlacementRule> {
+fn other_rules<'a>(
+    state: &'a State,
+    new: &'a PlacementRule,
+    guest: InstanceId,
+) -> impl Iterator<Item = &'a PlacementRule> {
     state.rules_of(guest).filter(|rule| rule.id != new.id)
 }
 
+/// Says how a rule contradicts the stored ones, if it does.
 fn contradiction(state: &State, rule: &PlacementRule) -> Option<String> {
     if rule.start_order().is_some() {
         return cycle(state, rule);
     }
     for guest in &rule.guests {
-        for other in others(state, rule, *guest) {
+        for other in other_rules(state, rule, *guest) {
+            // A guest can be in only one `Together` rule, and no two guests can be both together and apart.
             let shared = Vec::from_iter(rule.guests.intersection(&other.guests).take(2).map(|id| state.guest_name(id)));
             let id = &other.id;
             match (&rule.kind, &other.kind, &shared[..]) {
@@ -169,10 +204,13 @@ fn contradiction(state: &State, rule: &PlacementRule) -> Option<String> {
 
 /// Finds two rules that ask the host of a guest, and of those that run with it, for different values of one label.
 fn conflicting_labels(state: &State, new: &PlacementRule, guest: InstanceId) -> Option<String> {
-    let together = others(state, new, guest).chain([new]).find(|rule| rule.kind == RuleKind::Together);
-    let group = together.map_or_else(|| BTreeSet::from([guest]), |rule| rule.guests.clone());
+    let together = other_rules(state, new, guest).chain([new]).find(|rule| rule.kind == RuleKind::Together);
+    let group = match together {
+        Some(rule) => rule.guests.clone(),
+        None => BTreeSet::from([guest]),
+    };
     let mut wanted: Vec<(&RuleId, &HostLabel)> = Vec::new();
-    for rule in group.iter().flat_map(|member| others(state, new, *member)).chain([new]) {
+    for rule in group.iter().flat_map(|member| other_rules(state, new, *member)).chain([new]) {
         let RuleKind::On(label) = &rule.kind else { continue };
         if let Some((other, known)) = wanted.iter().find(|(_, known)| known.key == label.key && *known != label) {
             let name = state.guest_name(&guest);
@@ -190,18 +228,21 @@ fn conflicting_labels(state: &State, new: &PlacementRule, guest: InstanceId) -> 
 
 /// Finds a chain of start orders that leads from an awaited guest back to one that waits.
 fn cycle(state: &State, new: &PlacementRule) -> Option<String> {
-    // Each guest that was reached, with the one that waits for it.
+    // This is a breadth-first search. It keeps each guest that it has reached, with the guest that waits for that one.
     let mut reached: BTreeMap<InstanceId, Option<InstanceId>> =
         new.start_order()?.awaited.iter().map(|id| (*id, None)).collect();
     let mut queue: VecDeque<InstanceId> = reached.keys().copied().collect();
     while let Some(guest) = queue.pop_front() {
         if new.guests.contains(&guest) {
+            // Follow the path back to a guest that the new rule awaits. That rule closes the cycle.
             let mut chain = Vec::from_iter(std::iter::successors(Some(guest), |id| reached[id]));
             chain.push(guest);
             let names = Vec::from_iter(chain.iter().rev().map(|id| state.guest_name(id)));
             return Some(format!("it would make a cycle: {}", names.join(" waits for ")));
         }
-        for next in others(state, new, guest).filter_map(PlacementRule::start_order).flat_map(|order| &order.awaited) {
+        for next in
+            other_rules(state, new, guest).filter_map(PlacementRule::start_order).flat_map(|order| &order.awaited)
+        {
             if !reached.contains_key(next) {
                 reached.insert(*next, Some(guest));
                 queue.push_back(*next);

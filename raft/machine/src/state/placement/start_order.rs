@@ -1,10 +1,16 @@
 //! Start orders: which guests are held back, and when they are let go.
 //!
-//! ```text
-//! closed ─ the awaited guests are ready ─▶ ready ─ the delay passes ─▶ open ─ one of them is down ─▶ closed
-//! ```
+//! A start order is a rule that makes its guests wait for other guests, the awaited ones. Its gate is in the log, and
+//! says whether they may start.
 //!
-//! A guest that is due to start waits while a gate is not open, at most for the rule's timeout.
+//! | gate | event | next |
+//! | --- | --- | --- |
+//! | closed | All awaited guests are ready, and the leader hears their hosts. | ready |
+//! | ready | The rule's delay has passed. | open |
+//! | ready or open | An awaited guest is no longer ready, or its host is not heard. | closed |
+//!
+//! Invariant: a guest that is due to start waits while a gate is not open, but every wait has a timeout (rule 36 in
+//! deploy/docs/safety.md).
 
 use super::rules::Group;
 use crate::state::{Instance, State};
@@ -35,22 +41,27 @@ impl State {
     }
 
     /// Returns the start order that holds a guest back.
-    pub(crate) fn holding_rule(&self, row: &Instance) -> Option<&PlacementRule> {
-        let mut records = self.rules.group(&Group::About(row.id));
-        let holding = records.find(|RuleRecord { rule, gate }| {
-            let Some(order) = rule.start_order().filter(|_| self.is_due_to_start(row)) else { return false };
-            // The gate closes one entry after an awaited guest has gone down.
-            let is_open = gate.is_open && self.unready(order).next().is_none();
-            !is_open && !gate.expired.contains(&row.id)
-        });
-        holding.map(|record| &record.rule)
+    pub(crate) fn holding_rule(&self, guest: &Instance) -> Option<&PlacementRule> {
+        for RuleRecord { rule, gate } in self.rules.group(&Group::About(guest.id)) {
+            let Some(order) = rule.start_order() else { continue };
+            if !self.is_due_to_start(guest) {
+                return None;
+            }
+            // The gate closes only one entry after an awaited guest has gone down, so those guests are checked too.
+            let is_open = gate.is_open && self.first_unready(order).is_none();
+            let has_timed_out = gate.expired.contains(&guest.id);
+            if !is_open && !has_timed_out {
+                return Some(rule);
+            }
+        }
+        None
     }
 
     /// Says what a guest that is held back waits for.
-    pub fn why_held(&self, row: &Instance) -> Option<String> {
-        let rule = self.holding_rule(row)?;
+    pub fn why_held(&self, guest: &Instance) -> Option<String> {
+        let rule = self.holding_rule(guest)?;
         let order = rule.start_order()?;
-        let what = match self.unready(order).next() {
+        let what = match self.first_unready(order) {
             Some(first) if order.needs_agent => format!("the guest agent of {}", first.name),
             Some(first) => first.name.clone(),
             None => "the delay".into(),
@@ -63,22 +74,26 @@ impl State {
     pub(crate) fn next_gate(&self, record: &RuleRecord, is_heard: bool, clock: ClusterTime) -> StartGate {
         let RuleRecord { rule, gate } = record;
         let Some(order) = rule.start_order() else { return StartGate::default() };
-        let may_start_yet = !gate.is_open && self.awaited(order).any(|row| self.may_get_deferred_start(row, clock));
-        let is_ready = is_heard && !may_start_yet && self.unready(order).next().is_none();
-        let ready_since = is_ready.then(|| gate.ready_since.unwrap_or(clock));
-        let is_open = ready_since.is_some_and(|since| gate.is_open || clock.since(since) >= order.delay);
-        let mut next = StartGate { ready_since, is_open, ..StartGate::default() };
-        if is_open {
+        // Just after its host's boot, a stopped guest may be about to start, and must not pass for one that was stopped
+        // on purpose.
+        let may_start_yet = !gate.is_open && self.awaited(order).any(|guest| self.may_get_deferred_start(guest, clock));
+        let mut next = StartGate::default();
+        if is_heard && !may_start_yet && self.first_unready(order).is_none() {
+            let ready_since = gate.ready_since.unwrap_or(clock);
+            next.ready_since = Some(ready_since);
+            next.is_open = gate.is_open || clock.since(ready_since) >= order.delay;
+        }
+        if next.is_open {
             return next;
         }
         // In a chain, a guest's time runs only once those before it have been let go.
-        let is_first_in_line = self.awaited(order).all(|row| self.holding_rule(row).is_none());
-        for row in rule.guests.iter().filter_map(|id| self.instance(id)).filter(|row| self.is_due_to_start(row)) {
-            let since = gate.waiting.get(&row.id).copied().unwrap_or(clock);
-            if gate.expired.contains(&row.id) || clock.since(since) >= order.timeout {
-                next.expired.insert(row.id);
-            } else if is_first_in_line && row.assignment().is_none() {
-                next.waiting.insert(row.id, since);
+        let is_first_in_line = self.awaited(order).all(|guest| self.holding_rule(guest).is_none());
+        for guest in rule.guests.iter().filter_map(|id| self.instance(id)).filter(|guest| self.is_due_to_start(guest)) {
+            let since = gate.waiting.get(&guest.id).copied().unwrap_or(clock);
+            if gate.expired.contains(&guest.id) || clock.since(since) >= order.timeout {
+                next.expired.insert(guest.id);
+            } else if is_first_in_line && guest.assignment().is_none() {
+                next.waiting.insert(guest.id, since);
             }
         }
         next
@@ -89,55 +104,68 @@ impl State {
         order.awaited.iter().filter_map(|id| self.instance(id))
     }
 
-    fn unready<'a>(&'a self, order: &'a StartOrder) -> impl Iterator<Item = &'a Instance> {
-        self.awaited(order).filter(|row| !self.is_ready(row, order.needs_agent))
+    fn first_unready<'a>(&'a self, order: &'a StartOrder) -> Option<&'a Instance> {
+        self.awaited(order).find(|guest| !self.is_ready(guest, order))
     }
 
-    /// Nobody waits for a guest that was stopped on purpose.
-    fn is_ready(&self, row: &Instance, needs_agent: bool) -> bool {
-        let owner = self.host(&row.owner).filter(|owner| owner.up_boot().is_some() && row.recovery.is_none());
-        let Some(agent) = owner.and_then(|owner| owner.agent.as_ref()) else { return false };
-        match row.state {
-            InstanceState::Stopped => row.requested_power() != Some(true),
+    /// Returns whether an awaited guest no longer keeps the guests of a start order waiting.
+    fn is_ready(&self, guest: &Instance, order: &StartOrder) -> bool {
+        let Some(owner) = self.host(&guest.owner) else { return false };
+        if owner.up_boot().is_none() || guest.recovery.is_some() {
+            return false;
+        }
+        let Some(agent) = &owner.agent else { return false };
+        match guest.state {
+            InstanceState::Stopped => {
+                // Nobody waits for a guest that was stopped on purpose.
+                let is_start_requested = guest.requested_power() == Some(true);
+                !is_start_requested
+            }
             InstanceState::Running => {
-                let answers = row.details.as_ref().is_some_and(|details| *details.answers);
-                agent.runs(&row.id) && (answers || !needs_agent)
+                let guest_agent_answers = guest.details.as_ref().is_some_and(|details| *details.answers);
+                agent.runs(&guest.id) && (guest_agent_answers || !order.needs_agent)
             }
             InstanceState::Crashed | InstanceState::Moving | InstanceState::Migrated => false,
         }
     }
 
-    fn may_get_deferred_start(&self, row: &Instance, clock: ClusterTime) -> bool {
-        let is_just_back =
-            self.host(&row.owner).is_some_and(|owner| clock.since(owner.life.returned) < DEFERRED_STARTS);
-        row.state == InstanceState::Stopped && is_just_back
+    fn may_get_deferred_start(&self, guest: &Instance, clock: ClusterTime) -> bool {
+        let Some(owner) = self.host(&guest.owner) else { return false };
+        let is_just_back = clock.since(owner.life.returned) < DEFERRED_STARTS;
+        guest.state == InstanceState::Stopped && is_just_back
     }
 
-    /// An operator's start and a restart after a crash are never held back.
-    fn is_due_to_start(&self, row: &Instance) -> bool {
-        if row.recovery.is_some() {
-            return !row.is_relocated();
+    /// Returns whether a guest waits for a start that start orders apply to: its recovery from a fenced host, or a
+    /// start after its host's boot. An operator's start and a restart after a crash are never held back.
+    fn is_due_to_start(&self, guest: &Instance) -> bool {
+        if guest.recovery.is_some() {
+            return !guest.is_relocated();
         }
-        let mut actions = row.tracking.requests.iter().map(|open| &open.action);
+        let mut actions = guest.tracking.requests.iter().map(|open| &open.action);
         actions.any(|action| {
-            *action == GuestAction::Autostart || (*action == GuestAction::Restart && self.is_armed_for(&row.owner))
+            *action == GuestAction::Autostart || (*action == GuestAction::Restart && self.is_armed_for(&guest.owner))
         })
     }
 }
 
 /// Returns the gate of a new rule. Guests that are ready already have no delay to wait out.
 pub(super) fn first_gate(state: &State, rule: &PlacementRule) -> StartGate {
-    let is_open = rule.start_order().is_some_and(|order| state.unready(order).next().is_none());
-    StartGate { ready_since: is_open.then(|| state.clock()), is_open, ..StartGate::default() }
+    if let Some(order) = rule.start_order()
+        && state.first_unready(order).is_none()
+    {
+        return StartGate { ready_since: Some(state.clock()), is_open: true, ..StartGate::default() };
+    }
+    StartGate::default()
 }
 
+/// Brings these gates up to date, and reports each guest whose wait has just timed out.
 pub(super) fn update(state: &mut State, gates: &[(RuleId, bool)]) -> Vec<Event> {
     let mut events = Vec::new();
     for (id, is_heard) in gates {
         let Some(record) = state.rules.get(id) else { continue };
         let next = state.next_gate(record, *is_heard, state.clock());
         let timed_out = next.expired.difference(&record.gate.expired).filter_map(|guest| state.instance(guest));
-        events.extend(timed_out.map(|row| row.event(GuestEvent::WaitTimedOut(id.clone()))));
+        events.extend(timed_out.map(|guest| guest.event(GuestEvent::WaitTimedOut(id.clone()))));
         if let Some(record) = state.rules.get_mut(id) {
             record.gate = next;
         }
