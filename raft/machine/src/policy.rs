@@ -1,6 +1,13 @@
 //! Policy: each controller's votes from its evidence, and the leader's decisions from the state.
 //!
 //! Retries, back-off, escalation, ordering and waiting are decided here and nowhere else, so that they are simulated.
+//!
+//! | function | runs on | result |
+//! | --- | --- | --- |
+//! | [`judge`] | every controller | its votes on which hosts are alive |
+//! | [`decide`] | the leader | the changes to propose, and why others are held back |
+//!
+//! Neither changes anything. A vote or a change takes effect only when it is committed and applied.
 
 pub(crate) mod access;
 mod admission;
@@ -68,9 +75,11 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     }
     let settings = state.settings();
     let healthy = |host: &Host| is_healthy(host, view, &settings, now);
-    // A gate must close before the admission of a host whose guests it holds back.
+    // Start orders come first: a gate must close before the admission of a host whose guests it holds back.
     start_order::decide(state, &healthy, clock, &mut decision);
-    let (mut cache, mut survivors) = (LimitCache::at(clock), SurvivingVoters::of(state, view));
+    let mut cache = LimitCache::at(clock);
+    // Fences, drills and watchdogs share one count of the voters, so that together they leave a quorum.
+    let mut survivors = SurvivingVoters::of(state, view);
     for host in state.hosts_in_question() {
         fencing::decide(state, host, &mut cache, &mut survivors, &mut decision);
         lifecycle::decide(state, host, clock, &mut survivors, &mut decision);
@@ -78,18 +87,20 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     }
     fallback::decide(state, view, (now, clock), &mut survivors, &mut decision);
     let mut census = StorageCensus::default();
-    for host in state.hosts_with_monitor_work().filter(|host| monitor::is_due(state, host, clock, &mut census)) {
-        decision.propose(Change::Host { host: host.id.clone(), step: HostStep::Monitor });
+    for host in state.hosts_with_monitor_work() {
+        if monitor::is_due(state, host, clock, &mut census) {
+            decision.propose(Change::Host { host: host.id.clone(), step: HostStep::Monitor });
+        }
     }
     recovery::decide(state, &healthy, clock, &mut decision);
-    // A controller that has just started has not heard from every host yet.
+    // A controller that has just started has not heard from every host yet, so a drain could miss targets.
     if now - view.since > RECONNECT_TIME {
         relocation::decide(state, &healthy, clock, &mut decision);
     }
     openstack::decide(state, &mut decision);
-    for row in state.open_notifications() {
-        if state.finding(row, clock).is_some() {
-            decision.propose(Change::NotificationSettle { notification: row.at });
+    for notification in state.open_notifications() {
+        if state.finding(notification, clock).is_some() {
+            decision.propose(Change::NotificationSettle { notification: notification.at });
         }
     }
     decision
@@ -97,9 +108,9 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
 
 /// Returns whether a host sends heartbeats of its admitted boot, has announced no stop, and has a hypervisor that answers.
 fn is_healthy(host: &Host, view: &View, settings: &Settings, now: Millis) -> bool {
-    let Some(beat) = view.hosts.get(&host.id).and_then(|observed| observed.heartbeat) else { return false };
-    let is_fresh = now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval);
-    is_fresh && beat.stop.is_none() && host.up_boot() == Some(beat.boot) && !view.hypervisors_down.contains(&host.id)
+    let Some(observed) = view.hosts.get(&host.id) else { return false };
+    let Some(beat) = verdict::fresh_heartbeat(observed, settings, now) else { return false };
+    host.up_boot() == Some(beat.boot) && !view.hypervisors_down.contains(&host.id)
 }
 
 impl Decision {

@@ -1,5 +1,14 @@
 //! The BMC heartbeat as evidence: a host restarts a timer of its BMC every second, and controllers read how far it has
 //! run down (rule 25 in deploy/docs/safety.md). It shortens or keeps a wait, and proves nothing.
+//!
+//! | the timer | the host's heartbeats | conclusion |
+//! | --- | --- | --- |
+//! | is restarted | arrive | The timer works, and is trusted for a while. |
+//! | is restarted | have stopped | The kernel is still running. |
+//! | runs down | went on after its last restart | Only the feeder, which restarts it, has stopped. The trust ends. |
+//! | runs down | stopped with it, or earlier | The kernel hangs. |
+//!
+//! Invariant: a timer says nothing about a silent host unless it was seen to work in the same boot.
 
 use crate::{BootId, HostId, HostObservation, Millis, Settings, View};
 
@@ -30,24 +39,24 @@ pub(super) enum TimerVerdict {
     Hung,
     /// Its kernel runs.
     Running,
-    /// Nothing.
+    /// The timer is not trusted, or no reading since the last heartbeat was conclusive.
     Unknown,
 }
 
 impl HostObservation {
     /// Returns whether the timer was seen to work shortly before the last heartbeat, and in the same boot.
     pub fn trusts_timer(&self) -> bool {
-        let worked = self.timer.worked.zip(self.heartbeat);
-        worked.is_some_and(|((at, boot), beat)| boot == beat.boot && beat.at - at <= TRUSTED_FOR)
+        let Some((worked_at, boot)) = self.timer.worked else { return false };
+        let Some(beat) = self.heartbeat else { return false };
+        boot == beat.boot && beat.at - worked_at <= TRUSTED_FOR
     }
 
     pub(super) fn timer_verdict(&self) -> TimerVerdict {
-        let heard = self.heartbeat.map(|beat| beat.at);
         if !self.trusts_timer() {
             TimerVerdict::Unknown
-        } else if self.timer.stopped > heard {
+        } else if self.is_after_last_heartbeat(self.timer.stopped) {
             TimerVerdict::Hung
-        } else if self.timer.restarted > heard {
+        } else if self.is_after_last_heartbeat(self.timer.restarted) {
             TimerVerdict::Running
         } else {
             TimerVerdict::Unknown
@@ -63,18 +72,22 @@ impl View {
         let is_heard = at - beat.at <= settings.suspect_after;
         let timer = &mut observed.timer;
         let Some(run_down) = run_down else {
-            timer.worked.take_if(|_| is_heard);
+            // A live host has no timer, so the trust ends. The BMC of a silent host may only have restarted.
+            if is_heard {
+                timer.worked = None;
+            }
             return;
         };
-        let restart = at - run_down;
+        let last_restart = at - run_down;
         if run_down < TIMER_STOPPED_AFTER {
             // A countdown that never moves would pass for a host that runs.
             if is_heard && run_down > Millis::ZERO {
                 timer.worked = Some((at, beat.boot));
-            } else if restart - beat.at > settings.suspect_after {
-                (timer.restarted, timer.stopped) = (Some(at), None);
+            } else if last_restart - beat.at > settings.suspect_after {
+                timer.restarted = Some(at);
+                timer.stopped = None;
             }
-        } else if beat.at - restart > TIMER_STOPPED_AFTER {
+        } else if beat.at - last_restart > TIMER_STOPPED_AFTER {
             // The heartbeats outlasted the restarts, so it is the feeder that has stopped.
             timer.worked = None;
         } else {

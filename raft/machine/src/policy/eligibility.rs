@@ -256,8 +256,8 @@ pub(super) fn recovery_obstacle(state: &State, segment: &Segment, guest: &Instan
     restore_obstacle(guest, placement, host)
 }
 
-/// All that [`unmet_need`] and [`restore_obstacle`] ask of a host for a guest, apart from a free name. Guests with equal
-/// requirements need to be checked against a host only once.
+/// All that [`unmet_need`] and [`restore_obstacle`] ask of a host for a guest, apart from a free name. Guests with
+/// equal requirements need to be checked against a host only once.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Requirements<'a> {
     needs: Option<&'a [Need]>,

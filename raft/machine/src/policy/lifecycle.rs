@@ -5,6 +5,7 @@ use super::report::Decision;
 use crate::state::lifecycle::{drill, order, power, recovery_drill};
 use crate::{Change, ClusterTime, DrillPhase, Host, HostStep, LogIndex, State};
 
+/// Proposes at most one step for a host: the first that is due.
 pub(super) fn decide(
     state: &State,
     host: &Host,
@@ -40,10 +41,14 @@ fn drill_to_advance(
     if drill::is_due(state, host, &running, clock) {
         return Some(running.at);
     }
+    // The only other reason to advance is that a drill which is ready may now power its host off.
     if running.phase != DrillPhase::Ready || host.up_boot().is_none() || !drill::may_power_off(state, host) {
         return None;
     }
-    let Some(reason) = survivors.holds(state, host) else { return Some(running.at) };
-    decision.report.note(&host.id, reason);
-    None
+    // A drill stops the controllers on its host as a fence does, so a quorum must remain without them.
+    if let Some(reason) = survivors.holds(state, host) {
+        decision.report.note(&host.id, reason);
+        return None;
+    }
+    Some(running.at)
 }

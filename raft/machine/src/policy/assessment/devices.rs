@@ -1,4 +1,4 @@
-//! What a host's fencing levels would achieve, by the controllers' last checks of them.
+//! Assessment of fencing levels: what those of a host would achieve, by the controllers' last checks of them.
 
 use super::voters::{Voter, Voters};
 use crate::protection::{Code, Finding, LevelCheck};

@@ -1,4 +1,4 @@
-//! What Ceph fencing, self-fencing and the BMC heartbeat would achieve for a host.
+//! Assessment of fallbacks: what Ceph fencing, self-fencing and the BMC heartbeat would achieve for a host.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Whether a host would be proven off after each kind of failure, and how soon.
+//! Assessment of fencing: whether a host would be proven off after each kind of failure, and how soon.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Whether Nova would evacuate the servers of a fenced host.
+//! Assessment of Nova: whether it would evacuate the servers of a fenced host.
 //!
 //! Nova's scheduler chooses the targets. Where the other hosts have the memory without overcommitment it is taken to
 //! find one, and elsewhere that is unknown.

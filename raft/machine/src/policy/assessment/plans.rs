@@ -1,4 +1,4 @@
-//! Where each libvirt guest would be started once its host is fenced. This is the costly part of an assessment.
+//! Loss plans: where each libvirt guest would start once its host is fenced. This is the costly part of an assessment.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Which voters could find a host dead, by the conditions of [`crate::judge`].
+//! Assessment of voters: which of them could find a host dead, by the conditions of [`crate::judge`].
 
 use std::collections::BTreeSet;
 
