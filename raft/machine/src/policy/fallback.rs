@@ -19,8 +19,12 @@ pub(super) fn decide(
     let all = is_opted_in.then(|| state.hosts()).into_iter().flatten();
     let leftovers = (!is_opted_in).then(|| state.hosts_with_fallback_work()).into_iter().flatten();
     for host in all.chain(leftovers) {
-        let may_reset =
-            || survivors.holds(state, host).inspect(|why| decision.report.note(&host.id, why.clone())).is_none();
+        let may_reset = || {
+            survivors
+                .reserve_power_off(state, host)
+                .inspect_err(|why| decision.report.note(&host.id, why.clone()))
+                .is_ok()
+        };
         let step = if fallback::can_advance(state, host, clock, may_reset) {
             Some(FallbackStep::Advance)
         } else {

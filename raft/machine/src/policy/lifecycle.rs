@@ -46,7 +46,7 @@ fn drill_to_advance(
         return None;
     }
     // A drill stops the controllers on its host as a fence does, so a quorum must remain without them.
-    if let Some(reason) = survivors.holds(state, host) {
+    if let Err(reason) = survivors.reserve_power_off(state, host) {
         decision.report.note(&host.id, reason);
         return None;
     }

@@ -25,26 +25,27 @@ impl SurvivingVoters {
         Self(survivors)
     }
 
-    /// Returns `Reason::BreaksQuorum` if the quorum needs a voter that may run on a host that is to be powered off.
+    /// Takes the voters that may run on a host out of the survivors, or refuses if the quorum needs one of them.
     ///
-    /// Otherwise this takes the host's voters out of the survivors, so that two power-offs of one decision cannot break
-    /// the quorum together. Call it after every other check.
-    pub(super) fn holds(&mut self, state: &State, host: &Host) -> Option<Reason> {
+    /// Later calls count the host as powered off, so that two power-offs of one decision cannot break the quorum
+    /// together. Call it after every other check.
+    pub(super) fn reserve_power_off(&mut self, state: &State, host: &Host) -> Result<(), Reason> {
         if !guard::needs_power(state, host) {
-            return None;
+            return Ok(());
         }
-        let needed = state.cluster()?.majority();
+        let Some(cluster) = state.cluster() else { return Ok(()) };
+        let needed = cluster.majority();
         let remaining: BTreeSet<ControllerId> =
             self.0.iter().copied().filter(|voter| !may_run_on(state, host, *voter)).collect();
         let loses_a_voter = remaining.len() < self.0.len();
         if loses_a_voter && remaining.len() < needed {
-            return Some(Reason::BreaksQuorum {
+            return Err(Reason::BreaksQuorum {
                 remain: saturating_u32(remaining.len()),
                 needed: saturating_u32(needed),
             });
         }
         self.0 = remaining;
-        None
+        Ok(())
     }
 }
 

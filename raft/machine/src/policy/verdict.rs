@@ -251,13 +251,13 @@ impl VerdictInput<'_> {
             Some(_) | None => TimerVerdict::Unknown,
         };
         let has_stopped_writing = match timer {
-            TimerVerdict::Hung => return silence_of_hung(self.settings, timeout, self.view.hears_dumps),
+            TimerVerdict::Hung => return wait_for_hung_host(self.settings, timeout, self.view.hears_dumps),
             // The kernel runs, so stopped writes must not shorten the wait: one failed switch may have cut the host
             // off from both the controllers and its storage.
             TimerVerdict::Running => false,
             TimerVerdict::Unknown => self.has_stopped_writing(),
         };
-        silence_needed(self.state, self.host, timeout, has_stopped_writing, self.view.hears_dumps)
+        wait_by_storage_heartbeat(self.state, self.host, timeout, has_stopped_writing, self.view.hears_dumps)
     }
 
     /// Returns the stop that the last heartbeat announced, while its grace lasts and the log knows of nothing later.
@@ -283,7 +283,7 @@ impl VerdictInput<'_> {
 }
 
 /// Returns how long a host may be silent, given its segment's `timeout` and the state of its storage heartbeat.
-pub(super) fn silence_needed(
+pub(super) fn wait_by_storage_heartbeat(
     state: &State,
     host: &Host,
     timeout: Millis,
@@ -310,7 +310,7 @@ fn has_default_timeout(state: &State, host: &Host) -> bool {
 }
 
 /// Returns how long a host may be silent if its BMC heartbeat has stopped too.
-pub(super) fn silence_of_hung(settings: &Settings, timeout: Millis, hears_dumps: bool) -> Millis {
+pub(super) fn wait_for_hung_host(settings: &Settings, timeout: Millis, hears_dumps: bool) -> Millis {
     // A crash kernel does not restart the BMC's timer either, so it gets the time to send its first kdump message.
     if hears_dumps { timeout.min(FIRST_DUMP_MESSAGE) } else { timeout.min(silence_min(settings)) }
 }

@@ -9,7 +9,7 @@ use super::fallbacks::{FallbackForecaster, after_levels, is_absent_level};
 use super::voters::{Voter, Voters};
 use super::{Findings, is_assessed};
 use crate::policy::recovery::loss;
-use crate::policy::verdict::{silence_needed, silence_of_hung};
+use crate::policy::verdict::{wait_by_storage_heartbeat, wait_for_hung_host};
 use crate::policy::{failure_timeout, guard};
 use crate::protection::{Code, Finding, Forecast, Observations, Outlook};
 use crate::{Enrolment, Host, HostId, HostState, InstanceId, Millis, Reason, Segment, SegmentId, Settings, State};
@@ -243,7 +243,7 @@ impl<'a> FenceForecaster<'a> {
             return usual;
         }
         let hears_dumps = self.observations.controllers.values().any(|seen| seen.hears_dumps);
-        usual.min(silence_of_hung(&self.settings, usual, hears_dumps) + CONFIRM_TIME)
+        usual.min(wait_for_hung_host(&self.settings, usual, hears_dumps) + CONFIRM_TIME)
     }
 
     /// Lists a finding about a host's devices or voters, unless it says nothing new about a host that is not in service.
@@ -297,7 +297,7 @@ impl<'a> FenceForecaster<'a> {
     fn silence(&self, host: &Host) -> Millis {
         let writes = host.working_directories().next().is_some();
         let hears_dumps = self.observations.controllers.values().any(|seen| seen.hears_dumps);
-        silence_needed(self.state, host, failure_timeout(self.state, host), writes, hears_dumps)
+        wait_by_storage_heartbeat(self.state, host, failure_timeout(self.state, host), writes, hears_dumps)
     }
 }
 
