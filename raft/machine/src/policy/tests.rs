@@ -5,14 +5,14 @@ mod capacity;
 mod evidence;
 mod fleet;
 mod limits;
-mod moves;
+mod placement_rules;
 mod planner;
-mod properties;
+mod planner_properties;
 mod quorum;
+mod recovery;
 mod recovery_drill;
 mod relocation;
-mod rules;
-mod site;
+mod scale;
 mod start_order;
 
 use crate::state::tests_rig::{Rig, boot, host, instance};

@@ -1,8 +1,16 @@
-use super::rig::{Rig, boot, host, operator};
+//! The cluster's creation, join tokens, repeated requests and stored records. The submodules test its administration.
+
+mod arming;
+mod ca_rotation;
+mod certificates;
+mod key_rotation;
+mod settings;
+mod version;
+
+use super::rig::{Rig, host, operator};
 use crate::{
     Change, ClusterId, ClusterTime, Command, ControllerId, Event, JoinToken, JoinTokenId, JoinTokenState, Joiner,
-    LogIndex, Millis, Reason, Rejected, Reply, RequestId, Role, Segment, SegmentId, Settings, State, SystemUuid,
-    Version, WallMillis,
+    LogIndex, Millis, Rejected, Reply, RequestId, Role, Settings, State, Version, WallMillis,
 };
 
 fn token(id: &str) -> JoinTokenId {
@@ -34,16 +42,6 @@ fn a_cluster_is_created_once() {
         version: Version::NEWEST,
     };
     assert_eq!(rig.refused(again), Rejected::ClusterExists);
-}
-
-#[test]
-fn a_new_cluster_observes_until_it_is_armed() {
-    let mut rig = Rig::disarmed();
-    assert!(!rig.state.cluster().unwrap().armed);
-    rig.ok(Change::Arm { reason: "checked".into() });
-    assert!(rig.state.cluster().unwrap().armed);
-    rig.ok(Change::Disarm { reason: "switch work".into() });
-    assert_eq!(rig.last_event(), Event::Disarmed { reason: "switch work".into() });
 }
 
 #[test]
@@ -113,52 +111,6 @@ fn a_second_agent_with_the_same_name_is_refused() {
 }
 
 #[test]
-fn a_segment_is_created_once_and_must_make_sense() {
-    let mut rig = Rig::disarmed();
-    let id: SegmentId = "default".parse().unwrap();
-    assert_eq!(rig.refused(Change::SegmentCreate { segment: Segment::default() }), Rejected::SegmentExists(id));
-    let hasty = Segment { id: "b".parse().unwrap(), failure_threshold: 0, ..Segment::default() };
-    assert!(matches!(rig.refused(Change::SegmentCreate { segment: hasty }), Rejected::Invalid(_)));
-}
-
-#[test]
-fn contradicting_settings_are_refused() {
-    let mut rig = Rig::disarmed();
-    let settings = Settings { permit_life: Millis(100), ..Settings::default() };
-    assert!(matches!(rig.refused(Change::SettingsSet { settings }), Rejected::Invalid(_)));
-    rig.ok(Change::SettingsSet { settings: Settings::fast() });
-    assert_eq!(rig.state.settings(), Settings::fast());
-}
-
-#[test]
-fn one_device_belongs_to_one_host() {
-    let mut rig = Rig::disarmed();
-    let Change::HostEnrol { enrolment, .. } = rig.enrolment(1, 1) else { unreachable!() };
-    let stolen = Change::HostEnrol { host: host(2), enrolment };
-    assert_eq!(rig.refused(stolen), Rejected::DeviceTaken { address: "127.0.0.1:0".into(), host: host(1) });
-}
-
-#[test]
-fn a_device_of_another_machine_is_refused() {
-    let mut rig = Rig::disarmed();
-    let report = crate::AgentReport {
-        boot: boot(1),
-        system_uuid: Some(SystemUuid([1; 16])),
-        memory_mib: 1024,
-        instances: Vec::new(),
-        cannot_refuse: false,
-        listed: Millis(0),
-        as_of: None,
-        details: Default::default(),
-    };
-    rig.ok(Change::AgentReport { host: host(1), report });
-    let Change::HostEnrol { host, mut enrolment } = rig.enrolment(1, 1) else { unreachable!() };
-    enrolment.levels[0].devices[0].identity = Some(SystemUuid([2; 16]));
-    let wrong = Rejected::WrongMachine { address: "127.0.0.1:0".into(), host: host.clone() };
-    assert_eq!(rig.refused(Change::HostEnrol { host, enrolment }), wrong);
-}
-
-#[test]
 fn a_request_sent_twice_changes_the_state_once() {
     let mut rig = Rig::disarmed();
     rig.ok(create_token("c", Role::Controller, 5));
@@ -218,17 +170,6 @@ fn what_the_state_holds_can_be_read() {
 }
 
 #[test]
-fn the_fast_profile_hears_more_often_and_loses_patience_sooner() {
-    let fast = Settings {
-        heartbeat_interval: Millis(200),
-        suspect_after: Millis(450),
-        retry_pause: Millis(250),
-        ..Settings::default()
-    };
-    assert_eq!((Settings::fast(), Settings::fast().check()), (fast, Ok(())));
-}
-
-#[test]
 fn a_name_that_is_known_without_an_agent_is_free_for_one() {
     let rig = Rig::green();
     let records = rig.state.records().into_iter().map(|record| match record {
@@ -243,103 +184,4 @@ fn a_name_that_is_known_without_an_agent_is_free_for_one() {
     rig.ok(join.clone());
     assert_eq!(rig.last_event(), Event::AgentJoined { host: host(1) });
     assert_eq!(rig.refused(join), Rejected::HostTaken(host(1)));
-}
-
-#[test]
-fn the_devices_of_a_host_belong_to_the_machine_that_its_agent_saw() {
-    let mut rig = Rig::green();
-    let machine = |rig: &Rig| rig.state.machine(rig.state.host(&host(1)).unwrap());
-    assert_eq!(machine(&rig), None, "its agent could not read it");
-    let report = crate::AgentReport {
-        boot: boot(1),
-        system_uuid: Some(SystemUuid([1; 16])),
-        memory_mib: 1024,
-        instances: Vec::new(),
-        cannot_refuse: false,
-        listed: Millis(0),
-        as_of: None,
-        details: Default::default(),
-    };
-    rig.ok(Change::AgentReport { host: host(1), report });
-    assert_eq!(machine(&rig), Some(SystemUuid([1; 16])));
-    rig.fence(1);
-    assert_eq!(machine(&rig), None, "a fenced host may return as another one");
-}
-
-fn disarm_for(lasts: u64) -> Change {
-    Change::DisarmFor { reason: "new switches".into(), lasts: Millis(lasts) }
-}
-
-#[test]
-fn a_cluster_that_is_disarmed_for_a_while_arms_itself_when_that_is_over_and_once() {
-    let mut rig = Rig::green().upgraded();
-    let events = rig.apply(disarm_for(60_000)).events;
-    let disarmed = Event::Disarmed { reason: "new switches".into() };
-    assert_eq!(events, [disarmed, Event::RearmPlanned { after: Millis(60_000) }]);
-    let end = rig.state.cluster().unwrap().clock.after(Millis(60_000));
-    let rearm = rig.state.cluster().unwrap().rearm;
-    assert_eq!([end.0 - 1, end.0].map(|clock| rearm.is_due(ClusterTime(clock))), [false, true]);
-    assert_eq!((rig.apply(Change::Rearm).events, rig.state.cluster().unwrap().armed), (vec![], false));
-    rig.clock = end.0;
-    assert_eq!((rig.apply(Change::Rearm).events, rig.state.cluster().unwrap().armed), (vec![Event::Rearmed], true));
-    assert_eq!(rig.apply(Change::Rearm).events, []);
-}
-
-#[test]
-fn the_last_word_of_a_person_says_when_the_cluster_arms_itself() {
-    for word in [
-        Change::Disarm { reason: "it takes longer".into() },
-        Change::Arm { reason: "done".into() },
-        disarm_for(900_000),
-    ] {
-        let mut rig = Rig::green().upgraded();
-        rig.ok(disarm_for(60_000));
-        rig.ok(word.clone());
-        rig.clock += 60_000;
-        assert_eq!(rig.apply(Change::Rearm).events, [], "{word}");
-    }
-}
-
-#[test]
-fn a_cluster_that_is_disarmed_without_an_end_is_given_none() {
-    let mut rig = Rig::disarmed().upgraded();
-    let words = "the cluster is disarmed without an end (a new cluster observes until it is armed), and this would arm it; \
-                 'quorumfence arm' does that";
-    assert_eq!(rig.refused(disarm_for(1)), Rejected::Conflict(words.into()));
-}
-
-#[test]
-fn the_time_to_arm_again_is_part_of_the_digest() {
-    let digests = [1000, 2000].map(|lasts| {
-        let mut rig = Rig::green().upgraded();
-        rig.ok(disarm_for(lasts));
-        let mut records = rig.state.records();
-        records.retain(|record| matches!(record, crate::Record::Cluster(_)));
-        State::from_records(records).digest()
-    });
-    assert_ne!(digests[0], digests[1]);
-}
-
-#[test]
-fn nobody_cuts_short_for_how_long_another_one_disarmed() {
-    let mut rig = Rig::green().upgraded();
-    rig.ok(disarm_for(60_000));
-    let words = "the cluster is disarmed for another 60.000 s (new switches), and this would arm it sooner; 'quorumfence arm' \
-                 does that";
-    assert_eq!(rig.refused(disarm_for(59_999)), Rejected::Conflict(words.into()));
-    rig.ok(disarm_for(60_000));
-}
-
-#[test]
-fn a_cluster_that_arms_itself_leaves_the_storm_brake_closed() {
-    let mut rig = Rig::green().upgraded();
-    rig.ok(Change::SettingsSet { settings: Settings { storm_fences_max: 1, ..Settings::default() } });
-    rig.fence(1);
-    let decide = Change::FenceDecide { host: host(2), lost_at: rig.lose(2) };
-    assert_eq!(rig.apply(decide.clone()).events, vec![Event::StormBrakeClosed { host: host(2) }]);
-    let lasts = Settings::default().storm_window;
-    rig.ok(Change::DisarmFor { reason: "new switches".into(), lasts });
-    rig.clock += lasts.0;
-    assert_eq!(rig.apply(Change::Rearm).events, vec![Event::Rearmed]);
-    assert_eq!(rig.refused(decide), Rejected::Held(Reason::StormBrake));
 }

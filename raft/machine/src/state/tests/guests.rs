@@ -1,5 +1,6 @@
 //! Guests with details: their definitions, targets, requests and copies.
 
+mod check_timing;
 mod crash;
 mod drain;
 mod offline;

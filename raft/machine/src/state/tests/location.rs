@@ -1,3 +1,5 @@
+//! Locations, and the policy that their segments inherit.
+
 use super::rig::{Rig, host};
 use crate::{
     Change, Hold, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyField, Reason, Rejected, Segment,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::notification::stopped;
+use super::openstack::notifications::stopped;
 use super::rig::{Rig, boot, host, instance};
 use crate::{
     Actor, AgentReport, Change, ClusterTime, Command, ControllerId, Destination, Doubt, Evidence, HostState,

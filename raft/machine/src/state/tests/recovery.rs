@@ -1,3 +1,8 @@
+//! Recovery of libvirt guests: plans, assignments, the results of starts, and second copies.
+
+mod inventory;
+mod reserved_hosts;
+
 use super::rig::{Rig, boot, host, instance};
 use crate::{
     AgentReport, Change, Destination, Event, InstanceReport, InstanceState, LogIndex, Millis, Move, Outcome, Parking,

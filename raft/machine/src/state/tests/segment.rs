@@ -219,7 +219,7 @@ fn none_of_it_happens_before_every_controller_understands_it() {
         Change::SegmentSwitch { segment: rack(), evacuation_enabled: true },
         Change::ReasonGive { wish: "delete it".into(), reason: "sold".into() },
         Change::SegmentSet { segment: rack(), evacuation_enabled: None, label: label("") },
-        Change::NotificationCreate { notice: super::notification::stopped(1) },
+        Change::NotificationCreate { notice: super::openstack::notifications::stopped(1) },
         Change::NotificationSettle { notification: crate::LogIndex(1) },
         Change::SegmentCreate { segment: Segment { id: rack(), label: label("a"), ..Segment::default() } },
     ];
@@ -236,4 +236,13 @@ fn a_segments_numbers_may_reach_their_bounds_and_not_pass_them() {
         Rig::green().apply(Change::SegmentCreate { segment }).reply.is_ok()
     };
     assert_eq!([is_taken(50, 100), is_taken(49, 100), is_taken(50, 101)], [true, false, false]);
+}
+
+#[test]
+fn a_segment_is_created_once_and_must_make_sense() {
+    let mut rig = Rig::disarmed();
+    let id: SegmentId = "default".parse().unwrap();
+    assert_eq!(rig.refused(Change::SegmentCreate { segment: Segment::default() }), Rejected::SegmentExists(id));
+    let hasty = Segment { id: "b".parse().unwrap(), failure_threshold: 0, ..Segment::default() };
+    assert!(matches!(rig.refused(Change::SegmentCreate { segment: hasty }), Rejected::Invalid(_)));
 }

@@ -136,7 +136,7 @@ fn a_migration_uri_has_a_known_transport_and_no_parameters() {
 
 #[test]
 fn a_nova_host_and_an_older_cluster_version_are_refused_with_what_to_do() {
-    let nova = crate::state::tests::evacuation::cloud(crate::Platform::Nova);
+    let nova = crate::state::tests::openstack::evacuation::cloud(crate::Platform::Nova);
     for (rig, advice) in [(nova, "openstack server migrate"), (Rig::green(), "quorumfence cluster upgrade")] {
         let refusal = plan_drain(&rig.state, &host(1), |_| None).unwrap_err().to_string();
         assert!(refusal.contains(advice), "{refusal}");

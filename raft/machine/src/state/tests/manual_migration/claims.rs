@@ -1,0 +1,316 @@
+//! Claims: the inventories and proofs that are needed to decide whether a guest died on a migration's target.
+
+use super::{answer, left_as, list, owner, report};
+use crate::state::awaited_inventories;
+use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
+use crate::{Change, HostState, InstanceState, LogIndex, Rejected, Token, Uncertainty, Verdict};
+
+fn is_recovered(rig: &Rig, number: u8) -> bool {
+    rig.state.instance(&instance(number)).unwrap().recovery.is_some()
+}
+
+/// Has an agent join whose host nobody enrols.
+fn join(rig: &mut Rig, number: u8, running: &[u8]) {
+    rig.join(number);
+    rig.report(number, number, running);
+}
+
+#[test]
+fn what_a_host_runs_that_is_not_admitted_is_alive() {
+    let mut rig = left_as(InstanceState::Migrated);
+    join(&mut rig, 4, &[]);
+    rig.fence(3);
+    rig.report(2, 2, &[]);
+    rig.report(1, 1, &[1]);
+    rig.report(4, 4, &[2]);
+    answer(&mut rig);
+    assert_eq!((owner(&rig, 2).0, is_recovered(&rig, 2)), (host(2), false));
+    rig.report(4, 4, &[]);
+    assert_eq!((owner(&rig, 2).0, is_recovered(&rig, 2)), (host(3), true), "no host has it any more");
+}
+
+#[test]
+fn the_last_host_that_was_waited_for_is_proven_off() {
+    let mut rig = left_as(InstanceState::Migrated);
+    rig.fence(3);
+    report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    assert!(!is_recovered(&rig, 2), "host 1 has not listed");
+    let fence = rig.fence(1);
+    assert!(is_recovered(&rig, 2));
+    assert_ne!(
+        rig.state.instance(&instance(2)).unwrap().recovery.as_ref().unwrap().fence,
+        fence,
+        "it died with host 3"
+    );
+}
+
+#[test]
+fn what_its_fenced_host_ran_is_recovered_under_its_own_fence() {
+    let mut rig = left_as(InstanceState::Running);
+    rig.fence(3);
+    let fence = rig.fence(2);
+    let row = rig.state.instance(&instance(2)).unwrap();
+    assert_eq!((&row.owner, row.recovery.as_ref().unwrap().fence), (&host(2), fence));
+}
+
+#[test]
+fn what_others_list_ends_nothing_before_the_owner_has_told() {
+    let mut rig = left_as(InstanceState::Running);
+    rig.fence(3);
+    rig.report(1, 1, &[1]);
+    report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    answer(&mut rig);
+    assert!(is_recovered(&rig, 2));
+}
+
+#[test]
+fn an_owner_that_is_lost_tells_nothing() {
+    let mut rig = left_as(InstanceState::Running);
+    rig.fence(3);
+    rig.lose(2);
+    report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    rig.report(1, 1, &[1]);
+    assert!(!is_recovered(&rig, 2), "it may be dead, and another one have its guests");
+}
+
+#[test]
+fn an_owner_that_is_not_enrolled_is_heard() {
+    let says = [InstanceState::Migrated, InstanceState::Stopped, InstanceState::Running];
+    for (listed, before) in says.into_iter().flat_map(|listed| [(listed, true), (listed, false)]) {
+        let mut rig = Rig::green();
+        join(&mut rig, 4, &[5]);
+        let row = |state| {
+            let mut list = Rig::list(4, &[5]);
+            list.instances[0].state = state;
+            list
+        };
+        let mut coming = Rig::list(3, &[3, 5]);
+        coming.instances[1].state = InstanceState::Moving;
+        report(&mut rig, 3, coming);
+        if before {
+            report(&mut rig, 4, row(InstanceState::Migrated));
+        }
+        rig.fence(3);
+        rig.report(1, 1, &[1]);
+        assert!(!is_recovered(&rig, 5), "it may be elsewhere");
+        report(&mut rig, 4, row(listed));
+        answer(&mut rig);
+        let has_left = listed == InstanceState::Migrated || (before && listed == InstanceState::Stopped);
+        assert_eq!(is_recovered(&rig, 5), has_left, "{listed:?} {before}");
+    }
+}
+
+#[test]
+fn what_lives_has_died_with_none_of_two_hosts() {
+    let mut rig = left_as(InstanceState::Running);
+    join(&mut rig, 4, &[]);
+    rig.fence(3);
+    report(&mut rig, 1, list(1, InstanceState::Moving, &[1]));
+    rig.fence(1);
+    let token = |rig: &Rig| rig.state.instance(&instance(2)).unwrap().token;
+    let before = token(&rig);
+    rig.report(2, 2, &[2]);
+    assert_eq!(awaited_inventories(&rig.state).next(), None);
+    rig.report(4, 4, &[]);
+    assert_eq!((owner(&rig, 2), token(&rig)), ((host(2), InstanceState::Running), before), "nobody gives it to itself");
+    assert!(before < Token(LogIndex(rig.index)));
+}
+
+#[test]
+fn what_left_is_given_to_the_host_that_lists_it_since() {
+    let mut rig = Rig::green();
+    rig.report(3, 3, &[2, 3]);
+    report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    let left_at = LogIndex(rig.index);
+    assert_eq!(owner(&rig, 2), (host(2), InstanceState::Migrated), "it may have come back, and left for another host");
+    assert_eq!(rig.state.unlisted(), [(host(3), left_at)].into());
+    answer(&mut rig);
+    assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running));
+}
+
+#[test]
+fn what_ran_on_a_dead_host_before_it_left_its_owner_may_have_gone_elsewhere() {
+    let mut rig = Rig::green();
+    rig.report(3, 3, &[2, 3]);
+    rig.fence(3);
+    report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    assert!(!is_recovered(&rig, 2), "host 1 has not listed since");
+    rig.report(1, 1, &[1, 2]);
+    assert_eq!((owner(&rig, 2).0, is_recovered(&rig, 2)), (host(1), false));
+}
+
+#[test]
+fn the_list_of_a_host_that_is_lost_does_not_say_what_it_runs() {
+    for dies in [true, false] {
+        let mut rig = left_as(InstanceState::Migrated);
+        rig.fence(3);
+        rig.report(1, 1, &[1]);
+        let lost_at = rig.lose(1);
+        answer(&mut rig);
+        assert!(!is_recovered(&rig, 2), "it may have gone there since");
+        if dies {
+            rig.ok(Change::FenceDecide { host: host(1), lost_at });
+            let token = Token(LogIndex(rig.index));
+            answer(&mut rig);
+            assert!(!is_recovered(&rig, 2), "it is being fenced");
+            let permit = rig.permit(token);
+            rig.ok(Change::FenceResult { token, permit, outcomes: vec![OFF] });
+        } else {
+            rig.vote_all(1, Verdict::Alive { boot: boot(1) });
+            assert!(!is_recovered(&rig, 2), "it has not listed since it was heard again");
+            answer(&mut rig);
+        }
+        assert!(is_recovered(&rig, 2), "dies: {dies}");
+    }
+}
+
+/// Host 1 came up in another boot while it was fenced, and listed what ran there, before its power was read off.
+fn proven_off_in_another_boot(rig: &mut Rig, running: &[u8]) -> Token {
+    let token = rig.decide(1);
+    rig.report(1, 11, running);
+    let permit = rig.permit(token);
+    rig.ok(Change::FenceResult { token, permit, outcomes: vec![OFF] });
+    token
+}
+
+#[test]
+fn a_boot_that_is_proven_over_is_not_waited_for() {
+    for running in [&[][..], &[2]] {
+        let mut rig = left_as(InstanceState::Migrated);
+        rig.ok(Change::SettingsSet {
+            settings: crate::Settings {
+                proofs: [crate::ProofClass::PowerOffVerified].into(),
+                ..crate::Settings::default()
+            },
+        });
+        rig.fence(3);
+        report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+        assert!(!is_recovered(&rig, 2), "host 1 has not listed");
+        proven_off_in_another_boot(&mut rig, running);
+        answer(&mut rig);
+        assert!(is_recovered(&rig, 2), "{running:?}");
+        let late = Change::AgentReport { host: host(1), report: Rig::list(11, &[2]) };
+        assert!(matches!(rig.refused(late), Rejected::WrongBoot(_)), "that boot has nothing to say any more");
+        rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+        rig.clock += 60_000;
+        let admit = Change::HostAdmit { host: host(1), boot: boot(11) };
+        assert!(matches!(rig.refused(admit), Rejected::Held(_)), "nor is it admitted");
+    }
+}
+
+#[test]
+fn what_a_dead_host_ran_waits_for_its_owner_that_is_not_enrolled() {
+    for back in [true, false] {
+        let mut rig = Rig::green();
+        join(&mut rig, 4, &[5]);
+        rig.report(3, 3, &[3, 5]);
+        rig.fence(3);
+        assert!(!is_recovered(&rig, 5), "it may have gone back to its owner");
+        assert!(rig.state.unlisted().contains_key(&host(4)));
+        rig.report(4, 4, if back { &[5] } else { &[] });
+        answer(&mut rig);
+        assert_eq!(is_recovered(&rig, 5), !back);
+    }
+}
+
+#[test]
+fn a_person_may_vouch_for_a_host_that_was_never_admitted() {
+    let mut rig = Rig::green();
+    join(&mut rig, 4, &[5]);
+    rig.report(3, 3, &[3, 5]);
+    rig.fence(3);
+    let confirm = || Change::HostConfirmDead { host: host(4), reason: "sold".into(), boot: None };
+    let Rejected::Invalid(words) = rig.refused(confirm()) else { panic!("nobody listens for it") };
+    assert!(words.contains("'quorumfence host enrol host4'"), "{words}");
+    rig.ok(rig.enrolment(4, 0));
+    assert_eq!(rig.refused(confirm()), Rejected::HostLives(host(4)), "the controllers have not missed it yet");
+    rig.vote_all(4, Verdict::Unreachable);
+    let mut heard = Rig { state: rig.state.clone(), by: crate::state::tests::rig::operator(), ..rig };
+    heard.vote(1, 4, Verdict::Alive { boot: boot(4) });
+    assert!(matches!(heard.refused(confirm()), Rejected::Invalid(_)), "somebody hears it");
+    rig.vote_all(4, Verdict::CannotTell(Uncertainty::NeverSeen));
+    rig.ok(confirm());
+    assert!(matches!(rig.state.host(&host(4)).unwrap().state, HostState::Fenced { .. }));
+    answer(&mut rig);
+    assert!(is_recovered(&rig, 5));
+    join_without_agent(&mut rig);
+    assert_eq!(
+        rig.refused(Change::HostConfirmDead { host: host(5), reason: "sold".into(), boot: None }),
+        Rejected::HostLives(host(5)),
+        "its agent never listed anything"
+    );
+}
+
+fn join_without_agent(rig: &mut Rig) {
+    rig.join(5);
+    rig.ok(rig.enrolment(5, 0));
+    rig.vote_all(5, Verdict::CannotTell(Uncertainty::NeverSeen));
+}
+
+#[test]
+fn what_left_an_owner_that_is_lost_since_belongs_to_the_host_that_lists_it() {
+    for is_being_fenced in [false, true] {
+        let mut rig = Rig::green();
+        rig.report(3, 3, &[2, 3]);
+        report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+        let lost_at = rig.lose(2);
+        if is_being_fenced {
+            rig.ok(Change::FenceDecide { host: host(2), lost_at });
+        }
+        assert_eq!(owner(&rig, 2).0, host(2), "the list with it is from before it left");
+        answer(&mut rig);
+        assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running), "being fenced: {is_being_fenced}");
+    }
+    for says in [InstanceState::Running, InstanceState::Stopped] {
+        let mut rig = Rig::green();
+        report(&mut rig, 2, list(2, says, &[]));
+        rig.lose(2);
+        rig.report(3, 3, &[2, 3]);
+        answer(&mut rig);
+        assert_eq!(owner(&rig, 2).0, host(2), "{says:?}: it may have it again");
+    }
+    let mut rig = Rig::green();
+    report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    report(&mut rig, 2, list(2, InstanceState::Moving, &[]));
+    rig.lose(2);
+    rig.report(3, 3, &[2, 3]);
+    assert_eq!(owner(&rig, 2).0, host(2), "it was coming back");
+}
+
+#[test]
+fn a_later_boot_of_a_host_that_is_lost_says_what_it_runs() {
+    let mut rig = left_as(InstanceState::Migrated);
+    rig.fence(3);
+    report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    report(&mut rig, 1, Rig::list(11, &[]));
+    assert!(matches!(rig.state.host(&host(1)).unwrap().state, HostState::Lost { .. }));
+    answer(&mut rig);
+    report(&mut rig, 1, Rig::list(11, &[]));
+    assert!(is_recovered(&rig, 2), "its boot that was lost is over");
+}
+
+#[test]
+fn what_ran_on_a_dead_host_is_settled_by_the_last_list_of_any_host() {
+    let mut rig = Rig::green();
+    rig.report(3, 3, &[2, 3]);
+    rig.fence(3);
+    for _ in 0..2 {
+        report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    }
+    assert!(!is_recovered(&rig, 2), "host 1 has not listed since it left");
+    rig.report(1, 1, &[1]);
+    assert!(is_recovered(&rig, 2));
+}
+
+#[test]
+fn an_owner_that_is_lost_does_not_say_that_it_ended() {
+    let mut rig = left_as(InstanceState::Running);
+    rig.fence(3);
+    rig.lose(2);
+    report(&mut rig, 2, list(2, InstanceState::Stopped, &[]));
+    assert_eq!(awaited_inventories(&rig.state).count(), 1, "nobody knows");
+    rig.vote_all(2, Verdict::Alive { boot: boot(2) });
+    report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
+    answer(&mut rig);
+    assert!(is_recovered(&rig, 2));
+}

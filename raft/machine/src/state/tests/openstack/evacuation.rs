@@ -1,0 +1,494 @@
+//! Evacuation tests: which Nova calls are permitted, and when.
+
+use crate::state::tests::rig::{Rig, boot, host, instance};
+use crate::{
+    Change, Doubt, Ending, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, NovaState, Outcome, Platform,
+    Reason, Refusal, Rejected, Reply, Segment, Settings, Stay, Token, Verdict, View, Work, decide,
+};
+
+const LIFE: Millis = Millis(20_000);
+
+/// From an intent until its call cannot arrive any more: its life, and as long as it may lie with Nova.
+const QUIET: u64 = 320_000;
+
+/// Hosts 1 to 3 in a segment whose instances are Nova's.
+pub(crate) fn cloud(platform: Platform) -> Rig {
+    let mut rig = Rig::green().upgraded();
+    let id = "cloud".parse().unwrap();
+    rig.ok(Change::SegmentCreate {
+        segment: Segment { id, platform, minimum_healthy_percent: 30, ..Segment::default() },
+    });
+    for number in 1..=3 {
+        enrol(&mut rig, number, "cloud").unwrap();
+    }
+    rig
+}
+
+pub(crate) fn enrol(rig: &mut Rig, number: u8, segment: &str) -> Result<Reply, Rejected> {
+    let Change::HostEnrol { host, mut enrolment } = rig.enrolment(number, 1) else { panic!("it enrols") };
+    enrolment.segment = segment.parse().unwrap();
+    rig.apply(Change::HostEnrol { host, enrolment }).reply
+}
+
+pub(crate) fn running(number: u8) -> NovaInstance {
+    NovaInstance {
+        id: instance(number),
+        name: format!("vm{number}"),
+        state: NovaState::Running,
+        has_local_disk: false,
+        group: None,
+        last_migration: 0,
+        harmless_to: 0,
+        priority: 500,
+        tags_unread: false,
+        restore: None,
+    }
+}
+
+fn grouped(number: u8, group: &str) -> NovaInstance {
+    NovaInstance { group: Some(group.into()), ..running(number) }
+}
+
+pub(crate) fn planned(rig: &mut Rig, number: u8, instances: Vec<NovaInstance>) -> Token {
+    let token = rig.fence(number);
+    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Observed(instances), settled: None });
+    token
+}
+
+fn intent(token: Token, number: u8) -> Change {
+    Change::EvacuationIntent { token, instance: Some(instance(number)), life: LIFE }
+}
+
+pub(crate) fn intend(rig: &mut Rig, token: Token, number: u8) -> Result<LogIndex, Rejected> {
+    match rig.apply(intent(token, number)).reply? {
+        Reply::Permit(at) => Ok(at),
+        other => panic!("an intent answers with its index, not {other:?}"),
+    }
+}
+
+/// What somebody says who has an answer to the call.
+fn result(rig: &mut Rig, token: Token, number: u8, intent: LogIndex, outcome: Outcome<Ending>) -> Vec<Event> {
+    let instance = instance(number);
+    let applied = rig.apply(Change::EvacuationResult { token, instance, intent, outcome, is_settled: true });
+    assert_eq!(applied.reply, Ok(Reply::Done));
+    applied.events
+}
+
+pub(super) fn reasons(rig: &Rig, number: u8) -> Vec<Reason> {
+    decide(&rig.state, &View::default(), Millis(0)).report.hosts.get(&host(number)).cloned().unwrap_or_default()
+}
+
+fn finished(token: Token, started: u32, parked: u32) -> Event {
+    Event::RecoveryFinished { host: host(1), token, started, parked }
+}
+
+/// The instances that Nova is to be asked about, each with whether an intent is open.
+pub(crate) fn asked(rig: &Rig) -> Vec<(InstanceId, bool)> {
+    let evacuations = rig.state.work().into_iter().filter_map(|work| match work {
+        Work::Evacuate(work) => Some((work.instance, work.intent.is_some())),
+        _ => None,
+    });
+    evacuations.collect()
+}
+
+fn stays(number: u8, on: HostId, token: Token, why: Stay) -> Event {
+    Event::InstanceStays { instance: instance(number), host: on, token, why }
+}
+
+#[test]
+fn agents_claim_nothing_where_instances_are_novas() {
+    let mut rig = cloud(Platform::Nova);
+    assert_eq!(rig.state.instances().count(), 0, "what they claimed before is let go");
+    let lists = |number: u8| rig.state.host(&host(number)).unwrap().agent.as_ref().unwrap().runs(&instance(number));
+    assert!(!(1..=3).any(lists), "and their lists are forgotten");
+    rig.report(1, 1, &[1, 7]);
+    assert_eq!(rig.state.instances().count(), 0);
+    let token = rig.fence(1);
+    let surveys = rig.state.work();
+    assert!(
+        matches!(surveys.as_slice(), [Work::Survey(work)] if work.token == token && work.takes_down),
+        "{surveys:?}"
+    );
+    assert!(matches!(enrol(&mut rig, 1, "default"), Err(Rejected::Conflict(_))), "its evacuation is under way");
+    enrol(&mut rig, 2, "default").unwrap();
+    rig.report(2, 2, &[2]);
+    assert_eq!(rig.state.instances().count(), 1, "it is libvirt's again");
+}
+
+#[test]
+fn nova_is_asked_nothing_before_the_proof() {
+    let mut rig = cloud(Platform::Nova);
+    let token = rig.decide(1);
+    assert!(rig.state.work().iter().all(|work| matches!(work, Work::Fence(_))));
+    let plan = Change::EvacuationPlan { token, instances: Outcome::Observed(vec![running(1)]), settled: None };
+    assert_eq!(rig.refused(plan), Rejected::NoParent(token.0));
+    assert_eq!(rig.refused(intent(token, 1)), Rejected::NoAssignment(instance(1)));
+    let take_down = Change::EvacuationIntent { token, instance: None, life: LIFE };
+    assert_eq!(rig.refused(take_down), Rejected::NoParent(token.0));
+}
+
+#[test]
+fn an_intent_outlives_a_permit_by_three_minutes_at_most() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1)]);
+    let for_long = |life| Change::EvacuationIntent { token, instance: Some(instance(1)), life };
+    assert!(matches!(rig.refused(for_long(LIFE + Millis(180_001))), Rejected::Invalid(_)));
+    rig.ok(for_long(LIFE + Millis(180_000)));
+}
+
+#[test]
+fn what_would_lose_its_disk_or_does_not_move_as_it_is_stays_and_is_shown() {
+    let on_disk = NovaInstance { has_local_disk: true, ..running(1) };
+    let paused = NovaInstance { state: NovaState::Other, ..running(2) };
+    for (platform, stay) in [(Platform::Nova, 2), (Platform::NovaSharedDisks, 1)] {
+        let mut rig = cloud(platform);
+        let token = planned(&mut rig, 1, vec![on_disk.clone(), paused.clone(), running(3)]);
+        assert_eq!(asked(&rig).len(), 3 - stay, "{platform:?}");
+        let reasons = reasons(&rig, 1);
+        assert!(reasons.contains(&Reason::InstancesStay { instances: 1, why: Stay::State }), "{reasons:?}");
+        let intent = intend(&mut rig, token, 3).unwrap();
+        let events = result(&mut rig, token, 3, intent, Outcome::Observed(Ending::On(host(2))));
+        let moved = Event::InstanceEvacuated { instance: instance(3), from: host(1), to: host(2), token };
+        let parked = u32::try_from(stay).unwrap();
+        let expected = if stay == 2 { vec![moved, finished(token, 1, parked)] } else { vec![moved] };
+        assert_eq!(events, expected, "{platform:?}");
+    }
+}
+
+#[test]
+fn what_matters_most_is_moved_first() {
+    let mut rig = cloud(Platform::Nova);
+    let instances = (1..=10).map(|number| NovaInstance { priority: u16::from(number % 5), ..running(number) });
+    planned(&mut rig, 1, instances.collect());
+    let first: Vec<InstanceId> = asked(&rig).into_iter().map(|(id, _)| id).collect();
+    assert_eq!(first, [1, 2, 3, 4, 6, 7, 8, 9].map(instance), "the two that matter least wait");
+}
+
+#[test]
+fn members_of_a_server_group_are_moved_one_after_the_other() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![grouped(1, "a"), grouped(2, "a"), grouped(3, "b"), running(4)]);
+    let ids = |rig: &Rig| asked(rig).into_iter().map(|(id, _)| id).collect::<Vec<_>>();
+    assert_eq!(ids(&rig), [1, 3, 4].map(instance));
+    let intent = intend(&mut rig, token, 1).unwrap();
+    assert_eq!(intend(&mut rig, token, 2), Err(Rejected::NoAssignment(instance(2))));
+    result(&mut rig, token, 1, intent, Outcome::Observed(Ending::On(host(2))));
+    assert_eq!(ids(&rig), [2, 3, 4].map(instance));
+    let other = planned(&mut rig, 2, vec![grouped(5, "b"), grouped(6, "c")]);
+    assert_eq!(ids(&rig), [2, 3, 4, 6].map(instance), "a group has members on several hosts");
+    assert!(intend(&mut rig, other, 6).is_ok());
+}
+
+#[test]
+fn an_open_intent_is_read_back_before_anybody_calls_again() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1)]);
+    let intent = intend(&mut rig, token, 1).unwrap();
+    assert_eq!(asked(&rig), [(instance(1), true)]);
+    assert_eq!(intend(&mut rig, token, 1), Err(Rejected::NoAssignment(instance(1))));
+    let told = |outcome, is_settled| {
+        let instance = instance(1);
+        Change::EvacuationResult { token, instance, intent, outcome, is_settled }
+    };
+    rig.ok(told(Outcome::Unknown(Doubt::Timeout), false));
+    assert_eq!(asked(&rig), [(instance(1), true)], "nobody knows, so nothing has changed");
+
+    let never = || told(Outcome::Observed(Ending::NeverBegan), false);
+    rig.clock += QUIET - 1;
+    assert_eq!(rig.refused(never()), Rejected::Held(Reason::WaitsForPermits), "its call may still arrive");
+    rig.clock += 1;
+    rig.ok(never());
+    let second = intend(&mut rig, token, 1).unwrap();
+    let late = told(Outcome::Observed(Ending::Failed(3)), true);
+    assert_eq!(rig.refused(late), Rejected::NoAssignment(instance(1)), "it is another intent's turn");
+    result(&mut rig, token, 1, second, Outcome::Observed(Ending::On(host(3))));
+    assert_eq!(asked(&rig), []);
+}
+
+#[test]
+fn a_call_that_was_never_sent_is_soon_tried_again() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1)]);
+    let intent = intend(&mut rig, token, 1).unwrap();
+    result(&mut rig, token, 1, intent, Outcome::Observed(Ending::NeverBegan));
+    let next = rig.state.work();
+    assert!(matches!(next.as_slice(), [Work::Evacuate(work)] if work.not_before.0 == rig.clock + 16_000), "{next:?}");
+}
+
+#[test]
+fn what_is_parked_stays_parked_while_nobody_can_ask_nova() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1)]);
+    for ending in [Ending::NoHost(7), Ending::NeverBegan] {
+        let intent = intend(&mut rig, token, 1).unwrap();
+        result(&mut rig, token, 1, intent, Outcome::Observed(ending));
+        assert_eq!(rig.state.evacuee(&token, &instance(1)).unwrap().stays(), Some(Stay::NoHost));
+    }
+    let next = rig.state.work();
+    assert!(
+        matches!(next.as_slice(), [Work::Evacuate(work)] if work.not_before.0 > rig.clock),
+        "others go first: {next:?}"
+    );
+}
+
+#[test]
+fn what_nova_has_no_room_for_is_parked_and_tried_again_and_told_once() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1)]);
+    let next = |rig: &Rig| match rig.state.work().as_slice() {
+        [Work::Evacuate(work)] => (work.not_before.0 - rig.clock, work.last_migration),
+        other => panic!("one evacuation is due, not {other:?}"),
+    };
+    let mut told = vec![stays(1, host(1), token, Stay::NoHost), finished(token, 0, 1)];
+    for (migration, pause) in (7..).zip([30_000, 60_000, 120_000, 240_000, 480_000, 480_000]) {
+        let intent = intend(&mut rig, token, 1).unwrap();
+        assert_eq!(result(&mut rig, token, 1, intent, Outcome::Observed(Ending::NoHost(migration))), told);
+        told.clear();
+        assert_eq!(next(&rig), (pause, migration), "and what ended so is not taken for the next one");
+        rig.clock += pause;
+    }
+    let intent = rig.apply(intent(token, 1));
+    assert_eq!(intent.events, [], "nor is it told that Nova is asked again");
+    let Ok(Reply::Permit(intent)) = intent.reply else { panic!("{intent:?}") };
+    let events = result(&mut rig, token, 1, intent, Outcome::Observed(Ending::On(host(2))));
+    let moved = Event::InstanceEvacuated { instance: instance(1), from: host(1), to: host(2), token };
+    assert_eq!(events, [moved, finished(token, 1, 0)]);
+}
+
+#[test]
+fn what_fails_otherwise_is_tried_again_soon_and_parked_when_it_fails_too_often() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1)]);
+    let endings = [
+        Outcome::Observed(Ending::Failed(1)),
+        Outcome::Refused(Refusal::Hypervisor),
+        Outcome::Observed(Ending::Failed(2)),
+    ];
+    let mut stages = Vec::new();
+    for ending in endings {
+        let intent = intend(&mut rig, token, 1).unwrap();
+        result(&mut rig, token, 1, intent, ending);
+        stages.push(rig.state.evacuee(&token, &instance(1)).unwrap().stays());
+        rig.clock += 60_000;
+    }
+    assert_eq!(stages, [None, None, Some(Stay::Failed)]);
+}
+
+#[test]
+fn what_may_run_elsewhere_or_would_start_unasked_is_left_to_a_person() {
+    let mut rig = cloud(Platform::Nova);
+    let stopped = NovaInstance { state: NovaState::Stopped, ..running(2) };
+    let migrating = NovaInstance { state: NovaState::Moving, ..running(3) };
+    let token = planned(&mut rig, 1, vec![running(1), stopped, migrating]);
+    let endings = [(1, Ending::Unclear, Stay::Unclear), (2, Ending::NoHost(7), Stay::WouldStart)];
+    for (number, ending, why) in endings {
+        let intent = intend(&mut rig, token, number).unwrap();
+        let events = result(&mut rig, token, number, intent, Outcome::Observed(ending));
+        assert_eq!(events[0], stays(number, host(1), token, why));
+    }
+    rig.clock += 24 * 3_600_000;
+    assert_eq!(rig.state.work(), []);
+    assert!(reasons(&rig, 1).contains(&Reason::InstancesStay { instances: 2, why: Stay::Unclear }));
+}
+
+#[test]
+fn a_nova_that_does_not_answer_is_asked_again_and_the_host_says_so() {
+    let mut rig = cloud(Platform::Nova);
+    let token = rig.fence(1);
+    for (pause, trouble) in [(1000, Outcome::Unknown(Doubt::Timeout)), (2000, Outcome::Unknown(Doubt::Busy))] {
+        let instances = match &trouble {
+            Outcome::Unknown(doubt) => Outcome::Unknown(*doubt),
+            other => panic!("{other:?}"),
+        };
+        rig.ok(Change::EvacuationPlan { token, instances, settled: None });
+        assert!(reasons(&rig, 1).contains(&Reason::WaitsForNova { why: trouble }));
+        let work = rig.state.work();
+        assert!(matches!(work.as_slice(), [Work::Survey(work)] if work.not_before.0 == rig.clock + pause), "{work:?}");
+    }
+}
+
+#[test]
+fn a_host_that_boots_again_keeps_what_nobody_began_to_move_and_waits_for_the_rest() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1), running(2)]);
+    let intent = intend(&mut rig, token, 1).unwrap();
+    rig.report(1, 11, &[]);
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    assert_eq!(asked(&rig), [(instance(1), true)], "instance 2 may run there again");
+    assert_eq!(intend(&mut rig, token, 2), Err(Rejected::NoAssignment(instance(2))));
+    rig.clock += 60_000;
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    let admit = || Change::HostAdmit { host: host(1), boot: boot(11) };
+    assert_eq!(rig.refused(admit()), Rejected::Held(Reason::WaitsForInstances { left: 1 }));
+    result(&mut rig, token, 1, intent, Outcome::Observed(Ending::On(host(2))));
+    let events = rig.apply(admit()).events;
+    let admitted = Event::HostAdmitted { host: host(1), boot: boot(11) };
+    assert_eq!(events, [admitted, stays(2, host(1), token, Stay::HostIsBack)]);
+    assert_eq!((rig.state.evacuations().count(), asked(&rig)), (0, Vec::new()));
+}
+
+#[test]
+fn a_host_that_boots_again_by_itself_is_looked_at_so_that_somebody_says_what_is_off() {
+    let mut rig = cloud(Platform::Nova);
+    let token = rig.fence(1);
+    rig.report(1, 11, &[]);
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    let surveys = rig.state.work();
+    assert!(matches!(surveys.as_slice(), [Work::Survey(work)] if !work.takes_down), "it lives: {surveys:?}");
+    let take_down = Change::EvacuationIntent { token, instance: None, life: LIFE };
+    assert_eq!(rig.refused(take_down), Rejected::NoParent(token.0));
+    rig.clock += 60_000;
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    let admit = || Change::HostAdmit { host: host(1), boot: boot(11) };
+    assert_eq!(rig.refused(admit()), Rejected::Held(Reason::WaitsForNova { why: Outcome::Observed(()) }));
+    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Observed(vec![running(1)]), settled: None });
+    assert_eq!(asked(&rig), []);
+    assert!(reasons(&rig, 1).contains(&Reason::InstancesStay { instances: 1, why: Stay::HostIsBack }));
+    assert!(rig.apply(admit()).events.contains(&stays(1, host(1), token, Stay::HostIsBack)));
+}
+
+#[test]
+fn evacuations_that_hang_hold_up_nobody_else() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, (1..=10).map(running).collect());
+    for number in 1..=8 {
+        intend(&mut rig, token, number).unwrap();
+    }
+    assert_eq!(asked(&rig).len(), 8, "so many at once");
+    rig.clock += 140_000;
+    rig.vote_all(2, Verdict::Alive { boot: boot(2) });
+    assert_eq!(asked(&rig).len(), 10);
+}
+
+#[test]
+fn what_was_not_moved_is_told_when_its_host_is_taken_out() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1)]);
+    let intent = intend(&mut rig, token, 1).unwrap();
+    result(&mut rig, token, 1, intent, Outcome::Observed(Ending::NoHost(7)));
+    let events = rig.apply(Change::HostRelease { host: host(1) }).events;
+    assert!(events.contains(&stays(1, host(1), token, Stay::Released)), "{events:?}");
+}
+
+#[test]
+fn only_what_nova_was_asked_for_in_vain_is_unknown_when_a_host_is_taken_out() {
+    let answers = [Outcome::Unknown(Doubt::Timeout), Outcome::Observed(Vec::new())];
+    for (answers, is_unknown) in [(&answers[..0], false), (&answers[..1], true), (&answers[..], false)] {
+        let mut rig = cloud(Platform::Nova);
+        let token = rig.fence(1);
+        for instances in answers {
+            rig.ok(Change::EvacuationPlan { token, instances: instances.clone(), settled: None });
+        }
+        rig.report(1, 11, &[]);
+        rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+        let unknown = Event::EvacuationUnknown { host: host(1), token };
+        let events = rig.apply(Change::HostRelease { host: host(1) }).events;
+        assert_eq!(events.contains(&unknown), is_unknown, "{answers:?}: {events:?}");
+    }
+}
+
+#[test]
+fn a_host_that_is_back_before_nova_answers_is_admitted_and_the_history_says_what_nobody_knows() {
+    let mut rig = cloud(Platform::Nova);
+    let token = rig.fence(1);
+    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(Doubt::Timeout), settled: None });
+    rig.report(1, 11, &[]);
+    rig.clock += 60_000;
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    let events = rig.apply(Change::HostAdmit { host: host(1), boot: boot(11) }).events;
+    assert!(events.contains(&Event::EvacuationUnknown { host: host(1), token }), "{events:?}");
+}
+
+#[test]
+fn a_host_that_is_heard_without_a_report_lives_however_long_ago_that_was_said() {
+    let mut rig = cloud(Platform::Nova);
+    planned(&mut rig, 1, vec![running(1)]);
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    assert_eq!(asked(&rig), []);
+    rig.clock += 3_600_000;
+    rig.vote_all(2, Verdict::Alive { boot: boot(2) });
+    assert_eq!(asked(&rig), [], "nobody says it again while nobody doubts it");
+}
+
+#[test]
+fn a_server_whose_calls_nova_does_not_take_is_parked_and_told() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![running(1)]);
+    for _ in 0..3 {
+        let intent = intend(&mut rig, token, 1).unwrap();
+        rig.clock += QUIET;
+        let (instance, outcome) = (instance(1), Outcome::Observed(Ending::NeverBegan));
+        rig.ok(Change::EvacuationResult { token, instance, intent, outcome, is_settled: false });
+        rig.clock += 60_000;
+    }
+    assert!(reasons(&rig, 1).contains(&Reason::InstancesStay { instances: 1, why: Stay::NoAnswer }));
+}
+
+#[test]
+fn a_host_that_comes_back_and_is_found_off_again_is_evacuated() {
+    let mut rig = cloud(Platform::Nova);
+    planned(&mut rig, 1, vec![running(1)]);
+    rig.report(1, 11, &[]);
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    assert_eq!(asked(&rig), []);
+    rig.vote_all(1, Verdict::Unreachable);
+    assert_eq!(asked(&rig), [], "it may live");
+    let nobody_can_tell = Reason::NobodyCanTell { host: host(1) };
+    assert!(reasons(&rig, 1).contains(&nobody_can_tell));
+    rig.vote_all(1, Verdict::PoweredOff);
+    assert_eq!(asked(&rig), [(instance(1), false)]);
+    assert!(!reasons(&rig, 1).contains(&nobody_can_tell), "it is off");
+    rig.report(1, 12, &[]);
+    assert_eq!(asked(&rig), [], "it boots once more");
+}
+
+#[test]
+fn one_voice_that_hears_a_host_which_others_find_off_counts_for_half_a_minute() {
+    let mut rig = cloud(Platform::Nova);
+    planned(&mut rig, 1, vec![running(1)]);
+    rig.report(1, 11, &[]);
+    for (controller, verdict) in
+        [(1, Verdict::PoweredOff), (2, Verdict::PoweredOff), (3, Verdict::Alive { boot: boot(11) })]
+    {
+        rig.vote(controller, 1, verdict);
+    }
+    for (later, moves) in [(0, vec![]), (30_000, vec![]), (1, vec![(instance(1), false)])] {
+        rig.clock += later;
+        rig.ok(Change::SettingsSet { settings: Settings::default() });
+        assert_eq!(asked(&rig), moves, "{later} ms later");
+    }
+}
+
+#[test]
+fn a_host_is_taken_for_down_by_leave_of_the_log_and_admitted_when_nobody_can_say_so_any_more() {
+    let mut rig = cloud(Platform::Nova);
+    let token = rig.fence(1);
+    rig.clock += 100_000;
+    rig.ok(Change::EvacuationIntent { token, instance: None, life: LIFE });
+    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(Doubt::Timeout), settled: None });
+    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Observed(vec![]), settled: None });
+    rig.report(1, 11, &[]);
+    rig.clock += QUIET - 1;
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    let admit = || Change::HostAdmit { host: host(1), boot: boot(11) };
+    assert_eq!(rig.refused(admit()), Rejected::Held(Reason::WaitsForPermits));
+    rig.clock += 1;
+    rig.ok(admit());
+}
+
+#[test]
+fn nothing_is_moved_where_evacuation_is_off() {
+    let mut rig = cloud(Platform::Nova);
+    let off = |on| Change::SegmentSet {
+        segment: "cloud".parse().unwrap(),
+        evacuation_enabled: Some(on),
+        label: crate::Label::default(),
+    };
+    rig.ok(off(false));
+    rig.fence(1);
+    assert_eq!(rig.state.work(), []);
+    rig.ok(off(true));
+    assert_eq!(rig.state.work().len(), 1);
+    rig.ok(off(false));
+    rig.ok(Change::HostRelease { host: host(1) });
+}

@@ -1,0 +1,95 @@
+//! Tests of Nova instances whose opt-in tags could not be read.
+
+use super::evacuation::{asked, cloud, intend, planned, running};
+use crate::state::tests::rig::{Rig, host, instance};
+use crate::{Change, Doubt, Event, LogIndex, NovaInstance, Outcome, Platform, Rejected, Stay, Token, Version, Work};
+
+const UNREAD: Outcome<bool> = Outcome::Unknown(Doubt::Timeout);
+
+fn unread(number: u8) -> NovaInstance {
+    NovaInstance { tags_unread: true, ..running(number) }
+}
+
+fn tags_result(token: Token, takes_part: Outcome<bool>) -> Change {
+    Change::EvacuationTags { token, instance: instance(1), takes_part }
+}
+
+fn stay_events(token: Token, why: Stay, parked: u32) -> Vec<Event> {
+    let stays = Event::InstanceStays { instance: instance(1), host: host(1), token, why };
+    vec![stays, Event::RecoveryFinished { host: host(1), token, started: 0, parked }]
+}
+
+fn reads(rig: &Rig) -> usize {
+    rig.state.work().iter().filter(|work| matches!(work, Work::Tags(_))).count()
+}
+
+#[test]
+fn nobody_calls_until_the_tags_are_read() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![unread(1)]);
+    let events = [(); 4].map(|()| rig.apply(tags_result(token, UNREAD)).events);
+    assert_eq!(
+        events,
+        [vec![], vec![], stay_events(token, Stay::TagsUnread, 1), vec![]],
+        "it is parked at the third try"
+    );
+    assert_eq!((reads(&rig), intend(&mut rig, token, 1)), (1, Err(Rejected::NoAssignment(instance(1)))));
+    rig.ok(tags_result(token, Outcome::Observed(true)));
+    intend(&mut rig, token, 1).unwrap();
+    assert_eq!(rig.last_event(), Event::EvacuationBegun { instance: instance(1), host: host(1), token });
+}
+
+#[test]
+fn after_a_late_yes_the_dead_host_is_listened_for() {
+    for (waited, listens) in [(1000, false), (31_000, true)] {
+        let mut rig = cloud(Platform::Nova);
+        rig.clock += 100_000;
+        let token = planned(&mut rig, 1, vec![unread(1)]);
+        rig.ok(tags_result(token, UNREAD));
+        rig.clock += waited;
+        rig.ok(tags_result(token, Outcome::Observed(true)));
+        let work = rig.state.work();
+        assert!(
+            matches!(work.as_slice(), [Work::Evacuate(work)] if work.is_retry == listens && work.not_before.0 == 0)
+        );
+    }
+}
+
+#[test]
+fn the_first_answer_counts_for_good_and_a_no_is_not_missed() {
+    for is_yes in [false, true] {
+        let mut rig = cloud(Platform::Nova);
+        let token = planned(&mut rig, 1, vec![unread(1)]);
+        let events = rig.apply(tags_result(token, Outcome::Observed(is_yes))).events;
+        assert_eq!(events, if is_yes { vec![] } else { stay_events(token, Stay::NotOptedIn, 0) });
+        for late in [Outcome::Observed(!is_yes), UNREAD] {
+            assert_eq!(rig.refused(tags_result(token, late)), Rejected::NoAssignment(instance(1)));
+        }
+        assert_eq!((reads(&rig), asked(&rig).len()), (0, usize::from(is_yes)));
+    }
+}
+
+#[test]
+fn tags_that_hang_take_no_place_of_those_in_flight() {
+    let mut rig = cloud(Platform::Nova);
+    let hanging = (1..=20).map(|number| NovaInstance { priority: 1000, ..unread(number) });
+    planned(&mut rig, 1, hanging.chain([running(21)]).collect());
+    assert_eq!((reads(&rig), asked(&rig)), (8, vec![(instance(21), false)]));
+}
+
+#[test]
+fn the_tags_of_what_would_stay_anyway_are_not_read() {
+    let mut rig = cloud(Platform::Nova);
+    let token = planned(&mut rig, 1, vec![NovaInstance { has_local_disk: true, ..unread(1) }]);
+    assert_eq!(reads(&rig), 0);
+    assert_eq!(rig.refused(tags_result(token, Outcome::Observed(true))), Rejected::NoAssignment(instance(1)));
+}
+
+#[test]
+fn only_what_tells_of_unread_tags_needs_the_third_version() {
+    let token = Token(LogIndex(41));
+    let plan =
+        |one| Change::EvacuationPlan { token, instances: Outcome::Observed(vec![running(1), one]), settled: None };
+    let changes = [plan(running(2)), plan(unread(2)), tags_result(token, UNREAD)];
+    assert_eq!(changes.map(|change| change.since()), [2, 3, 3].map(Version));
+}
