@@ -3,7 +3,7 @@
 use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{AgentReport, HostId, LogIndex, Millis, State};
 
-use crate::chance::Rng;
+use crate::rng::Rng;
 
 /// Lists of one host that are on their way into the log at once.
 const PROPOSED_MAX: usize = 3;

@@ -3,8 +3,8 @@
 use quorumfence_machine::{Change, Millis};
 
 use crate::cluster::Cluster;
-use crate::life::Scenario;
-use crate::machine::{INSTANCE, Machine, Presence};
+use crate::host::{INSTANCE, Machine, Presence};
+use crate::scenario::Scenario;
 
 /// A live migration by hand: `instance vm1 move host2` ends it when the log lists the copy at its target (`chaos/README.md`).
 #[derive(Debug, Clone, Copy)]

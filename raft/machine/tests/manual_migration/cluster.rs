@@ -8,7 +8,7 @@ use quorumfence_machine::{
     State, SystemUuid, Verdict, Version, Vote, WallMillis,
 };
 
-use crate::machine::INSTANCE;
+use crate::host::INSTANCE;
 
 pub(crate) const VOTERS: [ControllerId; 3] = [ControllerId(1), ControllerId(2), ControllerId(3)];
 
@@ -39,7 +39,7 @@ impl Cluster {
             storm_fences_max: 1000,
             ..Settings::default()
         };
-        let (name, address) = ("hands".into(), "127.0.0.1:1".into());
+        let (name, address) = ("test".into(), "127.0.0.1:1".into());
         let version = Version::NEWEST;
         cluster.must(Change::ClusterCreate { cluster: ClusterId([9; 16]), name, address, settings, version });
         cluster.applied.0 += 1;

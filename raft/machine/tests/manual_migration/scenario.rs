@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 use quorumfence_machine::{BootId, Change, Millis, Reply};
 
-use crate::chance::Rng;
 use crate::cluster::{Cluster, VOTERS};
-use crate::line::Session;
-use crate::machine::{Machine, Presence};
-use crate::people::Migration;
-use crate::promise::Violation;
+use crate::faults::Migration;
+use crate::host::{Machine, Presence};
+use crate::rng::Rng;
+use crate::session::Session;
+use crate::violation::Violation;
 
 /// What happens before everything works again.
 const STEPS: usize = 1000;

@@ -7,37 +7,37 @@
 //!
 //! | file | what | as in |
 //! | --- | --- | --- |
-//! | `life.rs` | what a seed makes of a story | |
-//! | `people.rs` | moves by hand, power cuts and the like | `node/drivers/src/lab/world.rs` |
-//! | `duty.rs` | what agents and controllers do | `node/core/src/controller/leader.rs` |
-//! | `machine.rs` | a host as it is, and its agent's lists | `node/core/src/agent/inventory.rs` |
-//! | `line.rs` | which lists are proposed | `node/core/src/controller/local_state.rs` |
-//! | `ending.rs`, `promise.rs` | how every story ends, and what it is judged by | |
+//! | `scenario.rs` | what a seed makes of a story | |
+//! | `faults.rs` | moves by hand, power cuts and the like | `node/drivers/src/lab/world.rs` |
+//! | `control_plane.rs` | what agents and controllers do | `node/core/src/controller/leader.rs` |
+//! | `host.rs` | a host as it is, and its agent's lists | `node/core/src/agent/inventory.rs` |
+//! | `session.rs` | which lists are proposed | `node/core/src/controller/local_state.rs` |
+//! | `convergence.rs`, `violation.rs` | how every story ends, and what it is judged by | |
 //!
 //! An agent carries an order out in the moment in which the log says that it is due, or stands still for a while before it does;
 //! orders that come late are the simulation's matter.
 //! Nobody shuts the instance down: what is then started once more is a known limit (`chaos/README.md`).
 //!
-//! `HANDS_SEED=7` runs one scenario and prints it; `HANDS_SEEDS=1000..50000` runs another range of seeds.
+//! `MIGRATION_SEED=7` runs one scenario and prints it; `MIGRATION_SEEDS=1000..50000` runs another range of seeds.
 
-mod chance;
+mod checker_tests;
 mod cluster;
-mod duty;
-mod ending;
-mod guilty;
-mod life;
-mod line;
-mod machine;
-mod people;
-mod promise;
+mod control_plane;
+mod convergence;
+mod faults;
+mod host;
+mod rng;
+mod scenario;
+mod session;
+mod violation;
 
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::ops::Range;
 
-use life::Scenario;
 #[cfg(doc)]
 use quorumfence_machine::{State, decide};
+use scenario::Scenario;
 
 /// The stories of a usual run: some four seconds of one core without optimisation.
 const SEEDS: Range<u64> = 0..400;
@@ -51,9 +51,9 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn seeds() -> Range<u64> {
-    let Some(range) = variable("HANDS_SEEDS") else { return SEEDS };
+    let Some(range) = variable("MIGRATION_SEEDS") else { return SEEDS };
     let ends = range.split_once("..").and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
-    ends.expect("HANDS_SEEDS is a range such as 1000..50000")
+    ends.expect("MIGRATION_SEEDS is a range such as 1000..50000")
 }
 
 /// Plays the story of a seed once more and tells it.
@@ -67,7 +67,7 @@ fn story(seed: u64) -> String {
 
 #[test]
 fn an_instance_that_people_move_runs_once_and_runs_in_the_end() {
-    let one = variable("HANDS_SEED").map(|seed| seed.parse().expect("HANDS_SEED is a number"));
+    let one = variable("MIGRATION_SEED").map(|seed| seed.parse().expect("MIGRATION_SEED is a number"));
     if let Some(seed) = one {
         std::io::stderr().write_all(story(seed).as_bytes()).expect("somebody reads the story");
     }
@@ -84,7 +84,7 @@ fn an_instance_that_people_move_runs_once_and_runs_in_the_end() {
     }
     panic!(
         "{message}Stories that broke a promise: {}. This tells the shortest again:\n\
-         HANDS_SEED={shortest} ./deploy/cargo.sh test -p quorumfence-machine --test hands",
+         MIGRATION_SEED={shortest} ./deploy/cargo.sh test -p quorumfence-machine --test manual_migration",
         failures.len()
     );
 }

@@ -6,9 +6,9 @@ use quorumfence_machine::{
 };
 
 use crate::cluster::VOTERS;
-use crate::life::Scenario;
-use crate::machine::{INSTANCE, Presence};
-use crate::promise::{Violation, is_proven_over};
+use crate::host::{INSTANCE, Presence};
+use crate::scenario::Scenario;
+use crate::violation::{Violation, is_proven_over};
 
 /// How long an agent acts on the log's word (`raft/machine/src/agent.rs`).
 const QUORUM_READ_TTL: usize = 5000;

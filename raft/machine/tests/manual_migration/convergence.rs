@@ -3,9 +3,9 @@
 use quorumfence_machine::{Change, HostId, Millis, Reason, decide};
 
 use crate::cluster::VOTERS;
-use crate::life::Scenario;
-use crate::machine::Machine;
-use crate::promise::Violation;
+use crate::host::Machine;
+use crate::scenario::Scenario;
+use crate::violation::Violation;
 
 /// The time between two looks at everything.
 const ROUND: Millis = Millis(5000);

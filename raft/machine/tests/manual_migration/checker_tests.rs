@@ -2,9 +2,9 @@
 
 use quorumfence_machine::{Record, State};
 
-use crate::life::Scenario;
-use crate::machine::Presence;
-use crate::promise::Violation;
+use crate::host::Presence;
+use crate::scenario::Scenario;
+use crate::violation::Violation;
 
 /// Plays something wrong in a cluster in which all was well; returns what it is found guilty of.
 fn judge(wrong: impl FnOnce(&mut Scenario)) -> Option<Violation> {
