@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_record_forgets_no_end_and_ends_only_what_expires_first() {
+    fn full_record_keeps_ended_tickets_invalid_and_spares_tickets_that_expire_later() {
         let user = Actor::Reader("bob".into());
         let end =
             |number: u8| LoginEnd { user: user.clone(), ticket: [number; 16], expires: WallMillis(number.into()) };

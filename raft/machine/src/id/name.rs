@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_in_the_order_of_their_texts_on_both_sides_of_every_border() {
+    fn names_compare_like_their_texts_around_the_prefix_boundaries() {
         let lengths = [0, 6, 7, 8, 14, 15, 16, 17];
         let texts = lengths.map(|length| ["", "-", "a", "z", "az", "za"].map(|end| "m".repeat(length) + end)).concat();
         for (one, other) in texts.iter().flat_map(|one| texts.iter().map(move |other| (one, other))) {

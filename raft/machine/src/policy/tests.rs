@@ -46,7 +46,7 @@ const fn alive(number: u8) -> Verdict {
 }
 
 #[test]
-fn silence_condemns_after_the_threshold_and_not_before() {
+fn silent_host_is_voted_unreachable_only_after_the_threshold() {
     let rig = Rig::green();
     assert_eq!(verdicts(&rig, &view([0, 2500, 0])), [alive(1), alive(2), alive(3)]);
     assert_eq!(verdicts(&rig, &view([0, 3000, 0])), [alive(1), alive(3)], "patience: no verdict, the vote stays");
@@ -54,7 +54,7 @@ fn silence_condemns_after_the_threshold_and_not_before() {
 }
 
 #[test]
-fn a_host_is_judged_by_its_own_sight_whoever_else_was_seen_or_was_not() {
+fn each_host_is_judged_by_its_own_observation() {
     let (rig, mut view) = (Rig::green(), view([0, 0, 0]));
     view.hosts.remove(&host(2));
     for stranger in [0, 10, 20, 21, 4] {
@@ -64,7 +64,7 @@ fn a_host_is_judged_by_its_own_sight_whoever_else_was_seen_or_was_not() {
 }
 
 #[test]
-fn a_controller_that_most_hosts_are_silent_to_is_cut_off_itself() {
+fn controller_that_misses_most_hosts_votes_that_it_is_cut_off() {
     let rig = Rig::green();
     let cut_off = Verdict::CannotTell(Uncertainty::CutOff);
     assert_eq!(verdicts(&rig, &view([9000, 9000, 0])), [cut_off, cut_off, alive(3)]);
@@ -99,7 +99,7 @@ fn most_hosts_that_fall_silent_at_once_are_an_outage_before_any_of_them_is_conde
 }
 
 #[test]
-fn a_late_host_with_a_reason_of_its_own_cuts_nobody_off() {
+fn host_that_is_off_or_in_maintenance_does_not_count_towards_a_cut_off() {
     let mut rig = Rig::green();
     let mut off = view([3001, 2600, 0]);
     off.hosts.get_mut(&host(2)).unwrap().power = Some(PowerReading { at: NOW, power: Power::Off });
@@ -109,7 +109,7 @@ fn a_late_host_with_a_reason_of_its_own_cuts_nobody_off() {
 }
 
 #[test]
-fn an_agent_that_does_not_know_yet_keeps_the_time_that_it_knows() {
+fn agent_that_announces_a_longer_heartbeat_interval_gets_a_longer_timeout() {
     let mut rig = Rig::green();
     let condemned = |rig: &Rig, age, next_within| {
         let mut view = view([0, age, 0]);
@@ -126,7 +126,7 @@ fn an_agent_that_does_not_know_yet_keeps_the_time_that_it_knows() {
 }
 
 #[test]
-fn who_does_not_know_yet_that_it_is_late_shows_nothing_about_the_network() {
+fn host_within_its_longer_heartbeat_interval_is_no_evidence_about_the_network() {
     let rig = Rig::green();
     let seen = |ages, unknowing: &[u8]| {
         let mut view = view(ages);
@@ -156,7 +156,7 @@ fn silence_condemns_nobody_before_three_heartbeats_are_missed() {
 }
 
 #[test]
-fn hosts_that_are_not_heard_yet_after_a_controller_was_cut_off_get_their_whole_patience() {
+fn hosts_get_five_seconds_to_reconnect_after_a_controller_was_cut_off() {
     let rig = Rig::green();
     let after = |ago| {
         let seen = NOW - Millis(ago);
@@ -170,7 +170,7 @@ fn hosts_that_are_not_heard_yet_after_a_controller_was_cut_off_get_their_whole_p
 }
 
 #[test]
-fn an_outage_excuses_nobody_who_was_silent_for_long_when_it_began() {
+fn host_that_was_silent_long_before_an_outage_gets_no_time_to_reconnect() {
     let rig = Rig::green();
     let after = |since| {
         let outage = Some(Outage { since: NOW - Millis(since), seen: NOW - Millis(10) });
@@ -261,7 +261,7 @@ fn the_leader_decides_admits_and_plans_from_state_alone() {
 }
 
 #[test]
-fn instances_without_room_are_parked_and_the_report_says_so() {
+fn guests_without_room_are_parked_and_the_report_says_so() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     let nobody = View { since: Millis(0), ..View::default() };
@@ -276,7 +276,7 @@ fn instances_without_room_are_parked_and_the_report_says_so() {
 }
 
 #[test]
-fn an_instance_refused_too_often_is_parked_for_a_person() {
+fn a_guest_refused_too_often_is_parked_for_a_person() {
     let mut rig = Rig::green();
     rig.ok(Change::SettingsSet { settings: Settings { max_restart_attempts: 1, ..Settings::default() } });
     rig.fence(2);
@@ -290,7 +290,7 @@ fn an_instance_refused_too_often_is_parked_for_a_person() {
 }
 
 #[test]
-fn a_segment_without_evacuation_keeps_its_instances_parked() {
+fn a_segment_without_evacuation_keeps_its_guests_parked() {
     let mut rig = Rig::green();
     let quiet: SegmentId = "quiet".parse().unwrap();
     let segment =
@@ -357,7 +357,7 @@ fn hosts_that_are_silent_for_a_reason_do_not_cut_a_controller_off() {
 }
 
 #[test]
-fn a_controller_that_hears_a_lost_host_says_so_once_more() {
+fn alive_vote_is_repeated_once_after_the_host_is_lost() {
     let mut rig = Rig::green();
     let hears = vec![vote(2, alive(2))];
     assert_eq!(changed_votes(&rig.state, ControllerId(3), hears.clone()), []);
@@ -406,7 +406,7 @@ fn refused_starts_are_tried_again_after_a_pause_and_parked_ones_after_a_longer_o
 }
 
 #[test]
-fn a_host_of_a_segment_without_evacuation_gets_its_instances_back_when_it_returns() {
+fn a_host_of_a_segment_without_evacuation_gets_its_guests_back_when_it_returns() {
     let mut rig = Rig::green();
     let quiet: SegmentId = "quiet".parse().unwrap();
     let segment =
@@ -429,7 +429,7 @@ fn a_host_of_a_segment_without_evacuation_gets_its_instances_back_when_it_return
 }
 
 #[test]
-fn a_vote_that_condemns_a_host_alone_is_cast_again_in_time() {
+fn minority_vote_against_a_host_is_repeated_after_ten_seconds() {
     let mut rig = Rig::green();
     let again = |rig: &Rig, verdict| changed_votes(&rig.state, ControllerId(1), vec![vote(2, verdict)]).len();
     for verdict in [Verdict::Unreachable, Verdict::PoweredOff, alive_in(12)] {

@@ -122,7 +122,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_group_is_what_a_look_at_every_row_finds(steps in vec((0..4_u8, 0..6_u8, any::<u8>()), 0..40)) {
+        fn index_agrees_with_a_full_scan(steps in vec((0..4_u8, 0..6_u8, any::<u8>()), 0..40)) {
             let (mut indexed, mut plain) = (Indexed::<u8, u8, u8>::default(), BTreeMap::new());
             for (step, key, row) in steps {
                 let before = (indexed.clone(), plain.clone());

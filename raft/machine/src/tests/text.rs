@@ -13,7 +13,7 @@ fn boot(number: u8) -> BootId {
 }
 
 #[test]
-fn everything_that_is_said_has_words_of_its_own() {
+fn values_have_their_expected_display_texts() {
     let proof = |ordered| Proof::PowerOffVerified { level: 0, ordered };
     let table: [(&dyn std::fmt::Display, &str); 46] = [
         (&Actor::Controller(ControllerId(2)), "controller-2"),
@@ -69,12 +69,12 @@ fn everything_that_is_said_has_words_of_its_own() {
 }
 
 #[test]
-fn what_stands_in_tables_can_be_padded() {
+fn display_of_table_values_honours_padding() {
     assert_eq!(format!("{:>9}|{:<5}|{:<4}|", Millis(1500), LogIndex(7), Power::On), "  1.500 s|#7   |on  |");
 }
 
 #[test]
-fn a_bytes_own_name_is_its_hexadecimal_digits_for_debugging_too() {
+fn debug_prints_a_uuid_in_hexadecimal() {
     assert_eq!(format!("{:?}", boot(0x0b)), "0b0b0b0b-0b0b-0b0b-0b0b-0b0b0b0b0b0b");
 }
 
@@ -129,7 +129,7 @@ fn a_uuid_is_read_with_its_dashes_or_without_any() {
 }
 
 #[test]
-fn a_controller_is_named_by_its_number_with_or_without_its_title() {
+fn controller_id_parses_with_or_without_its_prefix() {
     for text in ["controller-12", "12"] {
         assert_eq!(text.parse(), Ok(ControllerId(12)));
     }
@@ -139,7 +139,7 @@ fn a_controller_is_named_by_its_number_with_or_without_its_title() {
 }
 
 #[test]
-fn times_stop_at_their_ends_and_never_wrap() {
+fn time_arithmetic_saturates() {
     let most = Millis(u64::MAX);
     assert_eq!((Millis(3) + Millis(4), most + Millis(1)), (Millis(7), most));
     assert_eq!((Millis(7) - Millis(4), Millis(4) - Millis(7)), (Millis(3), Millis::ZERO));
@@ -151,7 +151,7 @@ fn times_stop_at_their_ends_and_never_wrap() {
 }
 
 #[test]
-fn only_what_was_observed_is_changed() {
+fn outcome_map_changes_only_an_observed_value() {
     let double = |outcome: Outcome<u8>| outcome.map(|seen| seen * 2);
     assert_eq!(double(Outcome::Observed(4)), Outcome::Observed(8));
     assert_eq!(double(Outcome::Refused(Refusal::Privilege)), Outcome::Refused(Refusal::Privilege));
@@ -159,7 +159,7 @@ fn only_what_was_observed_is_changed() {
 }
 
 #[test]
-fn only_verdicts_of_death_condemn() {
+fn only_unreachable_and_powered_off_count_as_dead() {
     let table = [
         (Verdict::Alive { boot: boot(1) }, false),
         (Verdict::Unreachable, true),
@@ -172,7 +172,7 @@ fn only_verdicts_of_death_condemn() {
 }
 
 #[test]
-fn a_change_is_told_without_what_is_sealed_or_hashed() {
+fn display_of_a_change_omits_sealed_and_hashed_secrets() {
     let check = |change: Change, words: &str| assert_eq!(change.to_string(), words);
     let host = || "host1".parse::<HostId>().expect("a name");
     let device = Device {

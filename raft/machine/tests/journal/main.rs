@@ -68,7 +68,7 @@ fn difference(expect: &str, blocks: &[Block]) -> Option<String> {
 }
 
 #[test]
-fn a_word_that_changed_is_found() {
+fn difference_from_the_expected_output_is_reported() {
     let blocks = ["#1 one\n    cluster = 1\n", "#2 two\n    cluster = 2\n"]
         .map(|text| Block { text: text.into(), rows: Vec::new() });
     let actual: String = blocks.iter().map(|block| block.text.as_str()).collect();

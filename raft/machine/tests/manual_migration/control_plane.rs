@@ -29,13 +29,13 @@ impl Scenario {
         let machine = &mut self.machines[at];
         let (host, is_heard) = (machine.host.clone(), machine.heard().is_some());
         if let Some(report) = machine.list(self.cluster.now).filter(|_| is_heard) {
-            self.lines[at].receive(&self.cluster.state, &host, report.clone());
+            self.sessions[at].receive(&self.cluster.state, &host, report.clone());
         }
     }
 
     /// Has one of a host's lists committed.
     pub(crate) fn commit_list(&mut self, at: usize) {
-        let Some(report) = self.lines[at].commit(&mut self.chance) else { return };
+        let Some(report) = self.sessions[at].commit(&mut self.rng) else { return };
         let host = self.machines[at].host.clone();
         self.cluster.trace(|| {
             let states: Vec<String> = report.instances.iter().map(|row| format!("vm1 {:?}", row.state)).collect();
@@ -47,7 +47,7 @@ impl Scenario {
 
     /// One controller says what it sees of each host, where that is news.
     pub(crate) fn vote(&mut self, controller: ControllerId) {
-        let votes = self.machines.iter().zip(&mut self.lines).map(|(machine, line)| {
+        let votes = self.machines.iter().zip(&mut self.sessions).map(|(machine, session)| {
             let verdict = match (machine.boot, machine.heard()) {
                 (_, Some(boot)) => Verdict::Alive { boot },
                 (Some(_), None) => Verdict::Unreachable,
@@ -55,7 +55,7 @@ impl Scenario {
             };
             if machine.heard().is_none() {
                 // What it said last is not proposed any more.
-                line.disconnect();
+                session.disconnect();
             }
             Vote { host: machine.host.clone(), verdict, evidence: Evidence::default() }
         });
@@ -112,8 +112,8 @@ impl Scenario {
         let permit = self.apply(Change::PermitGrant { token, executor, level, life });
         let Some(reply @ (Reply::Permit(permit) | Reply::ReadPermit(permit))) = permit else { return };
         let ordered = reply == Reply::Permit(permit);
-        let is_answered = self.is_calm || !self.chance.one_in(4);
-        if (is_answered || self.chance.one_in(2)) && ordered {
+        let is_answered = self.is_calm || !self.rng.one_in(4);
+        if (is_answered || self.rng.one_in(2)) && ordered {
             self.power_off(at);
         }
         let reads = if self.machines[at].boot.is_none() { 2 } else { 0 };
@@ -127,24 +127,25 @@ impl Scenario {
         let Some(at) = self.machines.iter().position(|machine| machine.host == work.host) else { return };
         let machine = &self.machines[at];
         let is_due = self.cluster.state.holder(&INSTANCE) == Some((&work.host, work.token, Some(work.boot)));
-        if machine.heard() != Some(work.boot) || !is_due || machine.copy == Presence::Comes || machine.held.is_some() {
+        if machine.heard() != Some(work.boot) || !is_due || machine.copy == Presence::Incoming || machine.held.is_some()
+        {
             return;
         }
         let outcome = if machine.has_started(work.token) {
             Outcome::Observed(InstanceState::Running)
         } else if !machine.would_start() {
             return;
-        } else if !self.is_calm && self.chance.one_in(4) {
+        } else if !self.is_calm && self.rng.one_in(4) {
             self.hold(at, work.token);
             return;
-        } else if !self.is_calm && !self.machines[at].runs() && self.chance.one_in(8) {
+        } else if !self.is_calm && !self.machines[at].runs() && self.rng.one_in(8) {
             Outcome::Refused(Refusal::Hypervisor)
         } else {
             self.run(at, work.boot);
             self.machines[at].remembers_start(work.token);
             Outcome::Observed(InstanceState::Running)
         };
-        let is_lost = !self.is_calm && matches!(outcome, Outcome::Observed(_)) && self.chance.one_in(3);
+        let is_lost = !self.is_calm && matches!(outcome, Outcome::Observed(_)) && self.rng.one_in(3);
         if !is_lost {
             self.proposed.push_back(Change::RecoveryResult {
                 instance: INSTANCE,
@@ -157,7 +158,7 @@ impl Scenario {
 
     /// Has an agent stand still between the log's word and its start.
     fn hold(&mut self, at: usize, token: Token) {
-        let held = Millis(self.chance.below(QUORUM_READ_TTL) as u64);
+        let held = Millis(self.rng.below(QUORUM_READ_TTL) as u64);
         let machine = &mut self.machines[at];
         machine.held = Some((token, self.cluster.now + held));
         self.cluster
@@ -165,11 +166,11 @@ impl Scenario {
     }
 
     /// Has agents that stood still go on: they start what they were about to, if the hypervisor has no copy of it.
-    pub(crate) fn go_on(&mut self) {
+    pub(crate) fn resume_stalled_agents(&mut self) {
         for at in 0..self.machines.len() {
             let (now, machine) = (self.cluster.now, &mut self.machines[at]);
             let Some((token, _)) = machine.held.take_if(|(_, until)| self.is_calm || *until <= now) else { continue };
-            if let Some(boot) = machine.boot.filter(|_| machine.copy != Presence::Comes) {
+            if let Some(boot) = machine.boot.filter(|_| machine.copy != Presence::Incoming) {
                 machine.remembers_start(token);
                 self.run(at, boot);
             }
@@ -187,8 +188,8 @@ impl Scenario {
         let last = self.home.map(|(last, boot)| (self.machines[last].host.clone(), boot));
         let last = last.filter(|(host, boot)| !is_proven_over(&self.cluster.state, host, *boot));
         match (beside, last) {
-            (Some(beside), _) => self.breaks(Violation::RunsTwice { on, beside }),
-            (None, Some((last, _))) => self.breaks(Violation::StartedBeforeProof { on, last }),
+            (Some(beside), _) => self.record_violation(Violation::RunsTwice { on, beside }),
+            (None, Some((last, _))) => self.record_violation(Violation::StartedBeforeProof { on, last }),
             (None, None) => {}
         }
         (self.machines[at].copy, self.machines[at].has_left) = (Presence::Runs, false);
@@ -207,7 +208,7 @@ impl Scenario {
             self.home = None;
         }
         // A migration needs both its ends.
-        self.drop_what_comes();
+        self.abort_migration();
         (self.machines[at].copy, self.machines[at].is_defined) = (Presence::Absent, false);
     }
 }

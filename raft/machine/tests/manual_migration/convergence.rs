@@ -22,31 +22,31 @@ impl Scenario {
     pub(crate) fn end(&mut self) {
         self.cluster.trace(|| "nothing goes wrong any more".into());
         self.is_calm = true;
-        self.go_on();
-        let power_returns = self.chance.one_in(2);
+        self.resume_stalled_agents();
+        let power_returns = self.rng.one_in(2);
         for at in 0..self.machines.len() {
             self.heal(at);
             if power_returns {
                 self.boot(at);
             }
         }
-        self.fall_silent(Self::round);
+        self.run_until_quiet(Self::round);
         if !self.runs() && self.reasons().is_empty() {
-            self.breaks(Violation::Forgotten { is_explained: false });
+            self.record_violation(Violation::Forgotten { is_explained: false });
         }
         for _ in 0..self.machines.len() {
             let Some(host) = self.is_to_be_called_dead().filter(|_| !self.runs()) else { break };
             self.cluster.trace(|| format!("a person calls {host} dead"));
             self.apply(Change::HostConfirmDead { host, reason: "it is off".into(), boot: None });
-            self.fall_silent(Self::round);
+            self.run_until_quiet(Self::round);
         }
         if !self.runs() && self.machines.iter().any(|machine| machine.boot.is_some()) {
-            self.breaks(Violation::Forgotten { is_explained: true });
+            self.record_violation(Violation::Forgotten { is_explained: true });
         }
     }
 
     /// Plays rounds until the log is silent.
-    pub(crate) fn fall_silent(&mut self, round: impl Fn(&mut Self)) {
+    pub(crate) fn run_until_quiet(&mut self, round: impl Fn(&mut Self)) {
         let (mut applied, mut silent) = (self.cluster.applied, 0);
         for _ in 0..ROUNDS_MAX {
             round(self);
@@ -56,7 +56,7 @@ impl Scenario {
                 return;
             }
         }
-        self.breaks(Violation::NeverQuiet);
+        self.record_violation(Violation::NeverQuiet);
     }
 
     /// Has everybody do what there is to do.
@@ -65,8 +65,8 @@ impl Scenario {
         for at in 0..self.machines.len() {
             self.beat(at);
             self.list(at);
-            self.lines[at].propose();
-            while self.lines[at].has_proposed() {
+            self.sessions[at].propose();
+            while self.sessions[at].has_proposed() {
                 self.commit_list(at);
             }
         }

@@ -31,7 +31,7 @@ impl Scenario {
         self.cluster
             .trace(|| format!("{host} loses its power{}", if copy == Presence::Runs { ", with vm1" } else { "" }));
         if copy != Presence::Absent {
-            self.drop_what_comes();
+            self.abort_migration();
         }
     }
 
@@ -42,7 +42,7 @@ impl Scenario {
         let boot = self.next_boot();
         let machine = &mut self.machines[at];
         (machine.boot, machine.is_cut_off) = (Some(boot), false);
-        self.lines[at].disconnect();
+        self.sessions[at].disconnect();
         self.cluster.trace(|| format!("{} boots", machine.host));
     }
 
@@ -73,12 +73,12 @@ impl Scenario {
         self.cluster.trace(|| format!("the hypervisor of {} {what}", machine.host));
     }
 
-    /// Has an agent call the controllers on a new line: it reports first thing.
+    /// Has an agent call the controllers on a new session: it reports first thing.
     pub(crate) fn call(&mut self, at: usize) {
-        let (machine, line) = (&self.machines[at], &mut self.lines[at]);
-        line.disconnect();
+        let (machine, session) = (&self.machines[at], &mut self.sessions[at]);
+        session.disconnect();
         if let Some(report) = machine.last_list().filter(|_| machine.heard().is_some()) {
-            line.receive(&self.cluster.state, &machine.host, report.clone());
+            session.receive(&self.cluster.state, &machine.host, report.clone());
         }
     }
 
@@ -87,7 +87,7 @@ impl Scenario {
         if machine.boot.is_some() {
             machine.restarts_agent();
             self.cluster.trace(|| format!("the agent of {} is started again", machine.host));
-            self.lines[at].disconnect();
+            self.sessions[at].disconnect();
         }
     }
 
@@ -99,7 +99,7 @@ impl Scenario {
         if self.migration.is_some() || machine.boot.is_none() || machine.boot != up {
             return;
         }
-        self.machines[to].copy = Presence::Comes;
+        self.machines[to].copy = Presence::Incoming;
         self.cluster.now = self.cluster.now + Millis(1);
         self.migration = Some(Migration { to, since: self.cluster.now });
         let [from, to] = [from, to].map(|at| self.machines[at].host.clone());
@@ -129,13 +129,13 @@ impl Scenario {
     pub(crate) fn give_the_move_up(&mut self) {
         if self.migration.is_some() {
             self.cluster.trace(|| "the move fails".into());
-            self.drop_what_comes();
+            self.abort_migration();
         }
     }
 
-    pub(crate) fn drop_what_comes(&mut self) {
+    pub(crate) fn abort_migration(&mut self) {
         self.migration = None;
-        for machine in self.machines.iter_mut().filter(|machine| machine.copy == Presence::Comes) {
+        for machine in self.machines.iter_mut().filter(|machine| machine.copy == Presence::Incoming) {
             machine.copy = Presence::Absent;
         }
     }

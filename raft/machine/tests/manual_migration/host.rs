@@ -33,7 +33,7 @@ pub(crate) struct Machine {
 pub(crate) enum Presence {
     Absent,
     /// A live migration brings it.
-    Comes,
+    Incoming,
     Runs,
 }
 
@@ -133,7 +133,7 @@ impl Machine {
         self.agent.last.as_ref()
     }
 
-    /// Returns what the agent says first on a new line.
+    /// Returns what the agent says first on a new session.
     pub(crate) fn last_list(&self) -> Option<&AgentReport> {
         self.agent.last.as_ref()
     }
@@ -141,7 +141,7 @@ impl Machine {
     fn state(&self) -> Option<InstanceState> {
         match self.copy {
             Presence::Runs => Some(InstanceState::Running),
-            Presence::Comes => Some(InstanceState::Moving),
+            Presence::Incoming => Some(InstanceState::Moving),
             Presence::Absent if self.has_left => Some(InstanceState::Migrated),
             Presence::Absent => self.is_defined.then_some(InstanceState::Stopped),
         }

@@ -7,12 +7,12 @@
 //!
 //! | file | what | as in |
 //! | --- | --- | --- |
-//! | `scenario.rs` | what a seed makes of a story | |
+//! | `scenario.rs` | the random steps of a scenario | |
 //! | `faults.rs` | moves by hand, power cuts and the like | `node/drivers/src/lab/world.rs` |
 //! | `control_plane.rs` | what agents and controllers do | `node/core/src/controller/leader.rs` |
 //! | `host.rs` | a host as it is, and its agent's lists | `node/core/src/agent/inventory.rs` |
 //! | `session.rs` | which lists are proposed | `node/core/src/controller/local_state.rs` |
-//! | `convergence.rs`, `violation.rs` | how every story ends, and what it is judged by | |
+//! | `convergence.rs`, `violation.rs` | the fault-free last phase, and the promises that are checked | |
 //!
 //! An agent carries an order out in the moment in which the log says that it is due, or stands still for a while before it does;
 //! orders that come late are the simulation's matter.
@@ -58,24 +58,24 @@ fn seeds() -> Range<u64> {
 
 /// Plays the story of a seed once more and tells it.
 fn story(seed: u64) -> String {
-    let mut life = Scenario::new(seed);
-    life.cluster.story = Some(Vec::new());
-    life.play();
-    let lines = life.cluster.story.unwrap_or_default();
+    let mut scenario = Scenario::new(seed);
+    scenario.cluster.story = Some(Vec::new());
+    scenario.play();
+    let lines = scenario.cluster.story.unwrap_or_default();
     lines.iter().fold(format!("The story of seed {seed}:\n"), |story, line| story + line + "\n")
 }
 
 #[test]
-fn an_instance_that_people_move_runs_once_and_runs_in_the_end() {
+fn manually_migrated_guest_never_runs_twice_and_is_recovered() {
     let one = variable("MIGRATION_SEED").map(|seed| seed.parse().expect("MIGRATION_SEED is a number"));
     if let Some(seed) = one {
         std::io::stderr().write_all(story(seed).as_bytes()).expect("somebody reads the story");
     }
     let mut failures = Vec::new();
     for seed in one.map_or_else(seeds, |seed| seed..seed + 1) {
-        let mut life = Scenario::new(seed);
-        life.play();
-        failures.extend(life.broken.map(|broken| (life.cluster.applied, seed, broken)));
+        let mut scenario = Scenario::new(seed);
+        scenario.play();
+        failures.extend(scenario.broken.map(|broken| (scenario.cluster.applied, seed, broken)));
     }
     let Some((_, shortest, _)) = failures.iter().min_by_key(|(entries, seed, _)| (*entries, *seed)) else { return };
     let mut message = if one.is_some() { String::new() } else { story(*shortest) };

@@ -22,7 +22,7 @@ const PACE: usize = 100;
 pub(crate) struct Scenario {
     pub(crate) cluster: Cluster,
     pub(crate) machines: Vec<Machine>,
-    pub(crate) lines: Vec<Session>,
+    pub(crate) sessions: Vec<Session>,
     /// What the leader has proposed and the log does not have yet.
     pub(crate) proposed: VecDeque<Change>,
     /// The live migration that is under way.
@@ -30,8 +30,8 @@ pub(crate) struct Scenario {
     /// The host and boot that ran the instance last; `None` once it was stopped there.
     pub(crate) home: Option<(usize, BootId)>,
     pub(crate) boots: u64,
-    pub(crate) chance: Rng,
-    pub(crate) habits: Profile,
+    pub(crate) rng: Rng,
+    pub(crate) profile: Profile,
     /// Whether nothing goes wrong any more.
     pub(crate) is_calm: bool,
     pub(crate) broken: Option<Violation>,
@@ -48,39 +48,39 @@ pub(crate) struct Profile {
 impl Scenario {
     /// Three to five hosts that are up; the first runs the instance.
     pub(crate) fn new(seed: u64) -> Self {
-        let mut chance = Rng::of(seed);
-        let hosts = 3 + chance.below(3);
-        let habits = Profile { deaths: 1 + chance.below(6), moves: 1 + chance.below(4), cuts: 1 + chance.below(30) };
-        let mut life = Self {
+        let mut rng = Rng::of(seed);
+        let hosts = 3 + rng.below(3);
+        let profile = Profile { deaths: 1 + rng.below(6), moves: 1 + rng.below(4), cuts: 1 + rng.below(30) };
+        let mut scenario = Self {
             cluster: Cluster::found(),
             machines: Vec::new(),
-            lines: Vec::new(),
+            sessions: Vec::new(),
             proposed: VecDeque::new(),
             migration: None,
             home: None,
             boots: 0,
-            chance,
-            habits,
+            rng,
+            profile,
             is_calm: false,
             broken: None,
         };
         for at in 0..hosts {
-            let (boot, memory_mib) = (life.next_boot(), 1024 * (1 + life.chance.below(3)) as u64);
+            let (boot, memory_mib) = (scenario.next_boot(), 1024 * (1 + scenario.rng.below(3)) as u64);
             let name = format!("host{}", at + 1).parse().expect("it is a name");
-            life.machines.push(Machine::new(name, boot, memory_mib));
-            life.lines.push(Session::default());
+            scenario.machines.push(Machine::new(name, boot, memory_mib));
+            scenario.sessions.push(Session::default());
             if at == 0 {
-                life.machines[at].copy = Presence::Runs;
-                life.machines[at].is_defined = life.chance.one_in(2);
-                life.home = Some((at, boot));
+                scenario.machines[at].copy = Presence::Runs;
+                scenario.machines[at].is_defined = scenario.rng.one_in(2);
+                scenario.home = Some((at, boot));
             }
-            life.cluster.enrol(&life.machines[at].host);
-            life.list(at);
-            life.lines[at].propose();
-            life.commit_list(at);
-            life.cluster.admit(&life.machines[at].host, boot);
+            scenario.cluster.enrol(&scenario.machines[at].host);
+            scenario.list(at);
+            scenario.sessions[at].propose();
+            scenario.commit_list(at);
+            scenario.cluster.admit(&scenario.machines[at].host, boot);
         }
-        life
+        scenario
     }
 
     /// Plays the whole story: what goes wrong, and then how everything comes right.
@@ -95,27 +95,27 @@ impl Scenario {
     }
 
     pub(crate) fn step(&mut self) {
-        self.cluster.now = self.cluster.now + Millis(self.chance.below(PACE) as u64);
-        self.go_on();
-        let at = self.chance.below(self.machines.len());
-        let voter = VOTERS[self.chance.below(VOTERS.len())];
-        match self.chance.below(50) {
+        self.cluster.now = self.cluster.now + Millis(self.rng.below(PACE) as u64);
+        self.resume_stalled_agents();
+        let at = self.rng.below(self.machines.len());
+        let voter = VOTERS[self.rng.below(VOTERS.len())];
+        match self.rng.below(50) {
             0..=6 => self.beat(at),
             7..=13 => self.list(at),
-            14..=17 => self.lines[at].propose(),
+            14..=17 => self.sessions[at].propose(),
             18..=22 => self.commit_list(at),
             23..=27 => self.vote(voter),
             28..=36 => self.lead(),
-            37 if self.chance.one_in(self.habits.deaths) => self.lose_power(at),
-            38 if self.chance.one_in(2) => self.boot(at),
-            39 if self.chance.one_in(self.habits.cuts) => self.cut_off(at),
-            40 if self.chance.one_in(2) => self.get_stuck(at),
-            41..=43 if self.chance.one_in(self.habits.moves) => self.begin_to_move(at),
+            37 if self.rng.one_in(self.profile.deaths) => self.lose_power(at),
+            38 if self.rng.one_in(2) => self.boot(at),
+            39 if self.rng.one_in(self.profile.cuts) => self.cut_off(at),
+            40 if self.rng.one_in(2) => self.get_stuck(at),
+            41..=43 if self.rng.one_in(self.profile.moves) => self.begin_to_move(at),
             44..=47 => self.finish_move(),
-            48 if self.chance.one_in(3) => self.give_the_move_up(),
-            49 if self.chance.one_in(3) => self.maintain(at),
-            49 if self.chance.one_in(3) => self.restart_agent(at),
-            49 if self.chance.one_in(4) => self.regroup(at),
+            48 if self.rng.one_in(3) => self.give_the_move_up(),
+            49 if self.rng.one_in(3) => self.maintain(at),
+            49 if self.rng.one_in(3) => self.restart_agent(at),
+            49 if self.rng.one_in(4) => self.regroup(at),
             _ => {}
         }
     }
@@ -125,17 +125,17 @@ impl Scenario {
         let reply = self.cluster.apply(change).ok();
         let flaws = std::mem::take(&mut self.cluster.flaws);
         if !flaws.is_empty() {
-            self.breaks(Violation::Flawed(flaws));
+            self.record_violation(Violation::Flawed(flaws));
         }
         let unlisted = self.cluster.state.unlisted();
-        for (machine, line) in self.machines.iter().zip(&mut self.lines) {
-            line.sort(&self.cluster.state, &machine.host, unlisted.get(&machine.host).copied());
+        for (machine, session) in self.machines.iter().zip(&mut self.sessions) {
+            session.sort(&self.cluster.state, &machine.host, unlisted.get(&machine.host).copied());
         }
         reply
     }
 
     /// Notes that a promise did not hold; the first one counts.
-    pub(crate) fn breaks(&mut self, broken: Violation) {
+    pub(crate) fn record_violation(&mut self, broken: Violation) {
         if self.broken.is_none() {
             self.cluster.trace(|| broken.to_string());
             self.trace_rows();

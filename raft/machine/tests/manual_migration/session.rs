@@ -69,7 +69,7 @@ impl Session {
     }
 
     /// Returns one of the proposed lists, which is committed now.
-    pub(crate) fn commit(&mut self, chance: &mut Rng) -> Option<AgentReport> {
-        self.has_proposed().then(|| self.proposed.remove(chance.below(self.proposed.len())))
+    pub(crate) fn commit(&mut self, rng: &mut Rng) -> Option<AgentReport> {
+        self.has_proposed().then(|| self.proposed.remove(rng.below(self.proposed.len())))
     }
 }

@@ -87,7 +87,7 @@ fn word(outlook: &Outlook) -> String {
 }
 
 #[test]
-fn a_site_without_outlets_is_told_so_and_needs_nobody() {
+fn missing_outlets_are_reported_without_needing_an_operator() {
     let site = Site::new();
     assert_eq!(site.outlooks(), RECOVERED);
     assert_eq!(site.urgent(), [""; 0]);
@@ -179,7 +179,7 @@ fn a_host_that_runs_every_controller_lacks_voters_and_not_a_check_of_its_devices
 }
 
 #[test]
-fn what_is_not_known_is_never_green() {
+fn missing_observations_or_plans_give_an_unknown_outlook() {
     let mut site = Site::new();
     site.seen.controllers.values_mut().for_each(|voter| voter.levels.clear());
     assert_eq!(site.outlooks(), ["devices_unread?"; 3]);
@@ -239,7 +239,7 @@ fn a_voter_that_gets_only_answers_to_probes_counts_if_it_has_heard_the_agent_bef
 }
 
 #[test]
-fn what_an_operator_switches_off_is_red_at_once_and_needs_a_person_after_four_hours() {
+fn disarm_and_maintenance_block_the_outlook_at_once_and_need_an_operator_after_four_hours() {
     let reason = || "work".to_string();
     let maintenance = Change::HostMaintenance { host: host(1), reason: Some(reason()) };
     for (change, code) in [(Change::Disarm { reason: reason() }, "disarmed"), (maintenance, "maintenance")] {
@@ -345,7 +345,7 @@ fn an_acceptance_covers_its_subject_or_all_until_its_end() {
 }
 
 #[test]
-fn what_two_controllers_announce_is_one_event() {
+fn duplicate_announcement_of_a_finding_emits_one_event() {
     let mut rig = Site::new().fleet.rig;
     let began = FindingChange::Began {
         code: "silent".into(),

@@ -40,7 +40,7 @@ fn as_many_hosts_may_be_lost_as_the_others_have_room_for() {
 }
 
 #[test]
-fn one_large_instance_is_too_much_where_many_small_ones_are_not() {
+fn one_large_guest_can_exceed_the_capacity_where_several_small_ones_fit() {
     let few = capacity_with([&[200, 200, 200], &[100], &[700]]);
     assert_eq!(few, Capacity { hosts: 3, protected: 5, losses: 1, shortfall: shortfall(&[1, 2], 2) });
     let large = capacity_with([&[350, 350], &[800], &[300]]);
@@ -52,7 +52,7 @@ fn one_large_instance_is_too_much_where_many_small_ones_are_not() {
 }
 
 #[test]
-fn a_host_in_maintenance_takes_nothing() {
+fn host_in_maintenance_adds_no_capacity() {
     let mut rig = Rig::green();
     rig.ok(Change::HostMaintenance { host: host(3), reason: Some("disk".into()) });
     assert_eq!(of(&rig).hosts, 2);

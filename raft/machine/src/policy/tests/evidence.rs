@@ -21,7 +21,7 @@ fn probed(ping: bool, health: bool) -> Rig {
 }
 
 #[test]
-fn only_a_channel_that_is_part_of_the_evidence_keeps_a_silent_host_from_being_condemned() {
+fn only_a_fresh_answer_to_an_enrolled_probe_prevents_an_unreachable_vote() {
     let (fresh, old) = (Some(NOW - Millis(3000)), Some(NOW - Millis(3001)));
     let table = [
         ((true, false), (fresh, None), AGENT_SILENT),
@@ -44,7 +44,7 @@ fn only_a_channel_that_is_part_of_the_evidence_keeps_a_silent_host_from_being_co
 }
 
 #[test]
-fn a_vote_tells_how_old_everything_is_that_it_rests_on() {
+fn vote_carries_the_ages_of_its_evidence() {
     let mut view = View::default();
     let sight = HostObservation {
         storage: Default::default(),
@@ -77,7 +77,7 @@ fn a_vote_tells_how_old_everything_is_that_it_rests_on() {
 }
 
 #[test]
-fn off_read_before_a_controller_watched_says_nothing_of_a_host_that_it_never_saw() {
+fn off_reading_from_before_the_controller_started_is_ignored() {
     let rig = Rig::green();
     let since = NOW - Millis(1000);
     for (read, expect) in [(since, vec![]), (since + Millis(1), vec![Verdict::PoweredOff])] {
@@ -137,7 +137,7 @@ fn a_controller_that_hears_as_many_hosts_as_it_misses_is_not_cut_off() {
 }
 
 #[test]
-fn a_host_without_an_enrolment_is_nobodys_to_judge() {
+fn unenrolled_host_gets_no_verdict() {
     let mut rig = Rig::green();
     rig.join(4);
     let mut view = view([0, 0, 0]);
@@ -202,7 +202,7 @@ fn only_hosts_that_may_run_something_and_have_a_device_are_suspects() {
 }
 
 #[test]
-fn what_a_controller_has_said_already_is_no_news() {
+fn only_a_changed_verdict_is_proposed_and_never_seen_replaces_no_vote_of_death() {
     let cut_off = Verdict::CannotTell(Uncertainty::CutOff);
     let table = [
         (alive(2), alive(2), false),

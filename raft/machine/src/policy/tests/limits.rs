@@ -23,7 +23,7 @@ fn without_a_cluster_there_is_nothing_to_decide() {
 }
 
 #[test]
-fn the_segments_share_of_healthy_hosts_may_be_reached_and_not_crossed() {
+fn minimum_healthy_may_be_reached_but_not_crossed() {
     // Host 2 is lost; of these hosts in its segment so many are healthy beside it.
     let table: [(usize, u32, u8, bool); 6] =
         [(2, 2, 66, false), (2, 2, 67, true), (1, 1, 50, false), (1, 1, 51, true), (2, 1, 33, false), (2, 1, 34, true)];
@@ -54,7 +54,7 @@ fn the_segments_share_of_healthy_hosts_may_be_reached_and_not_crossed() {
 }
 
 #[test]
-fn a_host_that_was_never_admitted_is_no_member_that_a_segment_could_lose() {
+fn never_admitted_hosts_do_not_count_for_minimum_healthy() {
     let mut rig = Rig::green();
     for number in [4, 5, 6] {
         rig.join(number);
@@ -83,7 +83,7 @@ fn a_fence_leaves_the_storm_window_when_the_window_is_over_and_not_before() {
 }
 
 #[test]
-fn what_left_the_longest_storm_window_that_there_may_be_is_forgotten() {
+fn fence_times_older_than_the_longest_storm_window_are_dropped() {
     for (later, is_kept) in [(STORM_WINDOW_MAX.0 - 1, true), (STORM_WINDOW_MAX.0, false)] {
         let mut rig = Rig::green();
         rig.fence(1);
@@ -96,7 +96,7 @@ fn what_left_the_longest_storm_window_that_there_may_be_is_forgotten() {
 }
 
 #[test]
-fn the_leader_closes_the_storm_brake_once_and_then_waits_for_a_person() {
+fn leader_trips_the_storm_limit_once_and_then_waits_for_an_operator() {
     let mut rig = Rig::green();
     set(&mut rig, Settings { storm_fences_max: 1, ..Settings::default() });
     rig.fence(1);
@@ -114,7 +114,7 @@ fn the_leader_closes_the_storm_brake_once_and_then_waits_for_a_person() {
 }
 
 #[test]
-fn as_many_fences_as_allowed_are_in_flight_and_a_proven_one_is_none() {
+fn proven_fence_does_not_count_against_the_in_flight_limit() {
     let mut rig = Rig::green();
     set(&mut rig, Settings { fences_in_flight_max: 1, ..Settings::default() });
     let token = rig.decide(1);
@@ -170,7 +170,7 @@ fn leading(rig: &Rig) -> View {
 }
 
 #[test]
-fn a_host_is_not_admitted_by_a_leader_that_has_just_heard_otherwise() {
+fn leader_does_not_admit_a_host_whose_recent_heartbeat_is_late_or_of_another_boot() {
     let mut rig = returned();
     let admit = Change::HostAdmit { host: host(2), boot: boot(12) };
     let waits = Reason::WaitsForNewBoot;

@@ -92,7 +92,7 @@ fn a_hard_rule_that_no_arrangement_meets_is_refused() {
 }
 
 #[test]
-fn a_forgotten_guest_leaves_its_rules_and_takes_those_along_that_need_it() {
+fn forgetting_a_guest_removes_it_from_rules_and_deletes_rules_that_need_it() {
     let mut fleet = fleet();
     fleet.rig.ok(set(rule("pair", &[11, 12], APART, false)));
     fleet.rig.ok(set(rule("three", &[11, 12, 14], APART, false)));

@@ -147,7 +147,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn whenever_all_can_be_placed_they_are_and_no_lower_priority_costs_a_higher_one_its_place(
+    fn planner_places_all_guests_whenever_possible_and_respects_priorities(
         spec in specs(3..=5, 16, 10),
         used in 1..=4_usize,
         lost in prop::sample::select(vec![vec![1], vec![1, 2]]),
@@ -174,7 +174,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn as_many_hosts_as_the_figure_says_can_die_together_or_in_turn_and_no_more(spec in specs(3..=5, 36, 10)) {
+    fn tolerated_number_of_host_losses_is_exact_for_simultaneous_and_successive_deaths(spec in specs(3..=5, 36, 10)) {
         let mut fleet = spec.fleet(5);
         let tolerance = fleet.tolerance();
         prop_assert!(tolerance.is_exact);
@@ -193,7 +193,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(30))]
 
     #[test]
-    fn a_lower_bound_holds_for_the_losses_that_were_not_played(
+    fn lower_bound_on_tolerated_losses_holds_for_random_deaths(
         spec in specs(16..=24, 30, 60),
         deaths in vec((any::<u8>(), any::<bool>()), crate::LOSSES_MAX),
     ) {

@@ -46,7 +46,7 @@ fn a_host_is_fenced_only_while_a_quorum_remains_without_the_controllers_on_it() 
 
 /// It was switched on again, answers pings, and runs no agent.
 #[test]
-fn what_answers_without_an_agent_needs_no_controller() {
+fn host_that_only_answers_probes_is_not_assumed_to_run_a_controller() {
     let silent = Verdict::CannotTell(Uncertainty::AgentSilent);
     let mut rig = Rig::green();
     rig.lose(2);
@@ -85,7 +85,7 @@ fn a_controller_that_says_nothing_of_a_lost_host_yet_may_be_on_it() {
 }
 
 #[test]
-fn the_host_under_a_controller_is_lost_from_its_last_vote_to_its_proof() {
+fn lost_host_is_found_by_its_boot_from_the_loss_until_the_proof() {
     let mut rig = Rig::green();
     let under = |rig: &Rig, number| lost_host_of(&rig.state, boot(number)).cloned();
     assert_eq!(under(&rig, 2), None);

@@ -78,13 +78,13 @@ fn plan(rig: &Rig) -> Vec<(InstanceId, u8)> {
 }
 
 #[test]
-fn an_instance_goes_to_the_host_with_most_memory_left_and_the_first_by_name_among_equals() {
+fn a_guest_goes_to_the_host_with_most_memory_left_and_the_first_by_name_among_equals() {
     let rig = fenced((300, 200), &[vm(1, 100), vm(2, 100), vm(4, 100), vm(5, 100)]);
     assert_eq!(plan(&rig), [(instance(1), 1), (instance(2), 1), (instance(4), 3), (instance(5), 1)]);
 }
 
 #[test]
-fn an_instance_needs_all_of_its_memory_and_no_more() {
+fn a_guest_needs_all_of_its_memory_and_no_more() {
     assert_eq!(plan(&fenced((100, 50), &[vm(2, 100)])), [(instance(2), 1)]);
     let rig = fenced((100, 50), &[vm(2, 101)]);
     assert_eq!(plan(&rig), [(instance(2), 0)]);
@@ -93,7 +93,7 @@ fn an_instance_needs_all_of_its_memory_and_no_more() {
 }
 
 #[test]
-fn what_runs_on_a_target_takes_its_room_and_what_is_shut_off_takes_none() {
+fn running_and_crashed_guests_use_a_targets_memory_and_stopped_ones_do_not() {
     let stopped = Vm { state: InstanceState::Stopped, ..vm(1, 80) };
     let crashed = Vm { state: InstanceState::Crashed, ..vm(1, 80) };
     for (on_target, takes_room) in [(vm(1, 80), true), (crashed, true), (stopped, false)] {
@@ -108,7 +108,7 @@ fn what_runs_on_a_target_takes_its_room_and_what_is_shut_off_takes_none() {
 }
 
 #[test]
-fn a_target_that_is_promised_more_than_it_has_is_full() {
+fn overcommitted_target_gets_no_guests() {
     let mut rig = Rig::green();
     report(&mut rig, 1, 50, &[vm(1, 80)]);
     report(&mut rig, 3, 40, &[]);
@@ -118,7 +118,7 @@ fn a_target_that_is_promised_more_than_it_has_is_full() {
 }
 
 #[test]
-fn the_most_important_start_first_and_equals_in_the_order_of_their_ids() {
+fn guests_start_in_order_of_priority_and_then_of_id() {
     let urgent = |number, priority| Vm { priority, ..vm(number, 10) };
     let rig = fenced((500, 10), &[urgent(2, 1), urgent(5, 9), urgent(4, 9), urgent(1, 1)]);
     let order: Vec<InstanceId> = plan(&rig).into_iter().map(|(id, _)| id).collect();
@@ -126,7 +126,7 @@ fn the_most_important_start_first_and_equals_in_the_order_of_their_ids() {
 }
 
 #[test]
-fn a_target_starts_so_many_at_once_and_the_rest_waits_without_being_parked() {
+fn guests_beyond_the_limit_on_concurrent_starts_wait_without_being_parked() {
     let mut rig = fenced((500, 10), &[vm(1, 20), vm(2, 20), vm(4, 20)]);
     rig.ok(Change::SettingsSet { settings: Settings { starts_per_host_max: 2, ..Settings::default() } });
     assert_eq!(plan(&rig), [(instance(1), 1), (instance(2), 1)]);
@@ -189,7 +189,7 @@ fn hosts_in_maintenance_of_other_segments_or_only_heard_in_another_boot_are_no_t
 }
 
 #[test]
-fn a_host_whose_heartbeats_may_be_further_apart_for_now_is_a_target() {
+fn host_within_its_announced_heartbeat_interval_is_a_target() {
     let rig = fenced((500, 100), &[vm(2, 50)]);
     let settings = Settings::default();
     let target = |allowance: Millis| {
@@ -205,7 +205,7 @@ fn a_host_whose_heartbeats_may_be_further_apart_for_now_is_a_target() {
 }
 
 #[test]
-fn instances_that_may_have_died_elsewhere_are_counted_with_the_host_whose_list_is_waited_for() {
+fn report_counts_open_claims_by_the_host_whose_inventory_is_awaited() {
     let mut rig = Rig::green();
     report(&mut rig, 2, 4096, &[vm(2, 50), vm(4, 50)]);
     report(&mut rig, 3, 4096, &[vm(2, 50), vm(4, 50)]);
@@ -216,7 +216,7 @@ fn instances_that_may_have_died_elsewhere_are_counted_with_the_host_whose_list_i
 }
 
 #[test]
-fn instances_that_are_parked_for_one_reason_are_counted_together() {
+fn guests_that_are_parked_for_one_reason_are_counted_together() {
     let rig = fenced((10, 10), &[vm(1, 50), vm(2, 50), vm(4, 50)]);
     let decision = decide(&rig.state, &seen(), NOW);
     let Change::RecoveryPlan { moves, .. } = &decision.changes[0] else { panic!("{:?}", decision.changes) };
@@ -227,7 +227,7 @@ fn instances_that_are_parked_for_one_reason_are_counted_together() {
 }
 
 #[test]
-fn one_entry_carries_so_many_moves_and_the_next_the_rest() {
+fn recovery_plan_is_split_into_entries_of_256_moves() {
     let numbered = |number: u16| {
         let mut bytes = [0; 16];
         bytes[..2].copy_from_slice(&number.to_be_bytes());
@@ -298,7 +298,7 @@ fn a_refused_start_waits_for_its_pause_and_a_round_of_them_for_a_longer_one() {
 }
 
 #[test]
-fn the_proof_of_a_fence_is_what_moves_rest_on() {
+fn recovery_is_planned_only_after_the_proof() {
     let mut rig = Rig::green();
     let token = rig.decide(2);
     assert_eq!(plan(&rig), []);
@@ -308,7 +308,7 @@ fn the_proof_of_a_fence_is_what_moves_rest_on() {
 }
 
 #[test]
-fn nothing_goes_to_a_host_whose_disk_keeps_no_refusals() {
+fn host_that_cannot_persist_a_refusal_is_no_target() {
     let mut rig = fenced((4096, 1024), &[vm(1, 100)]);
     assert_eq!(plan(&rig), [(instance(1), 1)]);
     let full = AgentReport {

@@ -63,7 +63,7 @@ fn site() -> Rig {
 }
 
 #[test]
-fn when_three_thousand_of_ten_thousand_hosts_fall_silent_all_are_lost_and_the_storm_brake_holds() {
+fn when_three_thousand_of_ten_thousand_hosts_fall_silent_all_are_lost_and_the_storm_limit_holds() {
     let mut rig = site();
     // No other brake comes first.
     let settings = Settings { fences_in_flight_max: 100, ..Settings::default() };

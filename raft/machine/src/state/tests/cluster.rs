@@ -26,7 +26,7 @@ fn join_controller(id: &str, secret: u8, address: &str) -> Change {
 }
 
 #[test]
-fn nothing_happens_before_the_cluster_exists() {
+fn commands_are_refused_before_the_cluster_exists() {
     let mut rig = Rig::empty();
     assert_eq!(rig.refused(Change::Arm { reason: "early".into() }), Rejected::NoCluster);
 }
@@ -53,7 +53,7 @@ fn controller_ids_are_never_given_twice() {
 }
 
 #[test]
-fn a_revoked_join_token_admits_nobody_and_goes_with_the_next_one() {
+fn revoked_join_token_is_refused_and_is_deleted_when_another_is_created() {
     let mut rig = Rig::disarmed();
     let revoke = || Change::JoinTokenRevoke { id: token("c") };
     assert_eq!(rig.refused(revoke()), Rejected::UnknownJoinToken(token("c")));
@@ -70,7 +70,7 @@ fn a_revoked_join_token_admits_nobody_and_goes_with_the_next_one() {
 }
 
 #[test]
-fn a_join_token_says_why_it_admits_nobody() {
+fn join_token_state_distinguishes_expired_used_up_and_revoked() {
     let valid = JoinToken {
         id: token("c"),
         secret_hash: [7; 32],
@@ -132,14 +132,14 @@ fn a_request_sent_twice_changes_the_state_once() {
 }
 
 #[test]
-fn the_records_of_a_state_build_it_again() {
+fn state_is_rebuilt_from_its_records() {
     let rig = Rig::green();
     let copy = State::from_records(rig.state.records());
     assert_eq!((copy.digest(), &copy), (rig.state.digest(), &rig.state));
 }
 
 #[test]
-fn the_changed_rows_are_all_that_a_copy_needs() {
+fn changed_rows_bring_a_stored_copy_up_to_date() {
     let mut rig = Rig::green();
     rig.state.take_changes();
     let mut rows: std::collections::BTreeMap<_, _> =
@@ -155,7 +155,7 @@ fn the_changed_rows_are_all_that_a_copy_needs() {
 }
 
 #[test]
-fn what_the_state_holds_can_be_read() {
+fn accessors_return_the_controllers_segments_hosts_and_join_tokens() {
     let mut rig = Rig::green();
     rig.ok(create_token("c", Role::Controller, 5));
     rig.ok(join_controller("c", 7, "127.0.0.1:11"));
@@ -170,7 +170,7 @@ fn what_the_state_holds_can_be_read() {
 }
 
 #[test]
-fn a_name_that_is_known_without_an_agent_is_free_for_one() {
+fn agent_can_join_as_a_known_host_that_has_no_agent() {
     let rig = Rig::green();
     let records = rig.state.records().into_iter().map(|record| match record {
         crate::Record::Host(row) if row.id == host(1) => {

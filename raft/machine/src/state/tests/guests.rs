@@ -66,7 +66,7 @@ fn older_cluster_versions_take_a_report_only_without_its_details() {
 }
 
 #[test]
-fn a_definition_that_was_left_out_stays_while_its_digest_does_and_is_asked_for_otherwise() {
+fn omitted_definition_is_kept_and_is_requested_when_its_digest_changes() {
     let mut rig = site();
     for (digest, sent, stored, is_wanted) in
         [(0, "", "<domain/>", false), (1, "", "<domain/>", true), (1, "<new/>", "<new/>", false)]
@@ -100,7 +100,7 @@ fn a_declared_path_frees_a_guest_for_the_hosts_that_have_its_mount() {
 }
 
 #[test]
-fn a_placement_that_makes_no_sense_is_refused() {
+fn invalid_overcommit_or_shared_storage_path_is_refused() {
     for (percent, path) in [(9, "/a"), (1001, "/a"), (100, "/"), (100, "srv"), (100, "/a/../b"), (100, "/a\r")] {
         let change = Change::SegmentPlacement {
             segment: Segment::default().id,
@@ -159,7 +159,7 @@ fn a_copy_that_was_booted_is_stopped_although_it_looked_like_a_migration_at_firs
 }
 
 #[test]
-fn of_two_copies_on_returning_hosts_the_owner_s_survives() {
+fn owners_copy_survives_when_two_returning_hosts_run_a_guest() {
     let mut rig = site();
     rig.fence(1);
     rig.fence(2);
@@ -190,7 +190,7 @@ fn the_guard_comes_into_force_with_the_first_arm_and_no_lagging_controller_ends_
 }
 
 #[test]
-fn a_list_of_kinds_is_none_or_names_some() {
+fn state_kinds_parse_as_none_or_a_list_of_known_names() {
     assert_eq!(StateKind::parse_list(" None"), Ok([].into()));
     assert_eq!(StateKind::parse_list("tpm, NVRAM"), Ok([StateKind::Tpm, StateKind::Nvram].into()));
     for wrong in ["", ",", "none,tpm", "tmp"] {

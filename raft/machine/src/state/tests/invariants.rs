@@ -42,7 +42,7 @@ fn recovery(fence: Token, stage: RecoveryStage) -> Option<Recovery> {
 }
 
 #[test]
-fn a_host_rests_on_its_own_fence() {
+fn check_finds_a_host_whose_fence_is_missing_or_belongs_to_another() {
     let mut rig = Rig::green();
     rig.report(2, 2, &[]);
     let missing = |token| vec![InvariantViolation::FenceMissing { host: host(2), token }];
@@ -54,13 +54,13 @@ fn a_host_rests_on_its_own_fence() {
 }
 
 #[test]
-fn a_flaw_says_what_contradicts_what() {
+fn violation_text_names_the_controller_and_the_host() {
     let flaw = InvariantViolation::NonVoterVote { host: host(2), controller: ControllerId(9) };
     assert_eq!(flaw.to_string(), format!("{} votes on {} and is no voter", ControllerId(9), host(2)));
 }
 
 #[test]
-fn a_fence_is_proven_when_its_host_is_fenced_and_not_before() {
+fn check_finds_a_host_and_a_fence_that_disagree_on_the_proof() {
     let mut rig = Rig::green();
     rig.report(2, 2, &[]);
     let token = rig.decide(2);
@@ -72,7 +72,7 @@ fn a_fence_is_proven_when_its_host_is_fenced_and_not_before() {
 }
 
 #[test]
-fn only_voters_have_votes() {
+fn check_finds_a_vote_of_a_non_voter() {
     let rig = Rig::green();
     let stranger = ControllerId(7);
     let vote = crate::CastVote {
@@ -88,7 +88,7 @@ fn only_voters_have_votes() {
 }
 
 #[test]
-fn a_recovery_rests_on_a_proof_and_its_assignment_is_younger_and_goes_to_no_fenced_host() {
+fn check_finds_a_recovery_with_no_proof_an_old_token_or_a_fenced_target() {
     let mut rig = Rig::green();
     let fence = rig.fence(2);
     let to = |token, number| RecoveryStage::Assigned(Assignment { token, host: host(number), boot: boot(number) });
@@ -117,7 +117,7 @@ fn a_recovery_rests_on_a_proof_and_its_assignment_is_younger_and_goes_to_no_fenc
 }
 
 #[test]
-fn what_a_fenced_host_ran_is_not_forgotten() {
+fn check_finds_a_protected_guest_of_a_fenced_host_without_a_recovery() {
     let mut rig = Rig::green();
     rig.fence(2);
     let forgotten = InvariantViolation::RecoveryMissing { instance: instance(2), host: host(2) };
@@ -136,13 +136,13 @@ fn what_a_fenced_host_ran_is_not_forgotten() {
 }
 
 #[test]
-fn every_instance_has_an_owner() {
+fn check_finds_a_guest_with_an_unknown_owner() {
     let unknown = InvariantViolation::OwnerUnknown { instance: instance(2), host: host(7) };
     assert_eq!(violations(&Rig::green(), with_instance(2, |row| row.owner = host(7))), [unknown]);
 }
 
 #[test]
-fn a_device_belongs_to_one_host() {
+fn check_finds_a_device_that_two_hosts_share() {
     let rig = Rig::green();
     let first = rig.state.host(&host(1)).unwrap().enrolment.clone();
     let shared = InvariantViolation::DeviceShared { address: "127.0.0.1:0".into(), hosts: (host(1), host(2)) };
@@ -155,7 +155,7 @@ fn a_device_belongs_to_one_host() {
 }
 
 #[test]
-fn a_controllers_id_was_given_out() {
+fn check_finds_a_controller_id_that_was_never_allocated() {
     let rig = Rig::green();
     let joined = |id| Controller { id: ControllerId(id), address: "127.0.0.1:9".into(), joined_at: LogIndex(1) };
     let violations = |id| {
@@ -168,7 +168,7 @@ fn a_controllers_id_was_given_out() {
 }
 
 #[test]
-fn a_row_is_named_by_its_kind_and_its_own_name() {
+fn record_keys_are_unique() {
     let mut rig = Rig::green();
     rig.fence(2);
     let names: std::collections::BTreeSet<RecordKey> = rig.state.records().iter().map(Record::key).collect();

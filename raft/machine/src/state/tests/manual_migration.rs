@@ -47,7 +47,7 @@ impl Rig {
 }
 
 /// Lets every host that is asked for a list say what it said last, until nobody is asked.
-fn answer(rig: &mut Rig) {
+fn send_requested_inventories(rig: &mut Rig) {
     for _ in 0..10 {
         let asked: Vec<(HostId, LogIndex)> = rig.state.unlisted().into_iter().collect();
         let is_heard = |host: &HostId| rig.state.host(host).is_some_and(|row| rig.state.lost_at(row).is_none());
@@ -81,7 +81,7 @@ fn answer(rig: &mut Rig) {
 }
 
 /// Host 3 has listed that instance 2 is coming, and host 2 says what became of it.
-fn left_as(state: InstanceState) -> Rig {
+fn migration_with_source(state: InstanceState) -> Rig {
     let mut rig = Rig::green();
     report(&mut rig, 3, list(3, InstanceState::Moving, &[3]));
     report(&mut rig, 2, list(2, state, &[]));

@@ -24,7 +24,7 @@ pub(super) fn result(number: u8, token: Token, outcome: Outcome<InstanceState>) 
 pub(super) const RUNS: Outcome<InstanceState> = Outcome::Observed(InstanceState::Running);
 
 #[test]
-fn nothing_moves_before_the_proof() {
+fn recovery_plan_is_refused_before_the_proof() {
     let mut rig = Rig::green();
     let token = rig.decide(2);
     assert_eq!(rig.refused(plan(token, 2, to(3, 3))), Rejected::NoParent(token.0));
@@ -42,7 +42,7 @@ fn a_move_goes_to_an_admitted_boot_only() {
 }
 
 #[test]
-fn an_instance_has_one_assignment_at_a_time_and_one_start() {
+fn a_guest_has_one_assignment_at_a_time_and_one_start() {
     let mut rig = Rig::green();
     let fence = rig.fence(2);
     rig.ok(plan(fence, 2, to(3, 3)));
@@ -86,7 +86,7 @@ fn fencing_the_target_ends_its_assignments() {
 }
 
 #[test]
-fn the_agents_list_settles_a_start_whose_answer_was_lost() {
+fn inventory_completes_a_start_whose_result_was_lost() {
     let mut rig = Rig::green();
     let fence = rig.fence(2);
     rig.ok(plan(fence, 2, to(3, 3)));
@@ -96,7 +96,7 @@ fn the_agents_list_settles_a_start_whose_answer_was_lost() {
 }
 
 #[test]
-fn parked_instances_are_planned_again() {
+fn parked_guests_are_planned_again() {
     let mut rig = Rig::green();
     let fence = rig.fence(2);
     rig.ok(plan(fence, 2, Destination::Parked(Parking::NoRoom)));
@@ -125,7 +125,7 @@ fn a_stray_copy_on_a_returned_host_is_stopped_before_the_host_is_admitted() {
 }
 
 #[test]
-fn what_a_dead_boot_ran_is_not_left_on_its_host() {
+fn guests_listed_by_a_fenced_boot_do_not_delay_admission() {
     let mut rig = Rig::green();
     let fence = rig.fence(2);
     rig.ok(plan(fence, 2, to(3, 3)));
@@ -138,7 +138,7 @@ fn what_a_dead_boot_ran_is_not_left_on_its_host() {
 }
 
 #[test]
-fn when_every_host_is_lost_the_first_to_return_takes_its_own_instances() {
+fn when_every_host_is_lost_the_first_to_return_takes_its_own_guests() {
     let mut rig = Rig::green();
     let settings = crate::Settings { fences_in_flight_max: 9, ..crate::Settings::default() };
     rig.ok(Change::SettingsSet { settings });
@@ -186,7 +186,7 @@ fn a_migration_that_finishes_while_its_source_is_fenced_keeps_its_only_copy() {
 }
 
 #[test]
-fn what_was_moved_to_a_host_that_is_lost_meanwhile_is_recovered_with_it() {
+fn guest_of_a_fenced_migration_target_is_recovered_unless_its_owner_lists_it() {
     let moved = |source_lists: &[u8]| {
         let mut rig = Rig::green();
         rig.report(3, 3, &[2, 3]);
@@ -212,7 +212,7 @@ fn what_was_moved_to_a_host_that_is_lost_meanwhile_is_recovered_with_it() {
 }
 
 #[test]
-fn nobody_may_run_an_instance_between_its_old_host_and_its_new_one() {
+fn guest_has_no_holder_between_the_fence_and_its_assignment() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     assert_eq!(rig.state.instance(&instance(2)).unwrap().holder(), None);
@@ -224,7 +224,7 @@ fn nobody_may_run_an_instance_between_its_old_host_and_its_new_one() {
 }
 
 #[test]
-fn parked_instances_do_not_keep_their_host_away() {
+fn parked_guests_do_not_delay_admission() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, Destination::Parked(Parking::NoRoom)));
@@ -236,7 +236,7 @@ fn parked_instances_do_not_keep_their_host_away() {
 }
 
 #[test]
-fn a_list_from_before_a_start_does_not_stop_the_instance() {
+fn inventory_from_before_a_start_does_not_mark_the_guest_as_stopped() {
     let mut rig = Rig::green();
     let fence = rig.fence(2);
     rig.ok(plan(fence, 2, to(3, 3)));
@@ -288,7 +288,7 @@ fn report_state(rig: &mut Rig, number: u8, state: Option<InstanceState>) {
 }
 
 #[test]
-fn an_instance_that_crashed_and_was_undefined_is_not_recovered() {
+fn a_guest_that_crashed_and_was_undefined_is_not_recovered() {
     let mut rig = Rig::green();
     report_state(&mut rig, 2, Some(InstanceState::Crashed));
     assert_eq!(rig.state.instance(&instance(2)).unwrap().state, InstanceState::Crashed);
@@ -322,7 +322,7 @@ fn a_move_that_is_refused_does_not_hold_the_others_back() {
 }
 
 #[test]
-fn a_stray_copy_that_goes_away_leaves_the_instance_with_its_owner() {
+fn a_stray_copy_that_goes_away_leaves_the_guest_with_its_owner() {
     let mut rig = Rig::green();
     let row = rig.state.instance(&instance(2)).unwrap().clone();
     rig.report(3, 3, &[2, 3]);
@@ -334,7 +334,7 @@ fn a_stray_copy_that_goes_away_leaves_the_instance_with_its_owner() {
 }
 
 #[test]
-fn an_instance_that_nobody_protects_is_still_its_hosts_own_and_does_not_keep_it_away() {
+fn unprotected_guest_is_neither_recovered_nor_stopped_and_does_not_delay_admission() {
     let mut rig = Rig::green();
     let unprotected = |boot_number| {
         let row = InstanceReport {
@@ -370,7 +370,7 @@ fn an_instance_that_nobody_protects_is_still_its_hosts_own_and_does_not_keep_it_
 }
 
 #[test]
-fn a_list_of_the_targets_next_boot_does_not_settle_a_start_in_this_one() {
+fn inventory_of_the_targets_next_boot_does_not_complete_a_start() {
     let mut rig = Rig::green();
     let fence = rig.fence(2);
     rig.ok(plan(fence, 2, to(3, 3)));
@@ -380,7 +380,7 @@ fn a_list_of_the_targets_next_boot_does_not_settle_a_start_in_this_one() {
 }
 
 #[test]
-fn what_a_lost_host_says_of_its_instances_changes_nothing_for_their_recovery() {
+fn guest_is_recovered_although_its_lost_host_reports_it_stopped() {
     let mut rig = Rig::green();
     let lost_at = rig.lose(2);
     report_state(&mut rig, 2, Some(InstanceState::Stopped));
@@ -426,7 +426,7 @@ fn admitted(mut rig: Rig) -> Rig {
 }
 
 #[test]
-fn where_evacuation_is_off_a_host_gets_its_own_instances_back_and_nobody_elses() {
+fn where_evacuation_is_off_a_host_gets_its_own_guests_back_and_nobody_elses() {
     let (rig, _) = without_evacuation();
     let others = rig.state.instance(&instance(3)).unwrap().clone();
     let rig = admitted(rig);
@@ -437,7 +437,7 @@ fn where_evacuation_is_off_a_host_gets_its_own_instances_back_and_nobody_elses()
 }
 
 #[test]
-fn what_may_run_on_another_host_is_not_given_back() {
+fn guest_that_may_run_elsewhere_is_not_given_back_to_its_readmitted_host() {
     let (mut rig, _) = without_evacuation();
     rig.report(1, 1, &[1, 2]);
     let row = rig.state.instance(&instance(2)).unwrap().clone();
@@ -463,7 +463,7 @@ fn a_start_is_due_only_while_its_target_is_up_in_that_boot() {
 }
 
 #[test]
-fn a_move_rests_on_the_fence_that_the_instance_was_recovered_from() {
+fn recovery_plan_must_name_the_guests_own_fence() {
     let mut rig = Rig::green();
     rig.report(1, 1, &[]);
     let (second, third) = (rig.fence(2), rig.fence(3));

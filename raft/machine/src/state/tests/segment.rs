@@ -23,7 +23,7 @@ fn release(number: u8) -> Change {
 }
 
 #[test]
-fn a_segment_is_changed_as_far_as_somebody_says() {
+fn segment_set_changes_only_the_given_fields_and_limits_the_label() {
     let mut rig = Rig::green().upgraded();
     let before = rig.state.segments().next().unwrap().clone();
     let change = |evacuation_enabled, kind| Change::SegmentSet {
@@ -79,7 +79,7 @@ fn a_host_goes_from_one_segment_to_another_without_its_fencing_levels() {
 }
 
 #[test]
-fn only_who_comes_to_novas_segment_lets_its_instances_go() {
+fn guests_are_unregistered_when_their_host_enters_a_nova_segment() {
     let mut rig = Rig::green().upgraded();
     let cloud: SegmentId = "cloud".parse().unwrap();
     let segment = Segment { id: cloud.clone(), platform: Platform::Nova, ..Segment::default() };
@@ -101,7 +101,7 @@ fn another_label_leaves_a_hosts_fencing_levels_alone() {
 }
 
 #[test]
-fn a_host_does_not_leave_while_something_is_under_way_with_it() {
+fn host_is_not_released_while_it_is_lost_being_fenced_or_part_of_a_recovery() {
     let mut rig = Rig::green().upgraded();
     let busy = |rig: &mut Rig, number| matches!(rig.refused(release(number)), Rejected::Conflict(_));
     let lost_at = rig.lose(1);
@@ -122,7 +122,7 @@ fn a_host_does_not_leave_while_something_is_under_way_with_it() {
 }
 
 #[test]
-fn a_host_that_leaves_takes_its_maintenance_along() {
+fn releasing_a_host_ends_its_maintenance_unless_its_agent_is_revoked() {
     let mut rig = Rig::green().upgraded();
     rig.ok(Change::HostMaintenance { host: host(1), reason: Some("new disk".into()) });
     rig.ok(release(1));
@@ -137,7 +137,7 @@ fn a_host_that_leaves_takes_its_maintenance_along() {
 }
 
 #[test]
-fn what_is_written_on_a_host_that_left_does_not_bring_it_back() {
+fn relabelling_a_released_host_is_refused() {
     let mut rig = Rig::green().upgraded();
     rig.ok(release(1));
     let (segment, label) = (Segment::default().id, label("COMPUTE"));
@@ -161,7 +161,7 @@ fn a_fenced_host_stays_while_another_one_of_its_segment_is_lost() {
 }
 
 #[test]
-fn nothing_starts_on_a_host_that_nobody_watches_and_what_ran_there_waits_for_a_segment() {
+fn released_host_is_no_target_and_its_guests_are_parked_until_it_has_a_segment() {
     let mut rig = Rig::green().upgraded();
     rig.ok(release(2));
     let token = rig.fence(1);
@@ -195,7 +195,7 @@ fn nothing_starts_on_a_host_that_nobody_watches_and_what_ran_there_waits_for_a_s
 }
 
 #[test]
-fn a_switch_leaves_what_somebody_else_wrote_just_before() {
+fn switching_evacuation_keeps_the_segments_label() {
     let (mut rig, id) = (Rig::green(), Segment::default().id);
     rig.ok(Change::ClusterUpgrade { to: Version(2) });
     rig.ok(Change::SegmentSet { segment: id.clone(), evacuation_enabled: None, label: label("theirs") });
@@ -210,7 +210,7 @@ fn a_switch_leaves_what_somebody_else_wrote_just_before() {
 }
 
 #[test]
-fn none_of_it_happens_before_every_controller_understands_it() {
+fn segment_and_notification_commands_need_cluster_version_2() {
     let mut rig = Rig::green();
     let changes = [
         release(1),
@@ -229,7 +229,7 @@ fn none_of_it_happens_before_every_controller_understands_it() {
 }
 
 #[test]
-fn a_segments_numbers_may_reach_their_bounds_and_not_pass_them() {
+fn check_interval_and_minimum_healthy_are_accepted_up_to_their_bounds() {
     let is_taken = |interval, minimum_healthy_percent| {
         let segment =
             Segment { id: rack(), check_interval: Millis(interval), minimum_healthy_percent, ..Segment::default() };
@@ -239,7 +239,7 @@ fn a_segments_numbers_may_reach_their_bounds_and_not_pass_them() {
 }
 
 #[test]
-fn a_segment_is_created_once_and_must_make_sense() {
+fn duplicate_or_invalid_segment_is_refused() {
     let mut rig = Rig::disarmed();
     let id: SegmentId = "default".parse().unwrap();
     assert_eq!(rig.refused(Change::SegmentCreate { segment: Segment::default() }), Rejected::SegmentExists(id));

@@ -36,7 +36,7 @@ fn request(number: usize) -> RequestId {
 }
 
 #[test]
-fn the_newest_requests_are_remembered_and_an_older_one_is_done_again() {
+fn oldest_request_is_evicted_and_its_retry_is_applied_again() {
     for starts_again in [false, true] {
         let mut state = Rig::green().state;
         let send = |state: &mut State, index: usize, number: usize| {
@@ -131,7 +131,7 @@ fn reboot(rig: &mut Rig, life: u16) -> Token {
 }
 
 #[test]
-fn the_newest_fences_are_remembered_and_those_that_something_rests_on() {
+fn oldest_fence_is_evicted_unless_it_is_still_in_use() {
     let mut rig = Rig::green();
     rig.report(2, 2, &[]);
     let in_use = rig.fence(1);
@@ -147,7 +147,7 @@ fn the_newest_fences_are_remembered_and_those_that_something_rests_on() {
 }
 
 #[test]
-fn a_pause_between_attempts_doubles_and_has_an_end() {
+fn pause_between_fence_attempts_doubles_up_to_a_cap() {
     let mut rig = Rig::green();
     let settings = crate::Settings { attempts_per_level: 20, retry_pause: Millis(10), ..crate::Settings::default() };
     rig.ok(Change::SettingsSet { settings });
@@ -163,7 +163,7 @@ fn a_pause_between_attempts_doubles_and_has_an_end() {
 }
 
 #[test]
-fn voters_may_be_so_many_that_a_vote_count_is_cut() {
+fn voter_count_in_an_event_saturates_at_255() {
     let mut rig = Rig::green();
     rig.index += 1;
     rig.state.apply_voters(LogIndex(rig.index), &(1..=300).map(ControllerId).collect());
@@ -180,7 +180,7 @@ fn voters_may_be_so_many_that_a_vote_count_is_cut() {
 }
 
 #[test]
-fn a_host_has_so_many_levels_and_a_level_so_many_devices() {
+fn host_has_at_most_eight_levels_of_one_to_eight_devices() {
     let mut rig = Rig::green();
     let enrolment = |rig: &Rig, levels: u8, devices: u8| {
         let Change::HostEnrol { host, mut enrolment } = rig.enrolment(2, levels) else { unreachable!() };

@@ -18,7 +18,7 @@ fn a_new_cluster_observes_until_it_is_armed() {
 }
 
 #[test]
-fn a_cluster_that_is_disarmed_for_a_while_arms_itself_when_that_is_over_and_once() {
+fn timed_disarm_rearms_once_at_its_deadline() {
     let mut rig = Rig::green().upgraded();
     let events = rig.apply(disarm_for(60_000)).events;
     let disarmed = Event::Disarmed { reason: "new switches".into() };
@@ -33,7 +33,7 @@ fn a_cluster_that_is_disarmed_for_a_while_arms_itself_when_that_is_over_and_once
 }
 
 #[test]
-fn the_last_word_of_a_person_says_when_the_cluster_arms_itself() {
+fn later_arm_or_disarm_replaces_the_rearm_deadline() {
     for word in [
         Change::Disarm { reason: "it takes longer".into() },
         Change::Arm { reason: "done".into() },
@@ -48,7 +48,7 @@ fn the_last_word_of_a_person_says_when_the_cluster_arms_itself() {
 }
 
 #[test]
-fn a_cluster_that_is_disarmed_without_an_end_is_given_none() {
+fn timed_disarm_is_refused_while_disarmed_indefinitely() {
     let mut rig = Rig::disarmed().upgraded();
     let words = "the cluster is disarmed without an end (a new cluster observes until it is armed), and this would arm it; \
                  'quorumfence arm' does that";
@@ -68,7 +68,7 @@ fn the_time_to_arm_again_is_part_of_the_digest() {
 }
 
 #[test]
-fn nobody_cuts_short_for_how_long_another_one_disarmed() {
+fn timed_disarm_cannot_shorten_an_earlier_one() {
     let mut rig = Rig::green().upgraded();
     rig.ok(disarm_for(60_000));
     let words = "the cluster is disarmed for another 60.000 s (new switches), and this would arm it sooner; 'quorumfence arm' \
@@ -78,7 +78,7 @@ fn nobody_cuts_short_for_how_long_another_one_disarmed() {
 }
 
 #[test]
-fn a_cluster_that_arms_itself_leaves_the_storm_brake_closed() {
+fn automatic_rearm_does_not_reset_a_tripped_storm_limit() {
     let mut rig = Rig::green().upgraded();
     rig.ok(Change::SettingsSet { settings: Settings { storm_fences_max: 1, ..Settings::default() } });
     rig.fence(1);

@@ -60,7 +60,7 @@ fn the_old_authority_stays_until_every_member_renewed_or_was_revoked() {
 }
 
 #[test]
-fn one_rotation_comes_after_the_other() {
+fn ca_rotation_begins_only_after_the_previous_one_has_ended() {
     assert_eq!(Rig::green().refused(begin(None)), Rejected::NeedsVersion(Version(2)));
     let mut rig = Rig::green().upgraded();
     assert!(rig.refused(RETIRE).to_string().contains("none is to be retired"));
@@ -72,7 +72,7 @@ fn one_rotation_comes_after_the_other() {
 }
 
 #[test]
-fn join_tokens_end_with_the_authority_that_they_name() {
+fn retiring_the_old_ca_revokes_join_tokens_from_before_the_rotation() {
     let mut rig = Rig::green().upgraded();
     let token = |id: &str| {
         let id = id.parse().unwrap();
@@ -88,7 +88,7 @@ fn join_tokens_end_with_the_authority_that_they_name() {
 }
 
 #[test]
-fn agents_take_turns_to_hear_of_another_authority() {
+fn agent_renewals_after_a_ca_rotation_are_staggered() {
     let mut rig = Rig::green().upgraded();
     let own = entry(&mut rig, Change::CertificatesEnd { of: agent(1), end: CertificatesEnd::Renewed });
     let told = |rig: &Rig, number| [0, 1].map(|beat| rig.state.renewal_wanted(&host(number), beat));
@@ -100,6 +100,6 @@ fn agents_take_turns_to_hear_of_another_authority() {
 }
 
 #[test]
-fn a_step_says_what_it_asks_for() {
+fn retire_step_has_a_display_text() {
     assert_eq!(RETIRE.to_string(), "retire the old authority");
 }

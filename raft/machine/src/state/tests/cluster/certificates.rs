@@ -35,7 +35,7 @@ fn message(rejected: Rejected) -> String {
 }
 
 #[test]
-fn a_person_joins_with_a_token_of_the_role_and_a_name_that_nobody_has() {
+fn user_joins_only_with_a_token_of_the_right_role_and_a_free_name() {
     let mut rig = Rig::disarmed().upgraded();
     let (anna, screen) = (Actor::Operator("anna".into()), Actor::Reader("anna".into()));
     let as_operator = || Joiner::Operator { name: person("anna") };
@@ -56,7 +56,7 @@ fn a_person_joins_with_a_token_of_the_role_and_a_name_that_nobody_has() {
 }
 
 #[test]
-fn only_what_was_signed_before_is_refused() {
+fn revocation_affects_only_certificates_signed_before_it() {
     let mut rig = Rig::disarmed().upgraded();
     let admin = Actor::Operator("admin".into());
     rig.ok(ends(&admin, CertificatesEnd::Refused));
@@ -71,7 +71,7 @@ fn only_what_was_signed_before_is_refused() {
 }
 
 #[test]
-fn a_host_that_may_run_instances_does_not_lose_its_agent() {
+fn agent_of_an_admitted_host_is_revoked_only_in_maintenance() {
     let mut rig = Rig::green().upgraded();
     let agent = Actor::Agent(host(1));
     let needs_maintenance = message(rig.refused(ends(&agent, CertificatesEnd::Refused)));
@@ -94,7 +94,7 @@ fn a_host_that_may_run_instances_does_not_lose_its_agent() {
 }
 
 #[test]
-fn a_host_whose_agent_was_revoked_is_judged_again_once_it_was_heard() {
+fn maintenance_of_a_lost_host_with_a_revoked_agent_ends_only_after_a_heartbeat() {
     let mut rig = Rig::green().upgraded();
     let maintain = |reason: Option<&str>| Change::HostMaintenance { host: host(1), reason: reason.map(Into::into) };
     rig.ok(maintain(Some("its disk was sold")));
@@ -116,7 +116,7 @@ fn a_host_whose_agent_was_revoked_is_judged_again_once_it_was_heard() {
 }
 
 #[test]
-fn nobody_is_admitted_whose_agent_is_let_in_no_more() {
+fn host_with_a_revoked_agent_is_not_admitted() {
     let mut rig = Rig::green().upgraded();
     rig.join(4);
     rig.ok(rig.enrolment(4, 1));
@@ -139,7 +139,7 @@ fn nobody_joins_under_the_name_of_the_founder() {
 }
 
 #[test]
-fn a_controller_is_heard_until_it_is_taken_out() {
+fn certificates_of_a_controller_can_be_renewed_but_not_revoked() {
     let mut rig = Rig::disarmed().upgraded();
     let member = Actor::Controller(ControllerId(1));
     let refused = message(rig.refused(ends(&member, CertificatesEnd::Refused)));

@@ -85,7 +85,7 @@ fn another_key_is_offered_only_when_no_controller_has_the_first() {
 }
 
 #[test]
-fn only_the_value_that_was_read_is_replaced_and_nothing_beside_it() {
+fn reseal_replaces_only_a_value_that_is_unchanged_since_it_was_read() {
     let mut rig = offered();
     let mut expected_host = rig.state.host(&host(1)).unwrap().clone();
     let mut expected_guest = rig.state.instance(&instance(1)).unwrap().clone();

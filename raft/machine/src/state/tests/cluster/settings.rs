@@ -20,7 +20,7 @@ fn checked<T>(place: Place<T>, value: T) -> Result<(), Rejected> {
 }
 
 #[test]
-fn limits_that_switch_a_brake_or_fencing_off_are_refused() {
+fn settings_outside_their_ranges_are_refused() {
     let times: [(Place<Millis>, u64, u64, &str); 7] = [
         (|settings| &mut settings.heartbeat_interval, 50, 2499, "heartbeat_interval"),
         (|settings| &mut settings.suspect_after, 1001, 600_000, "suspect_after"),
@@ -71,7 +71,7 @@ fn limits_that_switch_a_brake_or_fencing_off_are_refused() {
 }
 
 #[test]
-fn the_storm_brake_counts_reboots_that_prove_nothing() {
+fn storm_limit_counts_a_reboot_only_when_a_new_boot_is_no_proof() {
     let proofs = BTreeSet::from([ProofClass::PowerOffVerified]);
     let one = Settings { storm_fences_max: 1, fences_in_flight_max: 9, ..Settings::default() };
     for (proofs, is_counted) in [(proofs, true), (one.proofs.clone(), false)] {
@@ -114,7 +114,7 @@ fn returned() -> Rig {
 }
 
 #[test]
-fn a_permit_that_is_not_remembered_any_more_is_waited_for_all_the_same() {
+fn admission_waits_for_a_permit_that_was_evicted_from_its_fence() {
     let mut rig = Rig::green();
     let settings = |late| Settings {
         late_delivery: Millis(late),
@@ -146,7 +146,7 @@ fn a_permit_that_is_not_remembered_any_more_is_waited_for_all_the_same() {
 }
 
 #[test]
-fn a_late_order_is_waited_for_as_long_as_was_said_when_its_permit_was_given() {
+fn changing_late_delivery_can_lengthen_but_not_shorten_the_wait_for_a_permit() {
     let mut rig = returned();
     let admit = Change::HostAdmit { host: host(2), boot: boot(12) };
     set(&mut rig, Settings { late_delivery: Millis(1000), ..Settings::default() });
@@ -173,7 +173,7 @@ fn contradicting_settings_are_refused() {
 }
 
 #[test]
-fn the_fast_profile_hears_more_often_and_loses_patience_sooner() {
+fn fast_profile_is_valid_and_shortens_heartbeats_suspicion_and_retries() {
     let fast = Settings {
         heartbeat_interval: Millis(200),
         suspect_after: Millis(450),

@@ -53,7 +53,7 @@ fn a_change_of_a_later_version_is_refused_until_that_is_in_force() {
 }
 
 #[test]
-fn a_vote_needs_a_later_version_only_for_words_that_came_with_it() {
+fn vote_needs_the_cluster_version_that_introduced_its_verdict() {
     let votes = |verdict| {
         let vote = Vote { host: host(1), verdict, evidence: Evidence::default() };
         Change::Votes { controller: ControllerId(1), votes: vec![vote] }
@@ -63,7 +63,7 @@ fn a_vote_needs_a_later_version_only_for_words_that_came_with_it() {
 }
 
 #[test]
-fn a_log_says_which_version_is_in_force_behind_each_change() {
+fn version_after_a_change_rises_with_an_upgrade_and_never_falls() {
     let upgrade = |to| Change::ClusterUpgrade { to };
     assert_eq!(upgrade(SECOND).version_after(Version::FIRST), SECOND);
     assert_eq!(upgrade(Version::FIRST).version_after(SECOND), SECOND, "it never falls");
@@ -104,7 +104,7 @@ fn the_address_of_a_retired_controller_is_free_and_its_id_is_not() {
 }
 
 #[test]
-fn who_votes_is_not_retired() {
+fn voter_cannot_be_retired() {
     let mut rig = Rig::green();
     rig.ok(Change::ClusterUpgrade { to: SECOND });
     assert_eq!(rig.refused(retire(1)), Rejected::Invalid("controller-1 votes; demote it first".into()));

@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[test]
-fn a_person_confirms_only_hosts_that_are_lost_and_that_nobody_sees_alive() {
+fn confirmation_needs_an_operator_and_a_lost_host_that_no_voter_hears() {
     let confirm = Change::HostConfirmDead { host: host(2), reason: "plug is out".into(), boot: None };
     let mut rig = Rig::green();
     assert_eq!(rig.refused(confirm.clone()), Rejected::HostLives(host(2)));
@@ -25,7 +25,7 @@ fn a_person_confirms_only_hosts_that_are_lost_and_that_nobody_sees_alive() {
 }
 
 #[test]
-fn a_person_may_vouch_for_a_host_that_no_controller_has_seen_since_it_started() {
+fn confirmation_is_accepted_when_all_voters_are_cut_off_or_never_saw_the_host() {
     let confirm = || Change::HostConfirmDead { host: host(2), reason: "hangs in its firmware".into(), boot: None };
     for unclear in [Uncertainty::NeverSeen, Uncertainty::CutOff] {
         let mut rig = Rig::green();
@@ -43,7 +43,7 @@ fn a_person_may_vouch_for_a_host_that_no_controller_has_seen_since_it_started() 
 }
 
 #[test]
-fn a_dead_controllers_last_word_does_not_block_a_person_and_a_living_ones_does() {
+fn alive_vote_blocks_a_confirmation_for_five_seconds_unless_it_is_repeated() {
     type Prepare = fn(&mut Rig);
     let lost: Prepare = |rig| {
         rig.lose(2);
@@ -68,7 +68,7 @@ fn a_dead_controllers_last_word_does_not_block_a_person_and_a_living_ones_does()
 }
 
 #[test]
-fn the_time_to_repeat_a_word_counts_from_the_loss_and_the_vote_that_lost_the_host_is_no_repetition() {
+fn wait_for_repeated_alive_votes_begins_when_the_host_is_lost() {
     let mut rig = Rig::green();
     let confirm = Change::HostConfirmDead { host: host(2), reason: "plug is out".into(), boot: None };
     rig.clock += 60_000;
@@ -81,7 +81,7 @@ fn the_time_to_repeat_a_word_counts_from_the_loss_and_the_vote_that_lost_the_hos
 }
 
 #[test]
-fn a_person_may_say_that_a_host_which_came_back_and_died_again_is_dead() {
+fn confirmation_of_a_fenced_hosts_new_boot_is_a_new_fence_and_frees_its_guests() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.report(2, 12, &[2]);
@@ -99,7 +99,7 @@ fn a_person_may_say_that_a_host_which_came_back_and_died_again_is_dead() {
 }
 
 #[test]
-fn a_dead_controllers_word_does_not_keep_a_person_from_speaking_for_ever() {
+fn alive_vote_on_a_host_that_is_not_lost_blocks_a_confirmation_for_30_seconds_unless_repeated() {
     let mut rig = Rig::green();
     rig.by = operator();
     let word = Change::HostConfirmDead { host: host(2), reason: "the feed failed".into(), boot: None };
@@ -118,7 +118,7 @@ fn a_dead_controllers_word_does_not_keep_a_person_from_speaking_for_ever() {
 }
 
 #[test]
-fn a_persons_word_about_a_host_that_came_back_waits_for_the_late_orders_of_the_fence_before() {
+fn admission_after_a_confirmation_still_waits_for_the_previous_fences_permits() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(1, 1)));
@@ -142,7 +142,7 @@ fn a_persons_word_about_a_host_that_came_back_waits_for_the_late_orders_of_the_f
 }
 
 #[test]
-fn a_dead_controllers_word_about_a_host_that_came_back_counts_for_a_while() {
+fn alive_vote_on_a_returned_host_blocks_a_confirmation_for_30_seconds() {
     let mut rig = Rig::green();
     rig.fence(2);
     rig.report(2, 12, &[]);
@@ -159,7 +159,7 @@ fn a_dead_controllers_word_about_a_host_that_came_back_counts_for_a_while() {
 }
 
 #[test]
-fn a_word_about_the_boot_before_is_refused() {
+fn confirmation_that_names_an_earlier_boot_is_refused() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(1, 1)));

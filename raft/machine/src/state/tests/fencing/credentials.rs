@@ -14,7 +14,7 @@ fn devices(rig: &Rig, number: u8) -> Vec<Device> {
 }
 
 #[test]
-fn another_account_changes_one_device_and_nothing_else() {
+fn new_credentials_change_only_the_named_device() {
     let mut rig = Rig::green().upgraded();
     let change = rig.enrolment(2, 2);
     rig.ok(change);
@@ -25,7 +25,7 @@ fn another_account_changes_one_device_and_nothing_else() {
 }
 
 #[test]
-fn a_fence_that_the_old_account_could_not_carry_out_begins_anew() {
+fn new_credentials_restart_a_refused_fence_at_once() {
     let mut rig = Rig::green().upgraded();
     let token = rig.decide(2);
     let permit = rig.permit(token);

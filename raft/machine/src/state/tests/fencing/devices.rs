@@ -87,7 +87,7 @@ fn every_device_of_a_level_must_be_off() {
 }
 
 #[test]
-fn on_gains_trust_and_off_ends_it_for_good() {
+fn device_is_trusted_after_reading_on_and_stays_distrusted_after_a_false_off() {
     let mut rig = with_trust(Trust::Unverified);
     for (power, trust) in [(Power::On, Trust::Trusted), (Power::Off, Trust::Distrusted), (Power::On, Trust::Distrusted)]
     {
@@ -106,7 +106,7 @@ fn a_reading_from_before_an_operators_check_is_ignored() {
 }
 
 #[test]
-fn an_enrolment_from_before_a_finding_does_not_undo_it() {
+fn stale_enrolment_does_not_restore_trust_in_a_device() {
     let mut rig = with_trust(Trust::Trusted);
     rig.ok(read(&bmc(&rig), Power::Off));
     rig.ok(enrolment(&rig, 1, |_| {}));
@@ -180,7 +180,7 @@ fn a_level_from_before_the_upgrade_keeps_fencing() {
 }
 
 #[test]
-fn a_change_of_what_a_level_switches_voids_the_word_for_it() {
+fn changing_what_a_level_switches_makes_its_wiring_unconfirmed() {
     type Edit = fn(&mut Vec<Device>);
     let edits: [(Edit, Wiring); 9] = [
         (
@@ -245,7 +245,7 @@ fn the_level_that_gave_a_wrong_proof_is_distrusted() {
 }
 
 #[test]
-fn after_its_outlets_a_host_is_powered_on_through_its_bmc_or_that_is_reported() {
+fn power_on_uses_the_outlets_then_the_bmc_and_reports_a_failure() {
     for (silent_tries, end) in [(5, "is powered on"), (40, "could not be powered on")] {
         let mut rig = fenced_by_the_second_level();
         rig.ok(Change::Host { host: host(1), step: HostStep::PowerOn });
@@ -266,7 +266,7 @@ fn after_its_outlets_a_host_is_powered_on_through_its_bmc_or_that_is_reported() 
 }
 
 #[test]
-fn the_time_for_an_answer_grows_from_the_measured_one_unless_it_is_set() {
+fn answer_timeout_grows_with_attempts_and_latency_unless_it_is_configured() {
     let rig = Rig::green().upgraded();
     let mut device = bmc(&rig);
     let answer = |device: &Device, (attempt, measured)| {

@@ -206,7 +206,7 @@ fn a_host_that_stays_off_after_its_outlets_is_powered_on_through_its_bmc_and_at_
 }
 
 #[test]
-fn a_host_cannot_be_taken_from_under_its_drill() {
+fn changes_to_a_host_are_refused_during_its_drill() {
     let mut rig = started(None);
     let end = Change::HostMaintenance { host: host(1), reason: None };
     for change in [end, rig.enrolment(1, 1), drill(None), step(HostStep::Remove), step(HostStep::PowerOn)] {

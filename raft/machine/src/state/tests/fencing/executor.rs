@@ -52,13 +52,13 @@ fn assignments(rig: &mut Rig, token: Token, leader: u64, count: usize) -> Vec<(u
 }
 
 #[test]
-fn after_a_doubt_it_is_the_next_voters_turn_and_a_level_begins_with_whoever_leads() {
+fn unknown_outcome_passes_the_fence_to_the_next_voter_and_each_level_begins_with_the_leader() {
     let (mut rig, token) = fencing(2);
     assert_eq!(assignments(&mut rig, token, 2, 5), [(0, 0), (0, 3), (0, 1), (1, 0), (1, 3), (1, 1)]);
 }
 
 #[test]
-fn each_round_that_waits_for_a_person_is_the_next_voters_with_all_its_levels() {
+fn voters_take_whole_rounds_in_turn_while_a_fence_needs_an_operator() {
     let (mut rig, token) = fencing(2);
     assignments(&mut rig, token, 1, 6);
     assert_eq!(rig.state.fence(&token).unwrap().stage, Stage::NeedsHuman);
@@ -66,7 +66,7 @@ fn each_round_that_waits_for_a_person_is_the_next_voters_with_all_its_levels() {
 }
 
 #[test]
-fn whoever_stands_in_for_a_voter_tries_in_its_turn() {
+fn takeover_from_an_absent_voter_uses_up_that_voters_turn() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[DOUBT]);
     assert_eq!(assignment(&rig), (0, 2));
@@ -88,7 +88,7 @@ fn a_device_that_answers_without_obeying_is_left_to_the_same_executor() {
 }
 
 #[test]
-fn one_silent_device_of_a_level_is_a_doubt() {
+fn one_silent_device_of_a_level_passes_the_fence_to_the_next_voter() {
     let mut rig = Rig::green();
     let Change::HostEnrol { host: name, mut enrolment } = rig.enrolment(2, 2) else { unreachable!() };
     let second = enrolment.levels.remove(1).devices;
@@ -102,14 +102,14 @@ fn one_silent_device_of_a_level_is_a_doubt() {
 }
 
 #[test]
-fn an_executor_whose_permit_ran_out_leaves_it_to_the_next() {
+fn expired_permit_passes_the_fence_to_the_next_voter() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[Outcome::Refused(Refusal::PermitEnded)]);
     assert_eq!(assignment(&rig), (0, 2));
 }
 
 #[test]
-fn after_a_refusal_the_next_level_begins_with_whoever_leads() {
+fn leader_begins_the_next_level_after_a_refusal() {
     let (mut rig, token) = fencing(2);
     attempt(&mut rig, token, 1, &[DOUBT]);
     attempt(&mut rig, token, 1, &[Outcome::Refused(Refusal::Credentials)]);
@@ -117,7 +117,7 @@ fn after_a_refusal_the_next_level_begins_with_whoever_leads() {
 }
 
 #[test]
-fn a_new_enrolment_begins_with_whoever_leads() {
+fn new_enrolment_returns_the_fence_to_the_leader() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[DOUBT]);
     let change = rig.enrolment(2, 1);
@@ -132,7 +132,7 @@ fn voters(rig: &mut Rig, voters: &[u64]) {
 }
 
 #[test]
-fn the_turn_of_a_controller_that_left_goes_to_whoever_leads() {
+fn leader_takes_the_turn_of_a_removed_voter() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[DOUBT]);
     assert_eq!(assignment(&rig), (0, 2));
@@ -145,14 +145,14 @@ fn the_turn_of_a_controller_that_left_goes_to_whoever_leads() {
 }
 
 #[test]
-fn a_voter_alone_has_nobody_to_leave_it_to() {
+fn single_voter_makes_every_attempt() {
     let (mut rig, token) = fencing(1);
     voters(&mut rig, &[1]);
     assert_eq!(assignments(&mut rig, token, 1, 4), [(0, 0); 5]);
 }
 
 #[test]
-fn nobody_has_a_turn_at_a_proven_fence_and_only_voters_have_one() {
+fn check_finds_an_executor_that_is_no_voter_or_whose_fence_is_proven() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[DOUBT]);
     let with = |rig: &Rig, executor| {

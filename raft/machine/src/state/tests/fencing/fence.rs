@@ -7,7 +7,7 @@ use crate::{
 };
 
 #[test]
-fn a_decision_rests_on_the_entry_that_made_the_host_lost() {
+fn fence_decision_must_name_the_entry_that_made_the_host_lost() {
     let mut rig = Rig::green();
     let lost_at = rig.lose(2);
     let wrong = LogIndex(lost_at.0 - 1);
@@ -58,7 +58,7 @@ fn brakes_hold_a_decision_back() {
 }
 
 #[test]
-fn the_healthy_share_of_a_segment_is_never_crossed() {
+fn minimum_healthy_holds_a_fence_back() {
     let mut rig = Rig::green();
     rig.decide(1);
     rig.decide(2);
@@ -70,7 +70,7 @@ fn the_healthy_share_of_a_segment_is_never_crossed() {
 }
 
 #[test]
-fn the_storm_brake_closes_in_the_log_and_only_arm_opens_it() {
+fn tripped_storm_limit_outlasts_its_window_until_the_cluster_is_armed() {
     let mut rig = Rig::green();
     rig.ok(Change::SettingsSet { settings: Settings { storm_fences_max: 1, ..Settings::default() } });
     rig.fence(1);
@@ -118,7 +118,7 @@ fn a_result_without_its_permit_is_refused() {
 }
 
 #[test]
-fn a_permit_asks_for_no_more_than_the_settings_allow() {
+fn permit_is_refused_for_too_long_a_life_a_non_voter_or_the_wrong_level() {
     let mut rig = Rig::green();
     let token = rig.decide(2);
     let long = Change::PermitGrant { token, executor: ControllerId(1), level: 0, life: Millis(20_001) };
@@ -142,7 +142,7 @@ fn attempts(rig: &mut Rig, token: Token, outcome: &Outcome<OffSeen>, count: usiz
 }
 
 #[test]
-fn doubts_are_retried_with_longer_pauses_then_the_next_level_is_tried_then_a_person_is_needed() {
+fn unknown_outcomes_are_retried_with_backoff_on_each_level_before_an_operator_is_needed() {
     let mut rig = Rig::green();
     let change = rig.enrolment(2, 2);
     rig.ok(change);
@@ -155,7 +155,7 @@ fn doubts_are_retried_with_longer_pauses_then_the_next_level_is_tried_then_a_per
 }
 
 #[test]
-fn a_refused_password_is_never_tried_again() {
+fn refused_password_is_not_retried_at_cluster_version_1_until_a_new_enrolment() {
     let mut rig = Rig::green();
     let token = rig.decide(2);
     let seen = attempts(&mut rig, token, &Outcome::Refused(Refusal::Credentials), 5);
@@ -187,7 +187,7 @@ fn a_new_boot_proves_the_old_one_dead() {
 }
 
 #[test]
-fn what_the_old_devices_said_proves_nothing_after_a_new_enrolment() {
+fn fence_result_from_before_a_new_enrolment_is_refused() {
     let mut rig = Rig::green();
     let token = rig.decide(2);
     let permit = rig.permit(token);
@@ -212,7 +212,7 @@ fn a_rebooted_host_is_not_powered_off() {
 }
 
 #[test]
-fn every_brake_holds_for_a_reboot_that_is_no_proof() {
+fn maintenance_holds_the_fence_of_a_rebooted_host_when_a_new_boot_is_no_proof() {
     let mut rig = Rig::green();
     let proofs = [crate::ProofClass::PowerOffVerified].into();
     rig.ok(Change::SettingsSet { settings: Settings { proofs, ..Settings::default() } });
@@ -224,7 +224,7 @@ fn every_brake_holds_for_a_reboot_that_is_no_proof() {
 }
 
 #[test]
-fn a_host_that_is_only_heard_in_another_boot_is_lost_and_gets_time_to_report_it() {
+fn heartbeats_of_an_unreported_boot_make_a_host_lost_and_delay_its_power_off() {
     let mut rig = Rig::green();
     rig.vote_all(2, Verdict::Alive { boot: boot(12) });
     let HostState::Lost { at, .. } = rig.state.host(&host(2)).unwrap().state else { panic!("it is lost") };
@@ -246,7 +246,7 @@ fn a_fence_that_waits_for_a_person_does_not_hold_others_back() {
 }
 
 #[test]
-fn a_refusal_among_doubts_closes_the_level() {
+fn refused_password_of_one_device_ends_the_level_although_another_timed_out() {
     let mut rig = Rig::green();
     let Change::HostEnrol { host: name, mut enrolment } = rig.enrolment(2, 2) else { unreachable!() };
     let second = enrolment.levels.remove(1).devices;
@@ -286,7 +286,7 @@ fn maintenance_does_not_start_while_the_host_is_fenced() {
 }
 
 #[test]
-fn a_new_enrolment_calls_a_person_only_when_it_leaves_a_working_fence_without_a_level() {
+fn enrolment_without_levels_during_a_fence_asks_for_an_operator_once() {
     let mut rig = Rig::green();
     let token = rig.decide(2);
     let enrolled = |rig: &mut Rig, levels| {

@@ -28,7 +28,7 @@ fn only_a_majority_makes_a_host_lost() {
 }
 
 #[test]
-fn a_host_never_admitted_is_not_condemned_by_silence() {
+fn host_that_was_never_admitted_does_not_become_lost() {
     let mut rig = Rig::disarmed();
     rig.join(4);
     rig.ok(rig.enrolment(4, 1));
@@ -37,7 +37,7 @@ fn a_host_never_admitted_is_not_condemned_by_silence() {
 }
 
 #[test]
-fn strangers_do_not_vote() {
+fn vote_of_a_non_voter_is_refused() {
     let mut rig = Rig::green();
     assert_eq!(rig.vote(4, 2, Verdict::Unreachable).reply, Err(Rejected::NotAVoter(ControllerId(4))));
 }
@@ -116,7 +116,7 @@ fn a_controller_that_cannot_tell_any_more_does_not_regain_a_lost_host() {
 }
 
 #[test]
-fn a_vote_that_its_controller_does_not_cast_again_condemns_no_more() {
+fn vote_against_a_host_expires_after_30_seconds_unless_it_is_repeated() {
     let lost_after = |pause, again: bool| {
         let mut rig = Rig::green();
         rig.vote(2, 2, Verdict::Unreachable);

@@ -13,7 +13,7 @@ fn set(interval: Option<u64>, threshold: Option<u32>) -> Change {
 }
 
 #[test]
-fn each_value_of_a_segment_replaces_the_agents_own_until_it_is_zero_again() {
+fn segment_timing_overrides_the_agents_until_it_is_reset_to_zero() {
     let timing = |interval, threshold| GuestCheckTiming { interval: Millis(interval), threshold };
     let mut rig = Rig::green().upgraded();
     for (change, expected) in [

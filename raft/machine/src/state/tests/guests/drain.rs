@@ -109,7 +109,7 @@ fn a_host_where_another_guest_has_or_gets_the_same_path_is_no_target() {
 }
 
 #[test]
-fn a_plan_gives_the_memory_of_a_target_away_once() {
+fn drain_plan_does_not_overbook_a_targets_memory() {
     let (mut rig, mut report) = (site(), running(1, &[1, 4, 5]));
     report.instances.iter_mut().for_each(|row| row.memory_mib = report.memory_mib / 2);
     send(&mut rig, 1, report);

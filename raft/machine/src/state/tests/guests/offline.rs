@@ -75,7 +75,7 @@ fn a_stopped_guest_is_released_and_then_defined_and_nobody_may_start_it_in_betwe
 }
 
 #[test]
-fn a_failure_on_either_host_and_a_start_leave_it_with_its_owner() {
+fn failed_offline_migration_or_a_start_leaves_the_guest_with_its_owner() {
     let ends: [fn(&mut Rig); 4] = [
         |rig| answer(rig, 1, "it has a saved image"),
         |rig| [(1, ""), (2, "no room")].into_iter().for_each(|(number, failure)| answer(rig, number, failure)),

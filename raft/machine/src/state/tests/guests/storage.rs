@@ -86,7 +86,7 @@ fn a_guest_goes_only_where_its_storage_is_the_same_or_cannot_be_checked() {
 }
 
 #[test]
-fn a_guest_takes_a_new_identity_only_when_it_starts() {
+fn storage_identity_of_a_guest_changes_only_when_it_starts() {
     let mut rig = site_with([reading("a", ""), reading("a", ""), reading("a", "")]);
     for (state, found, expected) in [
         (InstanceState::Running, StoreReading::with_problem(StoreStatus::Failed, "why"), "a"),

@@ -32,7 +32,7 @@ fn a_device_of_another_machine_is_refused() {
 }
 
 #[test]
-fn the_devices_of_a_host_belong_to_the_machine_that_its_agent_saw() {
+fn system_uuid_from_the_agent_identifies_a_host_until_it_is_fenced() {
     let mut rig = Rig::green();
     let machine = |rig: &Rig| rig.state.machine(rig.state.host(&host(1)).unwrap());
     assert_eq!(machine(&rig), None, "its agent could not read it");

@@ -110,7 +110,7 @@ fn a_paused_fence_is_still_proven_when_an_earlier_order_took_effect() {
 }
 
 #[test]
-fn a_host_that_reads_off_passes_the_limits_and_cannot_be_powered_off_past_them() {
+fn fence_of_a_host_that_reads_off_bypasses_the_limits_but_allows_no_power_order() {
     let mut rig = rig();
     rig.ok(Change::SettingsSet {
         settings: Settings { fences_in_flight_max: 1, storm_fences_max: 1, ..Settings::default() },
@@ -157,7 +157,7 @@ fn an_announcement_that_arrives_after_the_agent_has_resumed_is_ignored() {
 }
 
 #[test]
-fn an_order_needs_force_while_the_host_is_heard_and_lapses_when_it_is_held() {
+fn manual_fence_needs_force_while_the_host_is_heard_and_expires_while_disarmed() {
     let mut rig = rig();
     assert!(matches!(rig.refused(order(false)), Rejected::Conflict(_)));
     rig.ok(order(true));

@@ -10,7 +10,7 @@ fn boot_report(boot_number: u8, as_of: u64) -> Change {
 }
 
 #[test]
-fn a_boot_is_the_later_one_when_its_agent_knows_of_the_last_ones_first_report() {
+fn new_boot_is_accepted_only_if_its_report_postdates_the_previous_boots_first() {
     let mut rig = Rig::green();
     let first = rig.state.new_boot_since(&host(2), boot(12)).unwrap();
     assert_eq!(rig.state.new_boot_since(&host(2), boot(2)), None, "it is the one that is known");
@@ -31,7 +31,7 @@ fn a_boot_is_the_later_one_when_its_agent_knows_of_the_last_ones_first_report() 
 }
 
 #[test]
-fn a_fenced_host_returns_in_another_boot_after_every_late_order_is_over() {
+fn new_boot_is_admitted_only_after_late_power_orders_have_expired() {
     let mut rig = Rig::green();
     rig.report(2, 2, &[]);
     rig.fence(2);
@@ -46,7 +46,7 @@ fn a_fenced_host_returns_in_another_boot_after_every_late_order_is_over() {
 }
 
 #[test]
-fn a_host_returns_only_when_a_majority_hears_its_present_boot() {
+fn new_boot_is_admitted_only_when_a_majority_hears_it() {
     let mut rig = Rig::green();
     rig.report(2, 2, &[]);
     rig.fence(2);
@@ -61,7 +61,7 @@ fn a_host_returns_only_when_a_majority_hears_its_present_boot() {
 }
 
 #[test]
-fn a_late_report_of_a_dead_boot_is_no_news() {
+fn late_report_of_a_fenced_boot_is_refused() {
     let mut rig = Rig::green();
     let token = rig.decide(2);
     rig.report(2, 12, &[]);
@@ -89,7 +89,7 @@ fn a_late_report_of_a_dead_boot_is_no_news() {
 }
 
 #[test]
-fn a_boot_that_came_up_during_the_fence_is_over_when_the_power_is_off() {
+fn power_off_proof_covers_a_boot_reported_before_the_permit() {
     let mut rig = Rig::green();
     let proofs = [crate::ProofClass::PowerOffVerified, crate::ProofClass::Human].into();
     rig.ok(Change::SettingsSet { settings: Settings { proofs, ..Settings::default() } });
@@ -101,7 +101,7 @@ fn a_boot_that_came_up_during_the_fence_is_over_when_the_power_is_off() {
 }
 
 #[test]
-fn a_boot_that_reported_after_the_permit_may_have_come_up_after_the_power_was_read() {
+fn power_off_proof_does_not_cover_a_boot_reported_after_the_permit() {
     let mut rig = Rig::green();
     let proofs = [crate::ProofClass::PowerOffVerified, crate::ProofClass::Human].into();
     rig.ok(Change::SettingsSet { settings: Settings { proofs, ..Settings::default() } });

@@ -1,6 +1,6 @@
 //! Guests that were migrating back to their owner, or on to a third host, when a host died.
 
-use super::{answer, left_as, list, owner, report};
+use super::{list, migration_with_source, owner, report, send_requested_inventories};
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
 use crate::{AgentReport, Change, Event, HostState, InstanceState, LogIndex, Token};
 
@@ -15,7 +15,7 @@ fn fence_of(rig: &Rig, number: u8) -> Option<Token> {
 
 /// Instance 2 went to host 3, whose list of it is from before host 2 said so, and is on its way back to host 2.
 fn on_its_way_back() -> Rig {
-    let mut rig = left_as(InstanceState::Running);
+    let mut rig = migration_with_source(InstanceState::Running);
     let before = LogIndex(rig.index);
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
     report(&mut rig, 3, as_of(before, Rig::list(3, &[3, 2])));
@@ -25,19 +25,19 @@ fn on_its_way_back() -> Rig {
 }
 
 #[test]
-fn what_came_back_to_its_owner_and_died_with_it_is_recovered() {
+fn guest_that_migrated_back_is_recovered_when_its_owner_dies() {
     let mut rig = on_its_way_back();
     let fence = rig.fence(2);
     report(&mut rig, 3, list(3, InstanceState::Migrated, &[3]));
     rig.report(1, 1, &[1]);
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!((owner(&rig, 2).0, fence_of(&rig, 2)), (host(2), Some(fence)));
     let moved = |event: &Event| matches!(event, Event::InstanceMoved { .. });
     assert!(!rig.state.events_from(0).any(|row| moved(&row.event)), "it belonged to host 2 all the time");
 }
 
 #[test]
-fn an_old_list_of_another_host_does_not_take_what_came_back() {
+fn stale_inventory_does_not_take_a_guest_from_its_rebooted_owner() {
     let mut rig = on_its_way_back();
     let listed = LogIndex(rig.index);
     rig.report(2, 20, &[]);
@@ -51,16 +51,16 @@ fn an_old_list_of_another_host_does_not_take_what_came_back() {
     report(&mut rig, 3, list(3, InstanceState::Migrated, &[3]));
     rig.report(2, 20, &[]);
     rig.report(1, 1, &[1]);
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!(fence_of(&rig, 2), Some(token));
 }
 
 #[test]
-fn a_list_from_before_a_start_does_not_end_what_was_started() {
+fn inventory_from_before_a_recovery_does_not_mark_the_guest_as_ended() {
     let ended = [InstanceState::Stopped, InstanceState::Crashed, InstanceState::Migrated];
     let lists = ended.map(|state| (list(3, state, &[3]), state));
     for (old, ended) in lists.into_iter().chain([(Rig::list(3, &[3]), InstanceState::Stopped)]) {
-        let mut rig = left_as(InstanceState::Running);
+        let mut rig = migration_with_source(InstanceState::Running);
         let fence = rig.fence(2);
         let before = LogIndex(rig.index);
         rig.recover(fence, 2, 3);
@@ -73,7 +73,7 @@ fn a_list_from_before_a_start_does_not_end_what_was_started() {
 }
 
 #[test]
-fn what_went_on_before_the_log_knew_its_last_host_is_recovered() {
+fn guest_that_migrated_onward_is_recovered_when_the_second_target_dies() {
     let mut rig = Rig::green();
     rig.report(1, 1, &[1, 2]);
     report(&mut rig, 3, list(3, InstanceState::Moving, &[3]));
@@ -83,26 +83,26 @@ fn what_went_on_before_the_log_knew_its_last_host_is_recovered() {
     let fence = rig.fence(3);
     report(&mut rig, 1, list(1, InstanceState::Migrated, &[1]));
     rig.report(2, 2, &[]);
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!((owner(&rig, 2).0, fence_of(&rig, 2)), (host(3), Some(fence)));
 }
 
 #[test]
-fn an_old_list_that_comes_after_the_proof_does_not_hide_a_death() {
-    let mut rig = left_as(InstanceState::Migrated);
+fn stale_inventory_after_the_proof_does_not_prevent_the_recovery() {
+    let mut rig = migration_with_source(InstanceState::Migrated);
     let before = LogIndex(rig.index);
     report(&mut rig, 2, list(2, InstanceState::Moving, &[]));
     let fence = rig.fence(2);
     report(&mut rig, 3, as_of(before, Rig::list(3, &[3, 2])));
     assert_eq!(owner(&rig, 2).0, host(3), "as far as anybody can tell");
     report(&mut rig, 3, list(3, InstanceState::Migrated, &[3]));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!((owner(&rig, 2).0, fence_of(&rig, 2)), (host(2), Some(fence)));
 }
 
 /// Instance 2 went to host 3 and is on its way back to host 2. The list of it on host 3 was made between.
 fn listed_between() -> Rig {
-    let mut rig = left_as(InstanceState::Migrated);
+    let mut rig = migration_with_source(InstanceState::Migrated);
     let between = LogIndex(rig.index);
     report(&mut rig, 2, list(2, InstanceState::Moving, &[]));
     report(&mut rig, 3, as_of(between, Rig::list(3, &[3, 2])));
@@ -111,7 +111,7 @@ fn listed_between() -> Rig {
 }
 
 #[test]
-fn what_a_lost_owner_lists_again_died_with_it() {
+fn guest_that_its_lost_owner_lists_again_is_recovered_under_the_owners_fence() {
     for is_decided in [false, true] {
         let mut rig = listed_between();
         let lost_at = rig.lose(2);
@@ -127,25 +127,25 @@ fn what_a_lost_owner_lists_again_died_with_it() {
         let permit = rig.permit(fence);
         rig.ok(Change::FenceResult { token: fence, permit, outcomes: vec![OFF] });
         report(&mut rig, 3, list(3, InstanceState::Migrated, &[3]));
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert_eq!((owner(&rig, 2).0, fence_of(&rig, 2)), (host(2), Some(fence)));
     }
 }
 
 #[test]
-fn the_last_list_of_a_dead_host_counts_after_the_proof() {
+fn last_inventory_of_a_dead_host_counts_when_it_arrives_after_the_proof() {
     let mut rig = listed_between();
     let before = LogIndex(rig.index);
     let fence = rig.fence(2);
     report(&mut rig, 2, as_of(before, Rig::list(2, &[2])));
     report(&mut rig, 3, as_of(before, list(3, InstanceState::Migrated, &[3])));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!((owner(&rig, 2).0, fence_of(&rig, 2)), (host(2), Some(fence)));
 }
 
 #[test]
-fn a_death_that_an_old_list_hid_is_not_forgotten_when_the_host_returns() {
-    let mut rig = left_as(InstanceState::Migrated);
+fn guest_hidden_by_a_stale_inventory_is_recovered_after_its_dead_host_reboots() {
+    let mut rig = migration_with_source(InstanceState::Migrated);
     let between = LogIndex(rig.index);
     report(&mut rig, 2, list(2, InstanceState::Moving, &[]));
     let before = LogIndex(rig.index);
@@ -155,12 +155,12 @@ fn a_death_that_an_old_list_hid_is_not_forgotten_when_the_host_returns() {
     assert_eq!(owner(&rig, 2).0, host(3), "as far as anybody can tell");
     report(&mut rig, 3, list(3, InstanceState::Migrated, &[3]));
     rig.report(2, 20, &[]);
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!((owner(&rig, 2).0, fence_of(&rig, 2)), (host(2), Some(fence)));
 }
 
 #[test]
-fn what_has_left_since_an_old_list_for_a_host_that_died_does_not_belong_where_it_was() {
+fn stale_inventory_of_an_intermediate_host_does_not_make_it_the_owner() {
     let mut rig = Rig::green();
     report(&mut rig, 1, list(1, InstanceState::Moving, &[1]));
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
@@ -175,6 +175,6 @@ fn what_has_left_since_an_old_list_for_a_host_that_died_does_not_belong_where_it
         assert_eq!(owner(&rig, 2).0, host(2), "host 1 may have let it go since");
     }
     report(&mut rig, 1, list(1, InstanceState::Migrated, &[1]));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!((owner(&rig, 2).0, fence_of(&rig, 2)), (host(3), Some(fence)));
 }

@@ -1,6 +1,6 @@
 //! Claims: the inventories and proofs that are needed to decide whether a guest died on a migration's target.
 
-use super::{answer, left_as, list, owner, report};
+use super::{list, migration_with_source, owner, report, send_requested_inventories};
 use crate::state::awaited_inventories;
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
 use crate::{Change, HostState, InstanceState, LogIndex, Rejected, Token, Uncertainty, Verdict};
@@ -16,22 +16,22 @@ fn join(rig: &mut Rig, number: u8, running: &[u8]) {
 }
 
 #[test]
-fn what_a_host_runs_that_is_not_admitted_is_alive() {
-    let mut rig = left_as(InstanceState::Migrated);
+fn guest_is_not_recovered_while_an_unadmitted_host_runs_it() {
+    let mut rig = migration_with_source(InstanceState::Migrated);
     join(&mut rig, 4, &[]);
     rig.fence(3);
     rig.report(2, 2, &[]);
     rig.report(1, 1, &[1]);
     rig.report(4, 4, &[2]);
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!((owner(&rig, 2).0, is_recovered(&rig, 2)), (host(2), false));
     rig.report(4, 4, &[]);
     assert_eq!((owner(&rig, 2).0, is_recovered(&rig, 2)), (host(3), true), "no host has it any more");
 }
 
 #[test]
-fn the_last_host_that_was_waited_for_is_proven_off() {
-    let mut rig = left_as(InstanceState::Migrated);
+fn claim_is_resolved_when_the_last_awaited_host_is_fenced() {
+    let mut rig = migration_with_source(InstanceState::Migrated);
     rig.fence(3);
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
     assert!(!is_recovered(&rig, 2), "host 1 has not listed");
@@ -45,8 +45,8 @@ fn the_last_host_that_was_waited_for_is_proven_off() {
 }
 
 #[test]
-fn what_its_fenced_host_ran_is_recovered_under_its_own_fence() {
-    let mut rig = left_as(InstanceState::Running);
+fn guest_still_on_its_source_is_recovered_under_the_sources_fence() {
+    let mut rig = migration_with_source(InstanceState::Running);
     rig.fence(3);
     let fence = rig.fence(2);
     let row = rig.state.instance(&instance(2)).unwrap();
@@ -54,18 +54,18 @@ fn what_its_fenced_host_ran_is_recovered_under_its_own_fence() {
 }
 
 #[test]
-fn what_others_list_ends_nothing_before_the_owner_has_told() {
-    let mut rig = left_as(InstanceState::Running);
+fn inventories_of_other_hosts_do_not_drop_a_claim_before_the_owner_reports() {
+    let mut rig = migration_with_source(InstanceState::Running);
     rig.fence(3);
     rig.report(1, 1, &[1]);
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert!(is_recovered(&rig, 2));
 }
 
 #[test]
-fn an_owner_that_is_lost_tells_nothing() {
-    let mut rig = left_as(InstanceState::Running);
+fn departure_reported_by_a_lost_owner_starts_no_recovery() {
+    let mut rig = migration_with_source(InstanceState::Running);
     rig.fence(3);
     rig.lose(2);
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
@@ -74,7 +74,7 @@ fn an_owner_that_is_lost_tells_nothing() {
 }
 
 #[test]
-fn an_owner_that_is_not_enrolled_is_heard() {
+fn inventory_of_an_unenrolled_owner_resolves_a_claim() {
     let says = [InstanceState::Migrated, InstanceState::Stopped, InstanceState::Running];
     for (listed, before) in says.into_iter().flat_map(|listed| [(listed, true), (listed, false)]) {
         let mut rig = Rig::green();
@@ -94,15 +94,15 @@ fn an_owner_that_is_not_enrolled_is_heard() {
         rig.report(1, 1, &[1]);
         assert!(!is_recovered(&rig, 5), "it may be elsewhere");
         report(&mut rig, 4, row(listed));
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         let has_left = listed == InstanceState::Migrated || (before && listed == InstanceState::Stopped);
         assert_eq!(is_recovered(&rig, 5), has_left, "{listed:?} {before}");
     }
 }
 
 #[test]
-fn what_lives_has_died_with_none_of_two_hosts() {
-    let mut rig = left_as(InstanceState::Running);
+fn owner_that_still_runs_a_guest_ends_the_claims_of_two_dead_targets() {
+    let mut rig = migration_with_source(InstanceState::Running);
     join(&mut rig, 4, &[]);
     rig.fence(3);
     report(&mut rig, 1, list(1, InstanceState::Moving, &[1]));
@@ -117,19 +117,19 @@ fn what_lives_has_died_with_none_of_two_hosts() {
 }
 
 #[test]
-fn what_left_is_given_to_the_host_that_lists_it_since() {
+fn target_becomes_the_owner_with_an_inventory_from_after_the_departure() {
     let mut rig = Rig::green();
     rig.report(3, 3, &[2, 3]);
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
     let left_at = LogIndex(rig.index);
     assert_eq!(owner(&rig, 2), (host(2), InstanceState::Migrated), "it may have come back, and left for another host");
     assert_eq!(rig.state.unlisted(), [(host(3), left_at)].into());
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running));
 }
 
 #[test]
-fn what_ran_on_a_dead_host_before_it_left_its_owner_may_have_gone_elsewhere() {
+fn claim_on_a_departed_guest_waits_for_third_hosts_that_may_run_it() {
     let mut rig = Rig::green();
     rig.report(3, 3, &[2, 3]);
     rig.fence(3);
@@ -140,25 +140,25 @@ fn what_ran_on_a_dead_host_before_it_left_its_owner_may_have_gone_elsewhere() {
 }
 
 #[test]
-fn the_list_of_a_host_that_is_lost_does_not_say_what_it_runs() {
+fn claim_waits_for_a_lost_host_until_it_is_fenced_or_reports_again() {
     for dies in [true, false] {
-        let mut rig = left_as(InstanceState::Migrated);
+        let mut rig = migration_with_source(InstanceState::Migrated);
         rig.fence(3);
         rig.report(1, 1, &[1]);
         let lost_at = rig.lose(1);
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert!(!is_recovered(&rig, 2), "it may have gone there since");
         if dies {
             rig.ok(Change::FenceDecide { host: host(1), lost_at });
             let token = Token(LogIndex(rig.index));
-            answer(&mut rig);
+            send_requested_inventories(&mut rig);
             assert!(!is_recovered(&rig, 2), "it is being fenced");
             let permit = rig.permit(token);
             rig.ok(Change::FenceResult { token, permit, outcomes: vec![OFF] });
         } else {
             rig.vote_all(1, Verdict::Alive { boot: boot(1) });
             assert!(!is_recovered(&rig, 2), "it has not listed since it was heard again");
-            answer(&mut rig);
+            send_requested_inventories(&mut rig);
         }
         assert!(is_recovered(&rig, 2), "dies: {dies}");
     }
@@ -174,9 +174,9 @@ fn proven_off_in_another_boot(rig: &mut Rig, running: &[u8]) -> Token {
 }
 
 #[test]
-fn a_boot_that_is_proven_over_is_not_waited_for() {
+fn claim_does_not_wait_for_a_boot_that_is_proven_over() {
     for running in [&[][..], &[2]] {
-        let mut rig = left_as(InstanceState::Migrated);
+        let mut rig = migration_with_source(InstanceState::Migrated);
         rig.ok(Change::SettingsSet {
             settings: crate::Settings {
                 proofs: [crate::ProofClass::PowerOffVerified].into(),
@@ -187,7 +187,7 @@ fn a_boot_that_is_proven_over_is_not_waited_for() {
         report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
         assert!(!is_recovered(&rig, 2), "host 1 has not listed");
         proven_off_in_another_boot(&mut rig, running);
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert!(is_recovered(&rig, 2), "{running:?}");
         let late = Change::AgentReport { host: host(1), report: Rig::list(11, &[2]) };
         assert!(matches!(rig.refused(late), Rejected::WrongBoot(_)), "that boot has nothing to say any more");
@@ -199,7 +199,7 @@ fn a_boot_that_is_proven_over_is_not_waited_for() {
 }
 
 #[test]
-fn what_a_dead_host_ran_waits_for_its_owner_that_is_not_enrolled() {
+fn claim_waits_for_an_unenrolled_owner() {
     for back in [true, false] {
         let mut rig = Rig::green();
         join(&mut rig, 4, &[5]);
@@ -208,13 +208,13 @@ fn what_a_dead_host_ran_waits_for_its_owner_that_is_not_enrolled() {
         assert!(!is_recovered(&rig, 5), "it may have gone back to its owner");
         assert!(rig.state.unlisted().contains_key(&host(4)));
         rig.report(4, 4, if back { &[5] } else { &[] });
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert_eq!(is_recovered(&rig, 5), !back);
     }
 }
 
 #[test]
-fn a_person_may_vouch_for_a_host_that_was_never_admitted() {
+fn confirming_a_never_admitted_owner_dead_lets_its_guest_recover() {
     let mut rig = Rig::green();
     join(&mut rig, 4, &[5]);
     rig.report(3, 3, &[3, 5]);
@@ -231,7 +231,7 @@ fn a_person_may_vouch_for_a_host_that_was_never_admitted() {
     rig.vote_all(4, Verdict::CannotTell(Uncertainty::NeverSeen));
     rig.ok(confirm());
     assert!(matches!(rig.state.host(&host(4)).unwrap().state, HostState::Fenced { .. }));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert!(is_recovered(&rig, 5));
     join_without_agent(&mut rig);
     assert_eq!(
@@ -248,7 +248,7 @@ fn join_without_agent(rig: &mut Rig) {
 }
 
 #[test]
-fn what_left_an_owner_that_is_lost_since_belongs_to_the_host_that_lists_it() {
+fn target_takes_over_from_a_lost_owner_only_if_the_guest_had_departed() {
     for is_being_fenced in [false, true] {
         let mut rig = Rig::green();
         rig.report(3, 3, &[2, 3]);
@@ -258,7 +258,7 @@ fn what_left_an_owner_that_is_lost_since_belongs_to_the_host_that_lists_it() {
             rig.ok(Change::FenceDecide { host: host(2), lost_at });
         }
         assert_eq!(owner(&rig, 2).0, host(2), "the list with it is from before it left");
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running), "being fenced: {is_being_fenced}");
     }
     for says in [InstanceState::Running, InstanceState::Stopped] {
@@ -266,7 +266,7 @@ fn what_left_an_owner_that_is_lost_since_belongs_to_the_host_that_lists_it() {
         report(&mut rig, 2, list(2, says, &[]));
         rig.lose(2);
         rig.report(3, 3, &[2, 3]);
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert_eq!(owner(&rig, 2).0, host(2), "{says:?}: it may have it again");
     }
     let mut rig = Rig::green();
@@ -278,19 +278,19 @@ fn what_left_an_owner_that_is_lost_since_belongs_to_the_host_that_lists_it() {
 }
 
 #[test]
-fn a_later_boot_of_a_host_that_is_lost_says_what_it_runs() {
-    let mut rig = left_as(InstanceState::Migrated);
+fn inventory_of_a_lost_hosts_new_boot_resolves_a_claim() {
+    let mut rig = migration_with_source(InstanceState::Migrated);
     rig.fence(3);
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
     report(&mut rig, 1, Rig::list(11, &[]));
     assert!(matches!(rig.state.host(&host(1)).unwrap().state, HostState::Lost { .. }));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     report(&mut rig, 1, Rig::list(11, &[]));
     assert!(is_recovered(&rig, 2), "its boot that was lost is over");
 }
 
 #[test]
-fn what_ran_on_a_dead_host_is_settled_by_the_last_list_of_any_host() {
+fn last_awaited_inventory_resolves_a_claim_even_from_a_third_host() {
     let mut rig = Rig::green();
     rig.report(3, 3, &[2, 3]);
     rig.fence(3);
@@ -303,14 +303,14 @@ fn what_ran_on_a_dead_host_is_settled_by_the_last_list_of_any_host() {
 }
 
 #[test]
-fn an_owner_that_is_lost_does_not_say_that_it_ended() {
-    let mut rig = left_as(InstanceState::Running);
+fn stop_reported_by_a_lost_owner_does_not_drop_a_claim() {
+    let mut rig = migration_with_source(InstanceState::Running);
     rig.fence(3);
     rig.lose(2);
     report(&mut rig, 2, list(2, InstanceState::Stopped, &[]));
     assert_eq!(awaited_inventories(&rig.state).count(), 1, "nobody knows");
     rig.vote_all(2, Verdict::Alive { boot: boot(2) });
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     assert!(is_recovered(&rig, 2));
 }

@@ -1,6 +1,6 @@
 //! Guests that their owner reports as migrated away, and that no host has listed as running since.
 
-use super::{answer, left_as, list, owner, report};
+use super::{list, migration_with_source, owner, report, send_requested_inventories};
 use crate::state::awaited_inventories;
 use crate::state::tests::recovery::{plan, to};
 use crate::state::tests::rig::{Rig, boot, host, instance};
@@ -18,59 +18,60 @@ fn readmit(rig: &mut Rig, number: u8) -> LogIndex {
 }
 
 #[test]
-fn what_a_migration_took_away_died_with_the_host_that_it_was_coming_to() {
+fn departed_guest_is_recovered_when_its_target_dies() {
     for says_so_before in [true, false] {
-        let mut rig = left_as(if says_so_before { InstanceState::Migrated } else { InstanceState::Running });
+        let mut rig =
+            migration_with_source(if says_so_before { InstanceState::Migrated } else { InstanceState::Running });
         assert_eq!(owner(&rig, 2).0, host(2));
         let token = rig.fence(3);
         assert!(matches!(rig.refused(plan(token, 2, to(1, 1))), Rejected::NoAssignment(_)), "it may have gone back");
         report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
         assert_eq!(owner(&rig, 2).0, host(2), "the others may have it");
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running));
         rig.ok(plan(token, 2, to(1, 1)));
     }
 }
 
 #[test]
-fn what_left_for_another_host_than_the_one_that_died_is_not_recovered() {
+fn guest_that_migrated_to_a_third_host_is_not_recovered() {
     for late in [false, true] {
-        let mut rig = left_as(InstanceState::Running);
+        let mut rig = migration_with_source(InstanceState::Running);
         let token = rig.fence(3);
         report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
         if late {
             rig.lose(1);
-            answer(&mut rig);
+            send_requested_inventories(&mut rig);
             assert_eq!(owner(&rig, 2), (host(2), InstanceState::Migrated), "host 1 may have it");
             rig.vote_all(1, Verdict::Alive { boot: boot(1) });
         }
         rig.report(1, 1, &[1, 2]);
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert_eq!(owner(&rig, 2), (host(1), InstanceState::Running));
         assert!(matches!(rig.refused(plan(token, 2, to(1, 1))), Rejected::NoAssignment(_)));
     }
 }
 
 #[test]
-fn what_left_is_not_taken_for_ended_by_what_its_owner_lists_later() {
+fn departed_guest_is_not_marked_stopped_by_its_owners_later_inventories() {
     for later in [Rig::list(2, &[]), list(2, InstanceState::Stopped, &[])] {
-        let mut rig = left_as(InstanceState::Migrated);
+        let mut rig = migration_with_source(InstanceState::Migrated);
         report(&mut rig, 2, later.clone());
         assert_eq!(owner(&rig, 2), (host(2), InstanceState::Migrated));
         let token = rig.fence(3);
         report(&mut rig, 2, later);
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         rig.ok(plan(token, 2, to(1, 1)));
     }
-    let mut rig = left_as(InstanceState::Migrated);
+    let mut rig = migration_with_source(InstanceState::Migrated);
     report(&mut rig, 2, Rig::list(2, &[2]));
     report(&mut rig, 2, Rig::list(2, &[]));
     assert_eq!(owner(&rig, 2), (host(2), InstanceState::Stopped), "it was back, and ended");
 }
 
 #[test]
-fn what_left_is_not_recovered_with_its_owner_but_belongs_to_the_host_that_lists_it() {
-    let mut rig = left_as(InstanceState::Migrated);
+fn departed_guest_is_not_recovered_when_its_source_dies() {
+    let mut rig = migration_with_source(InstanceState::Migrated);
     let token = rig.fence(2);
     assert!(matches!(rig.refused(plan(token, 2, to(1, 1))), Rejected::NoAssignment(_)));
     rig.report(3, 3, &[2, 3]);
@@ -78,13 +79,13 @@ fn what_left_is_not_recovered_with_its_owner_but_belongs_to_the_host_that_lists_
 }
 
 #[test]
-fn what_left_an_owner_that_died_is_recovered_when_its_target_is_proven_dead_too() {
+fn departed_guest_is_recovered_when_source_and_target_both_die() {
     for owner_first in [true, false] {
-        let mut rig = left_as(InstanceState::Migrated);
+        let mut rig = migration_with_source(InstanceState::Migrated);
         let (first, second) = if owner_first { (2, 3) } else { (3, 2) };
         rig.fence(first);
         let token = rig.fence(second);
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         let fence =
             if owner_first { token } else { rig.state.instance(&instance(2)).unwrap().recovery.clone().unwrap().fence };
         rig.ok(plan(fence, 2, to(1, 1)));
@@ -93,9 +94,9 @@ fn what_left_an_owner_that_died_is_recovered_when_its_target_is_proven_dead_too(
 }
 
 #[test]
-fn what_ended_on_its_way_stays_so_when_its_owner_and_its_target_die() {
+fn guest_that_stopped_during_a_migration_stays_stopped_when_both_hosts_die() {
     for (first, second) in [(2, 3), (3, 2)] {
-        let mut rig = left_as(InstanceState::Stopped);
+        let mut rig = migration_with_source(InstanceState::Stopped);
         rig.fence(first);
         let token = rig.fence(second);
         assert!(matches!(rig.refused(plan(token, 2, to(1, 1))), Rejected::NoAssignment(_)));
@@ -107,9 +108,9 @@ fn what_ended_on_its_way_stays_so_when_its_owner_and_its_target_die() {
 }
 
 #[test]
-fn what_may_have_gone_with_a_host_is_told_after_that_host_is_back() {
+fn claim_is_resolved_after_the_dead_target_is_readmitted() {
     for (told, is_recovered) in [(InstanceState::Migrated, true), (InstanceState::Stopped, false)] {
-        let mut rig = left_as(InstanceState::Running);
+        let mut rig = migration_with_source(InstanceState::Running);
         let token = rig.fence(3);
         rig.ok(plan(token, 3, to(1, 1)));
         rig.report(1, 1, &[1, 3]);
@@ -118,7 +119,7 @@ fn what_may_have_gone_with_a_host_is_told_after_that_host_is_back() {
         let death = rig.state.instance(&instance(2)).unwrap().may_have_died.clone().unwrap();
         assert!(death.on_its_way);
         report(&mut rig, 2, list(2, told, &[]));
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert_eq!(rig.state.instance(&instance(2)).unwrap().recovery.is_some(), is_recovered);
         assert_eq!(rig.state.instance(&instance(2)).unwrap().may_have_died, None);
         if is_recovered {
@@ -128,9 +129,9 @@ fn what_may_have_gone_with_a_host_is_told_after_that_host_is_back() {
 }
 
 #[test]
-fn what_went_with_a_boot_that_another_one_followed_is_recovered() {
+fn departed_guest_is_recovered_when_its_target_reboots() {
     for boots in [&[13][..], &[13, 14]] {
-        let mut rig = left_as(InstanceState::Migrated);
+        let mut rig = migration_with_source(InstanceState::Migrated);
         for number in boots {
             report(&mut rig, 3, Rig::list(*number, &[]));
         }
@@ -139,14 +140,14 @@ fn what_went_with_a_boot_that_another_one_followed_is_recovered() {
         let token = Token(LogIndex(rig.index));
         rig.ok(Change::FenceNewBoot { token, boot: boot(*boots.last().unwrap()) });
         rig.report(2, 2, &[]);
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         rig.ok(plan(token, 2, to(1, 1)));
     }
 }
 
 #[test]
-fn what_a_late_list_gave_to_a_third_host_went_with_the_earlier_boot_that_it_was_coming_to() {
-    let mut rig = left_as(InstanceState::Running);
+fn guest_is_recovered_from_a_rebooted_target_after_a_late_inventory_changed_its_owner() {
+    let mut rig = migration_with_source(InstanceState::Running);
     report(&mut rig, 3, Rig::list(13, &[]));
     rig.report(1, 1, &[1, 2]);
     rig.report(2, 2, &[]);
@@ -157,18 +158,18 @@ fn what_a_late_list_gave_to_a_third_host_went_with_the_earlier_boot_that_it_was_
     let token = Token(LogIndex(rig.index));
     rig.ok(Change::FenceNewBoot { token, boot: boot(14) });
     report(&mut rig, 1, list(1, InstanceState::Migrated, &[1]));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     rig.ok(plan(token, 2, to(2, 2)));
 }
 
 #[test]
-fn what_was_to_come_back_and_did_not_has_not_ended() {
-    let mut rig = left_as(InstanceState::Migrated);
+fn guest_is_recovered_when_its_migration_back_never_completes() {
+    let mut rig = migration_with_source(InstanceState::Migrated);
     report(&mut rig, 2, list(2, InstanceState::Moving, &[]));
     assert_eq!(owner(&rig, 2), (host(2), InstanceState::Migrated), "it is not back yet");
     let token = rig.fence(3);
     rig.report(2, 2, &[]);
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     rig.ok(plan(token, 2, to(1, 1)));
 }
 
@@ -182,7 +183,7 @@ fn on_its_way_from_elsewhere() -> Rig {
 }
 
 #[test]
-fn what_comes_from_elsewhere_did_not_die_with_the_host_that_it_was_coming_to() {
+fn guest_incoming_from_an_unknown_host_is_not_recovered_while_that_host_may_run_it() {
     for reboots in [false, true] {
         let mut rig = on_its_way_from_elsewhere();
         let token = if reboots {
@@ -205,7 +206,7 @@ fn what_comes_from_elsewhere_did_not_die_with_the_host_that_it_was_coming_to() {
 }
 
 #[test]
-fn what_comes_back_and_leaves_again_left_then() {
+fn departure_index_is_cleared_on_return_and_set_by_the_next_departure() {
     let mut rig = on_its_way_from_elsewhere();
     report(&mut rig, 2, Rig::list(2, &[2]));
     assert_eq!(rig.state.instance(&instance(2)).unwrap().left_at, None);
@@ -215,12 +216,12 @@ fn what_comes_back_and_leaves_again_left_then() {
     assert_eq!(rig.state.instance(&instance(2)).unwrap().left_at, Some(left_at), "it left once");
     let token = rig.fence(3);
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
-    answer(&mut rig);
+    send_requested_inventories(&mut rig);
     rig.ok(plan(token, 2, to(1, 1)));
 }
 
 #[test]
-fn an_earlier_death_is_remembered_although_it_was_seen_on_its_way_to_another_that_died() {
+fn claim_of_the_host_that_ran_a_guest_survives_the_death_of_a_later_target() {
     let mut rig = Rig::green();
     rig.report(3, 3, &[2, 3]);
     report(&mut rig, 1, list(1, InstanceState::Moving, &[1]));
@@ -239,7 +240,7 @@ fn an_earlier_death_is_remembered_although_it_was_seen_on_its_way_to_another_tha
 }
 
 #[test]
-fn what_ran_there_died_there_although_it_was_seen_on_its_way_elsewhere_later() {
+fn guest_is_recovered_under_the_fence_of_the_host_that_ran_it_not_of_a_later_target() {
     for back in [&[][..], &[3], &[3, 1], &[1, 3]] {
         let mut rig = Rig::green();
         rig.report(3, 3, &[2, 3]);
@@ -261,7 +262,7 @@ fn what_ran_there_died_there_although_it_was_seen_on_its_way_elsewhere_later() {
 }
 
 /// Instance 2 was on host 3, which says so still, and its owner says what it has since.
-fn gone_back_as(state: InstanceState) -> Rig {
+fn migration_back_with_owner(state: InstanceState) -> Rig {
     let mut rig = Rig::green();
     report(&mut rig, 2, list(2, InstanceState::Moving, &[]));
     rig.report(3, 3, &[2, 3]);
@@ -270,10 +271,10 @@ fn gone_back_as(state: InstanceState) -> Rig {
 }
 
 #[test]
-fn what_its_owner_had_again_ended_there_unless_it_left_once_more() {
+fn guest_that_migrated_back_is_recovered_only_if_it_departed_again() {
     for (gone_as, is_recovered) in [(InstanceState::Stopped, false), (InstanceState::Migrated, true)] {
         for owner_dies in [true, false] {
-            let mut rig = gone_back_as(InstanceState::Running);
+            let mut rig = migration_back_with_owner(InstanceState::Running);
             report(&mut rig, 2, list(2, gone_as, &[]));
             rig.fence(3);
             if owner_dies {
@@ -281,7 +282,7 @@ fn what_its_owner_had_again_ended_there_unless_it_left_once_more() {
             } else {
                 report(&mut rig, 2, list(2, gone_as, &[]));
             }
-            answer(&mut rig);
+            send_requested_inventories(&mut rig);
             let row = rig.state.instance(&instance(2)).unwrap();
             assert_eq!(row.recovery.is_some(), is_recovered, "{gone_as:?}, its owner dies: {owner_dies}");
         }
@@ -289,8 +290,8 @@ fn what_its_owner_had_again_ended_there_unless_it_left_once_more() {
 }
 
 #[test]
-fn what_its_owner_had_again_and_ended_is_not_given_to_the_host_that_listed_it_before() {
-    let mut rig = gone_back_as(InstanceState::Running);
+fn guest_that_migrated_back_and_stopped_is_not_given_to_its_former_host() {
+    let mut rig = migration_back_with_owner(InstanceState::Running);
     let seen = rig.state.instance(&instance(2)).unwrap().seen_as_of.unwrap();
     assert_eq!(rig.state.unlisted(), [(host(3), seen)].into(), "it is asked what is there now");
     assert!(rig.state.refreshes_inventory(&host(3), &AgentReport { as_of: Some(seen), ..Rig::list(3, &[2, 3]) }));
@@ -306,10 +307,10 @@ fn what_its_owner_had_again_and_ended_is_not_given_to_the_host_that_listed_it_be
 }
 
 #[test]
-fn what_its_owner_had_again_did_not_die_with_a_boot_that_ran_it_before() {
+fn reboot_of_a_former_host_recovers_a_guest_only_if_it_departed_again() {
     for (gone_as, is_recovered) in [(InstanceState::Stopped, false), (InstanceState::Migrated, true)] {
         for boots in [&[13][..], &[13, 14]] {
-            let mut rig = gone_back_as(InstanceState::Running);
+            let mut rig = migration_back_with_owner(InstanceState::Running);
             report(&mut rig, 2, list(2, gone_as, &[]));
             for number in boots {
                 report(&mut rig, 3, Rig::list(*number, &[]));
@@ -319,7 +320,7 @@ fn what_its_owner_had_again_did_not_die_with_a_boot_that_ran_it_before() {
             let token = Token(LogIndex(rig.index));
             rig.ok(Change::FenceNewBoot { token, boot: boot(*boots.last().unwrap()) });
             rig.report(2, 2, &[]);
-            answer(&mut rig);
+            send_requested_inventories(&mut rig);
             let row = rig.state.instance(&instance(2)).unwrap();
             assert_eq!(row.recovery.is_some(), is_recovered, "{gone_as:?}, {boots:?}");
         }
@@ -327,15 +328,15 @@ fn what_its_owner_had_again_did_not_die_with_a_boot_that_ran_it_before() {
 }
 
 #[test]
-fn what_was_only_coming_back_to_its_owner_died_with_the_host_that_it_came_from() {
-    let mut rig = gone_back_as(InstanceState::Moving);
+fn guest_still_migrating_back_is_recovered_when_its_source_dies() {
+    let mut rig = migration_back_with_owner(InstanceState::Moving);
     let token = rig.fence(3);
     rig.report(2, 2, &[]);
     rig.ok(plan(token, 2, to(1, 1)));
 }
 
 #[test]
-fn two_hosts_that_move_to_each_other_are_not_asked_in_turn() {
+fn crossing_migrations_cause_no_inventory_requests() {
     let mut rig = Rig::green();
     let crossing = |boot_number, comes: u8, stays: u8| {
         let mut report = Rig::list(boot_number, &[comes, stays]);
@@ -350,7 +351,7 @@ fn two_hosts_that_move_to_each_other_are_not_asked_in_turn() {
 }
 
 #[test]
-fn what_its_owner_listed_before_another_host_did_says_nothing() {
+fn owners_stale_inventory_does_not_count_as_a_migration_back() {
     let mut rig = Rig::green();
     report(&mut rig, 2, list(2, InstanceState::Moving, &[]));
     let before = LogIndex(rig.index);
@@ -362,7 +363,7 @@ fn what_its_owner_listed_before_another_host_did_says_nothing() {
 }
 
 #[test]
-fn what_left_is_registered_by_the_host_that_has_it() {
+fn unknown_guest_is_registered_by_its_target_and_not_by_its_source() {
     let mut rig = Rig::green();
     let mut gone = list(2, InstanceState::Migrated, &[2]);
     gone.instances[0].id = instance(7);
@@ -373,8 +374,8 @@ fn what_left_is_registered_by_the_host_that_has_it() {
 }
 
 #[test]
-fn what_left_and_arrived_moves_as_before() {
-    let mut rig = left_as(InstanceState::Migrated);
+fn completed_migration_changes_the_owner_and_the_source_is_then_ignored() {
+    let mut rig = migration_with_source(InstanceState::Migrated);
     rig.report(3, 3, &[2, 3]);
     let moved = Event::InstanceMoved { instance: instance(2), from: host(2), to: host(3) };
     assert_eq!(rig.last_event(), moved);
@@ -383,7 +384,7 @@ fn what_left_and_arrived_moves_as_before() {
 }
 
 #[test]
-fn what_came_back_and_left_once_more_is_not_given_to_the_host_that_listed_it_between() {
+fn inventory_from_before_a_departure_does_not_make_its_host_the_owner() {
     for is_said in [true, false] {
         let mut rig = Rig::green();
         rig.report(2, 2, &[2]);
@@ -396,7 +397,7 @@ fn what_came_back_and_left_once_more_is_not_given_to_the_host_that_listed_it_bet
         rig.fence(3);
         let waits = |rig: &Rig| rig.state.instance(&instance(2)).unwrap().recovery.is_some();
         assert!(!waits(&rig), "host 1 has not listed since it left");
-        answer(&mut rig);
+        send_requested_inventories(&mut rig);
         assert!(waits(&rig), "no host has it");
     }
 }

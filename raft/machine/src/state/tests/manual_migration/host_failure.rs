@@ -25,7 +25,7 @@ fn listed_late(pause: u64) -> (Rig, Token) {
 }
 
 #[test]
-fn what_died_with_its_new_host_is_recovered_however_late_its_old_one_lists() {
+fn guest_of_a_dead_target_is_recovered_however_late_its_source_reports() {
     for pause in [0, 60_001] {
         let (mut rig, token) = listed_late(pause);
         rig.ok(plan(token, 2, to(1, 1)));
@@ -33,7 +33,7 @@ fn what_died_with_its_new_host_is_recovered_however_late_its_old_one_lists() {
 }
 
 #[test]
-fn who_did_not_opt_in_is_not_recovered_with_the_host_that_it_was_moved_to() {
+fn unprotected_guest_of_a_dead_target_is_not_recovered() {
     let mut rig = Rig::green();
     for (number, running) in [(2, &[2][..]), (3, &[2, 3])] {
         let mut report = Rig::list(number, running);
@@ -47,7 +47,7 @@ fn who_did_not_opt_in_is_not_recovered_with_the_host_that_it_was_moved_to() {
 }
 
 #[test]
-fn what_its_owner_has_still_did_not_die_with_the_other_host() {
+fn guest_that_its_owner_lists_after_the_targets_fence_is_not_recovered() {
     let mut rig = Rig::green();
     rig.report(3, 3, &[2, 3]);
     rig.fence(3);
@@ -63,7 +63,7 @@ fn what_its_owner_has_still_did_not_die_with_the_other_host() {
 }
 
 #[test]
-fn what_was_only_on_its_way_did_not_die_with_the_host_that_it_was_moved_to() {
+fn incoming_guest_of_a_dead_target_is_not_recovered_without_a_reported_departure() {
     let mut rig = Rig::green();
     rig.ok(Change::AgentReport { host: host(3), report: coming(3) });
     rig.fence(3);
@@ -75,7 +75,7 @@ fn what_was_only_on_its_way_did_not_die_with_the_host_that_it_was_moved_to() {
 }
 
 #[test]
-fn what_ended_on_its_way_is_not_given_to_the_host_that_it_never_ran_on() {
+fn target_becomes_the_owner_only_once_it_lists_the_guest_as_running() {
     let mut rig = Rig::green();
     rig.ok(Change::AgentReport { host: host(3), report: coming(3) });
     rig.report(2, 2, &[]);
@@ -85,7 +85,7 @@ fn what_ended_on_its_way_is_not_given_to_the_host_that_it_never_ran_on() {
 }
 
 #[test]
-fn what_died_with_a_boot_that_another_one_followed_at_once_is_recovered() {
+fn guest_is_recovered_when_its_target_reboots_before_the_source_reports() {
     for owner_lists_before_the_proof in [true, false] {
         let mut rig = Rig::green();
         rig.report(3, 3, &[2, 3]);
@@ -103,7 +103,7 @@ fn what_died_with_a_boot_that_another_one_followed_at_once_is_recovered() {
 }
 
 #[test]
-fn what_lives_is_forgotten_alone_of_what_an_earlier_boot_ran() {
+fn dropping_one_claim_on_a_rebooted_host_keeps_its_other_claims() {
     let mut rig = Rig::green();
     rig.report(3, 3, &[1, 2, 3]);
     rig.report(3, 13, &[]);
@@ -119,7 +119,7 @@ fn what_lives_is_forgotten_alone_of_what_an_earlier_boot_ran() {
 }
 
 #[test]
-fn what_died_with_a_boot_is_recovered_whatever_boots_followed_it() {
+fn guest_is_recovered_however_often_its_target_reboots() {
     let mut rig = Rig::green();
     rig.report(3, 3, &[2, 3]);
     rig.report(3, 13, &[]);
@@ -151,7 +151,7 @@ fn dead_twice() -> Rig {
 }
 
 #[test]
-fn what_died_with_a_host_is_recovered_though_a_second_fence_followed() {
+fn guest_is_recovered_when_its_target_is_fenced_twice() {
     let mut rig = dead_twice();
     let second = Token(LogIndex(rig.index));
     rig.report(2, 2, &[]);
@@ -160,14 +160,14 @@ fn what_died_with_a_host_is_recovered_though_a_second_fence_followed() {
 }
 
 #[test]
-fn what_the_first_fence_has_settled_did_not_die_under_the_second() {
+fn second_fence_does_not_restart_a_guest_that_was_recovered_and_then_stopped() {
     let mut rig = dead_twice();
     rig.report(1, 1, &[1]);
     assert_eq!(owner(&rig, 3), (host(1), InstanceState::Stopped), "its user has ended it");
 }
 
 #[test]
-fn what_is_heard_again_gets_what_it_runs_and_its_dead_owner_has_let_go() {
+fn regained_target_becomes_the_owner_only_after_a_fresh_inventory() {
     let mut rig = Rig::green();
     rig.report(2, 2, &[]);
     rig.lose(3);
@@ -181,7 +181,7 @@ fn what_is_heard_again_gets_what_it_runs_and_its_dead_owner_has_let_go() {
 }
 
 #[test]
-fn what_was_moved_to_a_host_that_was_being_fenced_died_with_it() {
+fn guest_that_migrated_to_a_host_during_its_fence_is_recovered() {
     let mut rig = Rig::green();
     let gone = rig.fence(2);
     let token = rig.decide(3);
@@ -195,7 +195,7 @@ fn what_was_moved_to_a_host_that_was_being_fenced_died_with_it() {
 }
 
 #[test]
-fn what_ends_on_its_host_soon_after_it_was_recovered_did_not_die_with_the_other() {
+fn guest_that_stops_soon_after_its_recovery_stays_stopped() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(3, 3)));
@@ -205,7 +205,7 @@ fn what_ends_on_its_host_soon_after_it_was_recovered_did_not_die_with_the_other(
 }
 
 #[test]
-fn the_only_copy_on_a_returned_host_is_let_be_and_belongs_there_once_it_is_admitted() {
+fn only_copy_that_migrated_to_a_returned_host_keeps_running_and_is_adopted_on_admission() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(1, 1)));
@@ -225,7 +225,7 @@ fn the_only_copy_on_a_returned_host_is_let_be_and_belongs_there_once_it_is_admit
 }
 
 #[test]
-fn what_a_returned_host_starts_by_itself_is_stopped_also_where_its_owner_has_ended_it() {
+fn copy_that_a_returned_host_starts_is_stopped_even_if_the_owners_copy_has_stopped() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(1, 1)));
@@ -239,7 +239,7 @@ fn what_a_returned_host_starts_by_itself_is_stopped_also_where_its_owner_has_end
 }
 
 #[test]
-fn what_runs_elsewhere_belongs_there_as_soon_as_its_owner_is_proven_off() {
+fn target_becomes_the_owner_once_the_fenced_source_cannot_have_the_guest() {
     let proofs = [crate::ProofClass::PowerOffVerified, crate::ProofClass::Human].into();
     let mut rig = Rig::green();
     rig.ok(Change::SettingsSet { settings: Settings { proofs, ..Settings::default() } });
@@ -272,7 +272,7 @@ fn what_runs_elsewhere_belongs_there_as_soon_as_its_owner_is_proven_off() {
 }
 
 #[test]
-fn a_copy_that_a_migration_brings_keeps_others_away_and_settles_nothing() {
+fn incoming_copy_restricts_the_recovery_to_its_host_and_does_not_complete_it() {
     let mut rig = Rig::green();
     rig.ok(Change::AgentReport { host: host(3), report: coming(3) });
     let token = rig.fence(2);

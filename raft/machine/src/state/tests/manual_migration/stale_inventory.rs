@@ -30,7 +30,7 @@ fn moved_on() -> (Rig, LogIndex, LogIndex) {
 }
 
 #[test]
-fn what_ends_on_its_host_is_not_given_to_one_that_listed_it_before() {
+fn stopped_guest_is_not_given_to_a_host_with_a_stale_inventory() {
     let (mut rig, given, before) = moved_on();
     assert_eq!(rig.state.unlisted(), [(host(3), given)].into(), "it is asked what is there now");
     let list = |at| as_of(at, 3, &[2, 3]);
@@ -46,7 +46,7 @@ fn what_ends_on_its_host_is_not_given_to_one_that_listed_it_before() {
 }
 
 #[test]
-fn what_has_listed_it_since_gets_what_its_owner_lets_go() {
+fn host_with_a_fresh_inventory_becomes_the_owner_when_the_old_owner_drops_the_guest() {
     let (mut rig, given, _) = moved_on();
     report(&mut rig, 3, as_of(given, 3, &[2, 3]));
     assert!(!rig.state.refreshes_inventory(&host(3), &as_of(LogIndex(rig.index), 3, &[2, 3])), "it is known");
@@ -55,7 +55,7 @@ fn what_has_listed_it_since_gets_what_its_owner_lets_go() {
 }
 
 #[test]
-fn what_is_heard_again_is_not_given_what_it_listed_before() {
+fn regained_host_does_not_become_the_owner_by_its_stale_inventory() {
     let (mut rig, given, _) = moved_on();
     rig.lose(3);
     report(&mut rig, 1, as_of(given, 1, &[1]));
@@ -64,7 +64,7 @@ fn what_is_heard_again_is_not_given_what_it_listed_before() {
 }
 
 #[test]
-fn what_the_log_had_given_away_since_a_host_listed_it_did_not_die_there() {
+fn inventory_committed_before_a_change_of_owner_opens_no_claim() {
     for reboots in [false, true] {
         let (mut rig, given, _) = moved_on();
         if reboots {
@@ -84,7 +84,7 @@ fn what_the_log_had_given_away_since_a_host_listed_it_did_not_die_there() {
 }
 
 #[test]
-fn what_the_log_gave_away_after_a_boot_was_over_did_not_die_with_it_whatever_the_next_one_lists() {
+fn change_of_owner_after_a_reboot_leaves_no_claim_on_the_old_boot() {
     for running in [&[][..], &[2]] {
         let mut rig = Rig::green();
         list_now(&mut rig, 3, 3, &[2, 3]);
@@ -103,7 +103,7 @@ fn what_the_log_gave_away_after_a_boot_was_over_did_not_die_with_it_whatever_the
 }
 
 #[test]
-fn what_a_list_showed_that_was_on_its_way_meanwhile_may_have_died_there() {
+fn stale_inventory_committed_after_a_change_of_owner_opens_a_claim() {
     let (mut rig, given, before) = moved_on();
     let mut late = as_of(before, 3, &[2, 3]);
     late.memory_mib += 1;
@@ -120,7 +120,7 @@ fn what_a_list_showed_that_was_on_its_way_meanwhile_may_have_died_there() {
 }
 
 #[test]
-fn a_host_that_is_heard_again_lists_anew_before_anything_is_settled_with_it() {
+fn regained_owner_keeps_its_guest_until_it_sends_a_fresh_inventory() {
     let mut rig = Rig::green();
     rig.lose(2);
     let before = LogIndex(rig.index);
@@ -140,7 +140,7 @@ fn a_host_that_is_heard_again_lists_anew_before_anything_is_settled_with_it() {
 }
 
 #[test]
-fn of_several_hosts_that_listed_it_the_last_one_has_it() {
+fn host_that_listed_a_guest_last_becomes_its_owner() {
     let mut rig = Rig::green();
     let before = LogIndex(rig.index);
     report(&mut rig, 1, as_of(before, 1, &[1, 2]));
@@ -151,7 +151,7 @@ fn of_several_hosts_that_listed_it_the_last_one_has_it() {
 }
 
 #[test]
-fn where_nobody_knows_who_listed_it_last_each_is_asked() {
+fn hosts_with_concurrent_inventories_of_a_guest_are_asked_again() {
     let mut rig = Rig::green();
     let before = LogIndex(rig.index);
     report(&mut rig, 1, as_of(before, 1, &[1, 2]));
@@ -170,7 +170,7 @@ fn where_nobody_knows_who_listed_it_last_each_is_asked() {
 }
 
 #[test]
-fn what_was_on_its_way_elsewhere_since_a_host_listed_it_is_asked_for_again() {
+fn host_is_asked_again_when_another_has_since_listed_the_guest_as_incoming() {
     let mut rig = Rig::green();
     let before = LogIndex(rig.index);
     report(&mut rig, 2, as_of(before, 2, &[]));
@@ -189,7 +189,7 @@ fn what_was_on_its_way_elsewhere_since_a_host_listed_it_is_asked_for_again() {
 }
 
 #[test]
-fn a_host_that_died_since_it_listed_it_may_have_had_it_last() {
+fn claim_waits_for_a_living_host_that_listed_the_guest_concurrently() {
     let mut rig = Rig::green();
     let before = LogIndex(rig.index);
     report(&mut rig, 1, as_of(before, 1, &[1, 2]));
@@ -211,7 +211,7 @@ fn a_host_that_died_since_it_listed_it_may_have_had_it_last() {
 }
 
 #[test]
-fn what_a_migration_brings_or_a_third_host_has_seen_crash_settles_no_death() {
+fn only_a_running_copy_on_a_third_host_drops_a_claim() {
     for state in [InstanceState::Moving, InstanceState::Crashed, InstanceState::Running] {
         let mut rig = Rig::green();
         list_now(&mut rig, 3, 3, &[2, 3]);
@@ -229,7 +229,7 @@ fn what_a_migration_brings_or_a_third_host_has_seen_crash_settles_no_death() {
 }
 
 #[test]
-fn what_its_owner_has_seen_crash_did_not_die_elsewhere_and_a_lost_host_settles_nothing() {
+fn claim_is_dropped_by_a_crash_on_the_owner_but_not_by_a_lost_hosts_inventory() {
     let mut rig = Rig::green();
     list_now(&mut rig, 3, 3, &[2, 3]);
     let token = rig.fence(3);
@@ -244,7 +244,7 @@ fn what_its_owner_has_seen_crash_did_not_die_elsewhere_and_a_lost_host_settles_n
 }
 
 #[test]
-fn what_lives_with_an_owner_that_is_not_enrolled_did_not_die_elsewhere() {
+fn claim_is_dropped_when_an_unenrolled_owner_still_runs_the_guest() {
     let mut rig = Rig::green();
     rig.join(4);
     list_now(&mut rig, 4, 4, &[4]);
@@ -259,7 +259,7 @@ fn what_lives_with_an_owner_that_is_not_enrolled_did_not_die_elsewhere() {
 }
 
 #[test]
-fn what_runs_on_a_third_host_after_the_proof_did_not_die() {
+fn claim_is_dropped_when_a_third_host_runs_the_guest_after_the_proof() {
     let (mut rig, _) = died_while_its_owner_was_away();
     list_now(&mut rig, 1, 1, &[1, 2, 3]);
     list_now(&mut rig, 1, 1, &[1, 3]);
@@ -269,7 +269,7 @@ fn what_runs_on_a_third_host_after_the_proof_did_not_die() {
 }
 
 #[test]
-fn what_a_migration_leaves_behind_is_not_the_instance() {
+fn stopped_definition_on_the_source_does_not_prevent_the_recovery() {
     let (mut rig, token) = died_while_its_owner_was_away();
     rig.vote_all(2, Verdict::Alive { boot: boot(2) });
     let mut list = as_of(LogIndex(rig.index), 2, &[2]);
@@ -279,7 +279,7 @@ fn what_a_migration_leaves_behind_is_not_the_instance() {
 }
 
 #[test]
-fn of_two_deaths_the_last_one_counts() {
+fn guest_listed_by_two_dead_hosts_is_recovered_under_the_later_fence() {
     let (mut rig, _) = died_while_its_owner_was_away();
     report(&mut rig, 1, as_of(LogIndex(1), 1, &[1, 2, 3]));
     let token = rig.fence(1);
@@ -290,7 +290,7 @@ fn of_two_deaths_the_last_one_counts() {
 }
 
 #[test]
-fn a_list_from_before_the_order_does_not_say_that_it_was_carried_out() {
+fn inventory_from_before_an_assignment_does_not_complete_it() {
     let mut rig = Rig::green();
     let before = LogIndex(rig.index);
     report(&mut rig, 3, as_of(before, 3, &[2, 3]));
@@ -308,7 +308,7 @@ fn a_list_from_before_the_order_does_not_say_that_it_was_carried_out() {
 }
 
 #[test]
-fn a_list_from_before_the_order_does_not_say_that_it_was_moved_since() {
+fn third_hosts_inventory_from_before_an_assignment_does_not_change_the_owner() {
     let mut rig = Rig::green();
     let before = LogIndex(rig.index);
     let token = rig.fence(2);
@@ -338,7 +338,7 @@ fn died_while_its_owner_was_away() -> (Rig, Token) {
 }
 
 #[test]
-fn what_died_while_its_owner_was_not_heard_is_recovered_when_the_owner_lists() {
+fn guest_of_a_dead_target_is_recovered_once_its_regained_owner_reports() {
     let (mut rig, token) = died_while_its_owner_was_away();
     let admitted = LogIndex(rig.index);
     rig.vote_all(2, Verdict::Alive { boot: boot(2) });
@@ -357,7 +357,7 @@ fn what_died_while_its_owner_was_not_heard_is_recovered_when_the_owner_lists() {
 }
 
 #[test]
-fn what_died_since_another_host_listed_it_is_not_given_to_that_one() {
+fn third_hosts_inventory_from_before_the_proof_does_not_make_it_the_owner() {
     let (mut rig, token) = died_while_its_owner_was_away();
     let proven = rig.state.instance(&instance(2)).unwrap().may_have_died.as_ref().unwrap().proven_at;
     report(&mut rig, 1, as_of(LogIndex(proven.0 - 1), 1, &[1, 2, 3]));
@@ -371,7 +371,7 @@ fn what_died_since_another_host_listed_it_is_not_given_to_that_one() {
 }
 
 #[test]
-fn what_was_moved_back_to_its_owner_that_was_not_heard_did_not_die() {
+fn guest_that_migrated_back_to_its_lost_owner_is_not_recovered() {
     let (mut rig, _) = died_while_its_owner_was_away();
     rig.vote_all(2, Verdict::Alive { boot: boot(2) });
     list_now(&mut rig, 2, 2, &[2]);
@@ -381,7 +381,7 @@ fn what_was_moved_back_to_its_owner_that_was_not_heard_did_not_die() {
 }
 
 #[test]
-fn what_was_moved_on_while_its_owner_was_not_heard_did_not_die() {
+fn guest_that_migrated_onward_while_its_owner_was_lost_is_not_recovered() {
     let (mut rig, token) = died_while_its_owner_was_away();
     list_now(&mut rig, 1, 1, &[1, 2, 3]);
     rig.vote_all(2, Verdict::Alive { boot: boot(2) });
@@ -391,7 +391,7 @@ fn what_was_moved_on_while_its_owner_was_not_heard_did_not_die() {
 }
 
 #[test]
-fn what_a_third_host_may_run_is_not_settled_before_that_one_tells() {
+fn claim_waits_for_a_lost_third_host_that_listed_the_guest() {
     let (mut rig, token) = died_while_its_owner_was_away();
     report(&mut rig, 1, as_of(LogIndex(1), 1, &[1, 2, 3]));
     rig.lose(1);
@@ -407,7 +407,7 @@ fn what_a_third_host_may_run_is_not_settled_before_that_one_tells() {
 }
 
 #[test]
-fn what_may_have_died_before_is_recovered_with_its_owner() {
+fn guest_with_an_open_claim_is_recovered_when_its_owner_is_fenced() {
     for owner_lists in [false, true] {
         let (mut rig, died) = died_while_its_owner_was_away();
         if owner_lists {
@@ -426,7 +426,7 @@ fn what_may_have_died_before_is_recovered_with_its_owner() {
 }
 
 #[test]
-fn what_came_after_the_fence_died_with_the_boot_that_another_one_followed() {
+fn guest_that_migrated_to_a_fenced_hosts_new_boot_is_recovered_after_another_reboot() {
     let mut rig = Rig::green();
     let token = rig.fence(3);
     rig.ok(plan(token, 3, to(1, 1)));

@@ -59,7 +59,7 @@ pub(crate) fn update(rig: &mut Rig, number: u8, outcome: Outcome<ServiceState>) 
 }
 
 /// Admits host 1 in another boot, and returns what is said of services.
-pub(crate) fn back(rig: &mut Rig, number: u8) -> Vec<String> {
+pub(crate) fn readmit(rig: &mut Rig, number: u8) -> Vec<String> {
     rig.clock += 400_000;
     rig.report(1, number, &[]);
     rig.vote_all(1, Verdict::Alive { boot: boot(number) });
@@ -68,7 +68,7 @@ pub(crate) fn back(rig: &mut Rig, number: u8) -> Vec<String> {
     messages
 }
 
-pub(super) fn taken_down(rig: &mut Rig, state: NovaState) {
+pub(super) fn fence_and_force_down(rig: &mut Rig, state: NovaState) {
     let token = rig.fence(1);
     rig.ok(Change::EvacuationIntent { token, instance: None, life: LIFE });
     let instances = Outcome::Observed(vec![NovaInstance { state, ..running(1) }]);
@@ -111,7 +111,7 @@ fn methods_have_masakaris_names_and_all_but_one_need_the_second_version() {
 }
 
 #[test]
-fn each_state_that_stays_has_its_reason_and_what_did_not_opt_in_is_not_missed() {
+fn each_unevacuable_state_has_a_reason_and_only_opted_in_servers_count_as_parked() {
     let states = [NovaState::NotOptedIn, NovaState::Broken, NovaState::Paused, NovaState::Resized, NovaState::Shelved];
     let instances: Vec<_> =
         states.into_iter().zip(1..).map(|(state, at)| NovaInstance { state, ..running(at) }).collect();
@@ -124,10 +124,10 @@ fn each_state_that_stays_has_its_reason_and_what_did_not_opt_in_is_not_missed() 
 }
 
 #[test]
-fn a_host_that_was_taken_down_returns_after_its_probation_and_is_asked_for_until_it_works() {
+fn forced_down_host_is_marked_up_after_its_probation_with_retries() {
     let mut rig = ruled(Rules { return_hosts: true, ..Rules::default() });
-    taken_down(&mut rig, NovaState::Paused);
-    assert_eq!(back(&mut rig, 11), ["host host1 is on probation before it is marked up in Nova"]);
+    fence_and_force_down(&mut rig, NovaState::Paused);
+    assert_eq!(readmit(&mut rig, 11), ["host host1 is on probation before it is marked up in Nova"]);
     let since = LogIndex(rig.index);
     let intent = |life| step(1, ServiceStep::Intent { errand: since, life });
     assert_eq!(rig.refused(intent(LIFE)), Rejected::Held(Reason::WaitsForPermits));
@@ -146,34 +146,34 @@ fn a_host_that_was_taken_down_returns_after_its_probation_and_is_asked_for_until
 }
 
 #[test]
-fn a_host_does_not_return_unasked_or_untouched_or_while_a_guest_of_it_may_run_elsewhere() {
+fn host_is_marked_up_only_if_the_rule_is_set_it_was_forced_down_and_no_server_is_in_doubt() {
     let mut rig = cloud(Platform::Nova);
-    taken_down(&mut rig, NovaState::Paused);
-    assert_eq!((back(&mut rig, 11).len(), due(&rig, 1)), (0, None));
+    fence_and_force_down(&mut rig, NovaState::Paused);
+    assert_eq!((readmit(&mut rig, 11).len(), due(&rig, 1)), (0, None));
     rig.ok(rule(Rules { return_hosts: true, ..Rules::default() }));
     planned(&mut rig, 1, Vec::new());
-    assert_eq!((back(&mut rig, 12).len(), due(&rig, 1)), (0, None));
+    assert_eq!((readmit(&mut rig, 12).len(), due(&rig, 1)), (0, None));
     rig.ok(step(1, ServiceStep::Unreserve));
-    taken_down(&mut rig, NovaState::Moving);
-    assert!(back(&mut rig, 13)[0].starts_with("host host1 stays down in Nova"));
+    fence_and_force_down(&mut rig, NovaState::Moving);
+    assert!(readmit(&mut rig, 13)[0].starts_with("host host1 stays down in Nova"));
     assert_eq!(due(&rig, 1), None);
 }
 
 #[test]
-fn a_host_that_dies_on_probation_is_not_taken_for_up_until_it_is_back_again() {
+fn host_that_dies_on_probation_is_not_marked_up_until_it_returns_again() {
     let mut rig = ruled(Rules { return_hosts: true, ..Rules::default() });
-    taken_down(&mut rig, NovaState::Paused);
-    back(&mut rig, 11);
+    fence_and_force_down(&mut rig, NovaState::Paused);
+    readmit(&mut rig, 11);
     let errand = LogIndex(rig.index);
     rig.clock += 60_000;
     planned(&mut rig, 1, Vec::new());
     assert_eq!(rig.refused(step(1, ServiceStep::Intent { errand, life: LIFE })), Rejected::NoParent(errand));
-    back(&mut rig, 12);
+    readmit(&mut rig, 12);
     assert_eq!(due(&rig, 1), Some((DesiredService::Works, true, 60_000)));
 }
 
 #[test]
-fn the_next_errand_waits_until_no_call_of_the_last_one_can_arrive() {
+fn service_update_waits_until_no_call_of_the_previous_one_can_arrive() {
     let (lost, refused) = (Outcome::Unknown(Doubt::Timeout), Outcome::Refused(Refusal::Privilege));
     for (intents, outcome, waits) in [(1, DISABLED, 0), (1, refused, 0), (1, lost, 320_000), (2, DISABLED, 320_000)] {
         let mut rig = cloud(Platform::Nova);
@@ -224,9 +224,9 @@ fn a_host_whose_process_stopped_is_recovered_as_any_other() {
     let mut rig = ruled(Rules { disable_stopped_compute: true, return_hosts: true, ..Rules::default() });
     report(&mut rig, 1, "nova-compute", "STOPPED");
     intend(&mut rig, 1);
-    taken_down(&mut rig, NovaState::Running);
+    fence_and_force_down(&mut rig, NovaState::Running);
     assert!(matches!(rig.state.work().as_slice(), [Work::Evacuate(work)] if work.not_before.0 == 0));
-    back(&mut rig, 11);
+    readmit(&mut rig, 11);
     assert_eq!(due(&rig, 1), Some((DesiredService::Works, true, 60_000)));
 }
 
@@ -246,33 +246,33 @@ fn other_reports_of_processes_are_not_acted_on() {
 }
 
 #[test]
-fn a_host_of_which_nova_never_said_what_it_has_stays_down() {
+fn host_whose_survey_never_succeeded_stays_down_in_nova() {
     let mut rig = ruled(Rules { return_hosts: true, ..Rules::default() });
     let token = rig.fence(1);
     rig.ok(Change::EvacuationIntent { token, instance: None, life: LIFE });
     rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(Doubt::Timeout), settled: None });
-    assert!(back(&mut rig, 11)[0].starts_with("host host1 stays down in Nova"));
+    assert!(readmit(&mut rig, 11)[0].starts_with("host host1 stays down in Nova"));
 }
 
 #[test]
-fn nobody_is_taken_for_up_once_the_cluster_is_disarmed_or_the_rule_is_gone() {
+fn host_is_not_marked_up_after_a_disarm_or_without_the_rule() {
     for brake in [Change::Disarm { reason: "tests".into() }, rule(Rules::default())] {
         let mut rig = ruled(Rules { return_hosts: true, ..Rules::default() });
-        taken_down(&mut rig, NovaState::Paused);
-        back(&mut rig, 11);
+        fence_and_force_down(&mut rig, NovaState::Paused);
+        readmit(&mut rig, 11);
         rig.ok(brake);
         assert_eq!(due(&rig, 1), Some((DesiredService::Works, false, 60_000)));
     }
 }
 
 #[test]
-fn a_process_is_not_taken_for_stopped_after_another_boot_or_a_start_under_a_brake() {
+fn stopped_process_is_cleared_by_a_new_boot_or_by_its_start_even_while_disarmed() {
     let mut rig = ruled(Rules { disable_stopped_compute: true, ..Rules::default() });
     for number in 1..=3 {
         report(&mut rig, number, "nova-compute", "STOPPED");
     }
     planned(&mut rig, 1, Vec::new());
-    back(&mut rig, 11);
+    readmit(&mut rig, 11);
     rig.ok(Change::Disarm { reason: "tests".into() });
     report(&mut rig, 2, "nova-compute", "STARTED");
     report(&mut rig, 3, "sshd", "STARTED");
@@ -283,7 +283,7 @@ fn a_process_is_not_taken_for_stopped_after_another_boot_or_a_start_under_a_brak
 }
 
 #[test]
-fn a_report_of_a_start_ends_the_pause_of_a_return_that_waits_for_it_and_no_other() {
+fn start_notification_ends_the_backoff_only_if_the_return_waits_for_the_service() {
     let mut rig = ruled(Rules { return_hosts: true, ..Rules::default() });
     let started = |rig: &mut Rig| {
         let (details, generated) = (Default::default(), WallMillis(rig.index * 200_000));
@@ -291,8 +291,8 @@ fn a_report_of_a_start_ends_the_pause_of_a_return_that_waits_for_it_and_no_other
         rig.ok(Change::NotificationCreate { notice });
         due(rig, 1).unwrap().2
     };
-    taken_down(&mut rig, NovaState::Stopped);
-    back(&mut rig, 11);
+    fence_and_force_down(&mut rig, NovaState::Stopped);
+    readmit(&mut rig, 11);
     assert_eq!(started(&mut rig), 60_000, "it is on probation");
     update(&mut rig, 1, Outcome::Refused(Refusal::Credentials));
     let pause = due(&rig, 1).unwrap().2;

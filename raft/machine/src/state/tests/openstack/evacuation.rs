@@ -96,7 +96,7 @@ fn stays(number: u8, on: HostId, token: Token, why: Stay) -> Event {
 }
 
 #[test]
-fn agents_claim_nothing_where_instances_are_novas() {
+fn inventories_register_no_guests_in_a_nova_segment() {
     let mut rig = cloud(Platform::Nova);
     assert_eq!(rig.state.instances().count(), 0, "what they claimed before is let go");
     let lists = |number: u8| rig.state.host(&host(number)).unwrap().agent.as_ref().unwrap().runs(&instance(number));
@@ -137,7 +137,7 @@ fn an_intent_outlives_a_permit_by_three_minutes_at_most() {
 }
 
 #[test]
-fn what_would_lose_its_disk_or_does_not_move_as_it_is_stays_and_is_shown() {
+fn server_with_a_local_disk_or_an_unsupported_state_stays_and_is_reported() {
     let on_disk = NovaInstance { has_local_disk: true, ..running(1) };
     let paused = NovaInstance { state: NovaState::Other, ..running(2) };
     for (platform, stay) in [(Platform::Nova, 2), (Platform::NovaSharedDisks, 1)] {
@@ -156,7 +156,7 @@ fn what_would_lose_its_disk_or_does_not_move_as_it_is_stays_and_is_shown() {
 }
 
 #[test]
-fn what_matters_most_is_moved_first() {
+fn servers_are_evacuated_in_order_of_priority() {
     let mut rig = cloud(Platform::Nova);
     let instances = (1..=10).map(|number| NovaInstance { priority: u16::from(number % 5), ..running(number) });
     planned(&mut rig, 1, instances.collect());
@@ -216,7 +216,7 @@ fn a_call_that_was_never_sent_is_soon_tried_again() {
 }
 
 #[test]
-fn what_is_parked_stays_parked_while_nobody_can_ask_nova() {
+fn parked_server_stays_parked_when_a_retry_never_reaches_nova() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![running(1)]);
     for ending in [Ending::NoHost(7), Ending::NeverBegan] {
@@ -232,7 +232,7 @@ fn what_is_parked_stays_parked_while_nobody_can_ask_nova() {
 }
 
 #[test]
-fn what_nova_has_no_room_for_is_parked_and_tried_again_and_told_once() {
+fn server_without_a_target_is_parked_retried_with_backoff_and_reported_once() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![running(1)]);
     let next = |rig: &Rig| match rig.state.work().as_slice() {
@@ -256,7 +256,7 @@ fn what_nova_has_no_room_for_is_parked_and_tried_again_and_told_once() {
 }
 
 #[test]
-fn what_fails_otherwise_is_tried_again_soon_and_parked_when_it_fails_too_often() {
+fn failed_evacuation_is_retried_and_parked_after_three_failures() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![running(1)]);
     let endings = [
@@ -275,7 +275,7 @@ fn what_fails_otherwise_is_tried_again_soon_and_parked_when_it_fails_too_often()
 }
 
 #[test]
-fn what_may_run_elsewhere_or_would_start_unasked_is_left_to_a_person() {
+fn server_that_may_run_elsewhere_or_would_start_unasked_is_left_to_an_operator() {
     let mut rig = cloud(Platform::Nova);
     let stopped = NovaInstance { state: NovaState::Stopped, ..running(2) };
     let migrating = NovaInstance { state: NovaState::Moving, ..running(3) };
@@ -292,7 +292,7 @@ fn what_may_run_elsewhere_or_would_start_unasked_is_left_to_a_person() {
 }
 
 #[test]
-fn a_nova_that_does_not_answer_is_asked_again_and_the_host_says_so() {
+fn unanswered_survey_is_retried_with_backoff_and_reported() {
     let mut rig = cloud(Platform::Nova);
     let token = rig.fence(1);
     for (pause, trouble) in [(1000, Outcome::Unknown(Doubt::Timeout)), (2000, Outcome::Unknown(Doubt::Busy))] {
@@ -308,7 +308,7 @@ fn a_nova_that_does_not_answer_is_asked_again_and_the_host_says_so() {
 }
 
 #[test]
-fn a_host_that_boots_again_keeps_what_nobody_began_to_move_and_waits_for_the_rest() {
+fn rebooted_host_keeps_unmoved_servers_and_waits_for_evacuations_in_flight() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![running(1), running(2)]);
     let intent = intend(&mut rig, token, 1).unwrap();
@@ -328,7 +328,7 @@ fn a_host_that_boots_again_keeps_what_nobody_began_to_move_and_waits_for_the_res
 }
 
 #[test]
-fn a_host_that_boots_again_by_itself_is_looked_at_so_that_somebody_says_what_is_off() {
+fn rebooted_host_is_surveyed_before_admission_without_being_forced_down() {
     let mut rig = cloud(Platform::Nova);
     let token = rig.fence(1);
     rig.report(1, 11, &[]);
@@ -348,7 +348,7 @@ fn a_host_that_boots_again_by_itself_is_looked_at_so_that_somebody_says_what_is_
 }
 
 #[test]
-fn evacuations_that_hang_hold_up_nobody_else() {
+fn hanging_evacuations_stop_counting_against_the_concurrency_limit() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, (1..=10).map(running).collect());
     for number in 1..=8 {
@@ -361,7 +361,7 @@ fn evacuations_that_hang_hold_up_nobody_else() {
 }
 
 #[test]
-fn what_was_not_moved_is_told_when_its_host_is_taken_out() {
+fn releasing_a_host_reports_its_unevacuated_servers() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![running(1)]);
     let intent = intend(&mut rig, token, 1).unwrap();
@@ -371,7 +371,7 @@ fn what_was_not_moved_is_told_when_its_host_is_taken_out() {
 }
 
 #[test]
-fn only_what_nova_was_asked_for_in_vain_is_unknown_when_a_host_is_taken_out() {
+fn releasing_a_host_reports_an_unknown_evacuation_only_after_a_failed_survey() {
     let answers = [Outcome::Unknown(Doubt::Timeout), Outcome::Observed(Vec::new())];
     for (answers, is_unknown) in [(&answers[..0], false), (&answers[..1], true), (&answers[..], false)] {
         let mut rig = cloud(Platform::Nova);
@@ -388,7 +388,7 @@ fn only_what_nova_was_asked_for_in_vain_is_unknown_when_a_host_is_taken_out() {
 }
 
 #[test]
-fn a_host_that_is_back_before_nova_answers_is_admitted_and_the_history_says_what_nobody_knows() {
+fn host_that_returns_before_nova_answers_is_admitted_with_an_unknown_evacuation() {
     let mut rig = cloud(Platform::Nova);
     let token = rig.fence(1);
     rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(Doubt::Timeout), settled: None });
@@ -400,7 +400,7 @@ fn a_host_that_is_back_before_nova_answers_is_admitted_and_the_history_says_what
 }
 
 #[test]
-fn a_host_that_is_heard_without_a_report_lives_however_long_ago_that_was_said() {
+fn undisputed_alive_votes_hold_an_evacuation_back_however_old_they_are() {
     let mut rig = cloud(Platform::Nova);
     planned(&mut rig, 1, vec![running(1)]);
     rig.vote_all(1, Verdict::Alive { boot: boot(11) });
@@ -411,7 +411,7 @@ fn a_host_that_is_heard_without_a_report_lives_however_long_ago_that_was_said() 
 }
 
 #[test]
-fn a_server_whose_calls_nova_does_not_take_is_parked_and_told() {
+fn server_is_parked_and_reported_after_three_unanswered_calls() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![running(1)]);
     for _ in 0..3 {
@@ -443,7 +443,7 @@ fn a_host_that_comes_back_and_is_found_off_again_is_evacuated() {
 }
 
 #[test]
-fn one_voice_that_hears_a_host_which_others_find_off_counts_for_half_a_minute() {
+fn single_alive_vote_against_an_off_majority_holds_an_evacuation_for_30_seconds() {
     let mut rig = cloud(Platform::Nova);
     planned(&mut rig, 1, vec![running(1)]);
     rig.report(1, 11, &[]);
@@ -460,7 +460,7 @@ fn one_voice_that_hears_a_host_which_others_find_off_counts_for_half_a_minute() 
 }
 
 #[test]
-fn a_host_is_taken_for_down_by_leave_of_the_log_and_admitted_when_nobody_can_say_so_any_more() {
+fn admission_waits_until_an_unanswered_force_down_can_no_longer_arrive() {
     let mut rig = cloud(Platform::Nova);
     let token = rig.fence(1);
     rig.clock += 100_000;

@@ -140,7 +140,7 @@ impl World {
 }
 
 #[test]
-fn nova_never_gets_a_second_call_for_what_it_moves_whoever_leads() {
+fn nova_never_gets_a_duplicate_evacuation_call_across_leader_changes() {
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
         let arrived = (0..4 * 3600).any(|_| world.tick());
@@ -149,7 +149,7 @@ fn nova_never_gets_a_second_call_for_what_it_moves_whoever_leads() {
 }
 
 #[test]
-fn a_host_waits_for_every_call_that_may_still_take_it_for_down() {
+fn admission_and_release_wait_for_every_force_down_call_that_may_still_arrive() {
     let take_down = |rig: &mut Rig, token| {
         let reply = rig.ok(Change::EvacuationIntent { token, instance: None, life: Millis(LIFE) });
         let Reply::Permit(intent) = reply else { panic!("an intent answers with its index, not {reply:?}") };

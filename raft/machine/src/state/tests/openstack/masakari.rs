@@ -1,6 +1,6 @@
 //! Tests of what Masakari's operators expect: failures that show, the way back, and OpenStack's names.
 
-use super::compute_service::{ENABLED, back, errand, taken_down, update};
+use super::compute_service::{ENABLED, errand, fence_and_force_down, readmit, update};
 use super::evacuation::cloud;
 use crate::state::tests::rig::{Rig, boot, host};
 use crate::{
@@ -14,10 +14,10 @@ fn downtime(rig: &Rig) -> Downtime {
 #[test]
 fn a_fence_shows_as_a_notification_and_clearing_the_flag_returns_the_host() {
     let mut rig = cloud(Platform::Nova);
-    taken_down(&mut rig, NovaState::Shelved);
+    fence_and_force_down(&mut rig, NovaState::Shelved);
     let shown = Vec::from_iter(rig.state.notifications().map(|row| (row.notice.host.clone(), row.notice.kind)));
     assert_eq!((shown, downtime(&rig)), (vec![(host(1), NoticeKind::HostStopped)], Downtime::Failed));
-    back(&mut rig, 11);
+    readmit(&mut rig, 11);
     assert_eq!((errand(&rig, 1), downtime(&rig)), (None, Downtime::Failed), "its segment has no return_hosts");
     rig.ok(Change::HostMaintenance { host: host(1), reason: None });
     assert!(errand(&rig, 1).unwrap().returns);
@@ -26,7 +26,7 @@ fn a_fence_shows_as_a_notification_and_clearing_the_flag_returns_the_host() {
 }
 
 #[test]
-fn a_monitors_first_report_after_the_fence_is_taken_and_unlisted_servers_are_no_success() {
+fn first_monitor_report_after_a_fence_is_accepted_and_an_unsurveyed_host_counts_as_parked() {
     let mut rig = cloud(Platform::Nova);
     rig.fence(1);
     let own = rig.state.notifications().next().unwrap().clone();

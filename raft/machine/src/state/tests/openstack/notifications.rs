@@ -47,7 +47,7 @@ fn findings(state: &State) -> Vec<Option<Finding>> {
 }
 
 #[test]
-fn a_host_that_a_quorum_hears_is_never_fenced_on_a_monitors_word() {
+fn monitor_report_does_not_fence_a_host_that_a_quorum_hears() {
     let mut rig = Rig::green().upgraded();
     let (hosts, work) = (rig.state.hosts().cloned().collect::<Vec<_>>(), rig.state.work());
     let id = notify(&mut rig, stopped(1));
@@ -84,7 +84,7 @@ fn a_dead_hosts_notification_ends_with_its_recovery() {
 }
 
 #[test]
-fn a_monitor_that_is_late_is_told_at_once() {
+fn notification_after_the_recovery_is_settled_at_once() {
     let mut rig = Rig::green().upgraded();
     let token = rig.fence(1);
     let to = Destination::Parked(Parking::NoRoom);
@@ -94,7 +94,7 @@ fn a_monitor_that_is_late_is_told_at_once() {
 }
 
 #[test]
-fn what_is_not_recovered_says_why() {
+fn notification_names_the_reason_why_a_host_is_not_recovered() {
     let check = |before, finding| {
         let mut rig = Rig::green().upgraded();
         rig.ok(before);
@@ -116,7 +116,7 @@ fn what_is_not_recovered_says_why() {
 }
 
 #[test]
-fn only_a_hosts_death_is_looked_into() {
+fn notifications_other_than_host_stopped_are_settled_at_once_for_a_libvirt_host() {
     let mut rig = Rig::green().upgraded();
     let kinds = [NoticeKind::HostStarted, NoticeKind::Process, NoticeKind::Instance];
     for kind in kinds {
@@ -127,7 +127,7 @@ fn only_a_hosts_death_is_looked_into() {
 }
 
 #[test]
-fn a_host_that_nobody_can_tell_of_is_given_up_after_a_day() {
+fn undecided_notification_expires_after_a_day() {
     let mut rig = Rig::green().upgraded();
     rig.vote(1, 1, Verdict::CannotTell(Uncertainty::CutOff));
     rig.vote(2, 1, Verdict::CannotTell(Uncertainty::CutOff));
@@ -156,7 +156,7 @@ fn one_death_that_many_monitors_report_is_one_notification() {
 }
 
 #[test]
-fn only_what_is_settled_is_forgotten() {
+fn flood_of_process_notifications_evicts_neither_host_notifications_nor_events() {
     let mut rig = Rig::green().upgraded();
     let open = notify(&mut rig, stopped(1));
     for number in 0..=1000 {
@@ -193,7 +193,7 @@ fn dies_and_returns(rig: &mut Rig, boot_number: u8) -> Token {
 }
 
 #[test]
-fn a_notification_tells_of_the_fence_since_and_of_none_before() {
+fn notification_is_linked_to_the_next_fence_and_not_to_a_finished_one() {
     let mut rig = Rig::green().upgraded();
     dies_and_returns(&mut rig, 11);
     let id = notify(&mut rig, stopped(1));
@@ -204,7 +204,7 @@ fn a_notification_tells_of_the_fence_since_and_of_none_before() {
 }
 
 #[test]
-fn the_quorums_own_sight_ends_what_a_report_began() {
+fn notification_stays_open_while_its_host_is_lost_or_being_recovered() {
     let mut rig = Rig::green().upgraded();
     notify(&mut rig, stopped(1));
     rig.lose(1);

@@ -66,7 +66,7 @@ fn ending(rig: &Rig) -> Option<RestartEnding> {
 }
 
 #[test]
-fn an_instance_is_restarted_ever_later_moved_once_and_given_up_for_an_hour() {
+fn crashing_server_is_restarted_with_backoff_migrated_once_and_given_up_for_an_hour() {
     let mut rig = restarting(3);
     for (nth, back_off) in [0, 10, 20, 40, 80, 160, 160].into_iter().enumerate() {
         marked(&mut rig);
@@ -91,7 +91,7 @@ fn an_instance_is_restarted_ever_later_moved_once_and_given_up_for_an_hour() {
 }
 
 #[test]
-fn nobody_calls_before_the_mark_on_an_old_look_or_while_a_call_may_arrive() {
+fn restart_intent_is_refused_before_the_mark_when_stale_or_while_a_call_may_arrive() {
     let mut rig = restarting(3);
     crash(&mut rig, instance(1));
     assert!(matches!(rig.refused(step(&rig, INTENT)), Rejected::Conflict(_)));
@@ -105,7 +105,7 @@ fn nobody_calls_before_the_mark_on_an_old_look_or_while_a_call_may_arrive() {
 }
 
 #[test]
-fn five_calls_that_are_not_taken_end_it_and_only_a_reboot_counts() {
+fn five_refused_calls_end_a_restart_and_only_a_reboot_counts_as_an_attempt() {
     let mut rig = restarting(0);
     let refuse = |rig: &mut Rig| {
         for pause in [0, 30, 30, 30, 30] {
@@ -125,7 +125,7 @@ fn five_calls_that_are_not_taken_end_it_and_only_a_reboot_counts() {
 }
 
 #[test]
-fn each_brake_and_half_an_hour_end_a_restart() {
+fn restart_ends_on_a_brake_on_a_fence_or_after_half_an_hour() {
     let check = |expected, happen: fn(&mut Rig)| {
         let mut rig = restarting(3);
         marked(&mut rig);
@@ -153,7 +153,7 @@ fn each_brake_and_half_an_hour_end_a_restart() {
 }
 
 #[test]
-fn only_a_crash_after_the_reboot_is_another_one_and_it_waits_for_its_turn() {
+fn crash_report_is_a_duplicate_before_the_reboot_and_is_queued_after_it() {
     let mut rig = restarting(3);
     marked(&mut rig);
     let again = |generated| report(instance(1), "STOPPED_FAILED", generated);
@@ -182,7 +182,7 @@ fn a_shutdown_is_no_crash_and_a_segment_has_to_ask_for_restarts() {
 }
 
 #[test]
-fn what_its_owner_started_is_not_moved_and_may_crash_again_at_once() {
+fn server_that_its_user_started_is_left_alone_and_uses_up_no_attempt() {
     let mut rig = restarting(0);
     marked(&mut rig);
     assert_eq!(take(&mut rig, RestartStep::Runs("start".into())), NOTHING);

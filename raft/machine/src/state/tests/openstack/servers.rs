@@ -186,7 +186,7 @@ fn lists_on_ceph(rig: &mut Rig, number: u8, boot_number: u8, servers: &[u8]) {
 }
 
 #[test]
-fn living_hosts_share_the_locks_of_a_dead_one_from_its_proof_until_it_is_back() {
+fn healthy_hosts_share_the_removal_of_a_fenced_hosts_locks_until_it_is_back() {
     let shares = |rig: &Rig| {
         [2, 3].map(|number| Vec::from_iter(rig.state.custody(&host(number), boot(number), &[]).stale_locks))
     };

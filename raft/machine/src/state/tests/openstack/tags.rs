@@ -24,7 +24,7 @@ fn reads(rig: &Rig) -> usize {
 }
 
 #[test]
-fn nobody_calls_until_the_tags_are_read() {
+fn server_is_not_evacuated_until_its_tags_are_read() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![unread(1)]);
     let events = [(); 4].map(|()| rig.apply(tags_result(token, UNREAD)).events);
@@ -40,7 +40,7 @@ fn nobody_calls_until_the_tags_are_read() {
 }
 
 #[test]
-fn after_a_late_yes_the_dead_host_is_listened_for() {
+fn evacuation_counts_as_a_retry_when_the_tags_are_read_late() {
     for (waited, listens) in [(1000, false), (31_000, true)] {
         let mut rig = cloud(Platform::Nova);
         rig.clock += 100_000;
@@ -56,7 +56,7 @@ fn after_a_late_yes_the_dead_host_is_listened_for() {
 }
 
 #[test]
-fn the_first_answer_counts_for_good_and_a_no_is_not_missed() {
+fn first_tags_result_is_final_and_a_server_without_the_tag_does_not_count_as_parked() {
     for is_yes in [false, true] {
         let mut rig = cloud(Platform::Nova);
         let token = planned(&mut rig, 1, vec![unread(1)]);
@@ -70,7 +70,7 @@ fn the_first_answer_counts_for_good_and_a_no_is_not_missed() {
 }
 
 #[test]
-fn tags_that_hang_take_no_place_of_those_in_flight() {
+fn hanging_tag_reads_do_not_hold_evacuations_back() {
     let mut rig = cloud(Platform::Nova);
     let hanging = (1..=20).map(|number| NovaInstance { priority: 1000, ..unread(number) });
     planned(&mut rig, 1, hanging.chain([running(21)]).collect());
@@ -78,7 +78,7 @@ fn tags_that_hang_take_no_place_of_those_in_flight() {
 }
 
 #[test]
-fn the_tags_of_what_would_stay_anyway_are_not_read() {
+fn tags_of_a_server_that_cannot_move_are_not_read() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![NovaInstance { has_local_disk: true, ..unread(1) }]);
     assert_eq!(reads(&rig), 0);
@@ -86,7 +86,7 @@ fn the_tags_of_what_would_stay_anyway_are_not_read() {
 }
 
 #[test]
-fn only_what_tells_of_unread_tags_needs_the_third_version() {
+fn only_commands_about_unread_tags_need_cluster_version_3() {
     let token = Token(LogIndex(41));
     let plan =
         |one| Change::EvacuationPlan { token, instances: Outcome::Observed(vec![running(1), one]), settled: None };

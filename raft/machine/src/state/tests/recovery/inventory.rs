@@ -7,7 +7,7 @@ use crate::state::tests::rig::{Rig, boot, host, instance};
 use crate::{AgentReport, Change, Event, InstanceState, LogIndex, Millis, Rejected, Token, Work, WorkId};
 
 #[test]
-fn what_was_started_and_is_not_listed_behind_its_start_has_ended() {
+fn guest_missing_from_an_inventory_after_its_start_counts_as_stopped() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(3, 3)));
@@ -30,7 +30,7 @@ fn what_was_started_and_is_not_listed_behind_its_start_has_ended() {
 }
 
 #[test]
-fn a_start_is_ordered_until_its_target_lists_the_instance_as_running() {
+fn a_start_is_ordered_until_its_target_lists_the_guest_as_running() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(3, 3)));
@@ -42,7 +42,7 @@ fn a_start_is_ordered_until_its_target_lists_the_instance_as_running() {
 }
 
 #[test]
-fn an_instance_is_started_as_its_owner_listed_it_last() {
+fn owners_latest_inventory_replaces_the_stored_definition() {
     let mut rig = Rig::green();
     let mut report = Rig::list(2, &[2]);
     report.instances[0].definition = "<domain type='kvm'/>".into();
@@ -51,7 +51,7 @@ fn an_instance_is_started_as_its_owner_listed_it_last() {
 }
 
 #[test]
-fn nobody_is_asked_for_what_is_listed_or_may_not_be_there() {
+fn no_inventory_is_requested_before_a_start_from_a_lost_host_or_for_a_listed_guest() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(3, 3)));
@@ -74,7 +74,7 @@ fn listed(rig: &mut Rig, number: u8, boot_number: u8, at: u64, running: &[u8]) {
 }
 
 #[test]
-fn of_two_lists_of_a_boot_the_later_one_counts() {
+fn older_inventory_of_the_same_boot_is_ignored() {
     let mut rig = Rig::green();
     listed(&mut rig, 3, 3, 5000, &[2, 3]);
     listed(&mut rig, 2, 2, 9000, &[]);
@@ -91,7 +91,7 @@ fn of_two_lists_of_a_boot_the_later_one_counts() {
 }
 
 #[test]
-fn a_report_of_a_boot_that_another_one_followed_is_refused() {
+fn report_of_a_superseded_boot_changes_nothing() {
     let mut rig = Rig::green();
     rig.report(2, 12, &[]);
     rig.report(2, 22, &[]);
@@ -102,7 +102,7 @@ fn a_report_of_a_boot_that_another_one_followed_is_refused() {
 }
 
 #[test]
-fn what_a_returned_host_brought_up_by_itself_is_started_nowhere_else_until_it_is_stopped() {
+fn copy_on_a_returned_host_blocks_the_recovery_until_it_is_stopped() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     listed(&mut rig, 2, 12, 1000, &[2]);
@@ -122,7 +122,7 @@ fn what_a_returned_host_brought_up_by_itself_is_started_nowhere_else_until_it_is
 }
 
 #[test]
-fn an_instance_that_was_moved_before_its_start_was_answered_is_where_it_was_moved_to() {
+fn guest_that_migrates_before_its_start_is_confirmed_belongs_to_the_new_host() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(1, 1)));
@@ -139,7 +139,7 @@ fn an_instance_that_was_moved_before_its_start_was_answered_is_where_it_was_move
 }
 
 #[test]
-fn what_is_missing_behind_its_start_and_runs_elsewhere_was_moved() {
+fn guest_missing_after_its_start_belongs_to_the_host_that_lists_it() {
     let mut rig = Rig::green();
     let token = rig.fence(2);
     rig.ok(plan(token, 2, to(1, 1)));

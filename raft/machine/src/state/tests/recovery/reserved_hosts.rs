@@ -2,7 +2,7 @@
 
 use crate::RecoveryMethod::{Auto, AutoPriority, ReservedHost, RhPriority};
 use crate::state::tests::openstack::compute_service::{
-    DISABLED, ENABLED, NOTHING, back, errand, messages, report, rule, step, update,
+    DISABLED, ENABLED, NOTHING, errand, messages, readmit, report, rule, step, update,
 };
 use crate::state::tests::openstack::evacuation::{asked, cloud, enrol, intend, planned, running};
 use crate::state::tests::rig::{Rig, boot, host, instance};
@@ -67,7 +67,7 @@ fn attempt(rig: &mut Rig, token: Token, number: u8, ending: Ending) -> Option<Ho
 }
 
 #[test]
-fn each_method_has_nova_try_its_ways_in_order_and_parks_after_the_last() {
+fn each_method_tries_its_nova_targets_in_order_and_parks_after_the_last() {
     let table = [
         (Auto, vec![None]),
         (ReservedHost, vec![Some(3), Some(4)]),
@@ -88,7 +88,7 @@ fn each_method_has_nova_try_its_ways_in_order_and_parks_after_the_last() {
 }
 
 #[test]
-fn no_other_way_is_tried_for_what_may_run_or_would_start() {
+fn no_other_target_is_tried_for_a_server_that_may_run_or_would_start_unasked() {
     for (state, ending) in [(NovaState::Running, Ending::Unclear), (NovaState::Stopped, Ending::NoHost(7))] {
         let mut rig = site(cloud(Platform::Nova), RhPriority);
         let token = planned(&mut rig, 1, vec![NovaInstance { state, ..running(1) }]);
@@ -98,7 +98,7 @@ fn no_other_way_is_tried_for_what_may_run_or_would_start() {
 }
 
 #[test]
-fn another_way_waits_for_a_call_whose_answer_was_lost() {
+fn next_target_waits_for_a_call_whose_answer_was_lost() {
     let mut rig = site(cloud(Platform::Nova), AutoPriority);
     let token = planned(&mut rig, 1, vec![running(1)]);
     let (intent, outcome) = (intend(&mut rig, token, 1).unwrap(), Outcome::Observed(Ending::Failed(7)));
@@ -110,7 +110,7 @@ fn another_way_waits_for_a_call_whose_answer_was_lost() {
 }
 
 #[test]
-fn nothing_is_sent_to_a_reserved_host_before_it_is_enabled_and_one_that_is_not_is_passed_over() {
+fn reserved_host_gets_servers_only_once_enabled_and_is_skipped_if_that_fails() {
     let mut rig = site(cloud(Platform::Nova), ReservedHost);
     let token = planned(&mut rig, 1, vec![running(1), running(2)]);
     assert_eq!(intend(&mut rig, token, 1), Err(Rejected::NoAssignment(instance(1))));
@@ -129,7 +129,7 @@ fn nothing_is_sent_to_a_reserved_host_before_it_is_enabled_and_one_that_is_not_i
 }
 
 #[test]
-fn two_dead_hosts_get_one_each_before_they_share() {
+fn two_dead_hosts_get_a_reserved_host_each_before_they_share() {
     let mut rig = site(cloud(Platform::Nova), ReservedHost);
     planned(&mut rig, 1, vec![running(1)]);
     let token = planned(&mut rig, 2, vec![running(2)]);
@@ -138,7 +138,7 @@ fn two_dead_hosts_get_one_each_before_they_share() {
 }
 
 #[test]
-fn without_a_reserved_host_at_hand_instances_are_parked_until_there_is_one() {
+fn without_a_reserved_host_at_hand_guests_are_parked_until_there_is_one() {
     let mut rig = site(cloud(Platform::Nova), ReservedHost);
     rig.ok(rule(Rules { disable_stopped_compute: true, ..Rules::default() }));
     rig.ok(step(2, ServiceStep::Reserve));
@@ -159,7 +159,7 @@ fn without_a_reserved_host_at_hand_instances_are_parked_until_there_is_one() {
 }
 
 #[test]
-fn nobody_stands_in_for_a_host_that_lives_again() {
+fn no_reserved_host_replaces_a_host_that_has_rebooted() {
     let mut rig = site(cloud(Platform::Nova), ReservedHost);
     planned(&mut rig, 1, vec![running(1)]);
     rig.report(1, 11, &[]);
@@ -176,9 +176,9 @@ fn the_reserve_is_given_back_when_the_dead_host_returns_or_leaves() {
         rig
     };
     let swapped = ["host host3 is reserved", "host host4 is not reserved", "host host1 is reserved"];
-    assert_eq!(back(&mut after(Ending::On(host(4))), 11), swapped);
-    assert_eq!(back(&mut after(Ending::Unclear), 11), swapped, "it may be there");
-    assert_eq!(back(&mut after(Ending::NoHost(8)), 11), ["host host3 is reserved", "host host4 is reserved"]);
+    assert_eq!(readmit(&mut after(Ending::On(host(4))), 11), swapped);
+    assert_eq!(readmit(&mut after(Ending::Unclear), 11), swapped, "it may be there");
+    assert_eq!(readmit(&mut after(Ending::NoHost(8)), 11), ["host host3 is reserved", "host host4 is reserved"]);
     assert_eq!(messages(&mut after(Ending::On(host(4))), Change::HostRelease { host: host(1) })[1..], swapped[..2]);
 }
 
@@ -198,7 +198,7 @@ fn places(rig: &Rig) -> Vec<Destination> {
 }
 
 #[test]
-fn each_method_places_instances_of_libvirt_and_fills_one_reserved_host_before_the_next() {
+fn each_method_places_guests_of_libvirt_and_fills_one_reserved_host_before_the_next() {
     let table =
         [(Auto, [2, 2, 0, 0]), (ReservedHost, [4, 4, 3, 0]), (AutoPriority, [3, 3, 2, 4]), (RhPriority, [2, 2, 4, 3])];
     let place = |number| match number {
@@ -211,7 +211,7 @@ fn each_method_places_instances_of_libvirt_and_fills_one_reserved_host_before_th
 }
 
 #[test]
-fn a_host_of_libvirt_changes_places_with_the_one_that_took_its_instances() {
+fn returning_libvirt_host_becomes_the_reserve_in_place_of_its_replacement() {
     let mut rig = fenced(ReservedHost, &[64]);
     assert_eq!(lead(&mut rig)[1..], [stands_in(4, 1)]);
     let Some(Work::Start(start)) = rig.state.work().pop() else { panic!("it is to be started") };
@@ -222,26 +222,26 @@ fn a_host_of_libvirt_changes_places_with_the_one_that_took_its_instances() {
         outcome,
         reason: Default::default(),
     });
-    assert_eq!(back(&mut rig, 11), ["host host4 is not reserved", "host host1 is reserved"]);
+    assert_eq!(readmit(&mut rig, 11), ["host host4 is not reserved", "host host1 is reserved"]);
     assert!(rig.state.hosts().all(|host| host.service.errand.is_none()), "there is no Nova to tell");
 }
 
 #[test]
-fn a_host_of_libvirt_gets_back_what_no_reserved_host_took() {
+fn returning_libvirt_host_takes_back_guests_that_found_no_reserved_host() {
     let mut rig = fenced(ReservedHost, &[64]);
     for number in [3, 4] {
         rig.ok(step(number, ServiceStep::Unreserve));
     }
     assert_eq!(places(&rig), [Destination::Parked(Parking::NoHost)]);
     lead(&mut rig);
-    assert_eq!(back(&mut rig, 11), NOTHING);
+    assert_eq!(readmit(&mut rig, 11), NOTHING);
     assert_eq!(places(&rig), [Destination::Host { host: host(1), boot: boot(11) }]);
     rig.ok(step(1, ServiceStep::Reserve));
     assert_eq!(lead(&mut rig)[1..], ["host host1 is not reserved"]);
 }
 
 #[test]
-fn whoever_waited_long_for_a_reserved_host_listens_for_the_dead_one_first() {
+fn evacuation_counts_as_a_retry_after_waiting_30_seconds_for_a_reserved_host() {
     for (waited, listens) in [(30_000, false), (30_001, true)] {
         let mut rig = site(cloud(Platform::Nova), ReservedHost);
         rig.clock += 1000;
@@ -270,11 +270,11 @@ fn a_host_of_libvirt_that_stood_in_and_started_nothing_is_reserved_again() {
         rig.ok(Change::HostMaintenance { host: host(number), reason: Some("why".into()) });
     }
     lead(&mut rig);
-    assert_eq!(back(&mut rig, 11), ["host host4 is reserved"]);
+    assert_eq!(readmit(&mut rig, 11), ["host host4 is reserved"]);
 }
 
 #[test]
-fn the_reserve_is_neither_consumed_nor_missed_for_tags_that_nobody_read() {
+fn no_reserved_host_is_requested_until_the_servers_tags_are_read() {
     for has_reserve in [true, false] {
         let mut rig = site(cloud(Platform::Nova), ReservedHost);
         if !has_reserve {
