@@ -1,8 +1,51 @@
-//! The replicated state machine and the fencing policy: pure and total.
+//! The replicated state machine and the policy that decides when a host is fenced and where its guests restart.
 //!
 //! Everything here takes values and returns values. It never waits, reads a clock, uses randomness, logs or panics on
-//! input, and has no dependency that could. Start at [`State`] for the data, [`decide`] for the leader's policy, and
-//! [`Agent`] for the host's side.
+//! input. The controllers and agents in `node/core` supply the observations and carry out the actions.
+//!
+//! # Terms
+//!
+//! | term | meaning |
+//! | --- | --- |
+//! | controller | A member of the Raft group. The *voters* among the controllers also vote on each host's liveness. |
+//! | agent | The service on a hypervisor host. It sends heartbeats and *inventories*, which list the host's guests. |
+//! | guest | A virtual machine, stored as an [`Instance`]. Its *owner* is the host that the log assigns it to. |
+//! | boot | One run of a host's kernel, named by a [`BootId`]. Only an *admitted* boot is given guests. |
+//! | segment | A group of hosts with one policy, within which guests are recovered. |
+//! | fence | The process that ends in a [`Proof`] that a boot no longer runs its guests, usually by a power-off. |
+//! | permit | One controller's committed, time-limited right to use a host's fencing devices. |
+//! | token | The log index of a decision. Orders carry it, so that stale ones can be rejected. |
+//!
+//! `deploy/docs/glossary.md` has the other terms. Comments cite the promises (S1, L2) and the numbered rules of
+//! `deploy/docs/safety.md`. The central one is S2: a guest restarts elsewhere only after a committed proof.
+//!
+//! # From a vote to a recovered guest
+//!
+//! Four functions drive the cluster. On each voter, [`judge`] turns its own observations into votes. On the leader,
+//! [`decide`] proposes the next changes. On every controller, [`State::apply`] checks a committed [`Change`] and
+//! applies or rejects it. [`State::work`] lists the outside actions that are due; their results are committed in turn.
+//!
+//! | change | comes from | is applied in | effect |
+//! | --- | --- | --- | --- |
+//! | `Votes` | `policy/liveness.rs` | `state/vote.rs` | A majority against a host makes it *lost*. |
+//! | `FenceDecide` | `policy/fencing.rs` | `state/fence.rs` | A fence begins, unless a limit holds it back. |
+//! | `PermitGrant` | [`Work::Fence`] | `state/fence/permit.rs` | One controller may power the host off. |
+//! | `FenceResult` | [`Work::Fence`] | `state/fence.rs` | Off was read twice, so the host is *fenced*. |
+//! | `RecoveryPlan` | `policy/recovery.rs` | `state/recovery.rs` | Each guest gets a target, or is *parked*. |
+//! | `RecoveryResult` | [`Work::Start`] | `state/recovery.rs` | The guest runs, and the target is its owner. |
+//! | `HostAdmit` | `policy/admission.rs` | `state/host.rs` | The fenced host is back in a new boot. |
+//!
+//! In an OpenStack segment, Nova's evacuation (`state/openstack/`) takes the place of the two recovery steps.
+//!
+//! # Reading order
+//!
+//! 1. `state.rs`, `command.rs` and `state/apply.rs`: the data, the log's entries, and the handler of each entry.
+//! 2. `policy.rs`, and then the files of the table above, from top to bottom.
+//! 3. `agent.rs`: the checks that an [`Agent`] makes before it starts or stops a guest.
+//! 4. As needed, `state/guest.rs` for requests, crashes and migrations, and `state/lifecycle.rs` for planned stops,
+//!    power jobs and drills.
+//!
+//! The tests in `state/tests/fencing/` and `state/tests/recovery.rs` play these steps one command at a time.
 
 mod added;
 mod agent;
