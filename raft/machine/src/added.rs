@@ -19,7 +19,7 @@ impl<T: Default + PartialEq> Added<T> {
 
     /// Returns the value, unless it is the default.
     pub fn into_set(self) -> Option<T> {
-        (!self.is_unset()).then_some(self.0)
+        if self.is_unset() { None } else { Some(self.0) }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Events: what applied commands changed. The public, ordered history and the audit trail.
+//! Events: the changes that applied commands made. They form the cluster's ordered history and its audit trail.
 
 use std::fmt;
 
@@ -37,7 +37,7 @@ pub struct EventRecord {
 pub enum Event {
     /// The cluster exists.
     ClusterCreated { name: String },
-    /// The settings were replaced: by these, if the committing release recorded them.
+    /// The settings were replaced. The new values are missing if an older release recorded the event.
     SettingsChanged { settings: Option<Box<Settings>> },
     /// The cluster may fence.
     Armed { reason: String },
@@ -49,7 +49,7 @@ pub enum Event {
     JoinTokenRevoked { id: JoinTokenId },
     /// A controller joined and has its id.
     ControllerJoined { controller: ControllerId },
-    /// The voters are these.
+    /// The set of voters changed.
     VotersChanged { voters: Vec<ControllerId> },
     /// A host's agent joined.
     AgentJoined { host: HostId },
@@ -63,7 +63,7 @@ pub enum Event {
     MaintenanceEnded { host: HostId },
     /// A host's agent reports a boot that is not the admitted one.
     HostBooted { host: HostId, boot: BootId },
-    /// A host may run instances.
+    /// A boot of a host was admitted, so it may be given guests.
     HostAdmitted { host: HostId, boot: BootId },
     /// A controller changed its verdict on a host.
     VoteCast { controller: ControllerId, host: HostId, verdict: Verdict },
@@ -71,27 +71,27 @@ pub enum Event {
     HostLost { host: HostId, votes: u8, voters: u8 },
     /// The host was lost and no majority sees it dead any more; nothing had been decided.
     HostRegained { host: HostId },
-    /// The host rebooted by itself: its instances are gone.
+    /// The host rebooted by itself: its guests no longer run.
     HostRebooted { host: HostId, boot: BootId },
-    /// It is decided that the host is fenced.
+    /// The cluster decided to fence the host. There is no proof yet.
     FenceDecided { host: HostId, token: Token },
-    /// An executor may act.
+    /// A controller, the executor, may use the devices of one fencing level.
     PermitGranted { host: HostId, token: Token, executor: ControllerId, level: u8, attempt: u32 },
     /// A level did not prove the host off.
     FenceAttemptFailed { host: HostId, token: Token, level: u8, why: Outcome<()> },
     /// Every level was tried; a person is needed, and the levels are tried again slowly.
     FenceNeedsHuman { host: HostId, token: Token },
-    /// The host is proven unable to run.
+    /// The host is proven to run its guests no longer.
     HostFenced { host: HostId, token: Token, proof: Proof },
     /// The storm limit tripped: too many fences in the window. `arm` resets it.
     StormBrakeClosed { host: HostId },
-    /// An instance was registered.
+    /// A guest was registered.
     InstanceRegistered { instance: InstanceId, name: String, host: HostId },
-    /// An instance moved between running hosts, as in a live migration.
+    /// A guest moved between running hosts, as in a live migration.
     InstanceMoved { instance: InstanceId, from: HostId, to: HostId },
-    /// An instance runs on a host that does not own it.
+    /// A guest runs on a host that does not own it.
     InstanceStray { instance: InstanceId, host: HostId, owner: HostId },
-    /// An instance's recovery was planned. The token is the assignment's.
+    /// A guest's recovery was planned. The token is the assignment's.
     RecoveryPlanned { instance: InstanceId, from: HostId, to: Destination, token: Token },
     /// A start was refused.
     StartRefused {
@@ -103,9 +103,9 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Added::is_unset")]
         reason: Added<String>,
     },
-    /// The instance runs again.
+    /// The guest runs again.
     InstanceStarted { instance: InstanceId, host: HostId, token: Token },
-    /// Everything that this fence set out to move runs or is parked.
+    /// Every guest that was to be recovered under this fence runs or is parked.
     RecoveryFinished { host: HostId, token: Token, started: u32, parked: u32 },
     /// A person joined.
     PersonJoined { person: Actor },
@@ -125,15 +125,15 @@ pub enum Event {
     HostReported { host: HostId, kind: NoticeKind },
     /// The outcome of a monitor's report is known.
     NotificationSettled { host: HostId, notification: LogIndex, finding: Finding },
-    /// Nova has listed the instances of a fenced host.
+    /// Nova has listed the servers of a fenced host.
     EvacuationPlanned { host: HostId, token: Token, instances: u32 },
-    /// Nova is asked to move an instance.
+    /// Nova is asked to move a server.
     EvacuationBegun { instance: InstanceId, host: HostId, token: Token },
-    /// Nova moved an instance.
+    /// Nova moved a server.
     InstanceEvacuated { instance: InstanceId, from: HostId, to: HostId, token: Token },
-    /// An instance of a fenced host was not moved.
+    /// A Nova server of a fenced host was not moved.
     InstanceStays { instance: InstanceId, host: HostId, token: Token, why: Stay },
-    /// A host came back before Nova said what it had there.
+    /// A host came back before Nova listed its servers.
     EvacuationUnknown { host: HostId, token: Token },
     /// An operator gave a reason for a request. Its outcome is another event.
     ReasonGiven { wish: String, reason: String },
@@ -141,15 +141,15 @@ pub enum Event {
     AuthorityChanged { fingerprint: String, stage: AuthorityStage },
     /// A segment's recovery method or rules changed.
     RecoveryChanged { segment: SegmentId, method: RecoveryMethod, rules: Rules },
-    /// Something changed about whether a host takes instances.
+    /// A host's reserve status or its compute service in Nova changed.
     ServiceChanged { host: HostId, news: ServiceChange },
-    /// The cluster arms itself again after so long.
+    /// A timed disarm began. The cluster arms itself again after this duration.
     RearmPlanned { after: Millis },
     /// A timed disarm ended.
     Rearmed,
     /// Something happened to a libvirt guest on a host.
     InstanceChanged { instance: InstanceId, host: HostId, what: GuestEvent },
-    /// A segment's libvirt guests are placed like this from now on.
+    /// A segment's memory overcommitment or its shared storage changed.
     PlacementChanged { segment: SegmentId, placement: Placement },
     /// Something happened in a host's lifecycle.
     HostChanged { host: HostId, what: HostEvent },
@@ -167,10 +167,12 @@ impl EventRecord {
     /// Returns the event as a sentence, with the guest's name in front of its UUID.
     pub fn message(&self) -> String {
         let text = self.event.to_string();
-        match self.event.unnamed_guest().filter(|_| !self.instance_name.is_empty()) {
-            Some(id) => text.replacen(&id.to_string(), &format!("{} ({id})", self.instance_name.0), 1),
-            None => text,
+        if let Some(id) = self.event.unnamed_guest()
+            && !self.instance_name.is_empty()
+        {
+            return text.replacen(&id.to_string(), &format!("{} ({id})", self.instance_name.0), 1);
         }
+        text
     }
 }
 
@@ -381,6 +383,7 @@ impl fmt::Display for Event {
     }
 }
 
+/// Describes why a call to a fencing device did not prove what it was meant to.
 pub(crate) fn shortfall(why: &Outcome<()>) -> String {
     match why {
         Outcome::Observed(()) => "off was not read twice".into(),

@@ -18,7 +18,7 @@ pub enum ParseError {
     /// The name is empty or longer than [`NAME_BYTES_MAX`].
     #[error("'{text}' has {} bytes; a name has 1 to {NAME_BYTES_MAX}", text.len())]
     Length {
-        /// What was given.
+        /// The rejected text.
         text: String,
     },
     /// The name holds a character that a DNS label cannot hold.
@@ -26,7 +26,7 @@ pub enum ParseError {
         "'{text}' holds '{character}'; a name has lower-case letters, digits, '-', '_' and '.', and starts with a letter or digit"
     )]
     Character {
-        /// What was given.
+        /// The rejected text.
         text: String,
         /// The first invalid character.
         character: char,
@@ -34,13 +34,13 @@ pub enum ParseError {
     /// The text is not a UUID.
     #[error("'{text}' is not a UUID such as 6b8b4567-327b-43c6-8643-3c9869b39f2d")]
     Uuid {
-        /// What was given.
+        /// The rejected text.
         text: String,
     },
     /// The text is not a number.
     #[error("'{text}' is not a number")]
     Number {
-        /// What was given.
+        /// The rejected text.
         text: String,
     },
 }
@@ -50,8 +50,8 @@ fn check_name(text: &str) -> Result<(), ParseError> {
         return Err(ParseError::Length { text: text.into() });
     }
     for (position, character) in text.chars().enumerate() {
-        let inner = position > 0 && matches!(character, '-' | '_' | '.');
-        if !(character.is_ascii_lowercase() || character.is_ascii_digit() || inner) {
+        let is_inner_separator = position > 0 && matches!(character, '-' | '_' | '.');
+        if !(character.is_ascii_lowercase() || character.is_ascii_digit() || is_inner_separator) {
             return Err(ParseError::Character { text: text.into(), character });
         }
     }
@@ -184,7 +184,7 @@ uuid! {
     SystemUuid
 }
 uuid! {
-    /// An instance: the libvirt domain's or the Nova server's UUID.
+    /// A guest: the libvirt domain's or the Nova server's UUID.
     InstanceId
 }
 uuid! {
@@ -210,11 +210,12 @@ fn uuid_text(bytes: &[u8; 16]) -> String {
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
+/// Parses 32 hexadecimal digits, either with all four dashes of a UUID or with none.
 fn uuid_bytes(text: &str) -> Option<[u8; 16]> {
     let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b'-').collect();
-    let dashes_stand_right =
+    let has_valid_layout =
         text.len() == 32 || (text.len() == 36 && [8, 13, 18, 23].iter().all(|at| text.as_bytes()[*at] == b'-'));
-    if digits.len() != 32 || !dashes_stand_right {
+    if digits.len() != 32 || !has_valid_layout {
         return None;
     }
     let mut bytes = [0; 16];

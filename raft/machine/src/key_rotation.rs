@@ -1,5 +1,7 @@
-//! Rotation of the cluster key. The log names keys and never holds one
-//! (deploy/docs/decisions/0016-the-cluster-key-is-replaced-in-two-stages.md).
+//! Types for the rotation of the cluster key, which *seals* (encrypts) the secrets in the state.
+//!
+//! The log holds only fingerprints of keys, never a key. `state/key_rotation.rs` has the protocol, and
+//! deploy/docs/decisions/0016-the-cluster-key-is-replaced-in-two-stages.md the reasons for it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,14 +25,14 @@ pub enum KeyStage {
     Finished,
 }
 
-/// The last rotation.
+/// The current rotation, or the last one that finished.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeyRotation {
-    /// The key that seals; `None` for the cluster's first.
+    /// The key that seals new values; `None` stands for the cluster's original key.
     pub key: Option<KeyId>,
     /// The key that is being distributed.
     pub next: Option<KeyId>,
-    /// How far it has come.
+    /// The current stage.
     pub stage: KeyStage,
     /// The controllers that have done their part of this stage.
     pub ready: BTreeSet<ControllerId>,
@@ -47,14 +49,14 @@ pub enum KeyStep {
     Ready { controller: ControllerId, key: KeyId, stage: KeyStage },
     /// Ends a stage for which all controllers are ready.
     Advance { key: KeyId, stage: KeyStage },
-    /// Replaces sealed values by the same under the new key.
+    /// Replaces sealed values by the same secrets under the new key.
     Reseal(Vec<Resealed>),
 }
 
 /// A value that was sealed again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
-    /// Where it is.
+    /// The place of the value in the state.
     pub place: SealedPlace,
     /// The [fingerprint](Self::fingerprint) of what it replaces. A value that has changed since stays as it is.
     pub was: u128,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Actor, WallMillis};
 
-/// Tickets that are remembered for one user.
+/// At most this many ended tickets are remembered for one user.
 const TICKETS_MAX: usize = 128;
 
 /// A ticket is remembered this long past its expiry, for a controller whose clock is behind.
@@ -28,9 +28,9 @@ pub struct LoginEnd {
 pub struct EndedLogins {
     /// The user.
     pub user: Actor,
-    /// Each with its expiry.
+    /// The ids of the ended tickets, each with its expiry.
     pub tickets: BTreeMap<[u8; 16], WallMillis>,
-    /// All tickets that expire by this time have ended too. That stands in for those that did not fit.
+    /// All tickets that expire by this time count as ended. This covers those that were evicted from `tickets`.
     pub all_until: WallMillis,
 }
 
@@ -50,23 +50,25 @@ impl EndedLogins {
         if self.covers(end) {
             return false;
         }
-        self.tickets.retain(|_, expires| !is_past(*expires, now));
+        self.tickets.retain(|_, expires| !is_expired_everywhere(*expires, now));
         self.tickets.insert(end.ticket, end.expires);
         if self.tickets.len() > TICKETS_MAX {
-            let first = self.tickets.values().copied().min().unwrap_or(self.all_until);
-            self.all_until = self.all_until.max(first);
-            self.tickets.retain(|_, expires| *expires > first);
+            // An evicted ticket must not become valid again, so every ticket that expires no later ends with it.
+            let earliest = self.tickets.values().copied().min().unwrap_or(self.all_until);
+            self.all_until = self.all_until.max(earliest);
+            self.tickets.retain(|_, expires| *expires > earliest);
         }
         true
     }
 
-    /// Returns whether all that it remembers has expired.
+    /// Returns whether all ended tickets have expired, so that the record can be deleted.
     pub fn is_obsolete(&self, now: WallMillis) -> bool {
-        is_past(self.all_until, now) && self.tickets.values().all(|expires| is_past(*expires, now))
+        is_expired_everywhere(self.all_until, now)
+            && self.tickets.values().all(|expires| is_expired_everywhere(*expires, now))
     }
 }
 
-fn is_past(expires: WallMillis, now: WallMillis) -> bool {
+fn is_expired_everywhere(expires: WallMillis, now: WallMillis) -> bool {
     expires.0.saturating_add(CLOCK_MARGIN_MS) < now.0
 }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ControllerId, Event, HostId, InstanceId, JoinTokenId, LogIndex, Reason, SegmentId, Token, Version};
 
-/// What applying one command did.
+/// The result of applying one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     /// The answer to the proposer.
@@ -16,19 +16,22 @@ pub struct Applied {
 /// The answer to an accepted command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Reply {
-    /// It is done.
+    /// The command succeeded, and has no value to return.
     Done,
     /// A controller id was allocated.
     Controller(ControllerId),
     /// A fence was decided.
     Fence(Token),
-    /// A permit was granted; its name is the entry's index.
+    /// A permit was granted; the index of its entry identifies it.
     Permit(LogIndex),
     /// A permit was granted that allows reading the power, and no order.
     ReadPermit(LogIndex),
 }
 
-/// Why a command changed nothing.
+/// The reason why a command was refused.
+///
+/// A rejection is stored in the replicated state with its request. Rewording a text inside `Invalid` or `Conflict`
+/// would make replicas of different releases disagree (S8), so it needs a new cluster version.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejected {
     /// The log already has a cluster.
@@ -49,8 +52,8 @@ pub enum Rejected {
     /// A setting or field breaks a rule.
     #[error("{0}")]
     Invalid(String),
-    /// The join token is unknown, expired, used up, revoked, for another role, or its secret is wrong. One answer for
-    /// all.
+    /// The join token is unknown, expired, used up, revoked, for another role, or its secret is wrong. All these cases
+    /// get the same answer.
     #[error(
         "join token {0} is not valid: unknown, expired, used up, revoked, or for another role; create one with 'quorumfence token create'"
     )]
@@ -73,7 +76,7 @@ pub enum Rejected {
     DeviceTaken {
         /// The device.
         address: String,
-        /// Who has it.
+        /// The host for which it is enrolled.
         host: HostId,
     },
     /// The device's machine is not the agent's machine.
@@ -91,10 +94,10 @@ pub enum Rejected {
         "host {0} is not lost: no majority of controllers votes it dead. 'quorumfence explain host {0}' shows who hears it; if it must not run, switch it off by hand and wait until 'quorumfence host show {0}' says lost"
     )]
     HostLives(HostId),
-    /// The voter is not a voter.
+    /// The controller is not a voter.
     #[error("{0} is not a voter")]
     NotAVoter(ControllerId),
-    /// The parent entry is not there or not the right one.
+    /// The command refers to an earlier entry, such as a fence or a permit, that is unknown or no longer applies.
     #[error("the entry rests on {0}, which is missing or no longer applies")]
     NoParent(LogIndex),
     /// A limit or a precondition holds the change back.
@@ -103,10 +106,10 @@ pub enum Rejected {
     /// The boot is not the one that the host runs.
     #[error("the boot is not the one that host {0} reports")]
     WrongBoot(HostId),
-    /// No such instance or no such assignment.
+    /// The guest is unknown, or its recovery is not in a state that allows the command.
     #[error("instance {0} has no such assignment")]
     NoAssignment(InstanceId),
-    /// The log may not hold such a change yet.
+    /// The change needs a higher cluster version than the one in force.
     #[error(
         "this needs cluster version {0}, which is not in force; install this release on every controller, then run 'quorumfence cluster upgrade'"
     )]

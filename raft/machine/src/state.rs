@@ -1,7 +1,8 @@
 //! The replicated state: everything that the quorum has agreed on.
 //!
-//! `apply` is the only way in. It is total and deterministic: the same log gives the same state, byte by byte, on
-//! every controller. What it refuses changes nothing but the cluster's clock and the record of the request.
+//! Only committed entries change it, through [`State::apply`] and [`State::apply_voters`]. Both are deterministic: the
+//! same log gives the same state, byte by byte, on every controller (promise S8). This file holds the tables and the
+//! basic queries. Each submodule handles the commands of one subject, and `apply.rs` dispatches to them.
 
 mod apply;
 mod authority;
@@ -69,7 +70,7 @@ use crate::{
     Segment, SegmentId, StateCopy, StateFileId, Token, Version, Work,
 };
 
-/// Events kept in the state; older ones leave with the oldest first. The audit trail keeps them all outside.
+/// The state keeps this many of the newest events. The audit trail, which is stored outside it, keeps them all.
 pub const EVENTS_MAX: u64 = 10_000;
 
 /// The replicated state.
@@ -142,17 +143,24 @@ impl State {
 
     /// Returns the cluster version in force.
     pub fn version(&self) -> Version {
-        self.cluster().map_or(Version::FIRST, |cluster| cluster.version)
+        match self.cluster() {
+            Some(cluster) => cluster.version,
+            None => Version::FIRST,
+        }
     }
 
-    /// Returns whether a controller had this id and left for good. No other one ever gets it.
+    /// Returns whether the controller with this id was retired. An id is never given out again.
     pub fn has_left(&self, id: ControllerId) -> bool {
-        self.cluster().is_some_and(|cluster| id <= cluster.last_controller) && self.controllers.get(&id).is_none()
+        let Some(cluster) = self.cluster() else { return false };
+        id <= cluster.last_controller && !self.controllers.contains(&id)
     }
 
     /// Returns the settings, or the defaults before the cluster exists.
     pub fn settings(&self) -> Settings {
-        self.cluster().map_or_else(Settings::default, |cluster| cluster.settings.clone())
+        match self.cluster() {
+            Some(cluster) => cluster.settings.clone(),
+            None => Settings::default(),
+        }
     }
 
     /// Returns the controllers, by id.
@@ -170,7 +178,7 @@ impl State {
         self.hosts.values()
     }
 
-    /// Returns all hosts by name, beginning with this one or the next, and going on with the first behind the last.
+    /// Returns all hosts by name, beginning at `first` (or the next name) and wrapping around at the end.
     pub fn hosts_around(&self, first: &HostId) -> impl Iterator<Item = &Host> + use<'_> {
         self.hosts.range(first.clone()..).chain(self.hosts.range(..first.clone()))
     }
@@ -190,57 +198,71 @@ impl State {
         self.segments.get(id)
     }
 
-    /// Returns an instance.
+    /// Returns a guest.
     pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
         self.instances.get(id)
     }
 
-    /// Returns the instances, by id.
+    /// Returns the guests, by id.
     pub fn instances(&self) -> impl Iterator<Item = &Instance> {
         self.instances.values()
     }
 
-    /// Returns the instances that have a recovery, by id.
+    /// Returns the guests that have a recovery, by id.
     pub(crate) fn instances_in_recovery(&self) -> impl Iterator<Item = &Instance> {
         self.instances.group(&instance::Group::InRecovery)
     }
 
-    /// Returns the instances that a host owns, by id.
+    /// Returns the guests that a host owns, by id.
     pub fn instances_of(&self, owner: &HostId) -> impl Iterator<Item = &Instance> + use<'_> {
         self.instances.group(&instance::Group::OwnedBy(owner.clone()))
     }
 
-    /// Returns the hosts that owe a new inventory, each with the entry that it must postdate. Such a host has not
-    /// listed an instance that was started there, owns one that a dead host also ran, or listed one that has a new
-    /// owner since.
+    /// Returns the hosts from which the cluster needs a new inventory, each with the entry that it must postdate.
     ///
-    /// A report in flight may resolve it; otherwise the agent sends one when asked.
+    /// A host is included if it has not listed a guest that was started there, if it can tell whether a guest died on
+    /// another host, if its inventory is too old to locate a guest, or if a Nova evacuation to it has failed. A report
+    /// in flight may be new enough; otherwise the agent sends one when it is asked.
     pub fn unlisted(&self) -> BTreeMap<HostId, LogIndex> {
+        let requests = self
+            .instances
+            .values()
+            .filter_map(|guest| self.unlisted_start(guest))
+            .chain(recovery::inventories_to_request(self))
+            .chain(recovery::stale_inventories(self))
+            .chain(self.targets_to_list());
         let mut hosts: BTreeMap<HostId, LogIndex> = BTreeMap::new();
-        for row in self.instances.values().filter(|row| row.state == InstanceState::Running && row.recovery.is_none()) {
-            let Some(started) = row.started_at else { continue };
-            let owner = self.hosts.get(&row.owner).filter(|owner| owner.up_boot().is_some());
-            let listed =
-                owner.and_then(|owner| owner.agent.as_ref()).is_none_or(|agent| agent.running.contains(&row.id));
-            if !listed {
-                let last = hosts.entry(row.owner.clone()).or_insert(started);
-                *last = started.max(*last);
-            }
-        }
-        let owed = recovery::inventories_to_request(self).chain(recovery::stale_inventories(self));
-        for (host, since) in owed.chain(self.targets_to_list()) {
-            let last = hosts.entry(host.clone()).or_insert(since);
-            *last = since.max(*last);
+        for (host, since) in requests {
+            // An inventory that postdates the latest entry answers the host's other requests too.
+            let latest = hosts.entry(host.clone()).or_insert(since);
+            *latest = since.max(*latest);
         }
         hosts
     }
 
-    /// Returns who may run an instance now: its holder, unless it may still run somewhere else. This is what an agent
-    /// asks before it starts anything.
+    /// Returns a running guest's owner and the entry of its start, if the owner is up and does not list the guest.
+    fn unlisted_start(&self, guest: &Instance) -> Option<(&HostId, LogIndex)> {
+        if guest.state != InstanceState::Running || guest.recovery.is_some() {
+            return None;
+        }
+        let started_at = guest.started_at?;
+        let owner = self.hosts.get(&guest.owner)?;
+        let agent = owner.agent.as_ref()?;
+        if owner.up_boot().is_none() || agent.running.contains(&guest.id) {
+            return None;
+        }
+        Some((&owner.id, started_at))
+    }
+
+    /// Returns the host that may run a guest now, the token of that decision and, during a recovery, the boot that is
+    /// to start the guest. An agent asks this before it starts anything. `None` means that no host may start it.
     pub fn holder(&self, id: &InstanceId) -> Option<(&HostId, Token, Option<BootId>)> {
-        let (host, token, boot) = self.instance(id)?.holder()?;
-        let is_free = boot.is_none() || may_run_on(self, *id).all(|other| other.id == *host);
-        is_free.then_some((host, token, boot))
+        let (host, token, starting_boot) = self.instance(id)?.holder()?;
+        // Another host may have listed the guest since it was assigned. A start would then make a second copy (S1).
+        if starting_boot.is_some() && may_run_on(self, *id).any(|other| other.id != *host) {
+            return None;
+        }
+        Some((host, token, starting_boot))
     }
 
     /// Returns a fence.
@@ -253,7 +275,7 @@ impl State {
         self.fences.values()
     }
 
-    /// Returns what a request was answered, while its answer is kept.
+    /// Returns the stored reply to a request, unless it has been evicted.
     pub fn answered(&self, request: &RequestId) -> Option<&StoredReply> {
         self.requests.get(request)
     }
@@ -263,17 +285,17 @@ impl State {
         self.events.range(first..)
     }
 
-    /// Returns what the log says about members' certificates, sorted by member.
+    /// Returns the records of members' certificates, sorted by member.
     pub fn certificates(&self) -> impl Iterator<Item = &Certificates> {
         self.certificates.values()
     }
 
-    /// Returns what the log says about one member's certificates.
+    /// Returns the record of one member's certificates.
     pub fn certificates_of(&self, of: &Actor) -> Option<&Certificates> {
         self.certificates.get(of)
     }
 
-    /// Returns the join tokens. Their secrets are not here: only hashes.
+    /// Returns the join tokens. The state holds only the hashes of their secrets.
     pub fn join_tokens(&self) -> impl Iterator<Item = &JoinToken> {
         self.join_tokens.values()
     }

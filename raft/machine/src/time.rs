@@ -16,7 +16,7 @@ impl Millis {
     /// No time at all.
     pub const ZERO: Self = Self(0);
 
-    /// Returns `self` `times` over, saturating.
+    /// Multiplies the duration, saturating at the maximum.
     #[must_use]
     pub const fn times(self, times: u64) -> Self {
         Self(self.0.saturating_mul(times))
@@ -49,11 +49,11 @@ impl fmt::Display for Millis {
     }
 }
 
-/// Milliseconds since 1970-01-01T00:00:00Z on the proposer's wall clock. For display only: nothing is decided by it.
+/// Milliseconds since 1970-01-01T00:00:00Z on the proposer's wall clock. No fence depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct WallMillis(pub u64);
 
-/// The cluster's own clock: it counts while there is a leader, never goes back, and stands in the log.
+/// The cluster's own clock: it counts while there is a leader, never goes back, and is part of every command.
 ///
 /// Each leader continues it from the highest value that it has applied, by its own monotonic clock. It can lose time
 /// at a change of leader and never gains any, so whatever waits for it waits long enough.
@@ -67,21 +67,26 @@ impl ClusterTime {
         Self(self.0.saturating_add(duration.0))
     }
 
-    /// Returns how long after `earlier` this is; zero when it is not.
+    /// Returns the time that has passed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Millis {
         Millis(self.0.saturating_sub(earlier.0))
     }
 }
 
-/// Returns a duration in its largest units, rounded down.
+/// Formats a duration in its two largest units, rounded down. Below two minutes it uses seconds alone.
 pub fn span(Millis(millis): Millis) -> String {
-    let (seconds, minutes, hours) = (millis / 1000, millis / 60_000, millis / 3_600_000);
-    let (large, unit, small, small_unit) = match minutes {
-        ..2 => (seconds, "s", 0, ""),
-        2..60 => (minutes, "min", seconds % 60, "s"),
-        60..1440 => (hours, "h", minutes % 60, "min"),
-        1440.. => (hours / 24, "d", hours % 24, "h"),
-    };
-    if small == 0 { format!("{large} {unit}") } else { format!("{large} {unit} {small} {small_unit}") }
+    let seconds = millis / 1000;
+    let minutes = seconds / 60;
+    let hours = minutes / 60;
+    match minutes {
+        ..2 => format!("{seconds} s"),
+        2..60 => in_two_units(minutes, "min", seconds % 60, "s"),
+        60..1440 => in_two_units(hours, "h", minutes % 60, "min"),
+        1440.. => in_two_units(hours / 24, "d", hours % 24, "h"),
+    }
+}
+
+fn in_two_units(large: u64, large_unit: &str, small: u64, small_unit: &str) -> String {
+    if small == 0 { format!("{large} {large_unit}") } else { format!("{large} {large_unit} {small} {small_unit}") }
 }

@@ -14,7 +14,7 @@ impl fmt::Display for LogIndex {
     }
 }
 
-/// The log index of a committed decision: unique, growing, free.
+/// A fencing token: the log index of a committed decision. Tokens are unique, and a later decision has a greater one.
 ///
 /// Every order to a driver or an agent carries the token of the decision that it rests on (promise S3). Tokens come
 /// from the log and never from a term: several leaders may share a term's number, never an index.

@@ -5,22 +5,18 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// Compares, hashes and shows as its text does, and mostly without following the pointer to it.
+/// A name that compares, hashes and prints like its text. Most comparisons need not follow the pointer to the text.
 #[derive(Clone)]
 pub(super) struct Name {
-    /// The first sixteen bytes of the text as a big-endian number, with zeros behind a short one. No name holds a zero.
+    /// The first sixteen bytes of the text as a big-endian number, padded with zeros.
     head: (u64, u64),
-    /// Behind a thin pointer, so that a name is no larger than a string.
+    /// The whole text. The `Box` keeps the pointer thin, so that a name is no larger than a `String`.
     text: Arc<Box<str>>,
 }
 
 impl Name {
     pub(super) fn new(text: &str) -> Self {
-        let half = |from: usize| {
-            let bytes = std::array::from_fn(|place| text.as_bytes().get(from + place).copied().unwrap_or(0));
-            u64::from_be_bytes(bytes)
-        };
-        Self { head: (half(0), half(8)), text: Arc::new(text.into()) }
+        Self { head: (eight_bytes_at(text, 0), eight_bytes_at(text, 8)), text: Arc::new(text.into()) }
     }
 
     pub(super) fn as_str(&self) -> &str {
@@ -28,11 +24,22 @@ impl Name {
     }
 }
 
+/// Returns eight bytes of a text as a big-endian number. Bytes past the end of the text count as zero.
+fn eight_bytes_at(text: &str, offset: usize) -> u64 {
+    let bytes = std::array::from_fn(|index| text.as_bytes().get(offset + index).copied().unwrap_or(0));
+    u64::from_be_bytes(bytes)
+}
+
 impl Ord for Name {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let is_whole = self.head.1.to_be_bytes().ends_with(&[0]);
-        self.head.cmp(&other.head).then_with(|| if is_whole { Ordering::Equal } else { self.text.cmp(&other.text) })
+        let order = self.head.cmp(&other.head);
+        // No name contains a zero byte, so a head that ends in one holds the whole text.
+        let is_whole_text = self.head.1.to_be_bytes().ends_with(&[0]);
+        if order.is_ne() || is_whole_text {
+            return order;
+        }
+        self.text.cmp(&other.text)
     }
 }
 

@@ -1,30 +1,39 @@
 //! Command dispatch: applies one committed entry, and records its events and its reply.
+//!
+//! A command is proposed against a state that may have changed by the time it is committed, so each handler checks its
+//! preconditions and may reject it. A rejected command still advances the cluster's clock and has its reply stored. It
+//! emits no event, unless it is the fence that trips the storm limit.
+//!
+//! In all handlers, `at` is the log index of the entry that is being applied.
 
 use std::collections::BTreeSet;
 
 use super::openstack::{evacuation, notification, restart, service};
 use super::{
-    Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
-    certificates, cluster, fallback, fence, findings, guest, host, integration, key_rotation, lifecycle, location,
-    placement, recovery, segment, vote,
+    EVENTS_MAX, JoinToken, REQUESTS_MAX, State, StoredReply, authority, certificates, cluster, fence, findings, guest,
+    host, integration, key_rotation, lifecycle, location, placement, recovery, segment, vote,
 };
 use crate::{
-    Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Enrolment, Event, EventRecord, LogIndex, Reason,
-    Rejected, Reply, Version,
+    Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected,
+    Reply, WallMillis,
 };
 
-/// What one change did: its answer and its events, or why it did nothing.
+/// The result of a handler: the reply and the events of an accepted change, or the reason for its rejection.
 pub(super) type Effect = Result<(Reply, Vec<Event>), Rejected>;
 
 pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Applied {
+    // The clock advances first, because handlers read the current time from the state.
     if let Some(cluster) = state.cluster.get_mut(&()) {
         cluster.clock = cluster.clock.max(command.clock);
         cluster.applied = at;
     }
-    if let Some(known) = command.request.and_then(|request| state.requests.get(&request)) {
-        return Applied { reply: known.reply.clone(), events: Vec::new() };
+    // A client's retry can put one request into the log twice. It takes effect once, and gets the same reply again.
+    if let Some(request) = command.request
+        && let Some(stored) = state.requests.get(&request)
+    {
+        return Applied { reply: stored.reply.clone(), events: Vec::new() };
     }
-    let (reply, events) = match change(state, at, command) {
+    let (reply, events) = match dispatch(state, at, command) {
         Ok((reply, events)) => (Ok(reply), events),
         Err(Rejected::Held(Reason::StormBrake)) => {
             (Err(Rejected::Held(Reason::StormBrake)), trip_storm_limit(state, at, &command.change))
@@ -48,19 +57,21 @@ pub(super) fn apply_voters(state: &mut State, at: LogIndex, voters: &BTreeSet<Co
     }
     cluster.voters.clone_from(voters);
     cluster.applied = at;
+    let clock = cluster.clock;
     let mut events = vec![Event::VotersChanged { voters: voters.iter().copied().collect() }];
     events.extend(vote::voters_changed(state, at));
     fence::voters_changed(state);
+    // A membership entry names no actor and no wall time, so its events are attributed to the first voter.
     let first = voters.first().copied().unwrap_or(ControllerId(0));
-    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     for event in &events {
-        push_event(state, at, crate::WallMillis(0), clock, Actor::Controller(first), event.clone());
+        push_event(state, at, WallMillis(0), clock, Actor::Controller(first), event.clone());
     }
     events
 }
 
+/// Makes the checks that all changes share, and calls the change's handler.
 #[expect(clippy::too_many_lines, reason = "one arm per change reads best in one table")]
-fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
+fn dispatch(state: &mut State, at: LogIndex, command: &Command) -> Effect {
     if state.cluster().is_none() && !matches!(command.change, Change::ClusterCreate { .. }) {
         return Err(Rejected::NoCluster);
     }
@@ -72,64 +83,14 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
     lifecycle::recovery_drill::check_undisturbed(state, &command.change)?;
     match &command.change {
         Change::ClusterCreate { cluster, name, address, settings, version } => {
-            if state.cluster().is_some() {
-                return Err(Rejected::ClusterExists);
-            }
-            settings.check()?;
-            let first = ControllerId(1);
-            let row = Cluster {
-                id: *cluster,
-                name: name.clone(),
-                armed: false,
-                armed_reason: NEVER_ARMED.into(),
-                storm: None,
-                decided: Vec::new(),
-                settings: settings.clone(),
-                clock: command.clock,
-                voters: BTreeSet::from([first]),
-                last_controller: first,
-                applied: at,
-                version: *version,
-                rearm: Rearm(None),
-                disarmed_unarmed: Added(false),
-            };
-            state.cluster.insert((), row);
-            state.controllers.insert(first, Controller { id: first, address: address.clone(), joined_at: at });
-            Ok((
-                Reply::Done,
-                vec![Event::ClusterCreated { name: name.clone() }, Event::ControllerJoined { controller: first }],
-            ))
+            let founding = cluster::Founding { id: *cluster, name, address, settings, version: *version };
+            cluster::create(state, at, command.clock, &founding)
         }
         Change::ClusterUpgrade { to } => cluster::upgrade(state, *to),
-        Change::ControllerRetire { controller } => cluster::retire(state, *controller),
-        Change::SettingsSet { settings } => {
-            settings.check()?;
-            let enrolments = state.hosts().filter_map(|host| host.enrolment.as_ref());
-            enrolments.flat_map(Enrolment::devices).try_for_each(|device| device.check_budget(settings))?;
-            with_cluster(state, |cluster| cluster.settings = settings.clone())?;
-            Ok((Reply::Done, vec![Event::SettingsChanged { settings: Some(Box::new(settings.clone())) }]))
-        }
-        Change::Arm { reason } => {
-            with_cluster(state, |cluster| {
-                cluster.armed = true;
-                cluster.armed_reason.clone_from(reason);
-                cluster.rearm = Rearm(None);
-                cluster.storm = None;
-                cluster.decided.clear();
-                cluster.disarmed_unarmed = Added(false);
-            })?;
-            Ok((Reply::Done, vec![Event::Armed { reason: reason.clone() }]))
-        }
-        Change::Disarm { reason } => {
-            with_cluster(state, |cluster| {
-                cluster.disarmed_unarmed = Added(cluster.version >= Version::GUARDS_GUESTS && !cluster.was_armed());
-                cluster.armed = false;
-                cluster.armed_reason.clone_from(reason);
-                cluster.rearm = Rearm(None);
-            })?;
-            let disarmed = Event::Disarmed { reason: reason.clone() };
-            Ok((Reply::Done, [disarmed].into_iter().chain(fallback::lease::release_all(state)).collect()))
-        }
+        Change::ControllerRetire { controller } => cluster::retire_controller(state, *controller),
+        Change::SettingsSet { settings } => cluster::set_settings(state, settings),
+        Change::Arm { reason } => cluster::arm(state, reason),
+        Change::Disarm { reason } => cluster::disarm(state, reason),
         Change::DisarmFor { reason, lasts } => cluster::disarm_for(state, reason, *lasts),
         Change::Rearm => cluster::rearm(state),
         Change::ReasonGive { wish, reason } => {
@@ -147,9 +108,9 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             cluster::create_join_token(state, token, *life)
         }
         Change::JoinTokenRevoke { id } => cluster::revoke_join_token(state, id),
-        Change::CertificatesEnd { of, end } => certificates::end(state, at, of, *end),
-        Change::Authority(step) => authority::take(state, at, step),
-        Change::Key(step) => key_rotation::take(state, step),
+        Change::CertificatesEnd { of, end } => certificates::revoke_or_renew(state, at, of, *end),
+        Change::Authority(step) => authority::apply_step(state, at, step),
+        Change::Key(step) => key_rotation::apply_step(state, step),
         Change::Join { id, secret_hash, joiner } => cluster::join(state, at, id, secret_hash, joiner),
         Change::SegmentCreate { segment } => segment::create(state, segment),
         Change::SegmentSwitch { segment, evacuation_enabled } => {
@@ -218,35 +179,32 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
     }
 }
 
-fn with_cluster(state: &mut State, change: impl FnOnce(&mut Cluster)) -> Result<(), Rejected> {
-    change(state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?);
-    Ok(())
-}
-
-/// The trip is replicated, so that it survives a leader change; only `arm` resets it (rule 23 in
-/// deploy/docs/safety.md).
+/// Records that the storm limit has rejected a fence. The trip is replicated, so that it survives a change of leader;
+/// only `arm` resets it (rule 23 in deploy/docs/safety.md).
 fn trip_storm_limit(state: &mut State, at: LogIndex, change: &Change) -> Vec<Event> {
     let Change::FenceDecide { host, .. } = change else { return Vec::new() };
-    match state.cluster.get_mut(&()) {
-        Some(cluster) if cluster.storm.is_none() => {
-            cluster.storm = Some(at);
-            vec![Event::StormBrakeClosed { host: host.clone() }]
-        }
-        Some(_) | None => Vec::new(),
+    let Some(cluster) = state.cluster.get_mut(&()) else { return Vec::new() };
+    if cluster.storm.is_some() {
+        return Vec::new();
     }
+    cluster.storm = Some(at);
+    vec![Event::StormBrakeClosed { host: host.clone() }]
 }
 
 fn record_events(state: &mut State, at: LogIndex, command: &Command, events: &[Event]) {
-    let clock = state.cluster().map_or(command.clock, |cluster| cluster.clock);
+    let clock = match state.cluster() {
+        Some(cluster) => cluster.clock,
+        None => command.clock,
+    };
     for event in events {
         push_event(state, at, command.wall, clock, command.by.clone(), event.clone());
     }
 }
 
-fn push_event(state: &mut State, at: LogIndex, wall: crate::WallMillis, clock: ClusterTime, by: Actor, event: Event) {
-    let sequence = state.events.last_key().unwrap_or(0) + 1;
-    let guest = event.unnamed_guest().filter(|_| state.guards_guests()).and_then(|id| state.instance(&id));
-    let instance_name = Added(guest.map(|row| row.name.clone()).unwrap_or_default());
+/// Appends an event to the history, and evicts the oldest one if the history is full.
+fn push_event(state: &mut State, at: LogIndex, wall: WallMillis, clock: ClusterTime, by: Actor, event: Event) {
+    let sequence = state.last_event() + 1;
+    let instance_name = Added(guest_name_to_record(state, &event).unwrap_or_default());
     state.events.insert(sequence, EventRecord { sequence, at, wall, clock, by, event, instance_name });
     if let Some(first) = state.events.first_key()
         && first + EVENTS_MAX <= sequence
@@ -255,6 +213,17 @@ fn push_event(state: &mut State, at: LogIndex, wall: crate::WallMillis, clock: C
     }
 }
 
+/// Returns the name to store beside an event that identifies its guest only by UUID.
+fn guest_name_to_record(state: &State, event: &Event) -> Option<String> {
+    let id = event.unnamed_guest()?;
+    // Replicas of an older release store no name, and all replicas must agree (S8).
+    if !state.guards_guests() {
+        return None;
+    }
+    Some(state.instance(&id)?.name.clone())
+}
+
+/// Evicts the oldest stored reply if there are too many.
 fn forget_oldest_request(state: &mut State) {
     if state.requests.len() <= REQUESTS_MAX {
         return;

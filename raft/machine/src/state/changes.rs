@@ -1,4 +1,7 @@
-//! Records: the state cut into rows, for disk and for snapshots.
+//! Records: the state as separate rows, for the disk and for snapshots.
+//!
+//! [`State::records`] exports all rows, and [`State::from_records`] rebuilds the state from them. After applying
+//! entries, a replica writes only the rows that [`State::take_changes`] returns.
 
 use super::{
     AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, ForgottenGuest, Host, Instance, JoinToken,
@@ -25,7 +28,7 @@ pub enum Record {
     Segment(Segment),
     /// A host.
     Host(Host),
-    /// An instance.
+    /// A guest.
     Instance(Instance),
     /// A fence.
     Fence(Fence),
@@ -33,7 +36,7 @@ pub enum Record {
     Request(StoredReply),
     /// An event.
     Event(EventRecord),
-    /// What the log says about one member's certificates.
+    /// The status of one member's certificates.
     Certificates(Certificates),
     /// A monitor's report.
     Notification(Notification),
@@ -61,7 +64,7 @@ pub enum Record {
     KeyRotation(KeyRotation),
 }
 
-/// The name of a row.
+/// The key of a row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordKey {
     /// The cluster's own record.
@@ -74,7 +77,7 @@ pub enum RecordKey {
     Segment(SegmentId),
     /// A host.
     Host(HostId),
-    /// An instance.
+    /// A guest.
     Instance(InstanceId),
     /// A fence.
     Fence(Token),
@@ -111,7 +114,7 @@ pub enum RecordKey {
 }
 
 impl Record {
-    /// Returns the name of this row.
+    /// Returns the key of this row.
     pub fn key(&self) -> RecordKey {
         match self {
             Self::Cluster(_) => RecordKey::Cluster,
@@ -204,7 +207,7 @@ impl State {
         state
     }
 
-    /// Returns the rows that changed since the last call, `None` for those that went.
+    /// Returns the rows that changed since the last call, with `None` for each deleted row.
     pub fn take_changes(&mut self) -> Vec<(RecordKey, Option<Record>)> {
         let mut changes = Vec::new();
         macro_rules! take {

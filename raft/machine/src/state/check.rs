@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{HostState, RecoveryStage, Stage, State};
+use super::{Evacuation, Fence, Host, HostState, Instance, Recovery, RecoveryStage, Stage, State};
 use crate::{ControllerId, HostId, InstanceId, Token};
 
 /// A violated invariant of the state.
@@ -15,15 +15,15 @@ pub enum InvariantViolation {
     ProofMissing { host: HostId, token: Token },
     /// A recovery rests on a fence that is not proven (promise S2).
     RecoveryWithoutProof { instance: InstanceId, fence: Token },
-    /// An assignment is not younger than the fence it rests on (promise S3).
+    /// An assignment's token is not greater than that of its fence (promise S3).
     TokenOrder { instance: InstanceId, fence: Token, assignment: Token },
     /// An assignment points at a host that is fenced or unknown (promise S1).
     AssignedToFenced { instance: InstanceId, host: HostId },
-    /// An instance's owner is not known.
+    /// A guest's owner is not known.
     OwnerUnknown { instance: InstanceId, host: HostId },
-    /// A protected instance of a fenced host has no recovery (promise L2).
+    /// A protected guest of a fenced host has no recovery (promise L2).
     RecoveryMissing { instance: InstanceId, host: HostId },
-    /// A vote of a controller that is no voter counts.
+    /// A host has a vote from a controller that is not a voter.
     NonVoterVote { host: HostId, controller: ControllerId },
     /// A fence is assigned to a non-voter, or is still assigned although it is proven.
     InvalidExecutor { token: Token, controller: ControllerId },
@@ -75,85 +75,99 @@ impl fmt::Display for InvariantViolation {
 pub(super) fn check(state: &State) -> Vec<InvariantViolation> {
     let mut violations = Vec::new();
     check_hosts(state, &mut violations);
-    check_fences(state, &mut violations);
-    check_instances(state, &mut violations);
+    check_executors(state, &mut violations);
+    check_evacuations(state, &mut violations);
+    check_guests(state, &mut violations);
     check_devices(state, &mut violations);
-    if let Some(cluster) = state.cluster() {
-        let beyond = state.controllers.values().filter(|row| row.id > cluster.last_controller);
-        violations.extend(beyond.map(|row| InvariantViolation::ControllerUnallocated { controller: row.id }));
-    }
+    check_controllers(state, &mut violations);
     violations
 }
 
 fn check_hosts(state: &State, violations: &mut Vec<InvariantViolation>) {
     for host in state.hosts.values() {
-        let (token, must_be_proven) = match host.state {
-            HostState::Fencing { token } => (Some(token), false),
-            HostState::Fenced { token } => (Some(token), true),
-            HostState::New | HostState::Up { .. } | HostState::Lost { .. } => (None, false),
-        };
-        if let Some(token) = token {
-            match state.fences.get(&token).filter(|fence| fence.host == host.id) {
-                None => violations.push(InvariantViolation::FenceMissing { host: host.id.clone(), token }),
-                Some(fence) if matches!(fence.stage, Stage::Proven { .. }) != must_be_proven => {
-                    violations.push(InvariantViolation::ProofMissing { host: host.id.clone(), token });
-                }
-                Some(_) => {}
+        violations.extend(check_fence_of(state, host));
+        for &controller in host.votes.keys() {
+            if !is_voter(state, controller) {
+                violations.push(InvariantViolation::NonVoterVote { host: host.id.clone(), controller });
             }
-        }
-        let is_non_voter =
-            |controller: &&ControllerId| state.cluster().is_none_or(|cluster| !cluster.voters.contains(controller));
-        for controller in host.votes.keys().filter(is_non_voter) {
-            violations.push(InvariantViolation::NonVoterVote { host: host.id.clone(), controller: *controller });
         }
     }
 }
 
-fn check_fences(state: &State, violations: &mut Vec<InvariantViolation>) {
-    let is_voter = |controller| state.cluster().is_some_and(|cluster| cluster.voters.contains(&controller));
+/// Checks that the fence which a host names is its own, and is proven exactly if the host counts as fenced.
+fn check_fence_of(state: &State, host: &Host) -> Option<InvariantViolation> {
+    let token = match host.state {
+        HostState::Fencing { token } | HostState::Fenced { token } => token,
+        HostState::New | HostState::Up { .. } | HostState::Lost { .. } => return None,
+    };
+    let Some(fence) = fence_of_host(state, token, &host.id) else {
+        return Some(InvariantViolation::FenceMissing { host: host.id.clone(), token });
+    };
+    if is_proven(fence) != is_fenced(host) {
+        return Some(InvariantViolation::ProofMissing { host: host.id.clone(), token });
+    }
+    None
+}
+
+fn check_executors(state: &State, violations: &mut Vec<InvariantViolation>) {
     for fence in state.fences.values() {
-        let is_open = !matches!(fence.stage, Stage::Proven { .. });
-        if let Some(controller) = fence.executor.filter(|controller| !is_open || !is_voter(*controller)) {
+        let Some(controller) = fence.executor else { continue };
+        if is_proven(fence) || !is_voter(state, controller) {
             violations.push(InvariantViolation::InvalidExecutor { token: fence.token, controller });
         }
     }
-    for row in state.evacuations.values() {
-        let fence = state.fences.get(&row.fence).filter(|fence| fence.host == row.host);
-        if fence.is_none_or(|fence| !matches!(fence.stage, Stage::Proven { .. })) {
-            violations.push(InvariantViolation::EvacuationWithoutProof { host: row.host.clone(), fence: row.fence });
+}
+
+fn check_evacuations(state: &State, violations: &mut Vec<InvariantViolation>) {
+    for Evacuation { host, fence, .. } in state.evacuations.values() {
+        let has_proof = fence_of_host(state, *fence, host).is_some_and(is_proven);
+        if !has_proof {
+            violations.push(InvariantViolation::EvacuationWithoutProof { host: host.clone(), fence: *fence });
         }
     }
 }
 
-fn check_instances(state: &State, violations: &mut Vec<InvariantViolation>) {
-    for row in state.instances.values() {
-        let Some(owner) = state.hosts.get(&row.owner) else {
-            violations.push(InvariantViolation::OwnerUnknown { instance: row.id, host: row.owner.clone() });
+fn check_guests(state: &State, violations: &mut Vec<InvariantViolation>) {
+    for guest in state.instances.values() {
+        let Some(owner) = state.hosts.get(&guest.owner) else {
+            violations.push(InvariantViolation::OwnerUnknown { instance: guest.id, host: guest.owner.clone() });
             continue;
         };
-        let Some(recovery) = &row.recovery else {
-            let fenced = matches!(owner.state, HostState::Fenced { .. });
-            if fenced && row.ha_enabled && row.state.dies_with_its_owner() {
-                violations.push(InvariantViolation::RecoveryMissing { instance: row.id, host: row.owner.clone() });
-            }
-            continue;
-        };
-        let proven = state.fences.get(&recovery.fence).is_some_and(|fence| matches!(fence.stage, Stage::Proven { .. }));
-        if !proven && !row.is_relocated() {
-            violations.push(InvariantViolation::RecoveryWithoutProof { instance: row.id, fence: recovery.fence });
-        }
-        let RecoveryStage::Assigned(assignment) = &recovery.stage else { continue };
-        if assignment.token <= recovery.fence {
-            let (fence, assignment) = (recovery.fence, assignment.token);
-            violations.push(InvariantViolation::TokenOrder { instance: row.id, fence, assignment });
-        }
-        let target = state.hosts.get(&assignment.host);
-        if target.is_none_or(|host| matches!(host.state, HostState::Fenced { .. })) {
-            violations.push(InvariantViolation::AssignedToFenced { instance: row.id, host: assignment.host.clone() });
+        if let Some(recovery) = &guest.recovery {
+            check_recovery(state, guest, recovery, violations);
+        } else if is_fenced(owner) && guest.ha_enabled && guest.state.dies_with_its_owner() {
+            violations.push(InvariantViolation::RecoveryMissing { instance: guest.id, host: guest.owner.clone() });
         }
     }
 }
 
+fn check_recovery(state: &State, guest: &Instance, recovery: &Recovery, violations: &mut Vec<InvariantViolation>) {
+    let fence = recovery.fence;
+    let has_proof = state.fences.get(&fence).is_some_and(is_proven);
+    // A guest that is relocated after crashes needs no fence, because its own host has proven that it is stopped.
+    if !has_proof && !guest.is_relocated() {
+        violations.push(InvariantViolation::RecoveryWithoutProof { instance: guest.id, fence });
+    }
+    let RecoveryStage::Assigned(assignment) = &recovery.stage else { return };
+    if assignment.token <= fence {
+        violations.push(InvariantViolation::TokenOrder { instance: guest.id, fence, assignment: assignment.token });
+    }
+    let target = state.hosts.get(&assignment.host);
+    if target.is_none_or(is_fenced) {
+        violations.push(InvariantViolation::AssignedToFenced { instance: guest.id, host: assignment.host.clone() });
+    }
+}
+
+fn check_controllers(state: &State, violations: &mut Vec<InvariantViolation>) {
+    let Some(cluster) = state.cluster() else { return };
+    for controller in state.controllers.values() {
+        if controller.id > cluster.last_controller {
+            violations.push(InvariantViolation::ControllerUnallocated { controller: controller.id });
+        }
+    }
+}
+
+/// Checks that no two hosts have the same device. They may share an address, as two outlets of one PDU do.
 fn check_devices(state: &State, violations: &mut Vec<InvariantViolation>) {
     let mut seen: BTreeMap<(&str, &str), &HostId> = BTreeMap::new();
     for host in state.hosts.values() {
@@ -168,4 +182,21 @@ fn check_devices(state: &State, violations: &mut Vec<InvariantViolation>) {
             }
         }
     }
+}
+
+/// Returns the fence with this token, unless it belongs to another host.
+fn fence_of_host<'a>(state: &'a State, token: Token, host: &HostId) -> Option<&'a Fence> {
+    state.fences.get(&token).filter(|fence| fence.host == *host)
+}
+
+fn is_proven(fence: &Fence) -> bool {
+    matches!(fence.stage, Stage::Proven { .. })
+}
+
+fn is_fenced(host: &Host) -> bool {
+    matches!(host.state, HostState::Fenced { .. })
+}
+
+fn is_voter(state: &State, controller: ControllerId) -> bool {
+    state.cluster().is_some_and(|cluster| cluster.voters.contains(&controller))
 }

@@ -1,4 +1,15 @@
-//! The cluster's own record, its controllers and its join tokens.
+//! The cluster's own record: its creation, its arming, its controllers and its join tokens.
+//!
+//! Only an armed cluster fences hosts. A new cluster is disarmed without a deadline.
+//!
+//! | change | takes effect when the cluster is | afterwards it is |
+//! | --- | --- | --- |
+//! | `Arm` | in any state | armed, with the storm limit reset |
+//! | `Disarm` | in any state | disarmed without a deadline |
+//! | `DisarmFor` | armed, or disarmed until no later than the new deadline | disarmed until the deadline |
+//! | `Rearm`, from the leader | disarmed, and its deadline has passed | armed |
+//!
+//! Invariant: only an explicit `Arm` ends a disarm sooner than its operator asked, or resets the storm limit.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -6,7 +17,7 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
-use super::{Settings, State, certificates};
+use super::{Settings, State, certificates, fallback};
 use crate::{
     Actor, Added, ClusterId, ClusterTime, ControllerId, Event, HostId, JoinTokenId, Joiner, LogIndex, Millis, Rejected,
     Reply, RequestId, Role, Version,
@@ -18,10 +29,10 @@ pub const NEVER_ARMED: &str = "a new cluster observes until it is armed";
 /// The `armed_reason` of a cluster that armed itself again.
 pub(crate) const REARMED: &str = "the time for which it was disarmed is over";
 
-/// Answered requests that are kept, so that a client's retry gets its first answer.
+/// The state keeps this many replies to requests, so that a client's retry gets its first answer.
 pub const REQUESTS_MAX: usize = 4096;
 
-/// Join tokens that may exist at once.
+/// At most this many join tokens exist at once.
 const JOIN_TOKENS_MAX: usize = 1024;
 
 /// The cluster's own record.
@@ -37,12 +48,12 @@ pub struct Cluster {
     pub armed_reason: String,
     /// The entry that tripped the storm limit; only `arm` resets it.
     pub storm: Option<LogIndex>,
-    /// When fences were decided, oldest first; those that left the longest storm window that there may be go at the
-    /// next decision.
+    /// The times of the fences that count for the storm limit, oldest first. Times older than the longest possible
+    /// storm window are dropped at the next decision.
     pub decided: Vec<ClusterTime>,
     /// The settings.
     pub settings: Settings,
-    /// The cluster's clock: the highest that stands in the log.
+    /// The cluster's clock: the highest time of any applied command.
     pub clock: ClusterTime,
     /// The voters, as the last committed membership says.
     pub voters: BTreeSet<ControllerId>,
@@ -52,22 +63,22 @@ pub struct Cluster {
     pub applied: LogIndex,
     /// The cluster version in force.
     pub version: Version,
-    /// When it arms itself again.
+    /// The deadline of a timed disarm.
     #[serde(default)]
     pub rearm: Rearm,
-    /// It was never armed, although a `disarm` has replaced [`NEVER_ARMED`] as the reason.
+    /// Whether the cluster was never armed, although a `disarm` has replaced [`NEVER_ARMED`] as the reason.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub disarmed_unarmed: Added<bool>,
 }
 
-/// When a disarmed cluster arms itself again; never without a time.
+/// The time at which a disarmed cluster arms itself again. With `None` it never does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Rearm(pub Option<ClusterTime>);
 
 impl Rearm {
-    /// Returns whether it is time.
+    /// Returns whether a deadline is set and has been reached.
     pub fn is_due(self, clock: ClusterTime) -> bool {
-        self.0.is_some_and(|at| at <= clock)
+        self.0.is_some_and(|deadline| deadline <= clock)
     }
 }
 
@@ -98,26 +109,26 @@ pub struct JoinToken {
     pub id: JoinTokenId,
     /// SHA-256 of the secret.
     pub secret_hash: [u8; 32],
-    /// What it admits.
+    /// The role in which its bearer may join.
     pub role: Role,
-    /// When it ends.
+    /// When it expires.
     pub ends: ClusterTime,
     /// How often it can still be used.
     pub uses_left: u32,
-    /// Whether an operator ended it.
+    /// Whether an operator revoked it.
     pub revoked: bool,
 }
 
 /// Whether a join token can be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum JoinTokenState {
-    /// It can.
+    /// The token can be used.
     Valid,
-    /// An operator ended it.
+    /// An operator revoked it.
     Revoked,
-    /// It was used as often as it could be.
+    /// It has no uses left.
     UsedUp,
-    /// Its time is over.
+    /// Its lifetime has passed.
     Expired,
 }
 
@@ -141,7 +152,7 @@ impl JoinToken {
 pub struct StoredReply {
     /// The request.
     pub request: RequestId,
-    /// The entry that it became.
+    /// The entry in which it was first applied.
     pub at: LogIndex,
     /// The answer it got.
     pub reply: Result<Reply, Rejected>,
@@ -159,6 +170,85 @@ impl Cluster {
     }
 }
 
+/// The parameters of a new cluster.
+pub(super) struct Founding<'a> {
+    pub(super) id: ClusterId,
+    pub(super) name: &'a str,
+    /// The address of the first controller.
+    pub(super) address: &'a str,
+    pub(super) settings: &'a Settings,
+    pub(super) version: Version,
+}
+
+/// Creates a disarmed cluster whose only voter is controller 1.
+pub(super) fn create(state: &mut State, at: LogIndex, clock: ClusterTime, founding: &Founding<'_>) -> Effect {
+    if state.cluster().is_some() {
+        return Err(Rejected::ClusterExists);
+    }
+    founding.settings.check()?;
+    let first = ControllerId(1);
+    let cluster = Cluster {
+        id: founding.id,
+        name: founding.name.into(),
+        armed: false,
+        armed_reason: NEVER_ARMED.into(),
+        storm: None,
+        decided: Vec::new(),
+        settings: founding.settings.clone(),
+        clock,
+        voters: BTreeSet::from([first]),
+        last_controller: first,
+        applied: at,
+        version: founding.version,
+        rearm: Rearm(None),
+        disarmed_unarmed: Added(false),
+    };
+    state.cluster.insert((), cluster);
+    state.controllers.insert(first, Controller { id: first, address: founding.address.into(), joined_at: at });
+    let created = Event::ClusterCreated { name: founding.name.into() };
+    Ok((Reply::Done, vec![created, Event::ControllerJoined { controller: first }]))
+}
+
+pub(super) fn set_settings(state: &mut State, settings: &Settings) -> Effect {
+    settings.check()?;
+    // The timeouts of every enrolled device must still leave time for the power order within a permit's life.
+    for enrolment in state.hosts().filter_map(|host| host.enrolment.as_ref()) {
+        for device in enrolment.devices() {
+            device.check_budget(settings)?;
+        }
+    }
+    let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
+    cluster.settings = settings.clone();
+    Ok((Reply::Done, vec![Event::SettingsChanged { settings: Some(Box::new(settings.clone())) }]))
+}
+
+pub(super) fn arm(state: &mut State, reason: &str) -> Effect {
+    let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
+    cluster.armed = true;
+    cluster.armed_reason = reason.into();
+    cluster.rearm = Rearm(None);
+    cluster.disarmed_unarmed = Added(false);
+    // The recent fences are forgotten too, or the next fence would trip the storm limit again.
+    cluster.storm = None;
+    cluster.decided.clear();
+    Ok((Reply::Done, vec![Event::Armed { reason: reason.into() }]))
+}
+
+/// Disarms the cluster until an operator arms it, and releases the hosts' watchdog leases.
+pub(super) fn disarm(state: &mut State, reason: &str) -> Effect {
+    let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
+    // This comes first, because `was_armed` reads the two fields that are overwritten next.
+    cluster.disarmed_unarmed = Added(cluster.version >= Version::GUARDS_GUESTS && !cluster.was_armed());
+    cluster.armed = false;
+    cluster.armed_reason = reason.into();
+    // The deadline of an earlier timed disarm must not end this one.
+    cluster.rearm = Rearm(None);
+    let mut events = vec![Event::Disarmed { reason: reason.into() }];
+    events.extend(fallback::lease::release_all(state));
+    Ok((Reply::Done, events))
+}
+
+/// Disarms the cluster until a deadline. This may extend a disarm that is in force, but never shortens one.
 pub(super) fn disarm_for(state: &mut State, reason: &str, lasts: Millis) -> Effect {
     let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
     if !cluster.armed && cluster.rearm.0.is_none() {
@@ -168,7 +258,9 @@ pub(super) fn disarm_for(state: &mut State, reason: &str, lasts: Millis) -> Effe
         )));
     }
     let end = cluster.clock.after(lasts);
-    if let Some(later) = cluster.rearm.0.filter(|later| *later > end) {
+    if let Some(later) = cluster.rearm.0
+        && later > end
+    {
         return Err(Rejected::Conflict(format!(
             "the cluster is disarmed for another {} ({}), and this would arm it sooner; 'quorumfence arm' does that",
             later.since(cluster.clock),
@@ -181,7 +273,7 @@ pub(super) fn disarm_for(state: &mut State, reason: &str, lasts: Millis) -> Effe
     Ok((Reply::Done, vec![Event::Disarmed { reason: reason.into() }, Event::RearmPlanned { after: lasts }]))
 }
 
-/// Checks the deadline again: an operator may have extended it since the leader proposed this.
+/// Ends a timed disarm. The deadline is checked again, since an operator may have changed it after the proposal.
 pub(super) fn rearm(state: &mut State) -> Effect {
     let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
     if !cluster.rearm.is_due(cluster.clock) {
@@ -193,7 +285,8 @@ pub(super) fn rearm(state: &mut State) -> Effect {
     Ok((Reply::Done, vec![Event::Rearmed]))
 }
 
-pub(super) fn upgrade(state: &mut State, to: Version) -> Result<(Reply, Vec<Event>), Rejected> {
+/// Raises the cluster version. A request for the same or a lower version succeeds and changes nothing.
+pub(super) fn upgrade(state: &mut State, to: Version) -> Effect {
     let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
     if to <= cluster.version {
         return Ok((Reply::Done, Vec::new()));
@@ -202,27 +295,28 @@ pub(super) fn upgrade(state: &mut State, to: Version) -> Result<(Reply, Vec<Even
     Ok((Reply::Done, vec![Event::ClusterUpgraded { version: to }]))
 }
 
-pub(super) fn retire(state: &mut State, controller: ControllerId) -> Result<(Reply, Vec<Event>), Rejected> {
+/// Removes the record of a controller that is no voter. Repeating this succeeds and changes nothing.
+pub(super) fn retire_controller(state: &mut State, controller: ControllerId) -> Effect {
     if state.cluster().ok_or(Rejected::NoCluster)?.voters.contains(&controller) {
         return Err(Rejected::Invalid(format!("{controller} votes; demote it first")));
     }
-    let event = state.controllers.remove(&controller).map(|_| Event::ControllerRetired { controller });
-    Ok((Reply::Done, event.into_iter().collect()))
+    if state.controllers.remove(&controller).is_none() {
+        return Ok((Reply::Done, Vec::new()));
+    }
+    Ok((Reply::Done, vec![Event::ControllerRetired { controller }]))
 }
 
-pub(super) fn create_join_token(
-    state: &mut State,
-    token: JoinToken,
-    life: Millis,
-) -> Result<(Reply, Vec<Event>), Rejected> {
+/// Stores a join token that expires `life` from now. The value of `token.ends` is ignored.
+pub(super) fn create_join_token(state: &mut State, token: JoinToken, life: Millis) -> Effect {
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
-    let expired: Vec<JoinTokenId> = state
+    // Unusable tokens are deleted first, so that they neither occupy their ids nor count against the limit.
+    let unusable: Vec<JoinTokenId> = state
         .join_tokens
         .values()
         .filter(|old| old.state(clock) != JoinTokenState::Valid)
         .map(|old| old.id.clone())
         .collect();
-    for id in expired {
+    for id in unusable {
         state.join_tokens.remove(&id);
     }
     if state.join_tokens.contains(&token.id) {
@@ -236,7 +330,7 @@ pub(super) fn create_join_token(
     Ok((Reply::Done, vec![Event::JoinTokenCreated { id }]))
 }
 
-pub(super) fn revoke_join_token(state: &mut State, id: &JoinTokenId) -> Result<(Reply, Vec<Event>), Rejected> {
+pub(super) fn revoke_join_token(state: &mut State, id: &JoinTokenId) -> Effect {
     let Some(token) = state.join_tokens.get_mut(id) else { return Err(Rejected::UnknownJoinToken(id.clone())) };
     if token.revoked {
         return Ok((Reply::Done, Vec::new()));
@@ -245,13 +339,14 @@ pub(super) fn revoke_join_token(state: &mut State, id: &JoinTokenId) -> Result<(
     Ok((Reply::Done, vec![Event::JoinTokenRevoked { id: id.clone() }]))
 }
 
+/// Lets a controller, an agent or a user join with a token.
 pub(super) fn join(
     state: &mut State,
     at: LogIndex,
     id: &JoinTokenId,
     secret_hash: &[u8; 32],
     joiner: &Joiner,
-) -> Result<(Reply, Vec<Event>), Rejected> {
+) -> Effect {
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
     let role = match joiner {
         Joiner::Controller { .. } => Role::Controller,
@@ -259,38 +354,34 @@ pub(super) fn join(
         Joiner::Operator { .. } => Role::Operator,
         Joiner::Reader { .. } => Role::ReadOnly,
     };
-    let valid = state.join_tokens.get(id).is_some_and(|token| {
-        token.secret_hash == *secret_hash && token.role == role && token.state(clock) == JoinTokenState::Valid
-    });
-    if !valid {
+    let Some(token) = state.join_tokens.get(id) else { return Err(Rejected::JoinToken(id.clone())) };
+    if token.secret_hash != *secret_hash || token.role != role || token.state(clock) != JoinTokenState::Valid {
         return Err(Rejected::JoinToken(id.clone()));
     }
-    let joined = match joiner {
-        Joiner::Controller { address } => (join_controller(state, at, address)?, None),
-        Joiner::Agent { host } => (Reply::Done, Some(join_agent(state, host)?)),
+    let (reply, event) = match joiner {
+        Joiner::Controller { address } => {
+            let controller = join_controller(state, at, address)?;
+            (Reply::Controller(controller), Event::ControllerJoined { controller })
+        }
+        Joiner::Agent { host } => (Reply::Done, join_agent(state, host)?),
         Joiner::Operator { name } => {
             let person = Actor::Operator(name.to_string());
-            (Reply::Done, Some(certificates::join_person(state, person, name)?))
+            (Reply::Done, certificates::join_person(state, person, name)?)
         }
         Joiner::Reader { name } => {
             let person = Actor::Reader(name.to_string());
-            (Reply::Done, Some(certificates::join_person(state, person, name)?))
+            (Reply::Done, certificates::join_person(state, person, name)?)
         }
     };
+    // The use is counted last, so that a rejected join does not consume it.
     if let Some(token) = state.join_tokens.get_mut(id) {
         token.uses_left -= 1;
     }
-    let event = match (joined.0, joined.1) {
-        (Reply::Controller(controller), _) => Event::ControllerJoined { controller },
-        (_, Some(event)) => event,
-        (Reply::Done | Reply::Fence(_) | Reply::Permit(_) | Reply::ReadPermit(_), None) => {
-            return Ok((joined.0, Vec::new()));
-        }
-    };
-    Ok((joined.0, vec![event]))
+    Ok((reply, vec![event]))
 }
 
-fn join_controller(state: &mut State, at: LogIndex, address: &str) -> Result<Reply, Rejected> {
+/// Registers a controller under an id that was never used before (rule 45 in deploy/docs/safety.md).
+fn join_controller(state: &mut State, at: LogIndex, address: &str) -> Result<ControllerId, Rejected> {
     if state.controllers.values().any(|controller| controller.address == address) {
         return Err(Rejected::Invalid(format!("a controller with the address {address} exists already")));
     }
@@ -298,12 +389,13 @@ fn join_controller(state: &mut State, at: LogIndex, address: &str) -> Result<Rep
     let id = ControllerId(cluster.last_controller.0 + 1);
     cluster.last_controller = id;
     state.controllers.insert(id, Controller { id, address: address.into(), joined_at: at });
-    Ok(Reply::Controller(id))
+    Ok(id)
 }
 
 fn join_agent(state: &mut State, host: &HostId) -> Result<Event, Rejected> {
     match state.hosts.get_mut(host) {
         Some(known) if known.agent_joined => return Err(Rejected::HostTaken(host.clone())),
+        // The host was declared in advance, or its previous agent was revoked.
         Some(known) => known.agent_joined = true,
         None => state.hosts.insert(host.clone(), super::Host::joined(host.clone())),
     }

@@ -1,6 +1,7 @@
 //! State digest: FNV-1a over 128 bits, fed in a fixed byte order.
 //!
-//! It shows that replicas agree; it is no defence against anybody who forges a state.
+//! Equal digests show that replicas agree (promise S8). The hash is not cryptographic, so it does not detect forgery.
+//! Different releases compare their digests, so the order of the tables and of their rows' fields must not change.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};

@@ -1,4 +1,8 @@
 //! Accepted and announced findings in the state.
+//!
+//! A *finding* is an obstacle to recovery. Its *code* names the kind of obstacle, and its *subject* the host, guest or
+//! other thing that it affects. Findings are computed outside the log. The state records only which of them an operator
+//! has accepted, and which have been announced by an event, so that a new leader does not announce them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +11,10 @@ use super::apply::Effect;
 use crate::protection::{Acceptance, FindingChange, FindingEvent, FindingRecord};
 use crate::{ClusterTime, Command, Event, Millis, Rejected, Reply, WallMillis};
 
-/// Most acceptances of one code.
+/// An acceptance with this subject covers every finding of its code.
+const ALL_SUBJECTS: &str = "";
+
+/// One code has at most this many acceptances.
 const ACCEPTED_MAX: usize = 1000;
 
 /// A report of a lost quorum is compared with this many events.
@@ -27,11 +34,17 @@ impl State {
         self.findings.values().find(|record| record.code == code)
     }
 
-    /// Returns the acceptance that covers a finding at this time.
+    /// Returns the unexpired acceptance that covers a finding: the one for its subject, or else the one for its code.
     pub fn acceptance(&self, code: &str, subject: &str, now: WallMillis) -> Option<&Acceptance> {
         let accepted = &self.finding_record(code)?.accepted;
-        let given = accepted.get(subject).into_iter().chain(accepted.get(""));
-        given.into_iter().find(|acceptance| acceptance.until.is_none_or(|until| now < until))
+        for key in [subject, ALL_SUBJECTS] {
+            let Some(acceptance) = accepted.get(key) else { continue };
+            let has_expired = acceptance.until.is_some_and(|until| until <= now);
+            if !has_expired {
+                return Some(acceptance);
+            }
+        }
+        None
     }
 }
 
@@ -40,32 +53,39 @@ pub(super) fn change(state: &mut State, command: &Command, change: &FindingChang
         FindingChange::Accept { code, subject, reason, lasts } => {
             let until = lasts.map(|lasts| WallMillis(command.wall.0.saturating_add(lasts.0)));
             accept(state, &code, &subject, Acceptance { by: command.by.clone(), reason: reason.clone(), until })?;
-            Some(FindingEvent::Accepted { code, subject, reason, lasts })
+            FindingEvent::Accepted { code, subject, reason, lasts }
         }
         FindingChange::Reopen { code, subject } => {
-            update(state, &code, |record| record.accepted.remove(&subject)).ok_or_else(|| {
-                Rejected::Conflict(
-                    "that finding is not accepted; 'quorumfence finding list' shows those that are".into(),
-                )
-            })?;
-            Some(FindingEvent::Reopened { code, subject })
+            let removed = update(state, &code, |record| record.accepted.remove(&subject));
+            if removed.is_none() {
+                let message = "that finding is not accepted; 'quorumfence finding list' shows those that are";
+                return Err(Rejected::Conflict(message.into()));
+            }
+            FindingEvent::Reopened { code, subject }
         }
-        FindingChange::Began { code, mut subjects, text } => {
-            // A deposed leader's entry may repeat the new one's.
-            update(state, &code, |record| {
-                subjects.retain(|subject, name| record.announced.insert(subject.clone(), name.clone()).is_none());
-            });
-            (!subjects.is_empty()).then_some(FindingEvent::Began { code, subjects, text })
+        FindingChange::Began { code, subjects, text } => {
+            // A deposed leader's entry may repeat the new leader's, so only new subjects get an event.
+            let subjects = update(state, &code, |record| announce(record, subjects));
+            if subjects.is_empty() {
+                return Ok((Reply::Done, Vec::new()));
+            }
+            FindingEvent::Began { code, subjects, text }
         }
         FindingChange::Ended { code, subjects } => {
             let subjects = update(state, &code, |record| withdraw(record, &subjects));
-            (!subjects.is_empty()).then_some(FindingEvent::Ended { code, subjects })
+            if subjects.is_empty() {
+                return Ok((Reply::Done, Vec::new()));
+            }
+            FindingEvent::Ended { code, subjects }
         }
         FindingChange::QuorumRegained { term, lasted } => {
-            (!is_reported(state, term, command.clock)).then_some(FindingEvent::QuorumRegained { term, lasted })
+            if is_quorum_loss_reported(state, term, command.clock) {
+                return Ok((Reply::Done, Vec::new()));
+            }
+            FindingEvent::QuorumRegained { term, lasted }
         }
     };
-    Ok((Reply::Done, Vec::from_iter(event.map(Event::FindingChanged))))
+    Ok((Reply::Done, vec![Event::FindingChanged(event)]))
 }
 
 fn accept(state: &mut State, code: &str, subject: &str, acceptance: Acceptance) -> Result<(), Rejected> {
@@ -80,11 +100,24 @@ fn accept(state: &mut State, code: &str, subject: &str, acceptance: Acceptance) 
     })
 }
 
+/// Marks subjects as announced, and returns those that were not announced before, with their names.
+fn announce(record: &mut FindingRecord, subjects: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut new_subjects = BTreeMap::new();
+    for (subject, name) in subjects {
+        let previous = record.announced.insert(subject.clone(), name.clone());
+        if previous.is_none() {
+            new_subjects.insert(subject, name);
+        }
+    }
+    new_subjects
+}
+
+/// Removes the announcements of subjects, and returns those that had one, with their names.
 fn withdraw(record: &mut FindingRecord, subjects: &BTreeSet<String>) -> BTreeMap<String, String> {
     subjects.iter().filter_map(|subject| record.announced.remove_entry(subject)).collect()
 }
 
-/// Changes the record of a code. An empty one is not kept.
+/// Changes the record of a code. The record is created if it is missing, and deleted if it ends up empty.
 fn update<T>(state: &mut State, code: &str, change: impl FnOnce(&mut FindingRecord) -> T) -> T {
     let code = code.to_string();
     let mut record = state.findings.get(&code).cloned().unwrap_or_default();
@@ -97,8 +130,10 @@ fn update<T>(state: &mut State, code: &str, change: impl FnOnce(&mut FindingReco
     result
 }
 
-/// Every controller that noticed the loss reports it. A leader whose followers come back goes on in its term.
-fn is_reported(state: &State, term: u64, now: ClusterTime) -> bool {
+/// Returns whether this loss of the quorum has an event already. Every controller that noticed a loss reports it.
+///
+/// The term alone does not identify a loss: a leader whose followers come back continues in the same term.
+fn is_quorum_loss_reported(state: &State, term: u64, now: ClusterTime) -> bool {
     let recent = state.events_from(state.last_event().saturating_sub(RECENT_EVENTS));
     recent.filter(|record| now.since(record.clock) < SAME_LOSS).any(|record| {
         matches!(record.event, Event::FindingChanged(FindingEvent::QuorumRegained { term: known, .. }) if known == term)

@@ -1,6 +1,11 @@
 //! Table with a secondary index, so that one host's report needs no scan of ten thousand rows.
 //!
-//! The index follows from the rows. It is neither stored, nor digested, nor compared.
+//! The index maps each *group*, such as "the guests of host1", to the keys of its rows. It is derived from the rows,
+//! and is not stored, digested or compared.
+//!
+//! The table cannot see what a caller does with a mutable reference. So the row that was last written is *lent*: it is
+//! taken out of the index, and put back when another row is written. Invariant: the index is exact for all other rows,
+//! and queries examine the lent row directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -10,7 +15,7 @@ use super::table::Table;
 
 /// A row that can be found by more than its key.
 pub(super) trait Grouped<G> {
-    /// Returns the groups that it is in. MUST depend on nothing but the row.
+    /// Returns the groups that the row is in. The result must depend on nothing but the row.
     fn groups(&self) -> impl Iterator<Item = G>;
 }
 
@@ -19,23 +24,33 @@ pub(super) trait Grouped<G> {
 pub(super) struct Indexed<K, V, G> {
     table: Table<K, V>,
     groups: BTreeMap<G, BTreeSet<K>>,
-    /// The row that was last borrowed mutably. Its changes cannot be observed, so it is indexed at the next borrow.
+    /// The key of the row that was last written, which is missing from `groups`.
     lent: Option<K>,
 }
 
 impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord> Indexed<K, V, G> {
-    /// Returns the rows of a group, by key.
+    /// Returns the rows of a group, in the order of their keys.
     pub(super) fn group(&self, group: &G) -> impl Iterator<Item = &V> + use<'_, K, V, G> {
-        let mut filed = self.groups.get(group).into_iter().flatten().peekable();
-        let mut lent = self.lent_of(group);
-        let keys =
-            iter::from_fn(move || filed.next_if(|key| lent.is_none_or(|lent| *key < lent)).or_else(|| lent.take()));
+        let mut indexed = self.groups.get(group).into_iter().flatten().peekable();
+        let mut lent = self.lent_key_in(group);
+        // The lent key is merged into the sorted keys of the index.
+        let keys = iter::from_fn(move || {
+            let Some(lent_key) = lent else { return indexed.next() };
+            match indexed.peek() {
+                Some(&key) if key < lent_key => indexed.next(),
+                Some(_) | None => lent.take(),
+            }
+        });
         keys.map(|key| self.table.get(key).expect("a row leaves the index before it leaves the table"))
     }
 
     /// Returns how many rows a group has, without reading them.
     pub(super) fn count(&self, group: &G) -> usize {
-        self.groups.get(group).map_or(0, BTreeSet::len) + usize::from(self.lent_of(group).is_some())
+        let indexed = match self.groups.get(group) {
+            Some(keys) => keys.len(),
+            None => 0,
+        };
+        if self.lent_key_in(group).is_some() { indexed + 1 } else { indexed }
     }
 
     pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
@@ -58,28 +73,42 @@ impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord> Indexed<K, V, G> {
         self.table.take_changed()
     }
 
-    fn lent_of(&self, group: &G) -> Option<&K> {
-        self.lent.as_ref().filter(|key| self.table.get(key).is_some_and(|row| row.groups().any(|of| of == *group)))
+    /// Returns the key of the lent row, if that row exists and belongs to the group.
+    fn lent_key_in(&self, group: &G) -> Option<&K> {
+        let key = self.lent.as_ref()?;
+        let row = self.table.get(key)?;
+        if row.groups().any(|own| own == *group) { Some(key) } else { None }
     }
 
-    /// Indexes the row that was borrowed before, and returns the table for a change of this one.
+    /// Makes this row the lent one, and returns the table so that the caller can write the row.
     fn lend(&mut self, key: &K) -> &mut Table<K, V> {
         if self.lent.as_ref() == Some(key) {
             return &mut self.table;
         }
-        if let Some(returned) = self.lent.replace(key.clone()) {
-            for group in self.table.get(&returned).into_iter().flat_map(V::groups) {
-                self.groups.entry(group).or_default().insert(returned.clone());
-            }
+        if let Some(previous) = self.lent.replace(key.clone()) {
+            self.add_to_index(&previous);
         }
-        for group in self.table.get(key).into_iter().flat_map(V::groups) {
-            let keys = self.groups.get_mut(&group).expect("every row is filed at this moment");
+        // This must precede the write, while the row still names the groups under which it was indexed.
+        self.remove_from_index(key);
+        &mut self.table
+    }
+
+    fn add_to_index(&mut self, key: &K) {
+        let Some(row) = self.table.get(key) else { return };
+        for group in row.groups() {
+            self.groups.entry(group).or_default().insert(key.clone());
+        }
+    }
+
+    fn remove_from_index(&mut self, key: &K) {
+        let Some(row) = self.table.get(key) else { return };
+        for group in row.groups() {
+            let keys = self.groups.get_mut(&group).expect("every row is indexed at this moment");
             keys.remove(key);
             if keys.is_empty() {
                 self.groups.remove(&group);
             }
         }
-        &mut self.table
     }
 }
 

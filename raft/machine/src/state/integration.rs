@@ -1,18 +1,21 @@
 //! API tokens, notification targets and ended logins in the state.
+//!
+//! A target's *cursor* is the number of the last event that needs no further delivery. It is replicated so that a new
+//! leader continues where the old one stopped. A cursor never moves back, and never passes the newest event.
 
 use std::collections::BTreeMap;
 
 use super::State;
 use super::apply::Effect;
 use crate::{
-    ApiToken, EndedLogins, Event, IntegrationChange, IntegrationEvent, IntegrationId, LoginEnd, NotifyTarget,
+    Added, ApiToken, EndedLogins, Event, IntegrationChange, IntegrationEvent, IntegrationId, LoginEnd, NotifyTarget,
     RecipientProgress, Rejected, Reply, WallMillis,
 };
 
-/// Most API tokens, expired ones included.
+/// At most this many API tokens exist, expired ones included.
 const TOKENS_MAX: usize = 256;
 
-/// Most notification targets. Each commits a cursor of its own.
+/// At most this many notification targets exist. Each commits a cursor of its own.
 const TARGETS_MAX: usize = 16;
 
 impl State {
@@ -50,10 +53,7 @@ pub(super) fn change(state: &mut State, change: &IntegrationChange, now: WallMil
             IntegrationEvent::TargetRemoved(id.clone())
         }
         IntegrationChange::Delivered { target, through } => {
-            let through = state.last_event().min(*through);
-            let row = state.notify_targets.get_mut(target).ok_or_else(|| unknown("notification target", target))?;
-            // A deposed leader's entry may come late.
-            row.cursor = row.cursor.max(through);
+            advance_cursor(state, target, *through)?;
             return Ok((Reply::Done, Vec::new()));
         }
         IntegrationChange::Progress { target, recipients } => {
@@ -68,6 +68,7 @@ pub(super) fn change(state: &mut State, change: &IntegrationChange, now: WallMil
     Ok((Reply::Done, vec![Event::IntegrationChanged(event)]))
 }
 
+/// Records the end of a login, and deletes the records of users whose ended logins have all expired.
 fn end_login(state: &mut State, end: &LoginEnd, now: WallMillis) -> Result<(), Rejected> {
     let mut record = state.ended_logins.get(&end.user).cloned().unwrap_or_else(|| EndedLogins::new(end.user.clone()));
     if !record.add(end, now) {
@@ -81,20 +82,34 @@ fn end_login(state: &mut State, end: &LoginEnd, now: WallMillis) -> Result<(), R
     Ok(())
 }
 
+fn advance_cursor(state: &mut State, id: &IntegrationId, through: u64) -> Result<(), Rejected> {
+    let through = state.last_event().min(through);
+    let target = state.notify_targets.get_mut(id).ok_or_else(|| unknown("notification target", id))?;
+    // A deposed leader's entry may come late, with an older cursor.
+    target.cursor = target.cursor.max(through);
+    Ok(())
+}
+
+/// Replaces the progress of all of a target's recipients. The target's own cursor follows the slowest of them.
 fn record_progress(
     state: &mut State,
-    target: &IntegrationId,
+    id: &IntegrationId,
     mut recipients: BTreeMap<String, RecipientProgress>,
 ) -> Result<(), Rejected> {
-    let last = state.last_event();
-    let row = state.notify_targets.get_mut(target).ok_or_else(|| unknown("notification target", target))?;
+    let last_event = state.last_event();
+    let target = state.notify_targets.get_mut(id).ok_or_else(|| unknown("notification target", id))?;
     for (recipient, progress) in &mut recipients {
-        // A deposed leader's entry may come late.
-        let known = row.recipients.get(recipient).map_or(0, |known| known.cursor);
-        progress.cursor = progress.cursor.min(last).max(known).max(row.cursor);
+        progress.cursor = progress.cursor.min(last_event);
+        // A deposed leader's entry may come late, with older cursors.
+        progress.cursor = progress.cursor.max(target.cursor);
+        if let Some(stored) = target.recipients.get(recipient) {
+            progress.cursor = progress.cursor.max(stored.cursor);
+        }
     }
-    row.cursor = recipients.values().map(|progress| progress.cursor).min().unwrap_or(row.cursor);
-    *row.recipients = recipients;
+    if let Some(slowest) = recipients.values().map(|progress| progress.cursor).min() {
+        target.cursor = slowest;
+    }
+    *target.recipients = recipients;
     Ok(())
 }
 
@@ -113,18 +128,24 @@ fn create_token(state: &mut State, token: &ApiToken) -> Result<IntegrationEvent,
     Ok(IntegrationEvent::TokenCreated { token: token.id.clone(), read_only: token.read_only })
 }
 
+/// Adds a target, which gets only future events, or replaces one, which keeps its cursors and forgets its refusals.
 fn set_target(state: &mut State, target: &NotifyTarget) -> Result<IntegrationEvent, Rejected> {
     let known = state.notify_targets.get(&target.id);
     if known.is_none() && state.notify_targets.len() >= TARGETS_MAX {
         return Err(Rejected::Conflict(format!("there are {TARGETS_MAX} notification targets; remove one first")));
     }
-    // A dead man's switch has had no events, and gets no old ones when it becomes something else.
-    let known = known.filter(|known| known.heartbeat.is_none());
-    let cursor = known.map_or(state.last_event(), |known| known.cursor);
-    let mut recipients = known.map(|known| known.recipients.clone()).unwrap_or_default();
-    for progress in recipients.values_mut() {
-        *progress = RecipientProgress { cursor: progress.cursor, ..RecipientProgress::default() };
+    let mut updated = NotifyTarget { cursor: state.last_event(), recipients: Added::default(), ..target.clone() };
+    // A heartbeat target (a dead man's switch) gets no events. Its replacement starts like a new target, or it would be
+    // sent all the old ones.
+    if let Some(known) = known
+        && known.heartbeat.is_none()
+    {
+        updated.cursor = known.cursor;
+        for (recipient, progress) in known.recipients.iter() {
+            let progress = RecipientProgress { cursor: progress.cursor, ..RecipientProgress::default() };
+            updated.recipients.insert(recipient.clone(), progress);
+        }
     }
-    state.notify_targets.insert(target.id.clone(), NotifyTarget { cursor, recipients, ..target.clone() });
+    state.notify_targets.insert(target.id.clone(), updated);
     Ok(IntegrationEvent::TargetSet { target: target.id.clone(), destination: target.destination.clone() })
 }

@@ -1,4 +1,14 @@
-//! Rotation of the cluster key in the state: its stages, and the replacement of sealed values.
+//! Rotation of the cluster key, which *seals* (encrypts) the secrets in the state.
+//!
+//! | stage | entered by | during the stage |
+//! | --- | --- | --- |
+//! | `Distributing` | an operator's `Begin` | One controller generates a key (`Offer`), and the others store it. |
+//! | `Resealing` | `Advance` | Controllers seal with the new key, and the leader replaces old values (`Reseal`). |
+//! | `Finished` | `Advance` | The state holds nothing that an older key sealed. |
+//!
+//! A controller reports `Ready` when it has done its part of a stage, and `Advance` waits for all controllers.
+//! Invariant: nothing is sealed with a key before every controller has it, because any of them may be the next that has
+//! to fence a host or start a guest.
 
 use std::collections::BTreeSet;
 
@@ -16,35 +26,39 @@ impl State {
 
     /// Returns the controllers that the present stage of a rotation waits for.
     pub fn unready_for_key(&self) -> Vec<ControllerId> {
-        let Some(rotation) = self.key_rotation().filter(|rotation| rotation.stage != KeyStage::Finished) else {
+        let Some(rotation) = self.key_rotation() else { return Vec::new() };
+        if rotation.stage == KeyStage::Finished {
             return Vec::new();
-        };
+        }
         self.controllers.keys().copied().filter(|id| !rotation.ready.contains(id)).collect()
     }
 
-    /// Returns whether a rotation lacks its next key: none was offered, or all that had it were removed.
+    /// Returns whether a rotation needs an offer: no key was offered yet, or all controllers that had it were removed.
     pub fn needs_next_key(&self) -> bool {
-        self.key_rotation().is_some_and(|rotation| {
-            rotation.stage == KeyStage::Distributing && !rotation.ready.iter().any(|id| self.controllers.contains(id))
-        })
+        let Some(rotation) = self.key_rotation() else { return false };
+        rotation.stage == KeyStage::Distributing && !rotation.ready.iter().any(|id| self.controllers.contains(id))
     }
 }
 
-/// A controller's step that comes too late changes nothing, and is no error.
-pub(super) fn take(state: &mut State, step: &KeyStep) -> Effect {
-    let mut event = None;
+/// Applies one step of a rotation. A controller's step that comes too late changes nothing, and is not an error.
+pub(super) fn apply_step(state: &mut State, step: &KeyStep) -> Effect {
+    let mut events = Vec::new();
     match step {
-        KeyStep::Begin => event = Some(begin(state)?),
+        KeyStep::Begin => events.push(begin(state)?),
         KeyStep::Offer { controller, key } => offer(state, *controller, *key),
         KeyStep::Ready { controller, key, stage } => {
             if let Some(rotation) = rotation_at(state, *key, *stage) {
                 rotation.ready.insert(*controller);
             }
         }
-        KeyStep::Advance { key, stage } => event = advance(state, *key, *stage),
-        KeyStep::Reseal(values) => values.iter().for_each(|value| reseal(state, value)),
+        KeyStep::Advance { key, stage } => events.extend(advance(state, *key, *stage)),
+        KeyStep::Reseal(values) => {
+            for value in values {
+                reseal(state, value);
+            }
+        }
     }
-    Ok((Reply::Done, Vec::from_iter(event)))
+    Ok((Reply::Done, events))
 }
 
 fn begin(state: &mut State) -> Result<Event, Rejected> {
@@ -68,12 +82,16 @@ fn offer(state: &mut State, controller: ControllerId, key: KeyId) {
     }
 }
 
+/// Returns the rotation if it is in this stage for this key, and `None` for a step that was meant for another.
 fn rotation_at(state: &mut State, key: KeyId, stage: KeyStage) -> Option<&mut KeyRotation> {
-    state.key_rotation().filter(|rotation| rotation.stage == stage && rotation.subject() == Some(key))?;
+    let rotation = state.key_rotation()?;
+    if rotation.stage != stage || rotation.subject() != Some(key) {
+        return None;
+    }
     state.key_rotation.get_mut(&())
 }
 
-/// Any controller may have to fence or to start a guest next, so none seals with a key before all have it.
+/// Ends `stage` and enters the next one, if every controller is ready.
 fn advance(state: &mut State, key: KeyId, stage: KeyStage) -> Option<Event> {
     if !state.unready_for_key().is_empty() {
         return None;
@@ -84,7 +102,9 @@ fn advance(state: &mut State, key: KeyId, stage: KeyStage) -> Option<Event> {
     Some(Event::KeyRotated { stage, key: Some(key) })
 }
 
-/// Changes the bytes alone: a device keeps its trust and its drill, and a copy its age.
+/// Replaces a sealed value by the same secret under the new key, unless it has changed since the leader read it.
+///
+/// Only the bytes change: a device keeps its trust and its drill, and a state copy keeps its age.
 fn reseal(state: &mut State, value: &Resealed) {
     let replace = |sealed: &mut Vec<u8>| {
         if value.replaces(sealed) {
@@ -93,8 +113,8 @@ fn reseal(state: &mut State, value: &Resealed) {
     };
     match &value.place {
         SealedPlace::Devices(host) => {
-            let levels = state.hosts.get_mut(host).into_iter().flat_map(|host| host.levels_mut());
-            for device in levels.flat_map(|level| &mut level.devices) {
+            let Some(host) = state.hosts.get_mut(host) else { return };
+            for device in host.levels_mut().iter_mut().flat_map(|level| &mut level.devices) {
                 replace(&mut device.sealed_password);
                 device.details.sealed_secrets.values_mut().for_each(replace);
             }
@@ -110,14 +130,17 @@ fn reseal(state: &mut State, value: &Resealed) {
             }
         }
         SealedPlace::Definition(id) => {
-            if let Some(guest) = state.instances.get_mut(id).filter(|guest| value.replaces(guest.definition.as_bytes()))
+            if let Some(guest) = state.instances.get_mut(id)
+                && value.replaces(guest.definition.as_bytes())
                 && let Ok(definition) = std::str::from_utf8(&value.sealed)
             {
                 guest.definition = definition.into();
             }
         }
         SealedPlace::StateCopy(file) => {
-            if let Some(copy) = state.state_copies.get_mut(file).filter(|copy| value.replaces(&copy.data.0)) {
+            if let Some(copy) = state.state_copies.get_mut(file)
+                && value.replaces(&copy.data.0)
+            {
                 copy.data = StateData(value.sealed.as_slice().into());
             }
         }

@@ -26,27 +26,27 @@ pub struct Settings {
     pub suspect_after: Millis,
     /// How long an executor may act on one permit.
     pub permit_life: Millis,
-    /// Least time for one answer of a fencing device that has no timeout of its own.
+    /// The shortest wait for one answer of a fencing device that has no timeout of its own.
     pub device_deadline: Millis,
-    /// Attempts at one level before the next is tried.
+    /// How many attempts one fencing level gets before the next is tried.
     pub attempts_per_level: u32,
-    /// Pause before the second attempt; it doubles with each further one.
+    /// The pause before the second attempt. It doubles with each further one.
     pub retry_pause: Millis,
-    /// Pause between rounds over all levels once a person is needed.
+    /// The pause between rounds over all levels, once all have failed and an operator is needed.
     pub human_retry_pause: Millis,
     /// A late order may still arrive this long after its permit ended (retransmissions, the BMC's queue).
     pub late_delivery: Millis,
-    /// Fences in flight at once.
+    /// How many fences may be in flight at once.
     pub fences_in_flight_max: u32,
-    /// Fences decided within the storm window before the storm limit trips.
+    /// How many fences may be decided within the storm window before the storm limit trips.
     pub storm_fences_max: u32,
-    /// The storm window.
+    /// The period over which the storm limit counts fences.
     pub storm_window: Millis,
-    /// Which proofs are enough to recover a host's instances.
+    /// Which proofs are enough to recover a host's guests.
     pub proofs: BTreeSet<ProofClass>,
-    /// Start orders in flight at one target.
+    /// How many start orders may be in flight at one target host.
     pub starts_per_host_max: u32,
-    /// Starts that may be refused before an instance is parked.
+    /// How many starts may be refused before a guest is parked.
     pub max_restart_attempts: u32,
 }
 
@@ -85,13 +85,17 @@ impl Settings {
 
     /// Checks that the settings do not contradict each other.
     pub fn check(&self) -> Result<(), Rejected> {
-        self.invalid_value().map_or(Ok(()), |(_, why)| Err(Rejected::Invalid(why)))
+        match self.invalid_value() {
+            Some((_, why)) => Err(Rejected::Invalid(why)),
+            None => Ok(()),
+        }
     }
 
     /// Returns the first setting that breaks a rule, and why it is refused.
     #[expect(clippy::too_many_lines, reason = "it is one table")]
     pub fn invalid_value(&self) -> Option<(&'static str, String)> {
         let within = |value: Millis, least: u64, most: u64| (least..=most).contains(&value.0);
+        // Each rule is a condition that must hold, the setting's name, and the complaint if it does not hold.
         let rules = [
             (
                 within(self.heartbeat_interval, 50, HEARTBEAT_INTERVAL_MAX.0),
@@ -168,7 +172,7 @@ impl Settings {
                 "has neither PowerOffVerified nor Human: a host that stays dead could never be proven off",
             ),
         ];
-        let (_, name, broken) = rules.into_iter().find(|(holds, ..)| !holds)?;
-        Some((name, format!("{name} {broken}. {SETTINGS_FORMAT_HELP}.")))
+        let (_, name, complaint) = rules.into_iter().find(|(holds, ..)| !holds)?;
+        Some((name, format!("{name} {complaint}. {SETTINGS_FORMAT_HELP}.")))
     }
 }

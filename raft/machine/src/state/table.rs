@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-/// A copy shares each row until one side changes it. Assessments and dry runs work on copies of the whole state, which
-/// are taken under the lock that entries need.
+/// An ordered map of rows, with the keys of those that have changed since they were last taken for the disk.
+///
+/// A clone shares each row with the original until one of them changes it. Cloning must be cheap: assessments and dry
+/// runs clone the whole state while they hold the lock that is needed to apply entries.
 #[derive(Debug, Clone)]
 pub(super) struct Table<K, V> {
     rows: BTreeMap<K, Arc<V>>,
@@ -32,7 +34,7 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
         self.rows.get(key).map(Arc::as_ref)
     }
 
-    /// Counts as a change even when the caller then changes nothing.
+    /// Returns a row for writing. This marks the row as changed, even if the caller then changes nothing.
     pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let row = self.rows.get_mut(key)?;
         self.changed.insert(key.clone());
@@ -44,7 +46,7 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
         self.rows.insert(key, Arc::new(row));
     }
 
-    /// Puts a row that is on disk already.
+    /// Inserts a row that was read from disk, without marking it as changed.
     pub(super) fn load(&mut self, key: K, row: V) {
         self.rows.insert(key, Arc::new(row));
     }

@@ -21,7 +21,7 @@ fn owner(rig: &Rig, number: u8) -> (HostId, InstanceState) {
     (row.owner.clone(), row.state)
 }
 
-/// Returns a list with instance 2 in this state, besides what runs.
+/// Returns an inventory with guest 2 in this state, and with these running guests.
 fn list(boot_number: u8, state: InstanceState, running: &[u8]) -> AgentReport {
     let mut report = Rig::list(boot_number, &[&[2], running].concat());
     report.instances[0].state = state;
@@ -33,7 +33,7 @@ fn report(rig: &mut Rig, number: u8, report: AgentReport) {
 }
 
 impl Rig {
-    /// Has a host start an instance that died with another one.
+    /// Recovers a guest of a fenced host on the target.
     fn recover(&mut self, fence: Token, number: u8, target: u8) {
         self.ok(plan(fence, number, to(target, target)));
         let (instance, token) = (instance(number), Token(LogIndex(self.index)));
@@ -46,7 +46,7 @@ impl Rig {
     }
 }
 
-/// Lets every host that is asked for a list say what it said last, until nobody is asked.
+/// Lets each host from which an inventory is requested repeat its last one, until no request is left.
 fn send_requested_inventories(rig: &mut Rig) {
     for _ in 0..10 {
         let asked: Vec<(HostId, LogIndex)> = rig.state.unlisted().into_iter().collect();
@@ -80,7 +80,7 @@ fn send_requested_inventories(rig: &mut Rig) {
     panic!("somebody is asked again and again");
 }
 
-/// Host 3 has listed that instance 2 is coming, and host 2 says what became of it.
+/// Returns a cluster in which host 3 lists guest 2 as incoming, and the source, host 2, lists it in this state.
 fn migration_with_source(state: InstanceState) -> Rig {
     let mut rig = Rig::green();
     report(&mut rig, 3, list(3, InstanceState::Moving, &[3]));
