@@ -121,7 +121,17 @@ impl GuestAction {
         }
     }
 
-    /// Returns whether it changes only metadata, and so still holds on another host or in another boot.
+    /// Returns whether the guest is to run afterwards. After an eviction it is to run on another host.
+    pub(crate) fn wants_running(&self) -> bool {
+        self.power() == Some(true)
+    }
+
+    /// Returns whether the guest is to be stopped afterwards.
+    pub(crate) fn wants_stopped(&self) -> bool {
+        self.power() == Some(false)
+    }
+
+    /// Returns whether the action changes only metadata, and so still holds on another host or in another boot.
     pub(crate) fn is_tag(&self) -> bool {
         matches!(self, Self::Tag(_))
     }

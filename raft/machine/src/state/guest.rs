@@ -1,4 +1,18 @@
-//! State of libvirt guests from cluster version 4 on: their details, requests, second copies and restarts after a boot.
+//! Libvirt guests in the replicated state, from cluster version 4 on.
+//!
+//! Each guest has one *owner*, the only host that may run it. The owner's agent reports an inventory, which has one
+//! *listing* ([`InstanceReport`]) for each guest. This file updates a stored guest ([`Instance`]) from those reports.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | `request`, `migration` | requests to start, stop, tag or move a guest |
+//! | `custody` | the permissions and requests that an agent is sent |
+//! | `crash` | guests that fail on a healthy host |
+//! | `boot`, `outage`, `copies` | guests of a host that reboots or returns from a fence |
+//! | `storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
+//! | `intent`, `forgotten` | old definitions that turn up again |
+//! | `status` | the problems that operators are shown |
+//! | `storable` | reports under older cluster versions |
 
 mod boot;
 mod copies;
@@ -21,14 +35,15 @@ use std::sync::Arc;
 pub(crate) use self::boot::is_readmitted_in_place;
 pub(super) use self::boot::{admitted, ended_on_arrival, owner_died};
 pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy, second_copies, stopped_copies};
-pub(super) use self::crash::{RESTART_WINDOW, failed, restarts_on};
+pub(super) use self::crash::{RESTART_WINDOW, failed, may_restart_on};
 pub use self::forgotten::{FORGOTTEN_MAX, ForgottenGuest};
 pub(crate) use self::outage::waits_for_owner;
 pub(super) use self::request::{forget, request, request_by_operator};
 pub use self::status::{GuestProblem, Presence, ProblemKind};
 use super::{Host, HostState, Instance, State};
 use crate::{
-    AgentReport, Event, GuestAction, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Version,
+    AgentReport, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceReport, InstanceState,
+    LogIndex, Version,
 };
 
 impl State {
@@ -43,63 +58,106 @@ impl State {
     }
 }
 
+impl Host {
+    /// Returns whether the host's agent is new enough to report details and to carry out requests.
+    pub(crate) fn takes_guest_requests(&self) -> bool {
+        self.agent.as_ref().is_some_and(|agent| agent.details.is_some())
+    }
+
+    /// Returns whether the host's agent has reported that libvirt runs the start guard.
+    pub(crate) fn runs_start_guard(&self) -> bool {
+        let Some(agent) = &self.agent else { return false };
+        agent.details.as_ref().is_some_and(|details| !details.guard_missing)
+    }
+}
+
 impl InstanceReport {
-    /// Returns whether the digest in the details stands for the definition.
+    /// Returns whether the agent left the definition out, and sent only its digest in the details.
     pub fn omits_definition(&self) -> bool {
         self.details.is_some() && self.definition.is_empty()
     }
 }
 
 impl Instance {
-    /// Returns whether a row may show a definition that is older than the log's: it was listed before the cluster
-    /// started the instance there, or the instance died there before it had settled.
-    pub(crate) fn is_newer_than(&self, row: &InstanceReport, as_of: Option<LogIndex>) -> bool {
-        let may_be_older = as_of < self.started_at || *self.tracking.died_on_arrival;
-        row.details.is_some() && !row.state.is_here() && may_be_older
+    /// Returns whether a listing may show an older definition than the log has. `as_of` is the last entry that the
+    /// agent knew before it took the inventory.
+    pub(crate) fn is_newer_than(&self, listing: &InstanceReport, as_of: Option<LogIndex>) -> bool {
+        if listing.details.is_none() || listing.state.is_here() {
+            return false;
+        }
+        // In both cases the host may still have the definition from an earlier stay of the guest.
+        let was_listed_before_start = as_of < self.started_at;
+        was_listed_before_start || *self.tracking.died_on_arrival
     }
 
-    /// Returns whether the definition and the details of a row are stored already.
-    pub(crate) fn has_definition_of(&self, row: &InstanceReport, version: Version) -> bool {
-        let is_current = !self.tracking.definition_outdated && *self.definition == *row.definition;
-        *self.details == self.details_after(row, version) && (row.omits_definition() || is_current)
+    /// Returns whether the definition and the details of a listing are stored already.
+    pub(crate) fn has_definition_of(&self, listing: &InstanceReport, version: Version) -> bool {
+        if *self.details != self.details_after(listing, version) {
+            return false;
+        }
+        if listing.omits_definition() {
+            return true;
+        }
+        !self.tracking.definition_outdated && *self.definition == *listing.definition
     }
 
-    /// Stores the definition and the details of its owner's row.
-    pub(super) fn take_definition(&mut self, row: &InstanceReport, version: Version) {
-        if row.omits_definition() {
-            let [known, listed] = [&self.details, &row.details].map(|details| details.as_ref().map(|all| all.digest));
-            self.tracking.definition_outdated |= known != listed;
+    /// Stores the definition and the details that the guest's owner has listed.
+    pub(super) fn take_definition(&mut self, listing: &InstanceReport, version: Version) {
+        if listing.omits_definition() {
+            let stored_digest = self.details.as_ref().map(|details| details.digest);
+            let listed_digest = listing.details.as_ref().map(|details| details.digest);
+            // Equal digests must not clear the flag: the new digest is stored below, even without its definition.
+            if stored_digest != listed_digest {
+                self.tracking.definition_outdated = true;
+            }
         } else {
             self.tracking.definition_outdated = false;
-            if *self.definition != *row.definition {
-                self.definition = Arc::clone(&row.definition);
+            if *self.definition != *listing.definition {
+                self.definition = Arc::clone(&listing.definition);
             }
         }
-        let details = self.details_after(row, version);
+        let details = self.details_after(listing, version);
         if *self.details != details {
             *self.details = details;
         }
     }
 
-    /// Returns whether an open request wants it running or stopped.
+    /// Returns `Some(true)` if an open request wants the guest running, and `Some(false)` if one wants it stopped.
     pub fn requested_power(&self) -> Option<bool> {
         self.tracking.requests.iter().find_map(|request| request.action.power())
     }
 
-    /// Returns whether an operator has stopped it while a start order is in flight.
-    pub(crate) fn is_start_cancelled(&self) -> bool {
-        self.assignment().is_some() && self.requested_power() == Some(false)
+    pub(crate) fn is_requested_to_run(&self) -> bool {
+        self.requested_power() == Some(true)
     }
 
-    /// Drops an open request about its power or its migration.
+    pub(crate) fn is_requested_to_stop(&self) -> bool {
+        self.requested_power() == Some(false)
+    }
+
+    /// Returns the open request that wants the guest running.
+    fn request_to_run(&self) -> Option<&GuestRequest> {
+        self.tracking.requests.iter().find(|request| request.action.wants_running())
+    }
+
+    fn has_open_request(&self, action: &GuestAction) -> bool {
+        self.tracking.requests.iter().any(|request| request.action == *action)
+    }
+
+    /// Returns whether an operator has asked to stop the guest while a recovery's order to start it is in flight.
+    pub(crate) fn is_start_cancelled(&self) -> bool {
+        self.assignment().is_some() && self.is_requested_to_stop()
+    }
+
+    /// Drops an open request to start, stop or migrate the guest. A request to change its tag stays.
     pub(super) fn drop_power_request(&mut self) {
         self.tracking.requests.retain(|request| request.action.is_tag());
     }
 
-    /// Forgets what only mattered until the guest ran again.
+    /// Clears the requests, failures and flags that apply only while the guest is down.
     pub(super) fn runs_again(&mut self) {
         let requests = &mut self.tracking.requests;
-        requests.retain(|request| request.action.power() != Some(true) && !request.action.is_offline_migration());
+        requests.retain(|request| !request.action.wants_running() && !request.action.is_offline_migration());
         self.tracking.refused_by.clear();
         self.tracking.failure.clear();
         self.tracking.ordered_elsewhere = false;
@@ -108,8 +166,10 @@ impl Instance {
         *self.tracking.died_on_arrival = false;
         self.tracking.crashes.is_parked = false;
         *self.tracking.queued_for = None;
-        // The answer was given in another run, or to another host.
-        if let Some(details) = self.details.as_mut().filter(|details| *details.answers) {
+        // The guest agent's last answer was given in another run, or to another host.
+        if let Some(details) = self.details.as_mut()
+            && *details.answers
+        {
             *Arc::make_mut(details).answers = false;
         }
     }
@@ -119,77 +179,115 @@ impl Instance {
     }
 }
 
-/// Returns the guests of a host whose `undefined` flag a report changes.
+/// Returns the guests of a host whose `undefined` flag a report flips: they have vanished from the host's inventory, or
+/// are back in it.
 pub(crate) fn definedness_changes(state: &State, host: &HostId, report: &AgentReport) -> Vec<InstanceId> {
     if report.details.is_none() {
         return Vec::new();
     }
-    let listed: BTreeSet<InstanceId> = report.instances.iter().map(|row| row.id).collect();
-    let settled = state.instances_of(host).filter(|row| row.recovery.is_none());
-    let is_gone = |row: &Instance| !listed.contains(&row.id) && row.state != InstanceState::Running;
-    settled.filter(|row| row.tracking.undefined != is_gone(row)).map(|row| row.id).collect()
-}
-
-/// Compares its owner's row with the stored one, before that is replaced: the guest may run again, or wait for a
-/// deferred start.
-pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newly_running: bool) -> Option<Event> {
-    let details = row.details.as_ref()?;
-    let known = state.instances.get_mut(&row.id)?;
-    if newly_running || (row.state == InstanceState::Running && known.state != InstanceState::Running) {
-        // The list that shows it running may come before the result of the request.
-        let start = known.tracking.requests.iter().find(|open| open.action.power() == Some(true));
-        let start = start.filter(|open| open.action != GuestAction::Evict);
-        let done = start.map(|open| known.event(GuestEvent::Done(open.action.clone())));
-        known.runs_again();
-        return done;
-    }
-    if row.state == InstanceState::Stopped && known.state != InstanceState::Stopped {
-        // Its owner has stopped it. After a hang or for a move, the agent may have.
-        known.tracking.requests.retain(|open| open.action.crash_delay().is_none());
-        known.tracking.crashes.is_parked = false;
-    }
-    let was_deferred = known.details.as_ref().is_some_and(|known| known.start_deferred);
-    let is_down = matches!(row.state, InstanceState::Stopped | InstanceState::Crashed);
-    let is_wanted = details.start_deferred && !was_deferred && is_down;
-    let is_open = known.tracking.requests.iter().any(|open| open.action == GuestAction::Autostart);
-    (is_wanted && !is_open).then(|| known.open_request(at, GuestAction::Autostart))
-}
-
-/// Takes what an owner's report says besides its rows.
-pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &AgentReport) -> Vec<Event> {
-    for id in definedness_changes(state, host, report) {
-        let Some(row) = state.instances.get_mut(&id) else { continue };
-        row.tracking.undefined = !row.tracking.undefined;
-        // The cluster does not bring back a guest that its owner deleted.
-        if row.tracking.undefined && row.details.as_ref().is_some_and(|details| !details.transient) {
-            row.tracking.requests.retain(|open| !open.action.is_automatic() && !open.action.is_remedy());
+    let listed: BTreeSet<InstanceId> = report.instances.iter().map(|listing| listing.id).collect();
+    let mut changed = Vec::new();
+    for guest in state.instances_of(host).filter(|guest| guest.recovery.is_none()) {
+        // A guest that the log has as running may have been started after the inventory was taken.
+        let is_undefined = !listed.contains(&guest.id) && guest.state != InstanceState::Running;
+        if guest.tracking.undefined != is_undefined {
+            changed.push(guest.id);
         }
     }
-    let results = report.details.iter().flat_map(|details| &details.results);
+    changed
+}
+
+/// Closes or opens a guest's requests when its owner lists it as started, as stopped, or with a deferred start.
+///
+/// It compares the listing with the stored guest, so it must run before the listing is stored. `newly_running` means
+/// that the guest runs in this inventory and did not in the host's previous one.
+pub(super) fn listed(state: &mut State, at: LogIndex, listing: &InstanceReport, newly_running: bool) -> Option<Event> {
+    let details = listing.details.as_ref()?;
+    let guest = state.instances.get_mut(&listing.id)?;
+    let has_new_state = listing.state != guest.state;
+
+    if newly_running || (has_new_state && listing.state == InstanceState::Running) {
+        // The inventory may arrive before the request's result, so it completes the request. An eviction is the
+        // exception, because it asks this host to stop the guest.
+        let done = match guest.request_to_run() {
+            Some(start) if start.action != GuestAction::Evict => {
+                Some(guest.event(GuestEvent::Done(start.action.clone())))
+            }
+            Some(_) | None => None,
+        };
+        guest.runs_again();
+        return done;
+    }
+
+    if has_new_state && listing.state == InstanceState::Stopped {
+        // A guest that somebody has stopped stays down. A reset or an eviction remains open, because the agent itself
+        // stops the guest for those.
+        guest.tracking.requests.retain(|request| !matches!(request.action, GuestAction::AfterCrash(_)));
+        guest.tracking.crashes.is_parked = false;
+    }
+
+    // The start guard defers a start on a host that is not admitted yet. The cluster then owes the guest that start.
+    let was_deferred = guest.details.as_ref().is_some_and(|stored| stored.start_deferred);
+    let is_newly_deferred = details.start_deferred && !was_deferred;
+    let is_down = matches!(listing.state, InstanceState::Stopped | InstanceState::Crashed);
+    if is_newly_deferred && is_down && !guest.has_open_request(&GuestAction::Autostart) {
+        return Some(guest.open_request(at, GuestAction::Autostart));
+    }
+    None
+}
+
+/// Applies the rest of a report, after its listings: the guests that it lacks, and the results of requests.
+pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &AgentReport) -> Vec<Event> {
+    update_undefined_flags(state, host, report);
+
+    let Some(details) = report.details.as_ref() else { return Vec::new() };
     let mut events = Vec::new();
-    for result in results {
-        let owned = state.instance(&result.instance).filter(|row| row.owner == *host);
-        let open = owned.and_then(|row| row.tracking.requests.iter().find(|open| open.token == result.token));
-        let action = open.map(|open| open.action.clone());
-        events.extend(request::finish(state, at, host, result));
-        events.extend(action.map(|action| crash::answered(state, at, &action, result)).unwrap_or_default());
+    for result in &details.results {
+        // The action is read first, because applying the result may remove the request.
+        let action = request::action_answered_by_owner(state, host, result);
+        events.extend(request::apply_result(state, at, host, result));
+        if let Some(action) = action {
+            events.extend(crash::continue_after_result(state, at, &action, result));
+        }
     }
     events
 }
 
-/// Returns the event that says what a recovery on `target` leaves on the guest's former host.
-pub(super) fn state_left_behind(state: &State, id: InstanceId, target: &HostId) -> Option<Event> {
-    let row = state.instance(&id).filter(|row| row.owner != *target)?;
-    let host = state.host(target)?;
-    let segment = state.segment(host.segment()?)?;
-    let local = row.details.as_ref()?.files.iter().filter(|file| !segment.placement.is_shared(file));
-    let mut kinds: BTreeSet<_> = local.map(|file| file.kind).collect();
-    kinds.retain(|kind| row.missing_copy(*kind).is_some() || !host.restores_state());
-    let what = (!kinds.is_empty()).then_some(GuestEvent::StateLeftBehind(kinds))?;
-    Some(Event::InstanceChanged { instance: id, host: target.clone(), what })
+fn update_undefined_flags(state: &mut State, host: &HostId, report: &AgentReport) {
+    for id in definedness_changes(state, host, report) {
+        let Some(guest) = state.instances.get_mut(&id) else { continue };
+        guest.tracking.undefined = !guest.tracking.undefined;
+        // A persistent guest vanishes when somebody deletes it, and the cluster does not bring it back. A transient
+        // guest vanishes whenever it stops.
+        let is_persistent = guest.details.as_ref().is_some_and(|details| !details.transient);
+        if guest.tracking.undefined && is_persistent {
+            guest.tracking.requests.retain(|request| !request.action.is_automatic() && !request.action.is_remedy());
+        }
+    }
 }
 
-/// Returns whether the log takes a host's reports as those of an owner.
+/// Returns the event that says what a recovery on `target` leaves on the guest's former host.
+pub(super) fn state_left_behind(state: &State, id: InstanceId, target: &HostId) -> Option<Event> {
+    let guest = state.instance(&id)?;
+    if guest.owner == *target {
+        return None;
+    }
+    let target_host = state.host(target)?;
+    let segment = state.segment_of(target)?;
+    let mut left_behind = BTreeSet::new();
+    for file in &guest.details.as_ref()?.files {
+        let is_restored_from_copy = guest.missing_copy(file.kind).is_none() && target_host.restores_state();
+        if !segment.placement.is_shared(file) && !is_restored_from_copy {
+            left_behind.insert(file.kind);
+        }
+    }
+    if left_behind.is_empty() {
+        return None;
+    }
+    Some(Event::InstanceChanged { instance: id, host: target.clone(), what: GuestEvent::StateLeftBehind(left_behind) })
+}
+
+/// Returns whether a host is neither lost nor in a fence, so that its reports update its guests.
 fn is_in_service(host: &Host) -> bool {
     matches!(host.state, HostState::New | HostState::Up { .. })
 }

@@ -163,7 +163,7 @@ fn next_restart(state: &State, host: &Host, name: &str, unit: &UnitFault, clock:
         earlier.failure == unit.failure || clock.since(earlier.last) < BACKOFF.times(earlier.count.min(2).into())
     });
     let (count, first) = earlier.map_or((0, clock), |earlier| (earlier.count, earlier.first));
-    let is_allowed = guest::restarts_on(state, host) && count < state.settings().max_restart_attempts;
+    let is_allowed = guest::may_restart_on(state, host) && count < state.settings().max_restart_attempts;
     (is_allowed && !is_waiting).then_some(UnitRestarts { count: count + 1, first, last: clock, failure: unit.failure })
 }
 
@@ -218,7 +218,7 @@ pub(super) fn advance(state: &mut State, at: LogIndex, wall: WallMillis, name: &
 /// Returns the failures of units that a host's agent is to restart.
 pub(super) fn ordered_restarts(state: &State, host: &Host) -> BTreeMap<String, u64> {
     let failed =
-        host.monitors().into_iter().flat_map(|report| &report.units).filter(|_| guest::restarts_on(state, host));
+        host.monitors().into_iter().flat_map(|report| &report.units).filter(|_| guest::may_restart_on(state, host));
     let is_ordered = |(name, unit): &(&String, &UnitFault)| {
         host.life.monitors.units.get(*name).is_some_and(|restarts| restarts.failure == unit.failure)
     };

@@ -1,82 +1,142 @@
-//! Guest restarts after a host's reboot and readmission.
+//! Guests of a host whose boot has ended, by a fence or by a reboot.
+//!
+//! | when | guest | result |
+//! | --- | --- | --- |
+//! | the fence is proven | It was requested to run. | It counts as crashed, so that it is recovered. |
+//! | the fence is proven | It was requested to stop. | It counts as stopped, and stays down. |
+//! | a new boot is admitted | It is down, and has autostart. | `Autostart` starts it, even while disarmed. |
+//! | a new boot is admitted | It is down, and was to run. | `Restart` starts it once the cluster is armed. |
+//!
+//! Invariant: a start is requested only for a protected guest, and only after the cluster was first armed (S11 in
+//! deploy/docs/safety.md).
 
 use std::sync::Arc;
 
 use crate::policy::guard::needs_power;
 use crate::state::openstack::evacuation;
-use crate::state::{Cluster, Host, Instance, State, recovery};
+use crate::state::{Cluster, Host, State, recovery};
 use crate::{Event, GuestAction, HostId, InstanceId, InstanceState, LogIndex, Refusal};
 
 /// Returns whether a host that rebooted is admitted without a fence and keeps its guests: it announced the reboot, or
 /// no fence may be decided.
 pub(crate) fn is_readmitted_in_place(state: &State, host: &Host) -> bool {
-    let takes_requests = host.agent.as_ref().is_some_and(|agent| agent.details.is_some());
-    let is_held = host.enrolment.is_none() || !state.is_armed_for(&host.id);
-    let is_planned = host.announced_stop().is_some() && host.life.order.is_none();
-    let keeps_guests = if state.platform(&host.id).is_nova() {
+    if needs_power(state, host) {
+        // Nothing proves yet that the lost boot is over.
+        return false;
+    }
+    let is_fence_ordered = host.life.order.is_some();
+    let is_planned_reboot = host.announced_stop().is_some() && !is_fence_ordered;
+    if state.platform(&host.id).is_nova() {
         // An evacuation that is under way may have the ended boot as its target, which only a fence resolves.
-        is_planned && state.evacuations.values().all(|row| !evacuation::is_under_way(state, &row.host))
-    } else {
-        takes_requests && (is_held || is_planned)
-    };
-    keeps_guests && !needs_power(state, host)
+        return is_planned_reboot && !is_any_evacuation_under_way(state);
+    }
+    let may_be_fenced = host.enrolment.is_some() && state.is_armed_for(&host.id);
+    // Without a fence there is no recovery, so only requests can start the guests again.
+    host.takes_guest_requests() && (is_planned_reboot || !may_be_fenced)
 }
 
-/// Resolves the open requests of a host that was just fenced: a guest that was to start is recovered, one that was to
-/// stop is not.
+fn is_any_evacuation_under_way(state: &State) -> bool {
+    state.evacuations.values().any(|record| evacuation::is_under_way(state, &record.host))
+}
+
+/// Resolves the open requests of a host that was just fenced: a guest that was to start is recovered, and one that was
+/// to stop is not. This must run before the recoveries are opened, because they go by the states that it sets.
 pub(in crate::state) fn owner_died(state: &mut State, host: &HostId) {
-    // A cancelled start is resolved by its target.
-    let own = state.instances_of(host).filter(|row| !row.is_start_cancelled());
-    let open = own.filter_map(|row| Some((row.id, row.requested_power()?)));
-    for (id, is_to_run) in open.collect::<Vec<_>>() {
-        let Some(row) = state.instances.get_mut(&id) else { continue };
-        row.drop_power_request();
-        if row.state != InstanceState::Migrated {
-            row.state = if is_to_run { InstanceState::Crashed } else { InstanceState::Stopped };
+    let mut resolved = Vec::new();
+    for guest in state.instances_of(host) {
+        if guest.is_start_cancelled() {
+            // Only the target of that start knows whether it took effect, so the request waits for it.
+            continue;
+        }
+        if guest.is_requested_to_run() {
+            resolved.push((guest.id, InstanceState::Crashed));
+        } else if guest.is_requested_to_stop() {
+            resolved.push((guest.id, InstanceState::Stopped));
+        }
+    }
+    for (id, new_state) in resolved {
+        let Some(guest) = state.instances.get_mut(&id) else { continue };
+        guest.drop_power_request();
+        // A guest that has migrated away did not end with this host.
+        if guest.state != InstanceState::Migrated {
+            guest.state = new_state;
         }
     }
 }
 
-/// Requests the starts that are due on a host that was admitted after a boot.
+/// Requests the starts that are due on a host that was admitted after a boot. `is_unfenced` means that its previous
+/// boot ended without a fence.
 pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, host: &HostId, is_unfenced: bool) -> Vec<Event> {
-    let facts = state.host(host).and_then(|row| row.agent.as_ref()).filter(|agent| agent.details.is_some());
-    let Some(running) = facts.map(|agent| agent.running.clone()) else { return Vec::new() };
-    let mut events = if is_unfenced { end_start_orders(state, host) } else { Vec::new() };
-    let is_down =
-        |row: &&Instance| row.recovery.is_none() && row.state != InstanceState::Migrated && !running.contains(&row.id);
-    for id in state.instances_of(host).filter(is_down).map(|row| row.id).collect::<Vec<_>>() {
-        events.extend(restart(state, at, id));
+    let Some(agent) = state.host(host).and_then(|host| host.agent.as_ref()) else { return Vec::new() };
+    if agent.details.is_none() {
+        // This agent is too old to carry out requests.
+        return Vec::new();
+    }
+    let running = agent.running.clone();
+
+    let mut events = Vec::new();
+    if is_unfenced {
+        // An order to start is valid for one boot (rule 38), and no fence has cancelled those to the previous one.
+        events.extend(end_start_orders(state, host));
+    }
+
+    let mut down = Vec::new();
+    for guest in state.instances_of(host) {
+        if guest.recovery.is_none() && guest.state != InstanceState::Migrated && !running.contains(&guest.id) {
+            down.push(guest.id);
+        }
+    }
+    for id in down {
+        events.extend(restart_after_reboot(state, at, id));
     }
     events
 }
 
 /// Restarts a guest that had just been migrated to its owner when that host rebooted without a fence.
 pub(in crate::state) fn ended_on_arrival(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
-    let event = restart(state, at, id);
-    // The migration may have left no definition there, which must not be taken for a deletion. The next report says.
+    let event = restart_after_reboot(state, at, id);
+    // The migration may have left no definition there. If the next report set this flag, that would count as a deletion
+    // and cancel the start. The report clears the flag if the guest is defined.
     state.instances.get_mut(&id)?.tracking.undefined = true;
     event
 }
 
 /// Marks a guest as stopped by its owner's reboot, and requests its start if it is to run.
-fn restart(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
+fn restart_after_reboot(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
     let was_armed = state.cluster().is_some_and(Cluster::was_armed);
-    let row = state.instances.get_mut(&id)?;
-    let was_to_run = row.requested_power().unwrap_or(row.state.dies_with_its_owner());
-    row.drop_power_request();
-    row.state = InstanceState::Stopped;
-    let details = row.details.as_mut().map(Arc::make_mut)?;
+    let guest = state.instances.get_mut(&id)?;
+    // An open request to start or stop the guest outweighs the state that it was in.
+    let was_to_run = guest.requested_power().unwrap_or(guest.state.dies_with_its_owner());
+    guest.drop_power_request();
+    guest.state = InstanceState::Stopped;
+    let details = Arc::make_mut(guest.details.as_mut()?);
+    // The flag is from the previous boot. A start that is deferred in this one must count as new.
     details.start_deferred = false;
-    let autostarts = details.autostart && !row.tracking.undefined;
-    let action = if autostarts { GuestAction::Autostart } else { GuestAction::Restart };
-    (was_armed && row.ha_enabled && (autostarts || was_to_run)).then(|| row.open_request(at, action))
+
+    if !was_armed || !guest.ha_enabled {
+        return None;
+    }
+    if details.autostart && !guest.tracking.undefined {
+        Some(guest.open_request(at, GuestAction::Autostart))
+    } else if was_to_run {
+        Some(guest.open_request(at, GuestAction::Restart))
+    } else {
+        None
+    }
 }
 
-/// Ends the start orders to a boot that is over.
+/// Treats each recovery's order to start a guest on this host as refused, because the boot that it went to is over.
 fn end_start_orders(state: &mut State, host: &HostId) -> Vec<Event> {
-    let ordered = state.instances_in_recovery().filter_map(|row| Some((row.id, row.assignment()?.clone())));
+    let mut orders = Vec::new();
+    for guest in state.instances_in_recovery() {
+        if let Some(order) = guest.assignment()
+            && order.host == *host
+        {
+            orders.push((guest.id, order.clone()));
+        }
+    }
     let mut events = Vec::new();
-    for (id, order) in ordered.filter(|(_, order)| order.host == *host).collect::<Vec<_>>() {
+    for (id, order) in orders {
         events.extend(recovery::refused(state, id, &order, Refusal::WrongBoot, ""));
     }
     events

@@ -1,13 +1,22 @@
 //! Libvirt guests that crash or hang on a healthy host (rule 37 in deploy/docs/safety.md).
 //!
-//! ```text
-//! restarts in place ─▶ proven stopped ─▶ recovered elsewhere ─▶ restarts there ─▶ parked
-//! ```
+//! The cluster answers each failure with a *remedy*: a restart in place, or an *eviction*, in which the owner stops the
+//! guest and refuses to start it so that another host may.
+//!
+//! | event | condition | next stage |
+//! | --- | --- | --- |
+//! | The guest fails. | It has restarts left. | It is restarted in place (`AfterCrash` or `Reset`). |
+//! | The guest fails. | It has none, can move, and was not evicted yet. | It is evicted (`Evict`). |
+//! | The guest fails. | Neither applies. | It is parked, and waits for an operator. |
+//! | The eviction succeeds. | No host may run the guest. | It is recovered, and its restarts count from zero. |
+//! | The eviction succeeds. | Some host may run it. | It is parked. |
+//!
+//! Invariant: no host is fenced here, so a recovery opens only after the owner has confirmed the eviction (S2).
 
 use crate::state::{Host, Instance, State, may_run_on, monitor, recovery};
 use crate::{
-    Crashes, Event, Failure, FaultKind, GuestAction, GuestEvent, InstanceId, InstanceState, LogIndex, Millis,
-    RequestResult, Reserve, Token, obstacle, pinned,
+    ClusterTime, Crashes, Event, Failure, FaultKind, GuestAction, GuestEvent, InstanceId, InstanceState, LogIndex,
+    Millis, RequestResult, Reserve, Token, obstacle, pinned,
 };
 
 /// Restarts are counted for this long from the first.
@@ -18,117 +27,180 @@ const BACKOFF: Millis = Millis(10_000);
 const DOUBLINGS_MAX: u32 = 4;
 
 impl Instance {
-    /// Returns whether its recovery rests on its owner's proof that it is stopped, and not on a fence.
+    /// Returns whether the guest's recovery rests on its owner's proof that it is stopped, and not on a fence.
     pub fn is_relocated(&self) -> bool {
         self.recovery.as_ref().is_some_and(|recovery| self.tracking.crashes.stopped == Some(recovery.fence))
     }
 
     pub(super) fn is_being_evicted(&self) -> bool {
-        self.tracking.requests.iter().any(|open| open.action == GuestAction::Evict)
+        self.has_open_request(&GuestAction::Evict)
     }
 }
 
 impl State {
-    /// Returns the fault of a guest that has a process on its owner.
-    pub fn guest_fault(&self, row: &Instance) -> Option<FaultKind> {
-        let owner = self.host(&row.owner).filter(|owner| owner.up_boot().is_some() && row.recovery.is_none())?;
-        Some(owner.monitors()?.guests.get(&row.id)?.kind).filter(|kind| *kind != FaultKind::Crashed)
+    /// Returns the fault of a guest that still has a process on its owner: a hang, or a pause after an I/O error.
+    pub fn guest_fault(&self, guest: &Instance) -> Option<FaultKind> {
+        let owner = self.host(&guest.owner)?;
+        if owner.up_boot().is_none() || guest.recovery.is_some() {
+            return None;
+        }
+        let fault = owner.monitors()?.guests.get(&guest.id)?;
+        match fault.kind {
+            FaultKind::Hung | FaultKind::IoError => Some(fault.kind),
+            FaultKind::Crashed => None,
+        }
     }
 }
 
-/// Returns whether the cluster restarts guests and services on a host now.
-pub(in crate::state) fn restarts_on(state: &State, host: &Host) -> bool {
+/// Returns whether the cluster may restart guests and services on a host now.
+pub(in crate::state) fn may_restart_on(state: &State, host: &Host) -> bool {
     state.is_armed_for(&host.id) && host.maintenance.is_none() && host.announced_stop().is_none()
 }
 
 /// Records the failure of a protected guest, and requests the remedy.
 pub(in crate::state) fn failed(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKind) -> Vec<Event> {
-    let is_protected = |row: &&Instance| row.ha_enabled && row.details.is_some() && row.recovery.is_none();
-    let Some(row) = state.instance(&id).filter(is_protected) else { return Vec::new() };
-    let (event, owner) = (row.event(GuestEvent::Fault(kind)), row.owner.clone());
+    let Some(guest) = state.instance(&id) else { return Vec::new() };
+    if !guest.ha_enabled || guest.details.is_none() || guest.recovery.is_some() {
+        return Vec::new();
+    }
+    let mut events = vec![guest.event(GuestEvent::Fault(kind))];
+    let owner = guest.owner.clone();
     monitor::queue(state, &owner, Failure::Guest(id, kind));
-    std::iter::once(event).chain(remedy(state, at, id, kind)).collect()
+    events.extend(request_remedy(state, at, id, kind));
+    events
 }
 
-/// Goes on after the result of a request, if that has left the guest down.
-pub(super) fn answered(state: &mut State, at: LogIndex, action: &GuestAction, result: &RequestResult) -> Vec<Event> {
-    let (id, has_failed) = (result.instance, !result.failure.is_empty());
-    let Some(now) = state.instance(&id).map(|row| row.state) else { return Vec::new() };
+/// Takes the next step if a guest is down after its owner has answered a request for `action`.
+pub(super) fn continue_after_result(
+    state: &mut State,
+    at: LogIndex,
+    action: &GuestAction,
+    result: &RequestResult,
+) -> Vec<Event> {
+    let id = result.instance;
+    let Some(guest) = state.instance(&id) else { return Vec::new() };
+    let succeeded = result.failure.is_empty();
     if !action.is_remedy() {
-        // No inventory has shown it running between its start and its crash.
-        let has_crashed = action.power() == Some(true) && !has_failed && now == InstanceState::Crashed;
-        return if has_crashed { failed(state, at, id, FaultKind::Crashed) } else { Vec::new() };
+        if action.wants_running() && succeeded && guest.state == InstanceState::Crashed {
+            // The guest crashed so soon after its start that no inventory has shown it running.
+            return failed(state, at, id, FaultKind::Crashed);
+        }
+        return Vec::new();
     }
-    let next = if *action == GuestAction::Evict && !has_failed {
-        evicted(state, at, id)
-    } else if now == InstanceState::Crashed || (now == InstanceState::Stopped && has_failed) {
-        remedy(state, at, id, FaultKind::Crashed)
+
+    let next_step = if *action == GuestAction::Evict && succeeded {
+        recover_evicted(state, at, id)
+    } else if guest.state == InstanceState::Crashed || (guest.state == InstanceState::Stopped && !succeeded) {
+        // A remedy that leaves the guest down counts as another crash.
+        request_remedy(state, at, id, FaultKind::Crashed)
     } else {
         return Vec::new();
     };
-    // The cluster may have destroyed it, and it must not pass for a guest that its owner stopped.
-    Vec::from_iter(next.or_else(|| {
-        let row = state.instances.get_mut(&id)?;
-        row.tracking.crashes.is_parked = true;
-        Some(row.event(GuestEvent::KeepsCrashing(row.tracking.crashes.restarts)))
-    }))
+    if let Some(event) = next_step {
+        return vec![event];
+    }
+    // No step is possible. The remedy may have destroyed the guest, which must not pass for a stop on purpose.
+    let Some(guest) = state.instances.get_mut(&id) else { return Vec::new() };
+    vec![park(guest)]
 }
 
-/// Requests the next restart, or the move, or parks the guest.
-///
-/// An open request wins: its owner wants it stopped, or it was being migrated and may run on the target.
-fn remedy(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKind) -> Option<Event> {
-    let is_free = |row: &&Instance| row.ha_enabled && row.tracking.requests.iter().all(|open| open.action.is_tag());
-    let row = state.instance(&id).filter(|_| kind != FaultKind::IoError).filter(is_free)?;
-    let owner = state.host(&row.owner).filter(|host| host.admitted_boot().is_some() && restarts_on(state, host))?;
-    let most = row.details.as_ref()?.max_restarts.unwrap_or(state.settings().max_restart_attempts);
-    let (clock, mut crashes) = (state.clock(), row.tracking.crashes);
-    if crashes == Crashes::default() || clock.since(crashes.since) >= RESTART_WINDOW {
-        crashes = Crashes { since: clock, ..Crashes::default() };
+/// Requests a guest's next restart or its eviction, or parks it. Returns `None` if the cluster must leave it alone.
+fn request_remedy(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKind) -> Option<Event> {
+    if kind == FaultKind::IoError {
+        // The guest is only paused. An operator repairs its storage and resumes it.
+        return None;
     }
-    let restarts = crashes.restarts;
-    let action = if restarts < most {
+    let guest = state.instance(&id)?;
+    // An open request wins: the guest may be wanted stopped, or may run on the target of its migration.
+    let has_other_request = guest.tracking.requests.iter().any(|request| !request.action.is_tag());
+    if !guest.ha_enabled || has_other_request {
+        return None;
+    }
+    let owner = state.host(&guest.owner)?;
+    if owner.admitted_boot().is_none() || !may_restart_on(state, owner) {
+        return None;
+    }
+
+    let restarts_max = guest.details.as_ref()?.max_restarts.unwrap_or(state.settings().max_restart_attempts);
+    let mut crashes = crashes_in_window(guest, state.clock());
+    let remedy = if crashes.restarts < restarts_max {
+        let restart = restart_action(kind, crashes.restarts);
         crashes.restarts += 1;
-        let delay = restarts.checked_sub(1).map_or(Millis::ZERO, |more| BACKOFF.times(1 << more.min(DOUBLINGS_MAX)));
-        // A hang takes longer to detect than any backoff.
-        Some(if kind == FaultKind::Hung { GuestAction::Reset } else { GuestAction::AfterCrash(delay) })
-    } else if !crashes.was_evicted && can_move(state, row, owner) {
+        Some(restart)
+    } else if !crashes.was_evicted && can_evict(state, guest, owner) {
         crashes.was_evicted = true;
         Some(GuestAction::Evict)
     } else {
         None
     };
-    let row = state.instances.get_mut(&id)?;
-    row.tracking.crashes = Crashes { is_parked: action.is_none(), ..crashes };
-    Some(match action {
-        Some(action) => row.open_request(at, action),
-        None => row.event(GuestEvent::KeepsCrashing(restarts)),
-    })
+
+    let guest = state.instances.get_mut(&id)?;
+    guest.tracking.crashes = Crashes { is_parked: false, ..crashes };
+    match remedy {
+        Some(action) => Some(guest.open_request(at, action)),
+        None => Some(park(guest)),
+    }
 }
 
-/// Returns whether another host could take a guest. Only the start guard keeps its owner from starting it again.
-fn can_move(state: &State, row: &Instance, owner: &Host) -> bool {
-    let Some(segment) = state.segment_of(&owner.id).filter(|segment| segment.evacuation_enabled) else { return false };
-    let is_guarded = owner.agent.iter().flat_map(|agent| agent.details.iter()).any(|details| !details.guard_missing);
-    let takes_it = |host: &Host| {
-        let is_peer = host.id != owner.id && host.segment() == owner.segment();
-        is_peer && host.service.reserve != Reserve::Reserved && obstacle(state, segment, row, host).is_none()
-    };
-    is_guarded && pinned(row, &segment.placement).is_none() && state.hosts().any(takes_it)
+/// Returns a guest's record of crashes, or a new one that begins now if it has none within [`RESTART_WINDOW`].
+fn crashes_in_window(guest: &Instance, clock: ClusterTime) -> Crashes {
+    let crashes = guest.tracking.crashes;
+    if crashes == Crashes::default() || clock.since(crashes.since) >= RESTART_WINDOW {
+        return Crashes { since: clock, ..Crashes::default() };
+    }
+    crashes
 }
 
-/// Opens the recovery of a guest that its owner has stopped and will not start; `None` if it may run anywhere.
-fn evicted(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
+fn restart_action(kind: FaultKind, earlier_restarts: u32) -> GuestAction {
+    if kind == FaultKind::Hung {
+        // Detecting a hang takes long enough to serve as the backoff.
+        return GuestAction::Reset;
+    }
+    if earlier_restarts == 0 {
+        return GuestAction::AfterCrash(Millis::ZERO);
+    }
+    let doublings = (earlier_restarts - 1).min(DOUBLINGS_MAX);
+    GuestAction::AfterCrash(BACKOFF.times(1 << doublings))
+}
+
+fn park(guest: &mut Instance) -> Event {
+    guest.tracking.crashes.is_parked = true;
+    guest.event(GuestEvent::KeepsCrashing(guest.tracking.crashes.restarts))
+}
+
+/// Returns whether a guest may leave its owner, and another host that is not reserved could take it.
+fn can_evict(state: &State, guest: &Instance, owner: &Host) -> bool {
+    let Some(segment) = state.segment_of(&owner.id) else { return false };
+    if !owner.runs_start_guard() {
+        // The owner stays up, and nothing else would keep it from starting the guest again.
+        return false;
+    }
+    if !segment.evacuation_enabled || pinned(guest, &segment.placement).is_some() {
+        return false;
+    }
+    let mut peers = state.hosts().filter(|host| host.id != owner.id && host.segment() == owner.segment());
+    peers.any(|peer| peer.service.reserve != Reserve::Reserved && obstacle(state, segment, guest, peer).is_none())
+}
+
+/// Opens the recovery of a guest that its owner has stopped and will not start. Returns `None` if the guest may be on
+/// some host after all, or is no longer protected.
+fn recover_evicted(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
     if may_run_on(state, id).next().is_some() || state.may_be_recovered(id) {
         return None;
     }
-    let row = state.instances.get_mut(&id).filter(|row| row.ha_enabled && row.state != InstanceState::Migrated)?;
-    (row.state, row.token) = (InstanceState::Crashed, Token(at));
-    row.tracking.crashes = Crashes { restarts: 0, stopped: Some(Token(at)), ..row.tracking.crashes };
-    // Every other host is tried before its owner.
-    let owner = row.owner.clone();
-    row.tracking.refused_by = [owner].into();
-    let event = row.event(GuestEvent::ProvenStopped);
-    recovery::wait(state, id, Token(at));
+    let guest = state.instances.get_mut(&id)?;
+    if !guest.ha_enabled || guest.state == InstanceState::Migrated {
+        return None;
+    }
+    // This entry takes the place of the fence on which other recoveries rest.
+    let proof = Token(at);
+    guest.state = InstanceState::Crashed;
+    guest.token = proof;
+    guest.tracking.crashes.restarts = 0;
+    guest.tracking.crashes.stopped = Some(proof);
+    // The owner counts as having refused the guest, so that every other host is tried first.
+    guest.tracking.refused_by = [guest.owner.clone()].into();
+    let event = guest.event(GuestEvent::ProvenStopped);
+    recovery::wait(state, id, proof);
     Some(event)
 }

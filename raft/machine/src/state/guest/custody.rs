@@ -1,215 +1,309 @@
-//! Views of the state for one host's agent: which guests it may start, and which requests are due.
+//! Views of the state for one host's agent: which guests it may start, and which requests it is to carry out.
+//!
+//! | view | covers | use |
+//! | --- | --- | --- |
+//! | [`Custody`] | all guests of the host | Controllers send it. The start guard falls back on it without a quorum. |
+//! | [`GuestRecord`] | one guest | The agent reads it through a quorum before it acts on the guest. |
+//!
+//! Invariant: a registered libvirt guest is [`Location::Here`] only on its owner, in a boot that holds the owner's
+//! guests, and never while it is being recovered, evicted or moved offline (rule 34 in deploy/docs/safety.md).
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::{crash, is_in_service, migration};
+use super::{crash, is_in_service};
 use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery};
 use crate::{
-    Added, BootId, Custody, CustodyMode, GuestAction, GuestRecord, GuestRequest, HostId, InstanceId, InstanceState,
-    Location, Ownership,
+    Added, BootId, Custody, CustodyMode, GuestAction, GuestCheckTiming, GuestRecord, GuestRequest, HostId, InstanceId,
+    InstanceState, Location, Ownership, Token,
 };
 
 impl State {
-    /// Returns what a controller sends to an agent that lists these guests. It looks at other hosts only
-    /// during an evacuation or a migration, and so leaves out the [storage of the segment](Self::segment_storage).
+    /// Returns what a controller sends to an agent that lists these guests.
+    ///
+    /// It looks at other hosts only during an evacuation or a migration. It therefore leaves out the
+    /// [storage of the segment](Self::segment_storage), which depends on every guest.
     pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
         let Some(host) = self.host(name) else { return Custody::default() };
-        let unit_restarts = monitor::ordered_restarts(self, host);
-        let guest_checks = self.segment_of(name).map(|segment| *segment.policy.guest_checks).unwrap_or_default();
-        let is_managed = host.state != HostState::New && self.cluster().is_some_and(Cluster::was_armed);
         if self.platform(name).is_nova() {
-            let mut custody =
-                Custody { takes_details: self.guards_guests(), unit_restarts, guest_checks, ..Custody::default() };
-            custody.feeder = self.feeder_orders(host);
-            custody.behind_blocklist = self.guests_behind_blocklist(host, listed);
-            if is_managed && self.follows_servers() {
-                // nova-compute undefines the evacuated servers before it takes the orders that start them.
-                let servers = listed.iter().chain(self.departed(host));
-                custody.guests = servers.map(|id| (*id, self.server_ownership(host, boot, *id))).collect();
-                custody.stale_locks = self.stale_locks_for(host);
-                custody.drilled = self.drilled_guests(name);
-                custody.mode = CustodyMode::Guard;
-            }
-            return custody;
-        }
-        let mode = match (is_managed, self.guards_guests()) {
-            (false, _) => CustodyMode::Observe,
-            (true, false) => CustodyMode::AutostartOff,
-            (true, true) => CustodyMode::Guard,
-        };
-        if !self.guards_guests() {
-            return Custody { mode, ..Custody::default() };
-        }
-        let mut due: Vec<(&Instance, &GuestRequest)> = self
-            .instances_of(name)
-            .chain(self.instances_migrating_to(name))
-            .flat_map(|row| self.due_requests(host, boot, row).map(move |request| (row, request)))
-            .collect();
-        due.sort_by_key(|(row, _)| Reverse(row.priority));
-        let outdated = self.instances_of(name).filter(|row| row.tracking.definition_outdated);
-        Custody {
-            mode,
-            takes_details: true,
-            guests: listed.iter().map(|id| (*id, self.guarded_ownership(host, boot, *id))).collect(),
-            requests: due.into_iter().map(|(row, request)| (row.id, request.token)).collect(),
-            definitions_wanted: outdated.map(|row| row.id).collect(),
-            unit_restarts,
-            storage: None,
-            watched_state: self.watched_state(host, boot),
-            stale_locks: BTreeSet::new(),
-            awaited: listed.iter().copied().filter(|id| self.is_agent_awaited(*id)).collect(),
-            drilled: self.drilled_guests(name),
-            feeder: self.feeder_orders(host),
-            behind_blocklist: self.guests_behind_blocklist(host, listed),
-            guest_checks,
+            nova_custody(self, host, boot, listed)
+        } else {
+            libvirt_custody(self, host, boot, listed)
         }
     }
 
-    /// Returns what the agent of a host reads about one guest. Unlike [`Self::custody`] it considers what other hosts
-    /// list.
+    /// Returns what the agent of a host reads about one guest. Unlike [`Self::custody`], it considers the inventories
+    /// of all other hosts.
     pub fn guest_record(&self, name: &HostId, id: InstanceId) -> Option<GuestRecord> {
         let host = self.host(name)?;
-        let (boot, row) = (host.agent.as_ref()?.boot, self.instance(&id));
-        let mut ownership = self.ownership(host, boot, id);
-        // Older cluster versions do not record where starts were ordered.
-        ownership.stale |= !self.guards_guests();
-        if let Some(other) = may_run_on(self, id).find(|other| other.id != *name) {
-            ownership.location = Location::Elsewhere(other.id.clone());
-            // That host may be the source, and alive.
-            *ownership.is_abandoned = false;
-        } else if matches!(ownership.location, Location::Here | Location::Migrated) && self.may_be_recovered(id) {
-            ownership.location = Location::Undecided;
+        let boot = host.agent.as_ref()?.boot;
+        let mut record = GuestRecord {
+            boot,
+            ownership: ownership_for_record(self, host, boot, id),
+            is_owner: false,
+            details: None,
+            requests: Vec::new(),
+            definition: String::new(),
+            conditions: Added::default(),
+            restores: Added::default(),
+            died_on_arrival: Added(false),
+            seen_at: Added(None),
+        };
+        if let Some(guest) = self.instance(&id) {
+            fill_record(self, host, guest, &mut record);
+        } else if let Some((details, conditions)) = self.stale_locks_of(id) {
+            // This is a server of Nova that died with its host. The agent asks in order to remove its RBD locks.
+            record.details = Some(details);
+            *record.conditions = conditions;
         }
-        let mut requests: Vec<GuestRequest> =
-            row.into_iter().flat_map(|row| self.due_requests(host, boot, row)).cloned().collect();
-        for request in &mut requests {
-            if let GuestAction::Migrate(open) = &mut request.action {
-                open.timeout = open.time_left(migration::clock(self));
+        Some(record)
+    }
+
+    /// Returns whether a guest may have died on a host that it was migrated to. The fence of that host would then
+    /// recover it.
+    pub(super) fn may_be_recovered(&self, id: InstanceId) -> bool {
+        for host in self.hosts_in_question() {
+            if self.lost_at(host).is_some()
+                && let Some(agent) = &host.agent
+                && (agent.ran_before.contains(&id) || agent.came_before.contains(&id))
+            {
+                return true;
             }
         }
-        let starts = requests.iter().any(|open| open.action.power() == Some(true) || open.action.migration().is_some());
-        let current = row.filter(|row| starts && !row.tracking.definition_outdated);
-        // The copies hold a guest's keys, so only a host that is to start it or take it over gets them.
-        let is_to_start = |row: &&Instance| {
-            row.assignment().is_some_and(|order| order.host == *name)
-                || requests.iter().any(|open| open.action.power() == Some(true))
-                || (row.owner != *name && requests.iter().any(|open| open.action.is_offline_migration()))
-        };
-        let restores = row.filter(is_to_start).map(|row| self.restores(row, name)).unwrap_or_default();
-        let recovered_here = row.filter(|row| row.assignment().is_some_and(|order| order.host == *name));
-        let seen_at = recovered_here.and_then(|row| row.seen_as_of.max(row.started_at).max(Some(row.token.0)));
-        let (details, conditions) = match row {
-            Some(row) => (row.details.0.clone(), self.identifies_storage().then(|| self.start_conditions(row))),
-            None => self.stale_locks_of(id).unzip(),
-        };
-        Some(GuestRecord {
-            seen_at: Added(seen_at),
-            boot,
-            restores: Added(restores),
-            died_on_arrival: row.map(|row| row.tracking.died_on_arrival).unwrap_or_default(),
-            ownership,
-            is_owner: row.is_some_and(|row| row.owner == *name),
-            details,
-            requests,
-            conditions: Added(conditions.unwrap_or_default()),
-            definition: current.map(|row| row.definition.to_string()).unwrap_or_default(),
-        })
+        recovery::may_have_died(self, id)
+    }
+}
+
+fn libvirt_custody(state: &State, host: &Host, boot: BootId, listed: &[InstanceId]) -> Custody {
+    let mode = if !may_change_host(state, host) {
+        CustodyMode::Observe
+    } else if state.guards_guests() {
+        CustodyMode::Guard
+    } else {
+        CustodyMode::AutostartOff
+    };
+    if !state.guards_guests() {
+        return Custody { mode, ..Custody::default() };
+    }
+    let outdated = state.instances_of(&host.id).filter(|guest| guest.tracking.definition_outdated);
+    Custody {
+        mode,
+        takes_details: true,
+        guests: listed.iter().map(|id| (*id, ownership_for_custody(state, host, boot, *id))).collect(),
+        requests: due_requests_by_priority(state, host, boot),
+        definitions_wanted: outdated.map(|guest| guest.id).collect(),
+        unit_restarts: monitor::ordered_restarts(state, host),
+        storage: None,
+        watched_state: state.watched_state(host, boot),
+        stale_locks: BTreeSet::new(),
+        awaited: listed.iter().copied().filter(|id| state.is_agent_awaited(*id)).collect(),
+        drilled: state.drilled_guests(&host.id),
+        feeder: state.feeder_orders(host),
+        behind_blocklist: state.guests_behind_blocklist(host, listed),
+        guest_checks: guest_check_timing(state, host),
+    }
+}
+
+fn nova_custody(state: &State, host: &Host, boot: BootId, listed: &[InstanceId]) -> Custody {
+    let mut custody = Custody {
+        takes_details: state.guards_guests(),
+        unit_restarts: monitor::ordered_restarts(state, host),
+        feeder: state.feeder_orders(host),
+        behind_blocklist: state.guests_behind_blocklist(host, listed),
+        guest_checks: guest_check_timing(state, host),
+        ..Custody::default()
+    };
+    if may_change_host(state, host) && state.follows_servers() {
+        custody.mode = CustodyMode::Guard;
+        // Evacuated servers are guarded even if the host no longer lists them, because nova-compute undefines them
+        // before it takes the orders that start them.
+        let servers = listed.iter().chain(state.departed(host));
+        custody.guests = servers.map(|id| (*id, state.server_ownership(host, boot, *id))).collect();
+        custody.stale_locks = state.stale_locks_for(host);
+        custody.drilled = state.drilled_guests(&host.id);
+    }
+    custody
+}
+
+/// The cluster only observes a host until it has admitted that host and has been armed once (S11).
+fn may_change_host(state: &State, host: &Host) -> bool {
+    host.state != HostState::New && state.cluster().is_some_and(Cluster::was_armed)
+}
+
+fn guest_check_timing(state: &State, host: &Host) -> GuestCheckTiming {
+    match state.segment_of(&host.id) {
+        Some(segment) => *segment.policy.guest_checks,
+        None => GuestCheckTiming::default(),
+    }
+}
+
+/// Adds what the log knows about a registered guest to the record that `host` has asked for.
+fn fill_record(state: &State, host: &Host, guest: &Instance, record: &mut GuestRecord) {
+    record.is_owner = guest.owner == host.id;
+    record.details = guest.details.0.clone();
+    record.died_on_arrival = guest.tracking.died_on_arrival;
+    if state.identifies_storage() {
+        *record.conditions = state.start_conditions(guest);
     }
 
-    /// Returns whether a guest may have died on a host that it was migrated to, so that this host's fence would recover
-    /// it.
-    pub(super) fn may_be_recovered(&self, id: InstanceId) -> bool {
-        let lost = self.hosts_in_question().filter(|host| self.lost_at(host).is_some());
-        let mut facts = lost.filter_map(|host| host.agent.as_ref());
-        facts.any(|facts| facts.ran_before.contains(&id) || facts.came_before.contains(&id))
-            || recovery::may_have_died(self, id)
+    record.requests = due_requests(state, host, record.boot, guest).into_iter().cloned().collect();
+    for request in &mut record.requests {
+        if let GuestAction::Migrate(migration) = &mut request.action {
+            // The agent does not have the cluster's clock, so it is told how much time is left.
+            migration.timeout = migration.time_left(state.clock());
+        }
     }
 
-    /// Returns what the start guard decides by while it reaches no quorum.
-    fn guarded_ownership(&self, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
-        let mut ownership = self.ownership(host, boot, id);
-        // A reboot makes the source forget that a migration has ended, and the target may have fallen silent since.
-        let is_stopped = self.instance(&id).is_some_and(|row| row.state == InstanceState::Stopped);
-        if is_stopped
-            && ownership.location == Location::Here
-            && let Some(target) =
-                self.hosts_receiving().find(|other| other.id != host.id && recovery::may_run(self, other, id))
-        {
+    let is_asked_to_start = record.requests.iter().any(|request| request.action.wants_running());
+    let is_asked_to_migrate = record.requests.iter().any(|request| request.action.migration().is_some());
+    if (is_asked_to_start || is_asked_to_migrate) && !guest.tracking.definition_outdated {
+        record.definition = guest.definition.to_string();
+    }
+
+    // State copies hold a guest's keys, so only a host that is to start it or take it over gets them.
+    let is_recovery_target = guest.assignment().is_some_and(|order| order.host == host.id);
+    let is_offline_target =
+        !record.is_owner && record.requests.iter().any(|request| request.action.is_offline_migration());
+    if is_asked_to_start || is_recovery_target || is_offline_target {
+        *record.restores = state.copies_to_restore(guest, &host.id);
+    }
+
+    if is_recovery_target {
+        let given_to_owner_at = Some(guest.token.0);
+        *record.seen_at = guest.seen_as_of.max(guest.started_at).max(given_to_owner_at);
+    }
+}
+
+/// Returns the requests that a host is to carry out now, those of the guests with the highest priority first.
+fn due_requests_by_priority(state: &State, host: &Host, boot: BootId) -> Vec<(InstanceId, Token)> {
+    let mut due = Vec::new();
+    for guest in state.instances_of(&host.id).chain(state.instances_migrating_to(&host.id)) {
+        for request in due_requests(state, host, boot, guest) {
+            due.push((guest, request.token));
+        }
+    }
+    due.sort_by_key(|(guest, _)| Reverse(guest.priority));
+    due.into_iter().map(|(guest, token)| (guest.id, token)).collect()
+}
+
+/// Returns the requests about one guest that a host is to carry out now. The others stay open.
+fn due_requests<'a>(state: &State, host: &Host, boot: BootId, guest: &'a Instance) -> Vec<&'a GuestRequest> {
+    if guest.recovery.is_some() || !is_in_service(host) || !boot_holds_guests(host, boot) {
+        return Vec::new();
+    }
+    let addressed = guest.tracking.requests.iter().filter(|request| *guest.addressee(request) == host.id);
+    addressed.filter(|request| !is_held_back(state, host, guest, &request.action)).collect()
+}
+
+/// Returns whether an action has to wait for a brake, such as disarming, or for the guests that a rule starts first.
+fn is_held_back(state: &State, host: &Host, guest: &Instance, action: &GuestAction) -> bool {
+    match action {
+        GuestAction::Autostart => state.holding_rule(guest).is_some(),
+        GuestAction::Restart => !state.is_armed_for(&host.id) || state.holding_rule(guest).is_some(),
+        GuestAction::AfterCrash(_) | GuestAction::Reset | GuestAction::Evict => !crash::may_restart_on(state, host),
+        GuestAction::Start
+        | GuestAction::Shutdown
+        | GuestAction::Destroy
+        | GuestAction::Tag(_)
+        | GuestAction::Migrate(_) => false,
+    }
+}
+
+/// Returns whether a host's guests belong to this boot of it.
+///
+/// The admitted boot holds them until its fence is decided, even while the host is lost. A host that was never admitted
+/// cannot be fenced, so each of its boots holds them.
+pub(super) fn boot_holds_guests(host: &Host, boot: BootId) -> bool {
+    host.state == HostState::New || host.admitted_boot() == Some(boot)
+}
+
+/// Returns the ownership that an agent reads through a quorum. A copy on any other host forbids a start here.
+fn ownership_for_record(state: &State, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
+    let mut ownership = ownership_in_log(state, host, boot, id);
+    if !state.guards_guests() {
+        // Older cluster versions do not record where starts were ordered.
+        ownership.stale = true;
+    }
+    if let Some(other) = may_run_on(state, id).find(|other| other.id != host.id) {
+        ownership.location = Location::Elsewhere(other.id.clone());
+        // That host may be the source of the migration, and alive.
+        *ownership.is_abandoned = false;
+    } else if matches!(ownership.location, Location::Here | Location::Migrated) && state.may_be_recovered(id) {
+        ownership.location = Location::Undecided;
+    }
+    ownership
+}
+
+/// Returns the ownership that the start guard decides by while it reaches no quorum.
+fn ownership_for_custody(state: &State, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
+    let mut ownership = ownership_in_log(state, host, boot, id);
+    // After a reboot, the source of a migration lists the guest as stopped instead of migrated. The guest may still run
+    // on a target that last listed it as incoming, and has been silent since.
+    let is_stopped = state.instance(&id).is_some_and(|guest| guest.state == InstanceState::Stopped);
+    if is_stopped && ownership.location == Location::Here {
+        let mut targets = state.hosts_receiving().filter(|target| target.id != host.id);
+        if let Some(target) = targets.find(|target| recovery::may_run(state, target, id)) {
             ownership.location = Location::Elsewhere(target.id.clone());
         }
-        ownership
     }
+    ownership
+}
 
-    fn ownership(&self, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
-        if self.follows_servers() && self.platform(&host.id).is_nova() {
-            return self.server_ownership(host, boot, id);
-        }
-        if let Some(row) = self.instance(&id) {
-            return ownership(host, boot, row);
-        }
-        let Some(forgotten) = self.forgotten.get(&id) else {
-            let location = if is_admitted(host, boot) { Location::Unregistered } else { Location::Undecided };
-            return Ownership { location, ..Ownership::default() };
-        };
-        Ownership {
+/// Returns the ownership as the log has decided it. The callers add what other hosts list.
+fn ownership_in_log(state: &State, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
+    if state.follows_servers() && state.platform(&host.id).is_nova() {
+        return state.server_ownership(host, boot, id);
+    }
+    if let Some(guest) = state.instance(&id) {
+        return ownership_of_registered(host, boot, guest);
+    }
+    if let Some(forgotten) = state.forgotten.get(&id) {
+        return Ownership {
             protected: forgotten.was_protected,
+            // Older agents do not know `is_forgotten`, but all agents refuse to start a migrated guest.
             location: Location::Migrated,
             stale: true,
             is_forgotten: Added(true),
             ..Ownership::default()
-        }
+        };
     }
-
-    fn due_requests<'a>(
-        &self,
-        host: &'a Host,
-        boot: BootId,
-        row: &'a Instance,
-    ) -> impl Iterator<Item = &'a GuestRequest> + use<'a> {
-        let holds = row.recovery.is_none() && is_in_service(host) && is_admitted(host, boot);
-        let is_armed = self.is_armed_for(&host.id);
-        let restarts = crash::restarts_on(self, host);
-        let is_held = self.holding_rule(row).is_some();
-        row.tracking
-            .requests
-            .iter()
-            .filter(move |request| *row.addressee(request) == host.id)
-            .filter(move |request| holds && (is_armed || request.action != GuestAction::Restart))
-            .filter(move |request| !is_held || !request.action.is_automatic())
-            .filter(move |request| restarts || !request.action.is_remedy())
-    }
+    let location = if boot_holds_guests(host, boot) { Location::Unregistered } else { Location::Undecided };
+    Ownership { location, ..Ownership::default() }
 }
 
-/// A lost boot keeps its guests until it is fenced, and a host that was never admitted loses none.
-pub(super) fn is_admitted(host: &Host, boot: BootId) -> bool {
-    host.state == HostState::New || host.admitted_boot() == Some(boot)
-}
-
-fn ownership(host: &Host, boot: BootId, row: &Instance) -> Ownership {
-    let holder = row.assignment().map_or(&row.owner, |order| &order.host);
-    let location = if *holder != host.id {
-        Location::Elsewhere(holder.clone())
-    } else if row.recovery.is_some() || row.is_being_evicted() || row.is_migrating_offline() || !is_admitted(host, boot)
-    {
-        Location::Undecided
-    } else if row.state == InstanceState::Migrated {
-        Location::Migrated
-    } else {
-        Location::Here
+fn ownership_of_registered(host: &Host, boot: BootId, guest: &Instance) -> Ownership {
+    let is_arriving = host.agent.as_ref().is_some_and(|agent| agent.boot == boot && agent.moving.contains(&guest.id));
+    let waits_for_target = guest.recovery.is_some() && guest.assignment().is_none();
+    let mut ownership = Ownership {
+        protected: guest.ha_enabled,
+        location: location_of_registered(host, boot, guest),
+        stale: guest.tracking.ordered_elsewhere,
+        is_abandoned: Added(is_arriving && guest.owner != host.id && waits_for_target),
+        ..Ownership::default()
     };
-    let may_be_older = !row.is_newest_on(&host.id);
-    let is_arriving = host.agent.as_ref().is_some_and(|agent| agent.boot == boot && agent.moving.contains(&row.id));
-    Ownership {
-        protected: row.ha_enabled,
-        location,
-        stale: may_be_older || row.tracking.ordered_elsewhere,
-        disks_digest: Added(row.details.as_ref().and_then(|details| *details.disks_digest).filter(|_| may_be_older)),
-        has_newer_state: Added(may_be_older && !row.tracking.state_copies.is_empty()),
-        is_forgotten: Added(false),
-        belongs_to_nova: Added(false),
-        is_abandoned: Added(
-            is_arriving && row.owner != host.id && row.recovery.is_some() && row.assignment().is_none(),
-        ),
+    if !guest.is_newest_on(&host.id) {
+        // Whatever this host has of the guest may be from an earlier stay, and must not start unchecked (rule 53).
+        ownership.stale = true;
+        *ownership.disks_digest = guest.details.as_ref().and_then(|details| *details.disks_digest);
+        *ownership.has_newer_state = !guest.tracking.state_copies.is_empty();
     }
+    ownership
+}
+
+fn location_of_registered(host: &Host, boot: BootId, guest: &Instance) -> Location {
+    let holder = match guest.assignment() {
+        Some(order) => &order.host,
+        None => &guest.owner,
+    };
+    if *holder != host.id {
+        return Location::Elsewhere(holder.clone());
+    }
+    let is_changing_hands = guest.recovery.is_some() || guest.is_being_evicted() || guest.is_migrating_offline();
+    if is_changing_hands || !boot_holds_guests(host, boot) {
+        return Location::Undecided;
+    }
+    if guest.state == InstanceState::Migrated {
+        return Location::Migrated;
+    }
+    Location::Here
 }

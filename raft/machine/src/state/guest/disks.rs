@@ -1,11 +1,13 @@
 //! Disks that two guests write, although their definitions do not mark them shareable.
+//!
+//! The cluster does not start the second writer of such an *exclusive* disk. If both run already, it only reports them.
 
 use std::collections::BTreeMap;
 
 use crate::state::{Instance, State};
 use crate::{GuestFile, HostId, InstanceId, InstanceState, Presence, SegmentId, Token};
 
-/// Where a path means one disk.
+/// The hosts on which a path names the same disk: one host for a local disk, and a whole segment for a shared one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope<'a> {
     Host(&'a HostId),
@@ -25,20 +27,37 @@ impl Instance {
         self.details.iter().flat_map(|details| details.exclusive_disks.iter())
     }
 
+    /// Returns the claim of a guest that a recovery or a request is about to start.
     fn start_claim(&self) -> Option<Claim> {
-        let requested = self.tracking.requests.iter().find(|open| open.action.power() == Some(true));
-        let token = self.assignment().map(|order| order.token).or(requested.map(|open| open.token))?;
+        let token = match self.assignment() {
+            Some(order) => order.token,
+            None => self.request_to_run()?.token,
+        };
         Some(Claim::Starts(token, self.id))
     }
 }
 
 impl State {
-    fn scope<'a>(&'a self, guest: &'a Instance, disk: &GuestFile) -> Scope<'a> {
-        let shared = self.segment_of(&guest.owner).filter(|segment| segment.placement.is_shared(disk));
-        shared.map_or(Scope::Host(&guest.owner), |segment| Scope::Segment(&segment.id))
+    fn disk_scope<'a>(&'a self, guest: &'a Instance, disk: &GuestFile) -> Scope<'a> {
+        match self.segment_of(&guest.owner) {
+            Some(segment) if segment.placement.is_shared(disk) => Scope::Segment(&segment.id),
+            Some(_) | None => Scope::Host(&guest.owner),
+        }
     }
 
-    /// A guest on a silent host may still be writing.
+    /// Returns the first exclusive disk of `guest` that is also an exclusive disk of `other`.
+    fn common_disk<'a>(&self, guest: &'a Instance, other: &Instance) -> Option<&'a GuestFile> {
+        for disk in guest.exclusive_disks() {
+            for theirs in other.exclusive_disks() {
+                if disk.path == theirs.path && self.disk_scope(guest, disk) == self.disk_scope(other, theirs) {
+                    return Some(disk);
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns whether a guest may be writing to its disks. That includes a guest whose host is silent.
     fn may_write(&self, guest: &Instance) -> bool {
         let has_process = matches!(guest.state, InstanceState::Running | InstanceState::Migrated);
         has_process && guest.recovery.is_none() && !guest.tracking.undefined && self.presence(guest) != Presence::Down
@@ -47,32 +66,34 @@ impl State {
     /// Returns why a guest must not be started: another one writes one of its disks, or is about to.
     pub(super) fn disk_conflict(&self, guest: &Instance) -> Option<String> {
         let own_claim = guest.start_claim()?;
+        // A guest without exclusive disks needs no search through all guests.
         guest.exclusive_disks().next()?;
-        self.instances().filter(|other| other.id != guest.id).find_map(|other| {
-            let is_same = |disk: &&GuestFile| {
-                let mut same_path = other.exclusive_disks().filter(|theirs| theirs.path == disk.path);
-                same_path.any(|theirs| self.scope(other, theirs) == self.scope(guest, disk))
-            };
-            let disk = guest.exclusive_disks().find(is_same)?;
-            let claim = if self.may_write(other) { Claim::Runs } else { other.start_claim()? };
-            (claim < own_claim).then(|| {
-                format!("{} writes its {disk} too; stop that guest, or mark the disk shareable", name_on_host(other))
-            })
-        })
+        for other in self.instances().filter(|other| other.id != guest.id) {
+            let Some(disk) = self.common_disk(guest, other) else { continue };
+            let other_claim = if self.may_write(other) { Some(Claim::Runs) } else { other.start_claim() };
+            if let Some(other_claim) = other_claim
+                && other_claim < own_claim
+            {
+                let writer = name_on_host(other);
+                return Some(format!("{writer} writes its {disk} too; stop that guest, or mark the disk shareable"));
+            }
+        }
+        None
     }
 
     /// Returns what is wrong with each running guest that writes a disk of another running guest.
-    pub(super) fn shared_disks(&self) -> BTreeMap<InstanceId, String> {
-        let mut writers: BTreeMap<(Scope<'_>, &str), &Instance> = BTreeMap::new();
+    pub(super) fn double_writers(&self) -> BTreeMap<InstanceId, String> {
+        let mut first_writers: BTreeMap<(Scope<'_>, &str), &Instance> = BTreeMap::new();
         let mut problems = BTreeMap::new();
-        let runs =
-            |guest: &&Instance| guest.state == InstanceState::Running && self.presence(guest) == Presence::AsReported;
-        for guest in self.instances().filter(runs) {
+        for guest in self.instances() {
+            if guest.state != InstanceState::Running || self.presence(guest) != Presence::AsReported {
+                continue;
+            }
             for disk in guest.exclusive_disks() {
-                let first = *writers.entry((self.scope(guest, disk), &disk.path)).or_insert(guest);
-                for (one, other) in [(guest, first), (first, guest)].into_iter().filter(|_| first.id != guest.id) {
-                    let text = format!("on {} writes the {disk}, and so does {}", one.owner, name_on_host(other));
-                    problems.insert(one.id, text);
+                let first = *first_writers.entry((self.disk_scope(guest, disk), &disk.path)).or_insert(guest);
+                if first.id != guest.id {
+                    problems.insert(guest.id, describe_double_write(guest, first, disk));
+                    problems.insert(first.id, describe_double_write(first, guest, disk));
                 }
             }
         }
@@ -80,7 +101,11 @@ impl State {
     }
 }
 
-/// Two such guests often have one name, so the UUID is given too.
+fn describe_double_write(guest: &Instance, other: &Instance, disk: &GuestFile) -> String {
+    format!("on {} writes the {disk}, and so does {}", guest.owner, name_on_host(other))
+}
+
+/// Two guests that write one disk often have the same name, so the UUID is given too.
 fn name_on_host(guest: &Instance) -> String {
     format!("{} ({}) on {}", guest.name, guest.id, guest.owner)
 }

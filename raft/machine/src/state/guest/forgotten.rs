@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::State;
 use crate::{InstanceId, InstanceReport, InstanceState, LogIndex};
 
-/// Most forgotten guests that are remembered. The oldest makes room.
+/// The state remembers at most this many forgotten guests. Past that, it drops the one that was forgotten first.
 pub const FORGOTTEN_MAX: usize = 10_000;
 
 /// A guest that an operator has removed from the registry.
@@ -20,14 +20,14 @@ pub struct ForgottenGuest {
 }
 
 impl State {
-    /// Returns whether an owner's row registers a guest that the log does not have.
-    pub(crate) fn registers(&self, row: &InstanceReport) -> bool {
-        if self.forgotten.contains(&row.id) {
+    /// Returns whether a guest that the log does not have is registered when a host lists it like this.
+    pub(crate) fn registers(&self, listing: &InstanceReport) -> bool {
+        if self.forgotten.contains(&listing.id) {
             // Somebody has started it on purpose, past the start guard.
-            return row.state == InstanceState::Running;
+            return listing.state == InstanceState::Running;
         }
-        // An instance that migrated away is registered by its new host.
-        row.state != InstanceState::Migrated
+        // A guest that migrated away is registered by its new host.
+        listing.state != InstanceState::Migrated
     }
 
     pub(super) fn remember_forgotten(&mut self, guest: ForgottenGuest) {

@@ -1,12 +1,20 @@
 //! Requests for migrations: when the log accepts one, which host it waits for, and how a stopped guest changes hands.
+//!
+//! A migration has two steps. `request::apply_result` advances it after a success, and closes it after a failure.
+//!
+//! | kind | step | after it |
+//! | --- | --- | --- |
+//! | live | 1. The target checks that it would overwrite nothing. | `target_ready` is set. |
+//! | live | 2. The owner migrates the guest. | The hosts' inventories change the owner. |
+//! | offline | 1. The owner refuses starts, and uploads the guest's state. | `is_released` is set. |
+//! | offline | 2. The target defines the guest, and restores its state. | The target is the owner. |
+//!
+//! Invariant: a stopped guest changes hands only after its owner has released it (rule 53 in deploy/docs/safety.md).
 
 use crate::policy::{copied_files, offline_obstacle, offline_target_obstacle, target_obstacle};
 use crate::state::instance::Group;
 use crate::state::{Host, Instance, State};
-use crate::{
-    Added, ClusterTime, Event, GuestRequest, HostId, InstanceState, LogIndex, Migration, Millis, Rejected, Segment,
-    Token,
-};
+use crate::{Added, Event, GuestRequest, HostId, InstanceState, LogIndex, Migration, Millis, Rejected, Segment, Token};
 
 impl Instance {
     /// Returns the migration that an open request asks for.
@@ -14,18 +22,20 @@ impl Instance {
         self.tracking.requests.iter().find_map(|request| request.action.migration())
     }
 
-    /// Returns whether it is stopped and on its way to another host. No host may start it meanwhile.
+    /// Returns whether the guest is stopped and on its way to another host. No host may start it meanwhile.
     pub(crate) fn is_migrating_offline(&self) -> bool {
         self.migration().is_some_and(|migration| *migration.is_offline)
     }
 
     /// Returns the host whose agent has to answer a request next.
     pub(crate) fn addressee<'a>(&'a self, request: &'a GuestRequest) -> &'a HostId {
-        let at_target = request.action.migration().filter(|migration| migration.waits_for_target());
-        at_target.map_or(&self.owner, |migration| &migration.to)
+        match request.action.migration() {
+            Some(migration) if migration.waits_for_target() => &migration.to,
+            Some(_) | None => &self.owner,
+        }
     }
 
-    /// Returns whether it is as [`Self::hand_over`] has left it.
+    /// Returns whether [`Self::hand_over`] gave the guest to its owner, and it has not run since.
     pub(in crate::state) fn has_moved_offline(&self) -> bool {
         self.state == InstanceState::Stopped && self.tracking.ordered_elsewhere && self.started_at == Some(self.token.0)
     }
@@ -34,8 +44,9 @@ impl Instance {
     pub(super) fn hand_over(&mut self, to: HostId, at: LogIndex) -> Event {
         let moved = Event::InstanceMoved { instance: self.id, from: self.owner.clone(), to: to.clone() };
         self.set_owner(to, Token(at));
-        // The new owner may have a saved image from an earlier stay, and a list that shows that stay's definition.
+        // The new owner may have a saved image from an earlier stay, which this marks as stale.
         self.tracking.ordered_elsewhere = true;
+        // Its inventories from before this entry may show that stay's definition, and must be ignored.
         self.started_at = Some(at);
         moved
     }
@@ -48,18 +59,14 @@ impl State {
     }
 
     /// Returns a guest's open migration, unless its time has run out.
-    pub(crate) fn unexpired_migration<'a>(&self, row: &'a Instance) -> Option<&'a Migration> {
-        row.migration().filter(|migration| migration.time_left(clock(self)) > Millis::ZERO)
+    pub(crate) fn unexpired_migration<'a>(&self, guest: &'a Instance) -> Option<&'a Migration> {
+        guest.migration().filter(|migration| migration.time_left(self.clock()) > Millis::ZERO)
     }
-}
-
-pub(super) fn clock(state: &State) -> ClusterTime {
-    state.cluster().map(|cluster| cluster.clock).unwrap_or_default()
 }
 
 /// Checks a requested migration against the state, which may have changed since it was planned. Returns it as it is
 /// stored.
-pub(super) fn accept(state: &State, row: &Instance, asked: &Migration) -> Result<Migration, Rejected> {
+pub(super) fn accept(state: &State, guest: &Instance, asked: &Migration) -> Result<Migration, Rejected> {
     if !*asked.is_offline {
         Migration::check_uri(&asked.uri).map_err(Rejected::Invalid)?;
     }
@@ -68,37 +75,57 @@ pub(super) fn accept(state: &State, row: &Instance, asked: &Migration) -> Result
     }
     let to = &asked.to;
     let target = state.host(to).ok_or_else(|| Rejected::UnknownHost(to.clone()))?;
-    let conflict = |why: &str| Rejected::Conflict(format!("{} cannot migrate to {to}: {why}", row.name));
-    let (needed, verb) =
-        if *asked.is_offline { (InstanceState::Stopped, "is stopped") } else { (InstanceState::Running, "runs") };
-    let owner = state.host(&row.owner).filter(|owner| owner.up_boot().is_some() && row.recovery.is_none());
-    let Some(owner) = owner.filter(|_| row.ha_enabled && row.state == needed) else {
-        return Err(conflict(&format!("only a protected guest that {verb} on a host that is up can")));
-    };
-    let segment = owner.segment().filter(|id| target.segment() == Some(*id) && owner.id != *to);
-    let segment = segment.and_then(|id| state.segment(id)).filter(|segment| !segment.platform.is_nova());
-    let segment = segment.ok_or_else(|| conflict("that is not another libvirt host of its segment"))?;
-    if let Some(open) = state.unexpired_migration(row).filter(|open| open.target_ready) {
-        return Err(conflict(&format!("its migration to {} is under way", open.to)));
+    if let Err(why) = check_against_state(state, guest, target, asked) {
+        return Err(Rejected::Conflict(format!("{} cannot migrate to {to}: {why}", guest.name)));
     }
-    check_files_and_target(state, segment, row, target, asked).map_err(|why| conflict(&why))?;
-    Ok(Migration { requested_at: clock(state), target_ready: false, is_released: Added(false), ..asked.clone() })
+    // Only the state machine sets these fields, so that a request cannot skip the first step.
+    Ok(Migration { requested_at: state.clock(), target_ready: false, is_released: Added(false), ..asked.clone() })
 }
 
-fn check_files_and_target(
-    state: &State,
-    segment: &Segment,
-    row: &Instance,
-    target: &Host,
-    asked: &Migration,
-) -> Result<(), String> {
-    let obstacle = if *asked.is_offline {
-        offline_obstacle(state, segment, row).map_or(Ok(()), Err)?;
-        offline_target_obstacle(state, segment, row, target)
-    } else if copied_files(state, segment, row)? == asked.copy_files {
-        target_obstacle(state, segment, row, target)
-    } else {
-        return Err("its local files are not those of the plan; repeat the command".into());
+fn check_against_state(state: &State, guest: &Instance, target: &Host, asked: &Migration) -> Result<(), String> {
+    check_guest_may_leave(state, guest, asked)?;
+    let Some(segment) = common_libvirt_segment(state, &guest.owner, target) else {
+        return Err("that is not another libvirt host of its segment".into());
     };
-    obstacle.map_or(Ok(()), |why| Err(format!("{} {why}", target.id)))
+    // A live migration may be replaced until its target is ready, because its owner has not begun it before that.
+    if let Some(open) = state.unexpired_migration(guest)
+        && open.target_ready
+    {
+        return Err(format!("its migration to {} is under way", open.to));
+    }
+
+    let obstacle = if *asked.is_offline {
+        if let Some(why) = offline_obstacle(state, segment, guest) {
+            return Err(why);
+        }
+        offline_target_obstacle(state, segment, guest, target)
+    } else {
+        if copied_files(state, segment, guest)? != asked.copy_files {
+            return Err("its local files are not those of the plan; repeat the command".into());
+        }
+        target_obstacle(state, segment, guest, target)
+    };
+    match obstacle {
+        Some(why) => Err(format!("{} {why}", target.id)),
+        None => Ok(()),
+    }
+}
+
+fn check_guest_may_leave(state: &State, guest: &Instance, asked: &Migration) -> Result<(), String> {
+    let needed_state = if *asked.is_offline { InstanceState::Stopped } else { InstanceState::Running };
+    let is_owner_up = state.host(&guest.owner).and_then(Host::up_boot).is_some();
+    if is_owner_up && guest.recovery.is_none() && guest.ha_enabled && guest.state == needed_state {
+        return Ok(());
+    }
+    let verb = if *asked.is_offline { "is stopped" } else { "runs" };
+    Err(format!("only a protected guest that {verb} on a host that is up can"))
+}
+
+/// Returns the owner's segment, if that is a libvirt segment and the target is another host of it.
+fn common_libvirt_segment<'a>(state: &'a State, owner: &HostId, target: &Host) -> Option<&'a Segment> {
+    let segment = state.segment_of(owner)?;
+    if segment.platform.is_nova() || target.id == *owner || target.segment() != Some(&segment.id) {
+        return None;
+    }
+    Some(segment)
 }

@@ -1,30 +1,50 @@
-//! Operators' requests about a guest: start, stop, set, migrate and forget.
+//! Requests to start, stop, tag or migrate a guest, and the command that forgets one.
+//!
+//! A request stays *open* in the log until an agent reports its result. The guest's *tag* is the cluster's metadata in
+//! its definition, such as its protection and its priority.
+//!
+//! | stage | event | next stage |
+//! | --- | --- | --- |
+//! | asked | The owner is in service. | The request is open. |
+//! | asked | The owner is lost. | It is rejected. |
+//! | asked | The guest is proven down. | It takes effect at once; a start opens a recovery. |
+//! | asked | A recovery is starting the guest. | A stop is open until the target answers. Others are rejected. |
+//! | open | The agent reports success. | It is closed, except after the first step of a migration. |
+//! | open | The agent reports a failure. | It is closed, except for an automatic start, which is retried. |
+//!
+//! Invariant: a guest has at most one open request about its tag, and at most one about its power or its migration.
 
 use std::sync::Arc;
 
 use super::{ForgottenGuest, is_in_service, migration};
 use crate::state::apply::Effect;
 use crate::state::openstack::servers;
-use crate::state::{HostState, Instance, State, may_run_on, placement, recovery};
+use crate::state::{Host, HostState, Instance, State, may_run_on, placement, recovery};
 use crate::{
     Crashes, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, PRIORITY_MAX,
     RESTARTS_MAX, Rejected, Reply, RequestResult, TagChange, Token, Version,
 };
 
 impl Instance {
-    /// Opens a request. It replaces an open one about power or a migration, and includes an open one about the tag.
+    /// Opens a request in place of the open one of the same kind. Two changes of the tag are merged.
     pub(super) fn open_request(&mut self, at: LogIndex, mut action: GuestAction) -> Event {
+        // The event shows what was asked for, so it is made before the merge.
         let event = self.event(GuestEvent::Requested(action.clone()));
-        self.tracking.left_down &= action.power() != Some(false);
+        if action.wants_stopped() {
+            self.tracking.left_down = false;
+        }
         if action == GuestAction::Start {
+            // An operator's start ends the parking, and the guest gets all of its restarts again.
             self.tracking.crashes = Crashes::default();
         }
         let requests = &mut self.tracking.requests;
-        let earlier = requests.iter().position(|open| open.action.is_tag() == action.is_tag());
-        if let (Some(GuestAction::Tag(earlier)), GuestAction::Tag(change)) =
-            (earlier.map(|place| requests.remove(place).action), &mut action)
-        {
-            *change = change.clone().after(earlier);
+        if let Some(same_kind) = requests.iter().position(|open| open.action.is_tag() == action.is_tag()) {
+            let replaced = requests.remove(same_kind);
+            if let GuestAction::Tag(earlier) = replaced.action
+                && let GuestAction::Tag(change) = &mut action
+            {
+                *change = change.clone().after(earlier);
+            }
         }
         requests.push(GuestRequest { token: Token(at), action });
         self.tracking.failure.clear();
@@ -32,44 +52,39 @@ impl Instance {
     }
 }
 
+/// Accepts or rejects a request from an operator, a drain or a restore.
 pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction) -> Effect {
-    check(action)?;
-    let may_cancel = action.power() == Some(false) && state.version() >= Version::CANCELS_STARTS;
-    if may_cancel && state.instance(&id).and_then(Instance::assignment).is_some() {
+    check_action(action)?;
+    let guest = known_guest(state, id)?;
+    if guest.assignment().is_some() && action.wants_stopped() && state.version() >= Version::CANCELS_STARTS {
         // Only the target knows whether the start takes effect, so the request waits for its answer.
-        let event = state.instances.get_mut(&id).map(|row| row.open_request(at, action.clone()));
-        return Ok((Reply::Done, event.into_iter().collect()));
+        return open_for_agent(state, at, id, action.clone());
     }
-    let row = unassigned(state, id)?;
-    let owner = state.host(&row.owner).ok_or_else(|| Rejected::UnknownHost(row.owner.clone()))?;
-    let (name, host) = (&row.name, &row.owner);
-    let other = may_run_on(state, id).find(|other| other.id != *host || row.recovery.is_some());
-    if let Some(other) = other.filter(|_| !action.is_tag()) {
-        return Err(Rejected::Conflict(format!(
-            "{name} belongs to {host}, and {} reports a copy of it; wait until its migration or recovery has ended, or stop \
-             that copy with virsh",
-            other.id
-        )));
+    check_no_start_in_flight(guest)?;
+    let owner = state.host(&guest.owner).ok_or_else(|| Rejected::UnknownHost(guest.owner.clone()))?;
+    if !action.is_tag() {
+        check_no_other_copy(state, guest)?;
     }
-    let accepted = action.migration().map(|asked| migration::accept(state, row, asked)).transpose()?;
-    let action = &accepted.map_or_else(|| action.clone(), |migration| GuestAction::Migrate(Box::new(migration)));
-    let fence = if let HostState::Fenced { token } = owner.state { Some(token) } else { None };
-    if let Some(fence) = row.recovery.as_ref().map(|recovery| recovery.fence).or(fence) {
-        return request_without_host(state, at, id, action, fence);
+    let action = match action.migration() {
+        Some(asked) => GuestAction::Migrate(Box::new(migration::accept(state, guest, asked)?)),
+        None => action.clone(),
+    };
+    if let Some(fence) = fence_that_proves_down(guest, owner) {
+        return apply_to_down_guest(state, at, id, &action, fence);
     }
-    if !is_in_service(owner) {
-        return Err(Rejected::Conflict(format!(
-            "{name} belongs to {host}, which is lost; try again when 'quorumfence host show {host}' says up or fenced"
-        )));
-    }
-    if owner.agent.as_ref().is_none_or(|agent| agent.details.is_none()) {
-        return Err(Rejected::Conflict(format!("the agent of {host} is too old for this; upgrade and restart it")));
-    }
-    let event = state.instances.get_mut(&id).map(|row| row.open_request(at, action.clone()));
-    Ok((Reply::Done, event.into_iter().collect()))
+    check_owner_takes_requests(guest, owner)?;
+    open_for_agent(state, at, id, action)
 }
 
-/// Applies an operator's request. A guest that an operator moves has its home where it goes.
+fn open_for_agent(state: &mut State, at: LogIndex, id: InstanceId, action: GuestAction) -> Effect {
+    let mut events = Vec::new();
+    if let Some(guest) = state.instances.get_mut(&id) {
+        events.push(guest.open_request(at, action));
+    }
+    Ok((Reply::Done, events))
+}
+
+/// Applies an operator's request. A guest that an operator moves loses its home, so that no restore takes it back.
 pub(in crate::state) fn request_by_operator(
     state: &mut State,
     at: LogIndex,
@@ -77,13 +92,16 @@ pub(in crate::state) fn request_by_operator(
     action: &GuestAction,
 ) -> Effect {
     let effect = request(state, at, id, action)?;
-    if let Some(row) = action.migration().and_then(|_| state.instances.get_mut(&id)) {
-        *row.tracking.home = None;
+    if action.migration().is_some()
+        && let Some(guest) = state.instances.get_mut(&id)
+    {
+        *guest.tracking.home = None;
     }
     Ok(effect)
 }
 
-fn check(action: &GuestAction) -> Result<(), Rejected> {
+/// Rejects an action that is invalid for any guest.
+fn check_action(action: &GuestAction) -> Result<(), Rejected> {
     if action.is_automatic() || action.is_remedy() {
         return Err(Rejected::Invalid(format!("only the cluster itself requests {action}; ask for a start")));
     }
@@ -103,130 +121,226 @@ fn check(action: &GuestAction) -> Result<(), Rejected> {
     Ok(())
 }
 
-/// Returns a guest for which no start order is in flight.
-fn unassigned(state: &State, id: InstanceId) -> Result<&Instance, Rejected> {
-    let unknown = || Rejected::Invalid(format!("instance {id} is not known; 'quorumfence instance list' shows all"));
-    let row = state.instance(&id).ok_or_else(unknown)?;
-    match row.assignment() {
-        None => Ok(row),
-        Some(to) => Err(Rejected::Conflict(format!(
-            "{} is being started on {}; try again when that has ended",
-            row.name, to.host
-        ))),
+fn known_guest(state: &State, id: InstanceId) -> Result<&Instance, Rejected> {
+    match state.instance(&id) {
+        Some(guest) => Ok(guest),
+        None => Err(Rejected::Invalid(format!("instance {id} is not known; 'quorumfence instance list' shows all"))),
     }
 }
 
-/// Applies a request to a guest that is proven down. A change of its tag counts at once, and is written when it has a
-/// host again.
-fn request_without_host(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction, fence: Token) -> Effect {
-    let row = state.instances.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
-    let (name, host) = (&row.name, &row.owner);
-    if !row.ha_enabled {
+fn check_no_start_in_flight(guest: &Instance) -> Result<(), Rejected> {
+    let Some(order) = guest.assignment() else { return Ok(()) };
+    Err(Rejected::Conflict(format!("{} is being started on {}; try again when that has ended", guest.name, order.host)))
+}
+
+/// Rejects a request while a host lists a copy that it has no right to. During a recovery, even the owner has none.
+fn check_no_other_copy(state: &State, guest: &Instance) -> Result<(), Rejected> {
+    let Instance { name, owner: host, .. } = guest;
+    let Some(other) = may_run_on(state, guest.id).find(|other| other.id != *host || guest.recovery.is_some()) else {
+        return Ok(());
+    };
+    Err(Rejected::Conflict(format!(
+        "{name} belongs to {host}, and {} reports a copy of it; wait until its migration or recovery has ended, or stop \
+         that copy with virsh",
+        other.id
+    )))
+}
+
+fn check_owner_takes_requests(guest: &Instance, owner: &Host) -> Result<(), Rejected> {
+    let Instance { name, owner: host, .. } = guest;
+    if !is_in_service(owner) {
+        return Err(Rejected::Conflict(format!(
+            "{name} belongs to {host}, which is lost; try again when 'quorumfence host show {host}' says up or fenced"
+        )));
+    }
+    if !owner.takes_guest_requests() {
+        return Err(Rejected::Conflict(format!("the agent of {host} is too old for this; upgrade and restart it")));
+    }
+    Ok(())
+}
+
+/// Returns the fence on which a guest's recovery rests, or else the proven fence of its owner.
+fn fence_that_proves_down(guest: &Instance, owner: &Host) -> Option<Token> {
+    if let Some(recovery) = &guest.recovery {
+        return Some(recovery.fence);
+    }
+    if let HostState::Fenced { token } = owner.state {
+        return Some(token);
+    }
+    None
+}
+
+/// Applies a request to a guest that `fence` proves to be down. No agent can carry it out, so it takes effect at once.
+fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction, fence: Token) -> Effect {
+    let guest = state.instances.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
+    let name = &guest.name;
+    let host = &guest.owner;
+    if !guest.ha_enabled {
         // No guard would keep its host from starting it at boot.
         return Err(Rejected::Conflict(format!(
             "{name} is not protected and {host} is fenced; bring {host} back first"
         )));
     }
-    if row.state == InstanceState::Migrated && action.power().is_some() {
+    if guest.state == InstanceState::Migrated && action.power().is_some() {
         return Err(Rejected::Conflict(format!(
             "{name} left {host} by live migration, and no host has reported it since; look for it with 'virsh list'"
         )));
     }
+
     let mut events = Vec::new();
     if let GuestAction::Tag(change) = action {
-        row.ha_enabled = change.enabled.unwrap_or(row.ha_enabled);
-        row.priority = change.priority.unwrap_or(row.priority);
-        if let Some(details) = row.details.as_mut().map(Arc::make_mut) {
-            details.may_lose = change.may_lose.as_ref().unwrap_or(&details.may_lose).clone();
-            details.autostart = change.autostart.unwrap_or(details.autostart);
-        }
-        events.push(row.open_request(at, action.clone()));
+        apply_tag_change(guest, change);
+        // The request stays open, so that the guest's next host writes the change into its definition.
+        events.push(guest.open_request(at, action.clone()));
     } else {
-        row.tracking.left_down = false;
-        row.tracking.failure.clear();
-        events.push(row.event(GuestEvent::Requested(action.clone())));
+        guest.tracking.left_down = false;
+        guest.tracking.failure.clear();
+        events.push(guest.event(GuestEvent::Requested(action.clone())));
     }
-    if action.power() == Some(true) {
-        (row.state, row.recovery) = (InstanceState::Crashed, None);
-        row.tracking.refused_by.clear();
+
+    // A change of the tag may just have ended the protection.
+    let is_to_stay_down = action.wants_stopped() || !guest.ha_enabled;
+    if action.wants_running() {
+        // The recovery begins afresh, so that earlier refusals do not count.
+        guest.state = InstanceState::Crashed;
+        guest.recovery = None;
+        guest.tracking.refused_by.clear();
         recovery::wait(state, id, fence);
-    } else if (action.power() == Some(false) || !row.ha_enabled) && row.recovery.take().is_some() {
-        (row.state, row.token) = (InstanceState::Stopped, Token(at));
+    } else if is_to_stay_down && guest.recovery.is_some() {
+        guest.state = InstanceState::Stopped;
+        guest.recovery = None;
+        guest.token = Token(at);
         events.extend(recovery::finished(state, fence));
     }
     Ok((Reply::Done, events))
 }
 
-/// Ends the recovery of a guest whose cancelled start is known to be over; `None` if the start was not cancelled.
-pub(in crate::state) fn end_cancelled_start(state: &mut State, id: InstanceId) -> Option<Vec<Event>> {
-    state.instance(&id).filter(|row| row.is_start_cancelled())?;
-    let row = state.instances.get_mut(&id)?;
-    let stop = row.tracking.requests.iter().find(|open| !open.action.is_tag())?.clone();
-    let fence = row.recovery.take()?.fence;
-    row.drop_power_request();
-    row.state = InstanceState::Stopped;
-    row.token = stop.token;
-    let done = row.event(GuestEvent::Done(stop.action));
-    Some(std::iter::once(done).chain(recovery::finished(state, fence)).collect())
+/// Stores the values of a tag that count while a guest is down, ahead of an agent's report of them.
+fn apply_tag_change(guest: &mut Instance, change: &TagChange) {
+    if let Some(enabled) = change.enabled {
+        guest.ha_enabled = enabled;
+    }
+    if let Some(priority) = change.priority {
+        guest.priority = priority;
+    }
+    let Some(details) = guest.details.as_mut().map(Arc::make_mut) else { return };
+    if let Some(may_lose) = &change.may_lose {
+        details.may_lose.clone_from(may_lose);
+    }
+    if let Some(autostart) = change.autostart {
+        details.autostart = autostart;
+    }
 }
 
-/// Closes the request that a result is about. An automatic one that failed stays open, and so does a migration after its
-/// first step.
-pub(super) fn finish(state: &mut State, at: LogIndex, host: &HostId, result: &RequestResult) -> Option<Event> {
-    let row = state.instance(&result.instance)?;
-    let place =
-        row.tracking.requests.iter().position(|open| open.token == result.token && row.addressee(open) == host)?;
-    let row = state.instances.get_mut(&result.instance)?;
-    let is_stopped = row.recovery.is_none() && row.state == InstanceState::Stopped;
-    if let GuestAction::Migrate(migration) = &mut row.tracking.requests[place].action
-        && result.failure.is_empty()
-    {
+/// Completes the stop that an operator requested during a recovery's start, and ends that recovery. The caller knows
+/// that the start is over: the target has refused it, or its boot has ended. Returns `None` if no stop was requested.
+pub(in crate::state) fn end_cancelled_start(state: &mut State, id: InstanceId) -> Option<Vec<Event>> {
+    if !state.instance(&id)?.is_start_cancelled() {
+        return None;
+    }
+    let guest = state.instances.get_mut(&id)?;
+    let stop = guest.tracking.requests.iter().find(|open| !open.action.is_tag())?.clone();
+    let fence = guest.recovery.take()?.fence;
+    guest.drop_power_request();
+    guest.state = InstanceState::Stopped;
+    guest.token = stop.token;
+    let mut events = vec![guest.event(GuestEvent::Done(stop.action))];
+    events.extend(recovery::finished(state, fence));
+    Some(events)
+}
+
+/// Returns the action of the open request that a result is about, if `host` owns the guest.
+pub(super) fn action_answered_by_owner(state: &State, host: &HostId, result: &RequestResult) -> Option<GuestAction> {
+    let guest = state.instance(&result.instance)?;
+    if guest.owner != *host {
+        return None;
+    }
+    let request = guest.tracking.requests.iter().find(|open| open.token == result.token)?;
+    Some(request.action.clone())
+}
+
+/// Applies the result that a host reports for a request. It is ignored unless that request waits for this host.
+pub(super) fn apply_result(state: &mut State, at: LogIndex, host: &HostId, result: &RequestResult) -> Option<Event> {
+    let guest = state.instance(&result.instance)?;
+    let requests = &guest.tracking.requests;
+    let position = requests.iter().position(|open| open.token == result.token && guest.addressee(open) == host)?;
+    let guest = state.instances.get_mut(&result.instance)?;
+    if result.failure.is_empty() {
+        apply_success(guest, position, host, at)
+    } else {
+        apply_failure(guest, position, &result.failure)
+    }
+}
+
+/// Closes the request at `position`, or advances it if it is a migration with another step to go.
+fn apply_success(guest: &mut Instance, position: usize, host: &HostId, at: LogIndex) -> Option<Event> {
+    if let GuestAction::Migrate(migration) = &mut guest.tracking.requests[position].action {
         if *migration.is_released {
-            row.drop_power_request();
-            return is_stopped.then(|| row.hand_over(host.clone(), at));
+            // The target has defined the guest. It becomes the owner only if the guest has stayed stopped meanwhile.
+            guest.drop_power_request();
+            if guest.recovery.is_some() || guest.state != InstanceState::Stopped {
+                return None;
+            }
+            return Some(guest.hand_over(host.clone(), at));
         }
         if *migration.is_offline {
+            // The owner has released the stopped guest. The target defines it next.
             *migration.is_released = true;
             return None;
         }
         if !migration.target_ready {
+            // The target has passed its check. The owner migrates the running guest next.
             migration.target_ready = true;
             return None;
         }
     }
-    let action = row.tracking.requests[place].action.clone();
-    if result.failure.is_empty() || !action.is_automatic() {
-        row.tracking.requests.remove(place);
-    }
-    let earlier = std::mem::replace(&mut row.tracking.failure, result.failure.clone());
-    if result.failure.is_empty() {
-        return Some(row.event(GuestEvent::Done(action)));
-    }
-    // QEMU's messages contain the time, so each retry would otherwise be an event.
-    (earlier.is_empty() || !action.is_automatic()).then(|| row.event(GuestEvent::Failed(result.failure.clone())))
+    let request = guest.tracking.requests.remove(position);
+    guest.tracking.failure.clear();
+    Some(guest.event(GuestEvent::Done(request.action)))
 }
 
+/// Records why the request at `position` failed, and closes it unless the agent is to retry it.
+fn apply_failure(guest: &mut Instance, position: usize, failure: &str) -> Option<Event> {
+    let is_retried = guest.tracking.requests[position].action.is_automatic();
+    let has_failed_before = !guest.tracking.failure.is_empty();
+    guest.tracking.failure = failure.into();
+    if !is_retried {
+        guest.tracking.requests.remove(position);
+    } else if has_failed_before {
+        // Only the first failure is an event. QEMU's messages contain the time, so each retry would look new.
+        return None;
+    }
+    Some(guest.event(GuestEvent::Failed(failure.into())))
+}
+
+/// Removes a guest that runs nowhere from the registry, or a server of Nova from the list of those that are down.
 pub(in crate::state) fn forget(state: &mut State, at: LogIndex, id: InstanceId) -> Effect {
     if let Some(event) = servers::dismiss(state, id) {
         return Ok((Reply::Done, vec![event]));
     }
-    let row = unassigned(state, id)?;
-    let (name, host) = (&row.name, &row.owner);
+    let guest = known_guest(state, id)?;
+    check_no_start_in_flight(guest)?;
+    let name = &guest.name;
+    let host = &guest.owner;
     if let Some(runs) = may_run_on(state, id).next() {
         return Err(Rejected::Conflict(format!("{name} may be running on {}; stop and undefine it first", runs.id)));
     }
-    let is_fenced = state.host(host).is_some_and(|owner| matches!(owner.state, HostState::Fenced { .. }));
-    if !(is_fenced || row.tracking.undefined || row.recovery.is_some() || row.state == InstanceState::Migrated) {
+    let is_owner_fenced = state.host(host).is_some_and(|owner| matches!(owner.state, HostState::Fenced { .. }));
+    let has_left_owner = guest.tracking.undefined || guest.recovery.is_some() || guest.state == InstanceState::Migrated;
+    if !is_owner_fenced && !has_left_owner {
         return Err(Rejected::Conflict(format!(
             "{name} is still defined on {host}, whose agent would register it again; undefine it there first"
         )));
     }
-    let mut events = vec![row.event(GuestEvent::Forgotten(name.clone()))];
+    let mut events = vec![guest.event(GuestEvent::Forgotten(name.clone()))];
     if state.records_guests() {
-        state.remember_forgotten(ForgottenGuest { id, at, was_protected: row.ha_enabled });
+        state.remember_forgotten(ForgottenGuest { id, at, was_protected: guest.ha_enabled });
     }
     events.extend(placement::rules::remove_guest(state, id));
-    let recovery = state.remove_instance(id).and_then(|row| row.recovery);
-    events.extend(recovery.and_then(|recovery| recovery::finished(state, recovery.fence)));
+    let removed = state.remove_instance(id);
+    if let Some(recovery) = removed.and_then(|guest| guest.recovery) {
+        // This may have been the last guest that the fence's recovery waited for.
+        events.extend(recovery::finished(state, recovery.fence));
+    }
     Ok((Reply::Done, events))
 }

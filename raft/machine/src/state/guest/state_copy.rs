@@ -1,8 +1,20 @@
-//! State copies in the replicated state: which are wanted, which are accepted, and which are restored (S11).
+//! State copies: the cluster's copies of each guest's TPM state and UEFI variables, which libvirt keeps on one host.
+//!
+//! A copy is *sealed*, that is, encrypted with the cluster key. Its *summary* in the guest's record says which entry
+//! stored it. A copy that came from a backup has no summary.
+//!
+//! | stage | who acts | function |
+//! | --- | --- | --- |
+//! | watched | The owner's agent uploads a file that differs from its copy. | [`State::watched_state`] |
+//! | stored | The log accepts an upload that is known to be newer. | [`store`] |
+//! | restored | An agent puts the copy in place before a start or a move. | [`State::copies_to_restore`] |
+//! | dropped | The log deletes the copy when the owner stops copying. | [`drop_unwanted`] |
+//!
+//! Invariant: older state never replaces newer state (S11 and rule 53 in deploy/docs/safety.md).
 
 use std::collections::BTreeMap;
 
-use super::custody::is_admitted;
+use super::custody::boot_holds_guests;
 use crate::state::apply::Effect;
 use crate::state::{Host, Instance, State};
 use crate::{
@@ -14,8 +26,8 @@ use crate::{
 const SEAL_BYTES_MAX: usize = 64;
 
 impl Instance {
-    /// Returns the kinds of its state that follow it by copies. State on shared storage needs none, and must never be
-    /// replaced by one.
+    /// Returns the kinds of the guest's state that the cluster copies. State on shared storage needs no copy, and must
+    /// never be replaced by one.
     pub fn copied_state<'a>(&'a self, placement: &'a Placement) -> impl Iterator<Item = StateKind> + use<'a> {
         self.details.iter().flat_map(move |details| {
             let local = details.files.iter().filter(|file| !placement.is_shared(file));
@@ -28,25 +40,27 @@ impl Instance {
         match self.details.as_ref().and_then(|details| details.copied_state.get(&kind)) {
             None => Some("it is not copied"),
             Some(failure) if !failure.is_empty() => Some(failure),
-            Some(_) => (!self.tracking.state_copies.contains_key(&kind)).then_some("no copy has arrived yet"),
+            Some(_) if !self.tracking.state_copies.contains_key(&kind) => Some("no copy has arrived yet"),
+            Some(_) => None,
         }
     }
 
-    /// Returns whether its owner has the newest state files and the newest definition.
+    /// Returns whether `host` is known to have the guest's newest state files and its newest definition.
     pub(crate) fn is_newest_on(&self, host: &HostId) -> bool {
         self.owner == *host && !*self.tracking.died_on_arrival
     }
 
     fn takes_copies_from(&self, host: &Host, boot: BootId) -> bool {
-        let is_there = self.recovery.is_none() && self.state != InstanceState::Migrated;
-        self.is_newest_on(&host.id) && is_there && is_admitted(host, boot)
+        let is_on_owner = self.recovery.is_none() && self.state != InstanceState::Migrated;
+        self.is_newest_on(&host.id) && is_on_owner && boot_holds_guests(host, boot)
     }
 }
 
 impl Host {
-    /// Returns whether its agent can put state copies in place.
+    /// Returns whether the host's agent can put state copies in place.
     pub fn restores_state(&self) -> bool {
-        self.agent.as_ref().and_then(|agent| agent.details.as_ref()).is_some_and(|details| *details.restores_state)
+        let Some(agent) = &self.agent else { return false };
+        agent.details.as_ref().is_some_and(|details| *details.restores_state)
     }
 }
 
@@ -62,8 +76,10 @@ impl State {
     }
 
     fn copied_kinds(&self, guest: &Instance) -> Vec<StateKind> {
-        let undeclared = Placement::default();
-        let placement = self.segment_of(&guest.owner).map_or(&undeclared, |segment| &segment.placement);
+        let placement = match self.segment_of(&guest.owner) {
+            Some(segment) => &segment.placement,
+            None => &Placement::default(),
+        };
         guest.copied_state(placement).collect()
     }
 
@@ -72,29 +88,35 @@ impl State {
         let mut files = BTreeMap::new();
         for guest in self.instances_of(&host.id).filter(|guest| guest.takes_copies_from(host, boot)) {
             for kind in self.copied_kinds(guest) {
-                // A copy that came from a backup has no summary, and counts only once the host has confirmed it.
-                let copy = guest.tracking.state_copies.get(&kind).and(self.state_copies.get(&(guest.id, kind)));
-                files.insert((guest.id, kind), copy.map(|copy| copy.digest));
+                let file = (guest.id, kind);
+                let has_summary = guest.tracking.state_copies.contains_key(&kind);
+                let digest = match self.state_copies.get(&file) {
+                    Some(copy) if has_summary => Some(copy.digest),
+                    // A copy from a backup counts only once the host has confirmed it with an upload.
+                    Some(_) | None => None,
+                };
+                files.insert(file, digest);
             }
         }
         files
     }
 
     /// Returns the copies that a host is to put in place before it starts or defines a guest.
-    pub(super) fn restores(&self, guest: &Instance, host: &HostId) -> Vec<StateRestore> {
-        let only_if_missing = guest.is_newest_on(host);
-        let restores = self.copied_kinds(guest).into_iter().filter_map(|kind| {
+    pub(super) fn copies_to_restore(&self, guest: &Instance, host: &HostId) -> Vec<StateRestore> {
+        let mut restores = Vec::new();
+        for kind in self.copied_kinds(guest) {
+            let Some(copy) = self.state_copies.get(&(guest.id, kind)) else { continue };
             let summary = guest.tracking.state_copies.get(&kind);
-            // A copy from a backup is better than no state, but it must not replace any.
-            let copy = self.state_copies.get(&(guest.id, kind))?;
-            Some(StateRestore {
+            let is_from_backup = summary.is_none();
+            restores.push(StateRestore {
                 copy: copy.clone(),
                 at: summary.map(|summary| summary.at).unwrap_or_default(),
-                only_if_missing: only_if_missing || summary.is_none(),
+                // A copy that may be older than the host's file is better than no state, but it must not replace any.
+                only_if_missing: guest.is_newest_on(host) || is_from_backup,
                 may_fail: guest.details.as_ref().is_some_and(|details| details.may_lose.contains(&kind)),
-            })
-        });
-        restores.collect()
+            });
+        }
+        restores
     }
 
     /// Removes a guest with its copies.
@@ -131,13 +153,18 @@ impl State {
             return Err(Rejected::Invalid(format!("a state copy has at most {STATE_COPY_BYTES_MAX} bytes")));
         }
         let sender = self.host(host).ok_or_else(|| Rejected::UnknownHost(host.clone()))?;
-        let guest = self.instance(&id).filter(|guest| guest.takes_copies_from(sender, upload.boot));
-        let Some(guest) = guest.filter(|guest| self.copied_kinds(guest).contains(&kind)) else {
-            return Err(Rejected::Conflict(format!("the cluster takes no such copy of {id} from {host}")));
+        let guest = match self.instance(&id) {
+            Some(guest) if guest.takes_copies_from(sender, upload.boot) && self.copied_kinds(guest).contains(&kind) => {
+                guest
+            }
+            Some(_) | None => {
+                return Err(Rejected::Conflict(format!("the cluster takes no such copy of {id} from {host}")));
+            }
         };
-        // The file must have been read after the guest came to this host, and after the last copy was.
-        let last_copy = guest.tracking.state_copies.get(&kind).map(|summary| summary.at);
-        if upload.as_of < guest.token.0 || Some(upload.as_of) < last_copy {
+        // The agent must have read the file after the guest came to its host, and after the last copy was stored.
+        let predates_owner = upload.as_of < guest.token.0;
+        let predates_last_copy = guest.tracking.state_copies.get(&kind).is_some_and(|last| upload.as_of < last.at);
+        if predates_owner || predates_last_copy {
             return Err(Rejected::Conflict(format!("the copy of {id} may be older than the cluster's")));
         }
         Ok(())
@@ -149,7 +176,8 @@ pub(in crate::state) fn drop_unwanted(state: &mut State, id: InstanceId) {
     let Some(guest) = state.instance(&id) else { return };
     let wanted = state.copied_kinds(guest);
     let stored = guest.tracking.state_copies.keys().copied();
-    for kind in stored.filter(|kind| !wanted.contains(kind)).collect::<Vec<_>>() {
+    let unwanted: Vec<StateKind> = stored.filter(|kind| !wanted.contains(kind)).collect();
+    for kind in unwanted {
         state.state_copies.remove(&(id, kind));
         if let Some(guest) = state.instances.get_mut(&id) {
             guest.tracking.state_copies.remove(&kind);

@@ -1,9 +1,13 @@
-//! Guest status for operators: whether a guest really runs, and which guests need attention (L4).
+//! Guest status for operators: whether a guest really runs, and which guests need attention (L4 in
+//! deploy/docs/safety.md).
+//!
+//! Each `why_` function returns the text of one problem, or `None` if the guest does not have that problem.
 
 use std::collections::BTreeMap;
 
+use super::is_in_service;
 use crate::policy::parked_reasons;
-use crate::state::{Host, HostState, Instance, RecoveryStage, State, recovery};
+use crate::state::{Host, Instance, RecoveryStage, State, recovery};
 use crate::{
     FaultKind, HostId, InstanceId, InstanceState, Obstacle, StopKind, StoreNeed, Verdict, pinned, storage_obstacle,
     store_needs,
@@ -12,7 +16,7 @@ use crate::{
 /// How far the stored state of a guest, which is its owner's last report, still holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
-    /// It holds.
+    /// The guest is as its owner reported it.
     AsReported,
     /// The guest ran, and ended with its host or is ending with its shutdown.
     Down,
@@ -36,7 +40,8 @@ pub struct GuestProblem {
 /// A kind of problem, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
-    /// Two hosts report it as running, or another guest writes its disk. At the end of a live migration that lasts until the source's next report.
+    /// Two hosts report it as running, or another guest writes its disk. A live migration that has just ended looks
+    /// like this too, until the source's next report.
     RunsTwice,
     /// It is protected and should run, and does not.
     Down,
@@ -61,26 +66,30 @@ impl ProblemKind {
     }
 }
 
-/// What keeps every other host from the stores of a host's guests. Most guests of a host have the same needs.
-type StorageVerdicts<'a> = BTreeMap<(&'a HostId, Vec<StoreNeed>), Option<(&'a HostId, Obstacle)>>;
+/// The answers of [`State::obstacle_on_all_peers`], by owner and needs. Most guests of a host have the same needs.
+type PeerObstacleCache<'a> = BTreeMap<(&'a HostId, Vec<StoreNeed>), Option<(&'a HostId, Obstacle)>>;
 
 impl State {
     /// Returns how far the stored state of a guest still holds.
-    pub fn presence(&self, row: &Instance) -> Presence {
-        let Some(owner) = self.host(&row.owner) else { return Presence::Unknown };
-        if row.recovery.is_none() && row.state != InstanceState::Running {
-            return Presence::AsReported;
+    pub fn presence(&self, guest: &Instance) -> Presence {
+        let Some(owner) = self.host(&guest.owner) else { return Presence::Unknown };
+        if guest.recovery.is_none() {
+            if guest.state != InstanceState::Running {
+                return Presence::AsReported;
+            }
+            if self.is_shutting_down(owner) {
+                return Presence::Down;
+            }
+            if self.is_silent(owner) {
+                return if majority_reads_off(self, owner) { Presence::Down } else { Presence::Unknown };
+            }
+            if is_in_service(owner) {
+                return Presence::AsReported;
+            }
         }
-        if self.is_shutting_down(owner) && row.recovery.is_none() {
-            return Presence::Down;
-        }
-        if self.is_silent(owner) && row.recovery.is_none() {
-            let off = owner.votes.values().filter(|vote| vote.verdict == Verdict::PoweredOff).count();
-            let reads_off = self.cluster().is_some_and(|cluster| off >= cluster.majority());
-            return if reads_off { Presence::Down } else { Presence::Unknown };
-        }
-        let has_died = row.recovery.is_some() || !matches!(owner.state, HostState::New | HostState::Up { .. });
-        if has_died && !recovery::may_run(self, owner, row.id) { Presence::Down } else { Presence::AsReported }
+        // The guest is in recovery, or its owner is fenced or has rebooted. It is down unless the owner lists it in a
+        // boot that is not proven over.
+        if recovery::may_run(self, owner, guest.id) { Presence::AsReported } else { Presence::Down }
     }
 
     /// Returns whether a host has announced a shutdown or a reboot, and is within its grace.
@@ -95,145 +104,208 @@ impl State {
 
     /// Returns the guests that need attention, worst first.
     pub fn guest_problems(&self) -> Vec<GuestProblem> {
-        let mut copies: BTreeMap<InstanceId, Vec<&HostId>> = BTreeMap::new();
-        for host in self.hosts().filter(|host| !self.is_silent(host)) {
-            let running = host.agent.iter().flat_map(|agent| agent.running.difference(&agent.moving));
-            for id in running.filter(|id| recovery::may_run(self, host, **id)) {
-                copies.entry(*id).or_default().push(&host.id);
-            }
-        }
-        let mut problems = self.server_problems();
-        let mut shared_disks = self.shared_disks();
-        let mut verdicts = StorageVerdicts::new();
+        let running_copies = self.running_copies();
         let parked = parked_reasons(self);
-        for row in self.instances() {
-            let hosts = copies.get(&row.id).map_or(&[][..], Vec::as_slice);
-            let found = [
-                (ProblemKind::RunsTwice, runs_twice(row, hosts).or(shared_disks.remove(&row.id))),
-                (
-                    ProblemKind::Down,
-                    row.ha_enabled
-                        .then(|| {
-                            if hosts.is_empty() {
-                                self.why_down(row, parked.get(&row.id))
-                            } else {
-                                self.why_stalled(row).or_else(|| self.why_without_storage(row))
-                            }
-                        })
-                        .flatten(),
-                ),
-                (ProblemKind::Misconfigured, misconfigured(row)),
-                (ProblemKind::Pinned, self.why_pinned(row, &mut verdicts)),
+        let mut double_writers = self.double_writers();
+        let mut cache = PeerObstacleCache::new();
+
+        let mut problems = self.server_problems();
+        for guest in self.instances() {
+            let hosts = running_copies.get(&guest.id).map(Vec::as_slice).unwrap_or_default();
+            let runs_twice = why_running_twice(guest, hosts).or(double_writers.remove(&guest.id));
+            let down = if !guest.ha_enabled {
+                None
+            } else if hosts.is_empty() {
+                self.why_down(guest, parked.get(&guest.id))
+            } else {
+                self.why_stalled(guest).or_else(|| self.why_without_storage(guest))
+            };
+            let checks = [
+                (ProblemKind::RunsTwice, runs_twice),
+                (ProblemKind::Down, down),
+                (ProblemKind::Misconfigured, why_misconfigured(guest)),
+                (ProblemKind::Pinned, self.why_pinned(guest, &mut cache)),
             ];
-            problems.extend(found.into_iter().filter_map(|(kind, text)| {
-                text.map(|text| GuestProblem { instance: row.id, name: row.name.clone(), kind, text })
-            }));
+            for (kind, text) in checks {
+                if let Some(text) = text {
+                    problems.push(GuestProblem { instance: guest.id, name: guest.name.clone(), kind, text });
+                }
+            }
         }
         problems.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
         problems
     }
 
-    fn why_down(&self, row: &Instance, lack: Option<&String>) -> Option<String> {
-        let host = &row.owner;
-        if row.recovery.is_none() && self.host(host).is_some_and(|owner| self.is_shutting_down(owner)) {
-            return None;
+    /// Returns the hosts that run each guest. Silent hosts and copies in a live migration do not count.
+    fn running_copies(&self) -> BTreeMap<InstanceId, Vec<&HostId>> {
+        let mut copies: BTreeMap<InstanceId, Vec<&HostId>> = BTreeMap::new();
+        for host in self.hosts().filter(|host| !self.is_silent(host)) {
+            let Some(agent) = &host.agent else { continue };
+            for id in agent.running.difference(&agent.moving) {
+                if recovery::may_run(self, host, *id) {
+                    copies.entry(*id).or_default().push(&host.id);
+                }
+            }
         }
+        copies
+    }
 
-        let start = row.tracking.requests.iter().find(|request| request.action.power() == Some(true));
-        let why = match (row.recovery.as_ref().map(|recovery| &recovery.stage), row.state) {
-            (Some(RecoveryStage::Parked(why)), _) => format!("it is parked: {}", why.explained(lack)),
-            _ if row.assignment().is_none() && self.holding_rule(row).is_some() => self.why_held(row)?,
-            (Some(RecoveryStage::Assigned(order)), _) if self.waits_for_lock(row) => format!(
+    /// Explains a protected guest that no host runs. `parked_reason` is the planner's reason for finding it no target.
+    fn why_down(&self, guest: &Instance, parked_reason: Option<&String>) -> Option<String> {
+        let why = match &guest.recovery {
+            Some(recovery) => self.why_not_recovered_yet(guest, &recovery.stage, parked_reason)?,
+            None => self.why_down_on_owner(guest)?,
+        };
+        match guest.tracking.failure.as_str() {
+            "" => Some(format!("is down: {why}")),
+            failure => Some(format!("is down: {why} ({failure})")),
+        }
+    }
+
+    fn why_not_recovered_yet(
+        &self,
+        guest: &Instance,
+        stage: &RecoveryStage,
+        parked_reason: Option<&String>,
+    ) -> Option<String> {
+        match stage {
+            RecoveryStage::Parked(why) => Some(format!("it is parked: {}", why.explained(parked_reason))),
+            RecoveryStage::Assigned(order) if self.waits_for_lock(guest) => Some(format!(
                 "it waits for a lock on its disk, and starts on {} when that ends; a dead host's lock lasts about 90 s on \
                  NFS 4, and on NFS 3 until that host boots",
                 order.host
-            ),
-            (Some(RecoveryStage::Assigned(order)), _) => format!("it is being started on {}", order.host),
-            (Some(RecoveryStage::Waiting | RecoveryStage::Refused { .. }), _) => "it is waiting for a target".into(),
-            (None, _) if self.presence(row) == Presence::Down => format!("{host} is off or has rebooted"),
-            (None, InstanceState::Crashed | InstanceState::Stopped)
-                if row.tracking.crashes.is_parked && start.is_none() =>
-            {
-                format!(
-                    "it crashed on {host} again after {} restart(s), and is parked; find out why, and run 'quorumfence instance start {}'",
-                    row.tracking.crashes.restarts, row.id
-                )
+            )),
+            RecoveryStage::Assigned(order) => Some(format!("it is being started on {}", order.host)),
+            RecoveryStage::Waiting | RecoveryStage::Refused { .. } => {
+                if self.holding_rule(guest).is_some() {
+                    return self.why_held(guest);
+                }
+                Some("it is waiting for a target".into())
             }
-            (None, InstanceState::Crashed) if start.is_some() => {
-                format!("it crashed, and '{}' is pending on {host}", start?.action)
-            }
-            (None, InstanceState::Crashed) => format!("it crashed or failed to start on {host}"),
-            (None, InstanceState::Migrated) => format!("it left {host} by live migration, and no host reports it"),
-            (None, InstanceState::Stopped) if row.tracking.left_down && start.is_none() => format!(
-                "it died with {host} while evacuation was off; run 'quorumfence instance start', or 'stop' to leave it down"
-            ),
-            (None, InstanceState::Stopped) => format!("'{}' is pending on {host}", start?.action),
-            (None, InstanceState::Running | InstanceState::Moving) => return None,
-        };
-        Some(match row.tracking.failure.as_str() {
-            "" => format!("is down: {why}"),
-            failure => format!("is down: {why} ({failure})"),
-        })
+        }
     }
 
-    fn why_stalled(&self, row: &Instance) -> Option<String> {
-        let host = &row.owner;
-        let Some(kind) = self.guest_fault(row) else {
-            let stall = row.details.as_ref().map(|details| details.stall.as_str()).filter(|why| !why.is_empty())?;
-            return row.recovery.is_none().then(|| format!("is down on {host}: {stall}"));
+    fn why_down_on_owner(&self, guest: &Instance) -> Option<String> {
+        let host = &guest.owner;
+        if self.host(host).is_some_and(|owner| self.is_shutting_down(owner)) {
+            // The host announced its stop, and still has time to return (rule 28).
+            return None;
+        }
+        if self.holding_rule(guest).is_some() {
+            return self.why_held(guest);
+        }
+        if self.presence(guest) == Presence::Down {
+            return Some(format!("{host} is off or has rebooted"));
+        }
+        let why = match (guest.state, guest.request_to_run()) {
+            (InstanceState::Crashed, Some(start)) => format!("it crashed, and '{}' is pending on {host}", start.action),
+            (InstanceState::Stopped, Some(start)) => format!("'{}' is pending on {host}", start.action),
+            (InstanceState::Crashed | InstanceState::Stopped, None) if guest.tracking.crashes.is_parked => format!(
+                "it crashed on {host} again after {} restart(s), and is parked; find out why, and run 'quorumfence \
+                 instance start {}'",
+                guest.tracking.crashes.restarts, guest.id
+            ),
+            (InstanceState::Crashed, None) => format!("it crashed or failed to start on {host}"),
+            (InstanceState::Stopped, None) if guest.tracking.left_down => format!(
+                "it died with {host} while evacuation was off; run 'quorumfence instance start', or 'stop' to leave it down"
+            ),
+            // Somebody has stopped it on purpose.
+            (InstanceState::Stopped, None) => return None,
+            (InstanceState::Migrated, _) => format!("it left {host} by live migration, and no host reports it"),
+            (InstanceState::Running | InstanceState::Moving, _) => return None,
+        };
+        Some(why)
+    }
+
+    /// Explains a guest that has a process and yet does not run.
+    fn why_stalled(&self, guest: &Instance) -> Option<String> {
+        let host = &guest.owner;
+        let Some(kind) = self.guest_fault(guest) else {
+            let stall = guest.details.as_ref()?.stall.as_str();
+            if stall.is_empty() || guest.recovery.is_some() {
+                return None;
+            }
+            return Some(format!("is down on {host}: {stall}"));
         };
         let advice = match kind {
             FaultKind::IoError => "repair its storage, and run 'virsh resume' there",
-            _ if row.requested_power().is_some() => "a request about it is pending",
+            _ if guest.requested_power().is_some() => "a request about it is pending",
             FaultKind::Crashed | FaultKind::Hung => "it is not restarted; look at its console, then stop and start it",
         };
         Some(format!("is down: it {kind} on {host}; {advice}"))
     }
 
-    fn why_without_storage(&self, row: &Instance) -> Option<String> {
-        let owner = self.host(&row.owner).filter(|owner| owner.up_boot().is_some() && row.recovery.is_none())?;
-        if let Some(disk) = owner.storage()?.io_errors.get(&row.id) {
+    /// Explains a running guest that gets I/O errors, or whose owner cannot use a store that the guest writes to.
+    fn why_without_storage(&self, guest: &Instance) -> Option<String> {
+        let owner = self.host(&guest.owner)?;
+        if owner.up_boot().is_none() || guest.recovery.is_some() {
+            return None;
+        }
+        if let Some(disk) = owner.storage()?.io_errors.get(&guest.id) {
             return Some(format!(
                 "gets I/O errors from its disk {disk} on {}; repair its storage, then check its file systems",
                 owner.id
             ));
         }
-        let mut needs = store_needs(row, &self.segment_of(&owner.id)?.placement, Some(owner));
+        let mut needs = store_needs(guest, &self.segment_of(&owner.id)?.placement, Some(owner));
         needs.retain(|need| need.is_written);
-        Some(format!("may be stalled: {} {}", owner.id, storage_obstacle(&needs, owner)?))
+        let obstacle = storage_obstacle(&needs, owner)?;
+        Some(format!("may be stalled: {} {obstacle}", owner.id))
     }
 
-    fn why_pinned<'a>(&'a self, row: &'a Instance, verdicts: &mut StorageVerdicts<'a>) -> Option<String> {
-        let owner = self.host(&row.owner).filter(|_| row.ha_enabled && !row.tracking.undefined)?;
-        let placement = &self.segment(owner.segment()?)?.placement;
-        if let Some(obstacle) = pinned(row, placement) {
-            return Some(format!("stays on {}: {obstacle}", row.owner));
+    /// Explains a protected guest whose local state or whose storage keeps it from running on another host.
+    fn why_pinned<'a>(&'a self, guest: &'a Instance, cache: &mut PeerObstacleCache<'a>) -> Option<String> {
+        if !guest.ha_enabled || guest.tracking.undefined {
+            return None;
         }
+        let owner = self.host(&guest.owner)?;
+        let placement = &self.segment(owner.segment()?)?.placement;
+        if let Some(obstacle) = pinned(guest, placement) {
+            return Some(format!("stays on {}: {obstacle}", guest.owner));
+        }
+        // The rest applies only if the owner's agent checks storage.
         owner.storage()?;
-        let verdict = verdicts.entry((&owner.id, store_needs(row, placement, Some(owner))));
-        let (peer, obstacle) =
-            verdict.or_insert_with_key(|(_, needs)| self.obstacle_on_all_peers(owner, needs)).as_ref()?;
-        Some(format!("stays on {}: no other host can use its storage; {peer} {obstacle}", row.owner))
+        let needs = store_needs(guest, placement, Some(owner));
+        let entry = cache.entry((&owner.id, needs));
+        let answer = entry.or_insert_with_key(|(_, needs)| self.obstacle_on_all_peers(owner, needs));
+        let (peer, obstacle) = answer.as_ref()?;
+        Some(format!("stays on {}: no other host can use its storage; {peer} {obstacle}", guest.owner))
     }
 
-    /// Returns the first host's obstacle if every other host of a segment that is up has one.
+    /// Returns the first peer and its obstacle if no peer can serve these needs. Peers are the other hosts of the
+    /// owner's segment that are up.
     fn obstacle_on_all_peers(&self, owner: &Host, needs: &[StoreNeed]) -> Option<(&HostId, Obstacle)> {
         let peers = self.hosts().filter(|host| host.id != owner.id && host.segment() == owner.segment());
         let mut first = None;
         for peer in peers.filter(|peer| peer.up_boot().is_some()) {
-            first.get_or_insert((&peer.id, storage_obstacle(needs, peer)?));
+            // One peer without an obstacle is enough, and ends the search.
+            let obstacle = storage_obstacle(needs, peer)?;
+            if first.is_none() {
+                first = Some((&peer.id, obstacle));
+            }
         }
         first
     }
 }
 
-fn runs_twice(row: &Instance, hosts: &[&HostId]) -> Option<String> {
-    let names = || Vec::from_iter(hosts.iter().map(|host| host.as_str())).join(" and ");
-    (hosts.len() > 1).then(|| format!("is running on {}; it belongs to {}", names(), row.owner))
+fn majority_reads_off(state: &State, host: &Host) -> bool {
+    let off_votes = host.votes.values().filter(|vote| vote.verdict == Verdict::PoweredOff).count();
+    state.cluster().is_some_and(|cluster| off_votes >= cluster.majority())
 }
 
-fn misconfigured(row: &Instance) -> Option<String> {
-    let details = row.details.as_ref().filter(|details| !details.problem.is_empty() && !row.tracking.undefined)?;
-    let effect = if row.ha_enabled { "is protected, but" } else { "is not protected:" };
-    Some(format!("on {} {effect} {}", row.owner, details.problem))
+fn why_running_twice(guest: &Instance, hosts: &[&HostId]) -> Option<String> {
+    if hosts.len() < 2 {
+        return None;
+    }
+    let names: Vec<&str> = hosts.iter().map(|host| host.as_str()).collect();
+    Some(format!("is running on {}; it belongs to {}", names.join(" and "), guest.owner))
+}
+
+fn why_misconfigured(guest: &Instance) -> Option<String> {
+    let details = guest.details.as_ref()?;
+    if details.problem.is_empty() || guest.tracking.undefined {
+        return None;
+    }
+    let effect = if guest.ha_enabled { "is protected, but" } else { "is not protected:" };
+    Some(format!("on {} {effect} {}", guest.owner, details.problem))
 }

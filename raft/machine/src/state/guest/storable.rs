@@ -1,4 +1,7 @@
 //! Reduction of an agent's report to the fields that the cluster version in force stores.
+//!
+//! An agent may be newer than some of the controllers. If only the newer controllers stored its additional fields, the
+//! replicas would disagree (S8 in deploy/docs/safety.md).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -21,8 +24,8 @@ impl State {
         if !self.records_guests() && report.has_guest_records() {
             report.to_mut().strip_guest_records();
         }
-        if self.version() < Version::HAS_FALLBACKS && report.details.iter().any(|details| details.feeder.is_some()) {
-            report.to_mut().details.iter_mut().for_each(|details| *Arc::make_mut(details).feeder = None);
+        if self.version() < Version::HAS_FALLBACKS && report.has_feeder_report() {
+            report.to_mut().strip_feeder_report();
         }
         report
     }
@@ -31,21 +34,42 @@ impl State {
 impl AgentReport {
     /// Returns whether the report needs [`Version::GUARDS_GUESTS`].
     pub fn has_details(&self) -> bool {
-        self.details.is_some() || self.instances.iter().any(|row| row.details.is_some())
+        self.details.is_some() || self.instances.iter().any(|guest| guest.details.is_some())
     }
 
     /// Returns whether the report needs [`Version::IDENTIFIES_STORAGE`].
     pub(crate) fn has_storage(&self) -> bool {
-        let mut guests = self.instances.iter().filter_map(|row| row.details.as_ref());
-        self.details.as_ref().is_some_and(|host| host.storage.is_some())
-            || guests.any(|guest| !guest.network_disks.is_empty())
+        if let Some(host) = self.details.as_ref()
+            && host.storage.is_some()
+        {
+            return true;
+        }
+        self.details_of_guests().any(|guest| !guest.network_disks.is_empty())
     }
 
     /// Returns whether the report needs [`Version::RECORDS_GUESTS`].
     pub(crate) fn has_guest_records(&self) -> bool {
-        let mut guests = self.instances.iter().filter_map(|row| row.details.as_ref());
-        self.details.as_ref().is_some_and(|host| *host.restores_state || !host.hardware.is_unset())
-            || guests.any(|guest| guest.has_records())
+        if let Some(host) = self.details.as_ref()
+            && (*host.restores_state || !host.hardware.is_unset())
+        {
+            return true;
+        }
+        self.details_of_guests().any(GuestDetails::has_records)
+    }
+
+    /// Returns whether the report needs [`Version::HAS_FALLBACKS`].
+    fn has_feeder_report(&self) -> bool {
+        self.details.as_ref().is_some_and(|host| host.feeder.is_some())
+    }
+
+    fn details_of_guests(&self) -> impl Iterator<Item = &GuestDetails> {
+        self.instances.iter().filter_map(|guest| guest.details.as_deref())
+    }
+
+    fn strip_feeder_report(&mut self) {
+        if let Some(host) = self.details.as_mut() {
+            *Arc::make_mut(host).feeder = None;
+        }
     }
 
     fn strip_guest_records(&mut self) {
@@ -53,32 +77,37 @@ impl AgentReport {
             *host.restores_state = false;
             host.hardware = Added::default();
         }
-        let guests = self.instances.iter_mut().filter_map(|row| row.details.as_mut());
-        guests.filter(|guest| guest.has_records()).for_each(|guest| Arc::make_mut(guest).strip_records());
+        let guests = self.instances.iter_mut().filter_map(|guest| guest.details.as_mut());
+        for guest in guests.filter(|guest| guest.has_records()) {
+            Arc::make_mut(guest).strip_records();
+        }
     }
 
     fn strip_storage(&mut self) {
         if let Some(host) = self.details.as_mut() {
             *Arc::make_mut(host).storage = None;
         }
-        let guests = self.instances.iter_mut().filter_map(|row| row.details.as_mut());
+        let guests = self.instances.iter_mut().filter_map(|guest| guest.details.as_mut());
         for guest in guests.filter(|guest| !guest.network_disks.is_empty()) {
             Arc::make_mut(guest).network_disks.clear();
         }
     }
 
-    /// Reduces the report to what older cluster versions store. They cannot protect a guest whose definition was left
-    /// out.
+    /// Reduces the report to what the cluster versions before [`Version::GUARDS_GUESTS`] store.
     pub(crate) fn strip_details(&mut self) {
         self.details = Added(None);
-        for row in &mut self.instances {
-            row.ha_enabled &= !row.omits_definition();
-            row.details = Added(None);
+        for guest in &mut self.instances {
+            if guest.omits_definition() {
+                // Those versions cannot ask for a definition later, and a recovery needs it.
+                guest.ha_enabled = false;
+            }
+            guest.details = Added(None);
         }
     }
 }
 
 impl GuestDetails {
+    /// Returns whether any field is set that needs [`Version::RECORDS_GUESTS`].
     fn has_records(&self) -> bool {
         let has_disks = self.disks_digest.is_some() || !self.exclusive_disks.is_empty();
         let is_for_planner = !self.size.is_unset() || *self.answers;

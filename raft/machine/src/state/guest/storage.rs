@@ -1,4 +1,9 @@
 //! Guests' storage in the state: which storage each guest last ran on, and what agents are to check.
+//!
+//! A *store* is the address of a place that holds disks, such as a folder or a Ceph pool. The same address may lead to
+//! different storage on each host, so agents also report its *identity*, such as Ceph's fsid. The log records the
+//! identities when a guest starts, and each start that the cluster orders compares them (rule 52 in
+//! deploy/docs/safety.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +22,7 @@ impl AgentFacts {
 }
 
 impl Host {
-    /// Returns what it reported last about storage; `None` if its agent checks none.
+    /// Returns what the host reported last about storage; `None` if its agent checks none.
     pub fn storage(&self) -> Option<&StorageReport> {
         self.agent.as_ref()?.storage()
     }
@@ -29,15 +34,20 @@ impl Host {
 }
 
 impl Instance {
-    /// Returns the details to store from its owner's row.
+    /// Returns the details to store when the guest's owner lists it like this.
     ///
     /// A guest that does not run keeps the mounts that its files were on. Its host may have booted without them, and
     /// the same paths then lead to whatever lies below the mount points.
-    pub(super) fn details_after(&self, row: &InstanceReport, version: Version) -> Option<Arc<GuestDetails>> {
-        let details = row.details.as_ref()?;
-        let keeps_mounts = version >= Version::IDENTIFIES_STORAGE && row.state != InstanceState::Running;
-        let kept = self.details.as_ref().filter(|_| keeps_mounts).and_then(|known| details.with_mounts_of(known));
-        Some(kept.map_or_else(|| Arc::clone(details), Arc::new))
+    pub(super) fn details_after(&self, listing: &InstanceReport, version: Version) -> Option<Arc<GuestDetails>> {
+        let listed = listing.details.as_ref()?;
+        if version >= Version::IDENTIFIES_STORAGE
+            && listing.state != InstanceState::Running
+            && let Some(stored) = self.details.as_ref()
+            && let Some(with_stored_mounts) = listed.with_mounts_of(stored)
+        {
+            return Some(Arc::new(with_stored_mounts));
+        }
+        Some(Arc::clone(listed))
     }
 }
 
@@ -51,32 +61,38 @@ impl State {
     pub fn segment_storage(&self) -> BTreeMap<SegmentId, SegmentStorage> {
         let mut shared: BTreeMap<&SegmentId, BTreeSet<Store>> = BTreeMap::new();
         for guest in self.instances().filter(|guest| guest.ha_enabled && !guest.tracking.undefined) {
-            let Some((details, segment)) = guest.details.as_ref().zip(self.segment_of(&guest.owner)) else { continue };
+            let Some(details) = guest.details.as_ref() else { continue };
+            let Some(segment) = self.segment_of(&guest.owner) else { continue };
             let stores = shared.entry(&segment.id).or_default();
             let files = details.files.iter().filter(|file| segment.placement.is_shared(file));
             stores.extend(files.filter_map(|file| file.store()));
             stores.extend(details.network_disks.iter().map(|disk| disk.store.clone()));
         }
-        let all = self.segments().map(|segment| {
-            let stores = shared.remove(&segment.id).unwrap_or_default();
-            let heartbeat = segment.policy.storage_heartbeat.resolve(&stores);
-            (
-                segment.id.clone(),
-                SegmentStorage { stores: stores.into_iter().take(STORES_MAX + 1).collect(), heartbeat },
-            )
-        });
-        all.collect()
+
+        let mut by_segment = BTreeMap::new();
+        for segment in self.segments() {
+            let all_stores = shared.remove(&segment.id).unwrap_or_default();
+            let heartbeat = segment.policy.storage_heartbeat.resolve(&all_stores);
+            // One store past the limit tells the agents that there are too many.
+            let stores = all_stores.into_iter().take(STORES_MAX + 1).collect();
+            by_segment.insert(segment.id.clone(), SegmentStorage { stores, heartbeat });
+        }
+        by_segment
     }
 
     /// Returns whether the start of a guest waits on its target for a lock on one of its disks.
     pub fn waits_for_lock(&self, guest: &Instance) -> bool {
-        let report = guest.assignment().and_then(|order| self.host(&order.host)?.storage());
-        report.is_some_and(|report| report.lock_waits.contains(&guest.id))
+        let Some(order) = guest.assignment() else { return false };
+        let Some(report) = self.host(&order.host).and_then(Host::storage) else { return false };
+        report.lock_waits.contains(&guest.id)
     }
 
+    /// Returns what an agent must check and clear right before it starts a guest.
     pub(super) fn start_conditions(&self, guest: &Instance) -> StartConditions {
-        let undeclared = Placement::default();
-        let placement = self.segment_of(&guest.owner).map_or(&undeclared, |segment| &segment.placement);
+        let placement = match self.segment_of(&guest.owner) {
+            Some(segment) => &segment.placement,
+            None => &Placement::default(),
+        };
         StartConditions {
             stores: store_needs(guest, placement, self.host(&guest.owner)),
             dead_clients: self.dead_clients(guest),
@@ -94,47 +110,47 @@ impl State {
         self.dead_addresses([&guest.owner, &fence.host].into_iter().filter_map(|id| self.host(id)))
     }
 
-    /// Returns the addresses by which Ceph knows these hosts, as far as no host that may live has them.
+    /// Returns the addresses by which Ceph knows these hosts, except for those that a host which may be alive uses.
     pub(in crate::state) fn dead_addresses<'a>(
         &self,
         former_hosts: impl Iterator<Item = &'a Host>,
     ) -> BTreeSet<String> {
         let mut addresses: BTreeSet<String> = former_hosts.flat_map(Host::ceph_addresses).cloned().collect();
-        // That leaves out a former host that has booted again, and an address that hosts share behind a NAT.
-        let may_live = self
-            .hosts()
-            .filter(|host| host.agent.as_ref().is_some_and(|agent| !recovery::is_over(self, host, agent.boot)));
-        for address in may_live.flat_map(Host::ceph_addresses) {
-            addresses.remove(address);
+        // A former host may have booted again, and hosts behind a NAT share one address.
+        for host in self.hosts() {
+            let Some(agent) = &host.agent else { continue };
+            if !recovery::is_over(self, host, agent.boot) {
+                for address in host.ceph_addresses() {
+                    addresses.remove(address);
+                }
+            }
         }
         addresses
     }
 }
 
-/// Records the identities of the stores on which a host has started its guests.
-///
-/// They hold until the guest's next start: QEMU keeps a disk open even if its path comes to lead elsewhere.
+/// Records the identities of the stores on which a host runs its guests. `before` is from the host's previous report.
 pub(in crate::state) fn record_identities(state: &mut State, host: &HostId, before: Option<&AgentFacts>) {
     let Some(facts) = state.host(host).and_then(|host| host.agent.as_ref()) else { return };
+    let Some(report) = facts.storage() else { return };
     let mut changed = Vec::new();
     for guest in state.instances_of(host).filter(|guest| guest.recovery.is_none() && facts.runs(&guest.id)) {
-        let Some((details, report)) = guest.details.as_ref().zip(facts.storage()) else { continue };
-        let known = &*guest.tracking.stores;
+        let Some(details) = guest.details.as_ref() else { continue };
         let was_running = before.is_some_and(|before| before.boot == facts.boot && before.runs(&guest.id));
-        let identities = details.stores().filter_map(|store| {
-            if let Some(identity) = known.of(&store).filter(|_| was_running) {
-                return Some((store, identity.clone()));
+        let mut identities = StoreIdentities::default();
+        for store in details.stores() {
+            let recorded = guest.tracking.stores.of(&store);
+            let identity = if was_running && recorded.is_some() {
+                // An identity holds until the next start: QEMU keeps a disk open even if its path leads elsewhere now.
+                recorded
+            } else {
+                current_identity(report, &store, recorded)
+            };
+            if let Some(identity) = identity {
+                identities.0.insert(store, identity.clone());
             }
-            // A store that does not answer is still the same store.
-            let reading = report
-                .stores
-                .get(&store)
-                .filter(|reading| reading.status == StoreStatus::Reached || !reading.identity.is_empty());
-            let identity = reading.map(|reading| &reading.identity).or(known.of(&store))?;
-            (!identity.is_empty()).then(|| (store, identity.clone()))
-        });
-        let identities = StoreIdentities(identities.collect());
-        if identities != *known {
+        }
+        if identities != *guest.tracking.stores {
             changed.push((guest.id, identities));
         }
     }
@@ -145,7 +161,18 @@ pub(in crate::state) fn record_identities(state: &mut State, host: &HostId, befo
     }
 }
 
-/// Returns the events for what is new in the report that a host has just stored.
+/// Returns the identity that a host finds at a store, or the recorded one if the host cannot tell.
+fn current_identity<'a>(report: &'a StorageReport, store: &Store, recorded: Option<&'a String>) -> Option<&'a String> {
+    let identity = match report.stores.get(store) {
+        Some(reading) if reading.status == StoreStatus::Reached || !reading.identity.is_empty() => &reading.identity,
+        // A store that does not answer is still the same store.
+        Some(_) | None => recorded?,
+    };
+    if identity.is_empty() { None } else { Some(identity) }
+}
+
+/// Returns an event for each store that has failed or recovered since a host's previous report, and for each guest that
+/// has begun to get I/O errors. The new report must be stored already.
 pub(in crate::state) fn events(state: &State, host: &HostId, before: Option<&AgentFacts>) -> Vec<Event> {
     let Some(now) = state.host(host).and_then(Host::storage) else { return Vec::new() };
     let nothing = StorageReport::default();
@@ -160,7 +187,10 @@ pub(in crate::state) fn events(state: &State, host: &HostId, before: Option<&Age
         }
     }
     for (id, disk) in now.io_errors.iter().filter(|(id, _)| !before.io_errors.contains_key(id)) {
-        let guest = state.instance(id).map_or_else(|| id.to_string(), |guest| guest.name.clone());
+        let guest = match state.instance(id) {
+            Some(guest) => guest.name.clone(),
+            None => id.to_string(),
+        };
         events.push(MonitorEvent::IoErrors { guest, disk: disk.clone() });
     }
     events.into_iter().map(|event| Event::HostChanged { host: host.clone(), what: HostEvent::Monitor(event) }).collect()

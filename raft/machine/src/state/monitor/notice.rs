@@ -86,7 +86,7 @@ fn ending(state: &State, host: &Host, row: &Instance) -> Option<RestartEnding> {
         None if runs && row.owner == host.id => RestartEnding::Restarted,
         None if runs => RestartEnding::Moved,
         None if row.tracking.crashes.is_parked => RestartEnding::KeepsCrashing,
-        None if !guest::restarts_on(state, host) => RestartEnding::Held,
+        None if !guest::may_restart_on(state, host) => RestartEnding::Held,
         None => RestartEnding::LeftAlone,
     })
 }
