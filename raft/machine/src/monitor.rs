@@ -21,7 +21,7 @@ pub struct MonitorReport {
     pub guests: BTreeMap<InstanceId, GuestFault>,
     /// The watched systemd units that have failed.
     pub units: BTreeMap<String, UnitFault>,
-    /// The storage heartbeat directories, each with why it is lost; empty while it works.
+    /// The storage heartbeat directories, each with the reason why it is lost. The reason is empty while it works.
     pub directories: BTreeMap<String, String>,
     /// Why a monitor does not work as configured.
     pub errors: Vec<String>,
@@ -63,35 +63,35 @@ pub struct MonitorState {
     pub units: BTreeMap<String, UnitRestarts>,
     /// The failures that have no notification yet, oldest first. Each notification needs a log entry of its own.
     pub unnotified: Vec<(ClusterTime, Failure)>,
-    /// When its failed units or lost directories last changed.
+    /// When the host's failed units or lost directories last changed.
     pub changed: ClusterTime,
-    /// Whether it takes no guests because of those.
+    /// Whether the host takes no guests, because of a failed unit or a lost directory.
     pub degraded: bool,
-    /// Whether its compute service is to be disabled for that.
+    /// Whether the host's compute service in Nova is to be disabled, because the host is degraded.
     pub disabled: bool,
 }
 
 /// The restarts of one unit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct UnitRestarts {
-    /// Their number.
+    /// How many restarts were ordered.
     pub count: u32,
-    /// When the first was ordered.
+    /// When the first restart was ordered.
     pub first: ClusterTime,
-    /// When the last was ordered.
+    /// When the last restart was ordered.
     pub last: ClusterTime,
-    /// The failure that the last is for.
+    /// The [`UnitFault::failure`] that the last restart was ordered for.
     pub failure: u64,
 }
 
 /// A failure that a monitor has found.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Failure {
-    /// Of a guest.
+    /// A guest has a fault.
     Guest(InstanceId, FaultKind),
-    /// Of a systemd unit.
+    /// This systemd unit has failed.
     Unit(String),
-    /// Of a storage heartbeat directory.
+    /// The host cannot write to this storage heartbeat directory.
     Directory(String),
 }
 
@@ -104,11 +104,11 @@ pub enum MonitorEvent {
     UnitRestarted(String),
     /// The host takes no guests.
     Degraded,
-    /// It takes guests again.
+    /// The host takes guests again.
     Recovered,
     /// A store of guests does not answer, or refuses the host.
     StoreFailed { store: String, reason: String },
-    /// It works again.
+    /// This store works again.
     StoreRecovered(String),
     /// A guest gets I/O errors from a disk.
     IoErrors { guest: String, disk: String },
@@ -125,7 +125,7 @@ impl MonitorReport {
         self.directories.iter().filter(|(_, reason)| reason.is_empty()).map(|(path, _)| path)
     }
 
-    /// Returns whether a failure lasts.
+    /// Returns whether the report still has a failure.
     pub(crate) fn has(&self, failure: &Failure) -> bool {
         match failure {
             Failure::Guest(id, kind) => self.guests.get(id).is_some_and(|fault| fault.kind == *kind),

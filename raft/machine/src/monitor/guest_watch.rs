@@ -1,4 +1,14 @@
 //! Hang detection for one guest, from checks through its QEMU guest agent.
+//!
+//! | result of a check | a guest that is not watched | a watched guest |
+//! | --- | --- | --- |
+//! | `Answers` | It becomes watched. | Its quiet intervals count from zero. |
+//! | `Silent` | It has missed a check. | The interval was *quiet* if it did no I/O; otherwise they count from zero. |
+//! | `Disconnected` | It has missed a check. | It is no longer watched. |
+//! | `Skipped` | Nothing changes. | Its quiet intervals count from zero. |
+//!
+//! Invariant: a guest hangs only after a run of quiet intervals. One that has never answered, or that still does I/O,
+//! is never taken for hung (S10 in deploy/docs/safety.md).
 
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +38,10 @@ impl GuestCheckTiming {
     /// Returns the timing of an agent that has `own` in its configuration.
     #[must_use]
     pub fn or(self, own: Self) -> Self {
-        own.patched(Some(self.interval).filter(|time| time.0 > 0), Some(self.threshold).filter(|count| *count > 0))
+        Self {
+            interval: if self.interval == Millis::ZERO { own.interval } else { self.interval },
+            threshold: if self.threshold == 0 { own.threshold } else { self.threshold },
+        }
     }
 
     /// Returns the value that breaks a rule, by its key in JSON, and why it is refused.
@@ -39,12 +52,16 @@ impl GuestCheckTiming {
                 "the interval of guest checks is a time from 1 s to 1 h, or 0".into(),
             ));
         }
-        let why = || format!("the threshold of guest checks is a number from 0 to {}", Self::THRESHOLD_MAX);
-        (self.threshold > Self::THRESHOLD_MAX).then(|| ("guestCheckThreshold", why()))
+        if self.threshold > Self::THRESHOLD_MAX {
+            let why = format!("the threshold of guest checks is a number from 0 to {}", Self::THRESHOLD_MAX);
+            return Some(("guestCheckThreshold", why));
+        }
+        None
     }
 }
 
-/// A guest agent that is connected has started, so its silence is not excused for as long as a boot takes.
+/// A guest is reported as unwatched once its connected guest agent has missed this many checks before its first answer.
+/// A guest agent that is connected has started, so it does not get the time of a whole boot.
 const SILENCES_MAX: u32 = 2;
 
 /// The result of one check.
@@ -74,30 +91,36 @@ pub struct GuestWatch {
     quiet: u32,
     /// Checks without an answer while it is not watched.
     unwatched: u32,
-    /// How many of the last ones found its guest agent connected.
+    /// How many of those checks in a row have found its guest agent connected.
     silences: u32,
 }
 
 impl GuestWatch {
     /// Takes the result of a check.
     pub fn observe(&mut self, pulse: Pulse) {
-        *self = match pulse {
-            Pulse::Answers => Self { is_watched: true, ..Self::default() },
-            Pulse::Disconnected => Self { unwatched: self.unwatched.saturating_add(1), ..Self::default() },
+        match pulse {
+            Pulse::Answers => *self = Self { is_watched: true, ..Self::default() },
+            // The guest may be rebooting, so it is not watched again until it answers.
+            Pulse::Disconnected => *self = Self { unwatched: self.unwatched.saturating_add(1), ..Self::default() },
             Pulse::Silent { activity } if self.is_watched => {
-                let quiet = if self.activity == Some(activity) { self.quiet.saturating_add(1) } else { 0 };
-                Self { is_watched: true, activity: Some(activity), quiet, unwatched: 0, silences: 0 }
+                // A guest that does I/O is working, although its guest agent is silent.
+                let was_idle = self.activity == Some(activity);
+                self.quiet = if was_idle { self.quiet.saturating_add(1) } else { 0 };
+                self.activity = Some(activity);
             }
-            Pulse::Silent { .. } => Self {
-                unwatched: self.unwatched.saturating_add(1),
-                silences: self.silences.saturating_add(1),
-                ..Self::default()
-            },
-            Pulse::Skipped => Self { activity: None, quiet: 0, ..*self },
-        };
+            Pulse::Silent { .. } => {
+                self.unwatched = self.unwatched.saturating_add(1);
+                self.silences = self.silences.saturating_add(1);
+            }
+            Pulse::Skipped => {
+                self.activity = None;
+                self.quiet = 0;
+            }
+        }
     }
 
-    /// Returns whether the guest has given no first answer in more checks than a boot takes. A hang would go unnoticed.
+    /// Returns whether the guest's first answer is overdue, so that a hang would go unnoticed. `checks_of_a_boot` is
+    /// the number of checks that a booting guest may miss.
     pub fn is_unwatched(&self, checks_of_a_boot: u32) -> bool {
         self.unwatched > checks_of_a_boot || self.silences >= SILENCES_MAX
     }

@@ -1,4 +1,9 @@
-//! Storage heartbeats of a peer, as a witness reads them. Only changes count, so no clocks are compared.
+//! Storage heartbeats of a peer, as a witness reads them.
+//!
+//! Each host keeps writing a counter to shared storage. When a host (the *peer*) falls silent, other hosts (its
+//! *witnesses*) read that counter in rounds. Only changes of the counter count, so no clocks are compared.
+//!
+//! Invariant: a counter counts as stopped only for the time in which the witness's own storage worked.
 
 use crate::{BootId, HostId, Millis};
 
@@ -36,11 +41,13 @@ pub struct PeerReading {
 /// The readings of one peer's file in one directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerWatch {
+    /// The stamp that the last round read.
     stamp: Stamp,
     /// When the last round of reading began.
     began: Millis,
     /// The last write came after this.
     wrote_after: Option<Millis>,
+    /// The counter counts as stopped from this time on.
     unchanged_since: Millis,
 }
 
@@ -48,12 +55,21 @@ impl PeerWatch {
     /// Returns the watch after a round in which the witness wrote its own file and read this stamp.
     pub fn after(before: Option<Self>, stamp: Stamp, began: Millis, ended: Millis) -> Self {
         let fresh = Self { stamp, began, wrote_after: None, unchanged_since: ended };
-        match before {
-            None => fresh,
-            Some(before) if before.stamp != stamp => Self { wrote_after: Some(before.began), ..fresh },
-            Some(before) if ended - before.began > GAP_MAX => Self { wrote_after: before.wrote_after, ..fresh },
-            Some(before) => Self { began, ..before },
+        let Some(before) = before else { return fresh };
+        if stamp != before.stamp {
+            // The peer wrote at some time after the previous round began.
+            return Self { wrote_after: Some(before.began), ..fresh };
         }
+        if ended - before.began > GAP_MAX {
+            // The storage may have stalled for the peer too, so the time without a write counts from zero.
+            return Self { wrote_after: before.wrote_after, ..fresh };
+        }
+        Self { began, ..before }
+    }
+
+    /// Returns for how long the counter was seen to stand still. That is zero while the witness's own round is overdue.
+    fn stopped_for(&self, now: Millis) -> Millis {
+        if now - self.began > GAP_MAX { Millis::ZERO } else { self.began - self.unchanged_since }
     }
 
     /// Returns the watch of a witness whose own storage had failed, and has worked again since `back`.
@@ -66,14 +82,11 @@ impl PeerWatch {
     pub fn reading<'a>(host: &HostId, watches: impl Iterator<Item = &'a Self>, now: Millis) -> Option<PeerReading> {
         let watches: Vec<&Self> = watches.collect();
         let newest = watches.iter().max_by_key(|watch| watch.wrote_after)?;
-        let stopped_for = |watch: &&Self| {
-            if now - watch.began > GAP_MAX { Millis::ZERO } else { watch.began - watch.unchanged_since }
-        };
         Some(PeerReading {
             host: host.clone(),
             boot: newest.stamp.boot,
             wrote_within: newest.wrote_after.map(|after| now - after),
-            stopped_for: watches.iter().map(stopped_for).min()?,
+            stopped_for: watches.iter().map(|watch| watch.stopped_for(now)).min()?,
         })
     }
 }

@@ -1,17 +1,29 @@
-//! Monitor reports in the state: new failures, restarts of units, and degraded hosts.
+//! Monitor reports in the state: new failures, restarts of systemd units, and degraded hosts.
 //!
-//! A report records what is new. Everything that depends on time or on the brakes is done by [`advance`], which the
-//! leader proposes whenever [`is_due`] says so.
+//! A *degraded* host keeps its guests, but is given no others. [`reported`] records the failures that are new, and
+//! passes those of libvirt guests on to `guest::crash`. The steps below depend on time or on brakes such as disarming.
+//! [`advance`] takes them, and the leader proposes it whenever [`is_due`] says so.
+//!
+//! | stage | condition | next stage |
+//! | --- | --- | --- |
+//! | a failure is queued | It is the host's oldest. | It becomes a notification. |
+//! | a unit has failed | It has restarts left, its backoff is over, and no brake holds. | Its restart is ordered. |
+//! | healthy | A unit stays failed, or the host has lost storage that works for its peers. | degraded |
+//! | degraded | It is a compute host of Nova, and the cluster is armed. | Its compute service is disabled too. |
+//! | degraded | Its units and its storage no longer give a reason. | healthy |
+//!
+//! Invariant: an agent restarts a unit only for a failure whose restart is in the log, and not while a brake holds
+//! (rule 37 in deploy/docs/safety.md).
 
 pub(super) mod notice;
 
 use std::collections::BTreeMap;
 
 use super::openstack::{restart, service};
-use super::{AgentFacts, Host, Instance, State, guest};
+use super::{AgentFacts, Host, State, guest};
 use crate::{
-    AgentReport, ClusterTime, Event, Failure, FaultKind, HostEvent, HostId, InstanceId, InstanceState, LogIndex,
-    Millis, MonitorEvent, MonitorReport, SegmentId, UnitFault, UnitRestarts, Version, WallMillis,
+    AgentReport, ClusterTime, Event, Failure, FaultKind, GuestFault, HostEvent, HostId, InstanceId, InstanceState,
+    LogIndex, Millis, MonitorEvent, MonitorReport, SegmentId, UnitFault, UnitRestarts, Version, WallMillis,
 };
 
 /// A host becomes degraded, or recovers, once its report has not changed for this long. That outlasts the restarts of a
@@ -24,41 +36,61 @@ const BACKOFF: Millis = Millis(5000);
 /// Most failures of one host that wait for their notifications.
 const UNNOTIFIED_MAX: usize = 2048;
 
-/// The state of each directory on the hosts that are up, by segment. It is counted when it is first needed.
+/// A count of the hosts on which each storage heartbeat directory works, among those that are up. Taking it visits
+/// every host, so that waits until it is first needed.
 #[derive(Debug, Default)]
-pub(crate) struct StorageCensus<'a>(Option<BTreeMap<(Option<&'a SegmentId>, &'a String), Count>>);
+pub(crate) struct StorageCensus<'a>(Option<BTreeMap<SegmentDirectory<'a>, HostCount>>);
+
+type SegmentDirectory<'a> = (Option<&'a SegmentId>, &'a String);
 
 #[derive(Debug, Default)]
-struct Count {
+struct HostCount {
     lost: u32,
     working: u32,
-    /// Those on which it has worked for a while. Storage that failed for all comes back to one host after another.
+    /// The hosts among `working` whose faults have not changed for [`SETTLE`].
     settled: u32,
 }
 
 impl<'a> StorageCensus<'a> {
     /// Returns whether a host has lost a directory that works on at least half of its segment.
     fn has_lost_alone(&mut self, state: &'a State, host: &'a Host, clock: ClusterTime) -> bool {
-        host.monitors().into_iter().flat_map(MonitorReport::lost_directories).any(|(path, _)| {
-            let count = self.0.get_or_insert_with(|| Self::count(state, clock)).get(&(host.segment(), path));
-            count.is_some_and(|count| {
-                count.lost <= if host.life.monitors.degraded { count.working } else { count.settled }
-            })
-        })
+        let Some(report) = host.monitors() else { return false };
+        for (path, _) in report.lost_directories() {
+            let census = self.0.get_or_insert_with(|| Self::count(state, clock));
+            let Some(count) = census.get(&(host.segment(), path)) else { continue };
+            // Storage that failed for all comes back to one host after another. The last ones must not become degraded
+            // by that, so only settled peers count against a healthy host.
+            let working = if host.life.monitors.degraded { count.working } else { count.settled };
+            if count.lost <= working {
+                return true;
+            }
+        }
+        false
     }
 
-    fn count(state: &'a State, clock: ClusterTime) -> BTreeMap<(Option<&'a SegmentId>, &'a String), Count> {
-        let mut census: BTreeMap<_, Count> = BTreeMap::new();
+    fn count(state: &'a State, clock: ClusterTime) -> BTreeMap<SegmentDirectory<'a>, HostCount> {
+        let mut census: BTreeMap<_, HostCount> = BTreeMap::new();
         for host in state.hosts().filter(|host| host.up_boot().is_some()) {
-            for (path, lost) in host.monitors().into_iter().flat_map(|report| &report.directories) {
+            let Some(report) = host.monitors() else { continue };
+            for (path, why_lost) in &report.directories {
                 let count = census.entry((host.segment(), path)).or_default();
-                count.lost += u32::from(!lost.is_empty());
-                count.working += u32::from(lost.is_empty());
-                count.settled += u32::from(lost.is_empty() && clock.since(host.life.monitors.changed) >= SETTLE);
+                if why_lost.is_empty() {
+                    count.working += 1;
+                    if has_settled(host, clock) {
+                        count.settled += 1;
+                    }
+                } else {
+                    count.lost += 1;
+                }
             }
         }
         census
     }
+}
+
+/// Returns whether a host's failed units and lost directories have been the same for [`SETTLE`].
+fn has_settled(host: &Host, clock: ClusterTime) -> bool {
+    clock.since(host.life.monitors.changed) >= SETTLE
 }
 
 impl AgentFacts {
@@ -68,12 +100,12 @@ impl AgentFacts {
 }
 
 impl Host {
-    /// Returns what its monitors reported last.
+    /// Returns what the host's monitors reported last.
     pub fn monitors(&self) -> Option<&MonitorReport> {
         self.agent.as_ref()?.monitors()
     }
 
-    /// Returns whether the leader may have something to do about its monitors.
+    /// Returns whether the leader may have something to do about the host's monitors.
     pub(super) fn has_monitor_work(&self) -> bool {
         let tracked = &self.life.monitors;
         let has_fault = self.monitors().is_some_and(|report| host_faults(report).next().is_some());
@@ -85,36 +117,63 @@ impl Host {
     }
 }
 
-/// Returns the failed units and the lost directories, each with a number that changes when it fails again, and the reason.
-fn host_faults(report: &MonitorReport) -> impl Iterator<Item = (Failure, u64, &String)> {
-    let units = report.units.iter().map(|(name, unit)| (Failure::Unit(name.clone()), unit.failure, &unit.reason));
-    units.chain(report.lost_directories().map(|(path, reason)| (Failure::Directory(path.clone()), 0, reason)))
+/// One occurrence of a failed unit or of a lost directory.
+#[derive(PartialEq, Eq)]
+struct HostFault {
+    what: Failure,
+    /// This changes when a unit fails again. It is always 0 for a directory.
+    occurrence: u64,
 }
 
-/// Returns whether a report brings the crash of a guest that its agent saw running, and that the log has as stopped. That
-/// happens when its owner starts it while there is no quorum.
+/// Returns the failed units and then the lost directories, each with the reason.
+fn host_faults(report: &MonitorReport) -> impl Iterator<Item = (HostFault, &String)> {
+    let units = report.units.iter().map(|(name, unit)| {
+        let fault = HostFault { what: Failure::Unit(name.clone()), occurrence: unit.failure };
+        (fault, &unit.reason)
+    });
+    let directories = report.lost_directories().map(|(path, reason)| {
+        let fault = HostFault { what: Failure::Directory(path.clone()), occurrence: 0 };
+        (fault, reason)
+    });
+    units.chain(directories)
+}
+
+/// Returns whether a report brings the crash of a guest that its agent saw running, and that the log has as stopped.
+/// That happens when somebody starts the guest by hand while there is no quorum.
 pub(super) fn crashed_in_unreported_run(
     state: &State,
     id: &InstanceId,
     report: &AgentReport,
     before: Option<&AgentFacts>,
 ) -> bool {
-    let fault = report.details.as_ref().and_then(|details| details.monitors.guests.get(id));
+    let Some(details) = report.details.as_ref() else { return false };
+    let Some(fault) = details.monitors.guests.get(id) else { return false };
     let known_fault = before.and_then(AgentFacts::monitors).and_then(|earlier| earlier.guests.get(id));
-    let is_new = fault != known_fault && fault.is_some_and(|new| new.kind == FaultKind::Crashed && new.since.is_some());
-    // The result of an open start says whether the guest has crashed.
-    let was_stopped = |row: &Instance| row.state == InstanceState::Stopped && row.requested_power().is_none();
-    is_new && state.version() >= Version::TAKES_UNREPORTED_RUNS && state.instance(id).is_some_and(was_stopped)
+    let is_new_crash = fault.kind == FaultKind::Crashed && has_just_begun(fault, known_fault);
+    if !is_new_crash || state.version() < Version::TAKES_UNREPORTED_RUNS {
+        return false;
+    }
+    let Some(guest) = state.instance(id) else { return false };
+    // If a start is open, its result says whether the guest has crashed.
+    guest.state == InstanceState::Stopped && guest.requested_power().is_none()
 }
 
-/// Queues the notification of a failure.
+/// Returns whether the agent saw a guest's fault begin, and did not have it in its previous report.
+fn has_just_begun(fault: &GuestFault, reported_before: Option<&GuestFault>) -> bool {
+    fault.since.is_some() && reported_before != Some(fault)
+}
+
+/// Queues the notification of a failure, unless [`UNNOTIFIED_MAX`] are waiting already.
 pub(super) fn queue(state: &mut State, name: &HostId, failure: Failure) {
     let clock = state.clock();
-    let host = state.hosts.get_mut(name).filter(|host| host.life.monitors.unnotified.len() < UNNOTIFIED_MAX);
-    host.into_iter().for_each(|host| host.life.monitors.unnotified.push((clock, failure.clone())));
+    let Some(host) = state.hosts.get_mut(name) else { return };
+    let unnotified = &mut host.life.monitors.unnotified;
+    if unnotified.len() < UNNOTIFIED_MAX {
+        unnotified.push((clock, failure));
+    }
 }
 
-/// Records the failures that are new in an enrolled host's report.
+/// Records the failures that are new in an enrolled host's report. `before` is from the host's previous report.
 pub(super) fn reported(
     state: &mut State,
     at: LogIndex,
@@ -122,74 +181,118 @@ pub(super) fn reported(
     report: &AgentReport,
     before: Option<&AgentFacts>,
 ) -> Vec<Event> {
-    let (clock, none) = (state.clock(), MonitorReport::default());
-    let Some(now) = report.details.as_ref().map(|details| &details.monitors) else { return Vec::new() };
-    let same_boot = before.filter(|facts| facts.boot == report.boot);
-    let earlier = same_boot.and_then(AgentFacts::monitors).unwrap_or(&none);
-    let Some(host) = state.hosts.get_mut(name).filter(|host| host.enrolment.is_some()) else { return Vec::new() };
-    if same_boot.is_none() {
+    let clock = state.clock();
+    let Some(details) = report.details.as_ref() else { return Vec::new() };
+    let Some(host) = state.hosts.get_mut(name) else { return Vec::new() };
+    if host.enrolment.is_none() {
+        return Vec::new();
+    }
+
+    // Faults and restarts belong to one boot, so a new boot begins without any.
+    let before_in_this_boot = before.filter(|facts| facts.boot == report.boot);
+    if before_in_this_boot.is_none() {
         host.life.monitors.units.clear();
     }
-    let [known, found] =
-        [earlier, now].map(|report| Vec::from_iter(host_faults(report).map(|(what, id, _)| (what, id))));
-    if known != found {
-        host.life.monitors.changed = clock;
-    }
-    let new = host_faults(now).filter(|(what, id, _)| !known.contains(&(what.clone(), *id)));
-    let mut failures = Vec::from_iter(new.map(|(what, _, reason)| (what, reason.clone())));
-    let (is_admitted, mut events) = (host.admitted_boot() == Some(report.boot), Vec::new());
-    let begun = now.guests.iter().filter(|(id, fault)| fault.since.is_some() && earlier.guests.get(id) != Some(fault));
-    for (id, fault) in begun.filter(|_| is_admitted) {
+    let no_faults = MonitorReport::default();
+    let earlier = before_in_this_boot.and_then(AgentFacts::monitors).unwrap_or(&no_faults);
+    let mut new_failures = compare_host_faults(host, earlier, &details.monitors, clock);
+
+    let is_admitted = host.admitted_boot() == Some(report.boot);
+    let mut events = Vec::new();
+    for (id, fault) in &details.monitors.guests {
+        if !is_admitted || !has_just_begun(fault, earlier.guests.get(id)) {
+            continue;
+        }
         if state.platform(name).is_nova() {
-            let is_new = !restart::has_ended_since(state, *id, report.as_of);
-            failures.extend(is_new.then(|| (Failure::Guest(*id, fault.kind), String::new())));
-        } else if fault.kind != FaultKind::Crashed && state.instance(id).is_some_and(|row| row.owner == *name) {
-            // The inventory shows a libvirt guest's crash, also one from before the agent started.
+            // A report from before the end of a server's restart must not cause another one.
+            if !restart::has_ended_since(state, *id, report.as_of) {
+                new_failures.push((Failure::Guest(*id, fault.kind), String::new()));
+            }
+        } else if fault.kind != FaultKind::Crashed && state.instance(id).is_some_and(|guest| guest.owner == *name) {
+            // Crashes are left to the inventory, which also shows those from before the agent started.
             events.extend(guest::failed(state, at, *id, fault.kind));
         }
     }
-    for (what, reason) in failures {
+
+    for (what, reason) in new_failures {
         queue(state, name, what.clone());
-        events.extend(state.host(name).map(|host| host.monitor_event(MonitorEvent::Failed { what, reason })));
+        if let Some(host) = state.host(name) {
+            events.push(host.monitor_event(MonitorEvent::Failed { what, reason }));
+        }
     }
     events
 }
 
-/// Returns the restarts of a failed unit with one more, if that is due.
-fn next_restart(state: &State, host: &Host, name: &str, unit: &UnitFault, clock: ClusterTime) -> Option<UnitRestarts> {
-    let earlier =
-        host.life.monitors.units.get(name).filter(|earlier| clock.since(earlier.first) < guest::RESTART_WINDOW);
-    let is_waiting = earlier.is_some_and(|earlier| {
-        earlier.failure == unit.failure || clock.since(earlier.last) < BACKOFF.times(earlier.count.min(2).into())
-    });
-    let (count, first) = earlier.map_or((0, clock), |earlier| (earlier.count, earlier.first));
-    let is_allowed = guest::may_restart_on(state, host) && count < state.settings().max_restart_attempts;
-    (is_allowed && !is_waiting).then_some(UnitRestarts { count: count + 1, first, last: clock, failure: unit.failure })
+/// Notes the time if a host's failed units or lost directories have changed, and returns the new ones with their
+/// reasons. Another reason for the same fault is no change.
+fn compare_host_faults(
+    host: &mut Host,
+    earlier: &MonitorReport,
+    current: &MonitorReport,
+    clock: ClusterTime,
+) -> Vec<(Failure, String)> {
+    let known: Vec<HostFault> = host_faults(earlier).map(|(fault, _)| fault).collect();
+    let found: Vec<HostFault> = host_faults(current).map(|(fault, _)| fault).collect();
+    if known != found {
+        host.life.monitors.changed = clock;
+    }
+    let new = host_faults(current).filter(|(fault, _)| !known.contains(fault));
+    new.map(|(fault, reason)| (fault.what, reason.clone())).collect()
 }
 
-/// What is to change about a host that is up.
-#[derive(Debug, PartialEq, Eq)]
+/// Returns a failed unit's record of restarts with one more, or `None` if no restart is due.
+fn next_restart(state: &State, host: &Host, name: &str, unit: &UnitFault, clock: ClusterTime) -> Option<UnitRestarts> {
+    let restarts_max = state.settings().max_restart_attempts;
+    if !guest::may_restart_on(state, host) || restarts_max == 0 {
+        return None;
+    }
+    let earlier = match host.life.monitors.units.get(name) {
+        Some(earlier) if clock.since(earlier.first) < guest::RESTART_WINDOW => earlier,
+        Some(_) | None => return Some(UnitRestarts { count: 1, first: clock, last: clock, failure: unit.failure }),
+    };
+    let is_ordered_already = earlier.failure == unit.failure;
+    let backoff = BACKOFF.times(earlier.count.min(2).into());
+    if is_ordered_already || clock.since(earlier.last) < backoff || earlier.count >= restarts_max {
+        return None;
+    }
+    Some(UnitRestarts { count: earlier.count + 1, first: earlier.first, last: clock, failure: unit.failure })
+}
+
+/// The restarts to order on a host, and the new values of its flags in [`crate::MonitorState`].
 struct Plan {
     restarts: Vec<(String, UnitRestarts)>,
     degraded: bool,
     disabled: bool,
 }
 
+/// Returns what is to change about a host, or `None` if nothing is or the host is not up.
 fn plan<'a>(state: &'a State, host: &'a Host, clock: ClusterTime, census: &mut StorageCensus<'a>) -> Option<Plan> {
     host.up_boot()?;
+    let mut restarts = Vec::new();
+    for (name, unit) in failed_units(host) {
+        if let Some(restart) = next_restart(state, host, name, unit, clock) {
+            restarts.push((name.clone(), restart));
+        }
+    }
+
     let tracked = &host.life.monitors;
-    let units = || host.monitors().into_iter().flat_map(|report| &report.units);
-    let restarts =
-        units().filter_map(|(name, unit)| Some((name.clone(), next_restart(state, host, name, unit, clock)?)));
-    let degraded = if clock.since(tracked.changed) < SETTLE {
-        tracked.degraded
+    let degraded = if has_settled(host, clock) {
+        failed_units(host).next().is_some() || census.has_lost_alone(state, host, clock)
     } else {
-        units().next().is_some() || census.has_lost_alone(state, host, clock)
+        tracked.degraded
     };
-    let disabled =
-        degraded && (tracked.disabled || (state.is_armed_for(&host.id) && state.platform(&host.id).is_nova()));
-    let plan = Plan { restarts: restarts.collect(), degraded, disabled };
-    (plan != Plan { restarts: Vec::new(), degraded: tracked.degraded, disabled: tracked.disabled }).then_some(plan)
+    // Disarming keeps the cluster from disabling a compute service, but does not enable one again.
+    let may_disable = state.is_armed_for(&host.id) && state.platform(&host.id).is_nova();
+    let disabled = degraded && (tracked.disabled || may_disable);
+
+    if restarts.is_empty() && degraded == tracked.degraded && disabled == tracked.disabled {
+        return None;
+    }
+    Some(Plan { restarts, degraded, disabled })
+}
+
+fn failed_units(host: &Host) -> impl Iterator<Item = (&String, &UnitFault)> {
+    host.monitors().into_iter().flat_map(|report| &report.units)
 }
 
 /// Returns whether [`advance`] would change anything.
@@ -197,30 +300,37 @@ pub(crate) fn is_due<'a>(state: &'a State, host: &'a Host, clock: ClusterTime, c
     !host.life.monitors.unnotified.is_empty() || plan(state, host, clock, census).is_some()
 }
 
-/// Makes the oldest notification that a host owes, orders the restarts that are due, and updates whether it is degraded.
+/// Notifies a host's oldest queued failure, orders the restarts that are due, and updates whether the host is degraded.
 pub(super) fn advance(state: &mut State, at: LogIndex, wall: WallMillis, name: &HostId) -> Vec<Event> {
-    let mut events = notice::make_oldest(state, at, wall, name);
-    let plan = state.host(name).and_then(|host| plan(state, host, state.clock(), &mut StorageCensus::default()));
-    let Some((plan, host)) = plan.zip(state.hosts.get_mut(name)) else { return events };
+    let mut events = notice::notify_oldest_failure(state, at, wall, name);
+    let Some(host) = state.host(name) else { return events };
+    let plan = plan(state, host, state.clock(), &mut StorageCensus::default());
+    let Some(host) = state.hosts.get_mut(name) else { return events };
+    let Some(plan) = plan else { return events };
     for (unit, restarts) in plan.restarts {
         events.push(host.monitor_event(MonitorEvent::UnitRestarted(unit.clone())));
         host.life.monitors.units.insert(unit, restarts);
     }
-    if std::mem::replace(&mut host.life.monitors.degraded, plan.degraded) != plan.degraded {
+    if host.life.monitors.degraded != plan.degraded {
+        host.life.monitors.degraded = plan.degraded;
         events.push(host.monitor_event(if plan.degraded { MonitorEvent::Degraded } else { MonitorEvent::Recovered }));
     }
-    if std::mem::replace(&mut host.life.monitors.disabled, plan.disabled) != plan.disabled {
+    if host.life.monitors.disabled != plan.disabled {
+        host.life.monitors.disabled = plan.disabled;
         service::schedule_update(state, at, name);
     }
     events
 }
 
-/// Returns the failures of units that a host's agent is to restart.
+/// Returns the units that a host's agent is to restart, each with the failure that its restart was ordered for.
 pub(super) fn ordered_restarts(state: &State, host: &Host) -> BTreeMap<String, u64> {
-    let failed =
-        host.monitors().into_iter().flat_map(|report| &report.units).filter(|_| guest::may_restart_on(state, host));
-    let is_ordered = |(name, unit): &(&String, &UnitFault)| {
-        host.life.monitors.units.get(*name).is_some_and(|restarts| restarts.failure == unit.failure)
-    };
-    failed.filter(is_ordered).map(|(name, unit)| (name.clone(), unit.failure)).collect()
+    let mut ordered = BTreeMap::new();
+    for (name, unit) in failed_units(host) {
+        let Some(restarts) = host.life.monitors.units.get(name) else { continue };
+        // A brake also holds back a restart that is in the log already.
+        if restarts.failure == unit.failure && guest::may_restart_on(state, host) {
+            ordered.insert(name.clone(), unit.failure);
+        }
+    }
+    ordered
 }
