@@ -1,4 +1,7 @@
 //! Details of libvirt guests and their hosts: what a guest needs in order to run, and what a host offers.
+//!
+//! A guest's *owner* is the only host that may run it. Its *definition* is its libvirt XML, and its *tag* is the
+//! cluster's metadata in that XML. `state/guest.rs` has the code that changes these types.
 
 mod guard;
 mod migration;
@@ -57,7 +60,8 @@ pub struct GuestDetails {
     /// Its disks on Ceph and on other servers.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub network_disks: Added<Vec<NetworkDisk>>,
-    /// The kinds of its state that its host copies to the cluster, each with why that fails; empty while it works.
+    /// The kinds of its state that its host copies to the cluster, each with the reason why copying fails. The reason
+    /// is empty while copying works.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub copied_state: Added<BTreeMap<StateKind, String>>,
     /// Its tag says that its state is not to be copied.
@@ -161,7 +165,7 @@ pub struct HostDetails {
     /// Whether it can put state copies in place.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub restores_state: Added<bool>,
-    /// On a compute host of Nova, in place of the report's instances. The controller fills it in.
+    /// The servers of a compute host of Nova, in place of the report's `instances`. The controller fills this in.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub servers: Added<Option<ServerList>>,
     /// Its CPUs and huge pages.
@@ -170,7 +174,7 @@ pub struct HostDetails {
     /// The test guests of recovery drills that have written to a disk since they started here.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub writing: Added<BTreeSet<InstanceId>>,
-    /// What its feeder says, if its segment has a use for one or its watchdog is armed.
+    /// The report of the process that feeds its watchdog, if its segment has a use for one or the watchdog is armed.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub feeder: Added<Option<Box<FeederReport>>>,
 }
@@ -221,9 +225,9 @@ pub struct Crashes {
     pub since: ClusterTime,
     /// Whether a move to another host was tried since.
     pub was_evicted: bool,
-    /// The entry that proved it stopped for that move.
+    /// The entry that proved the guest stopped, so that it could move to another host.
     pub stopped: Option<Token>,
-    /// Whether it crashed once more, and waits for an operator.
+    /// Whether the cluster has given up on restarting the guest, which now waits for an operator.
     pub is_parked: bool,
 }
 
@@ -246,25 +250,37 @@ impl Default for Placement {
 impl Placement {
     /// Returns how much memory guests may be given on a host that has `memory_mib` for them.
     pub fn usable_mib(&self, memory_mib: u64) -> u64 {
-        u64::try_from(u128::from(memory_mib) * u128::from(self.overcommit_percent) / 100).unwrap_or(u64::MAX)
+        let usable = u128::from(memory_mib) * u128::from(self.overcommit_percent) / 100;
+        u64::try_from(usable).unwrap_or(u64::MAX)
     }
 
     /// Returns whether a file is on a file server or below a declared path.
     pub fn is_shared(&self, file: &GuestFile) -> bool {
-        let holds =
-            |root: &String| file.path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        file.is_remote || self.shared_storage.iter().any(holds)
+        file.is_remote || self.shared_storage.iter().any(|root| is_at_or_below(&file.path, root))
     }
 
     /// Describes the given parts of a placement, with the ratio as operators type it.
     pub fn describe(overcommit_percent: Option<u32>, shared_storage: Option<&BTreeSet<String>>) -> String {
-        let ratio = overcommit_percent.map(|percent| format!("overcommit {}.{:02}", percent / 100, percent % 100));
-        let paths = shared_storage.map(|paths| match Vec::from_iter(paths.iter().map(String::as_str))[..] {
-            [] => "no declared shared storage".into(),
-            ref paths => format!("shared storage {}", paths.join(" and ")),
-        });
-        Vec::from_iter(ratio.into_iter().chain(paths)).join(", ")
+        let mut parts = Vec::new();
+        if let Some(percent) = overcommit_percent {
+            parts.push(format!("overcommit {}.{:02}", percent / 100, percent % 100));
+        }
+        if let Some(paths) = shared_storage {
+            let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+            if paths.is_empty() {
+                parts.push("no declared shared storage".into());
+            } else {
+                parts.push(format!("shared storage {}", paths.join(" and ")));
+            }
+        }
+        parts.join(", ")
     }
+}
+
+/// Compares whole components: `/srv/vm2` is not below `/srv/vm`.
+fn is_at_or_below(path: &str, root: &str) -> bool {
+    let Some(rest) = path.strip_prefix(root) else { return false };
+    rest.is_empty() || rest.starts_with('/')
 }
 
 impl GuestDetails {
@@ -317,11 +333,14 @@ impl StateKind {
     /// Parses a list such as `tpm,nvram`, or `none`.
     pub fn parse_list(text: &str) -> Result<BTreeSet<Self>, String> {
         let words: Vec<&str> = text.split([',', ' ']).filter(|word| !word.is_empty()).collect();
-        match (words.len(), words.iter().any(|word| word.eq_ignore_ascii_case("none"))) {
-            (1, true) => Ok(BTreeSet::new()),
-            (0, _) | (_, true) => Err("give either none or a list such as tpm,nvram".into()),
-            (_, false) => words.into_iter().map(str::parse).collect(),
+        let has_none = words.iter().any(|word| word.eq_ignore_ascii_case("none"));
+        if has_none && words.len() == 1 {
+            return Ok(BTreeSet::new());
         }
+        if has_none || words.is_empty() {
+            return Err("give either none or a list such as tpm,nvram".into());
+        }
+        words.into_iter().map(str::parse).collect()
     }
 
     /// Formats a list as [`Self::parse_list`] reads it.

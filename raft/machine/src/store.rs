@@ -168,9 +168,11 @@ impl StoreNeed {
             StoreStatus::Failed => Some(format!("cannot use the {store}: {problem}")),
             StoreStatus::ReadOnly if *is_written => Some(format!("cannot write to the {store}: {problem}")),
             StoreStatus::Reached | StoreStatus::ReadOnly => {
+                if identity.is_empty() || *identity == reading.identity {
+                    return None;
+                }
                 let found = if reading.identity.is_empty() { "one without an identity" } else { &reading.identity };
-                let differs = !identity.is_empty() && *identity != reading.identity;
-                differs.then(|| format!("does not see the same {store}: it has {found}, and the guest's is {identity}"))
+                Some(format!("does not see the same {store}: it has {found}, and the guest's is {identity}"))
             }
         }
     }
@@ -185,21 +187,35 @@ impl StorageReport {
 }
 
 impl GuestFile {
-    /// Returns the store that holds it; `None` if it has no path.
+    /// Returns the store that holds the file, or `None` if `path` is only a description.
     pub fn store(&self) -> Option<Store> {
+        if !self.path.starts_with('/') {
+            return None;
+        }
         if self.path.starts_with("/dev/") {
             return Some(Store::Device(self.path.clone()));
         }
-        let (parent, _) = self.path.rsplit_once('/').filter(|_| self.path.starts_with('/'))?;
-        // The export and the mount point may both contain " on ".
-        let mut suffixes = self.mount.match_indices(" on ").map(|(at, on)| &self.mount[at + on.len()..]);
-        let mount_point = suffixes.find(|point| self.path.starts_with(point)).unwrap_or("/");
-        // An export is one store, however many folders its guests have.
-        let path = if self.is_remote || parent.len() < mount_point.len() { mount_point } else { parent };
+        let (parent, _) = self.path.rsplit_once('/')?;
+        let mount_point = self.mount_point();
+        // An export is one store, however many folders its guests have. No store lies above its mount point.
+        let is_parent_above_mount = parent.len() < mount_point.len();
+        let path = if self.is_remote || is_parent_above_mount { mount_point } else { parent };
         Some(Store::Folder { path: path.into(), mount: self.mount.clone() })
     }
 
-    /// Returns the earlier file of the same path, if that was on a mount on which this one is not.
+    /// Returns the mount point in a `mount` such as `nas:/vm on /srv/vm`, or `/` if there is none.
+    fn mount_point(&self) -> &str {
+        // The export and the mount point may both contain " on ", so each place is tried.
+        for (at, separator) in self.mount.match_indices(" on ") {
+            let candidate = &self.mount[at + separator.len()..];
+            if self.path.starts_with(candidate) {
+                return candidate;
+            }
+        }
+        "/"
+    }
+
+    /// Returns the earlier record of this file if its path was on a mount then, and is no longer on that mount.
     pub fn lost_mount<'a>(&self, earlier: &'a [Self]) -> Option<&'a Self> {
         earlier.iter().find(|file| file.path == self.path && !file.mount.is_empty() && file.mount != self.mount)
     }
@@ -220,11 +236,10 @@ impl GuestDetails {
     /// Returns these details with each file on the mount that held it earlier; `None` if no file has lost its mount.
     pub fn with_mounts_of(&self, earlier: &Self) -> Option<Self> {
         let mut changed = None;
-        for (place, file) in self.files.iter().enumerate() {
-            if let Some(mounted) = file.lost_mount(&earlier.files) {
-                changed.get_or_insert_with(|| self.clone()).files[place] =
-                    GuestFile { kind: file.kind, ..mounted.clone() };
-            }
+        for (position, file) in self.files.iter().enumerate() {
+            let Some(mounted) = file.lost_mount(&earlier.files) else { continue };
+            let details = changed.get_or_insert_with(|| self.clone());
+            details.files[position] = GuestFile { kind: file.kind, ..mounted.clone() };
         }
         changed
     }

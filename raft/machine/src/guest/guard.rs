@@ -1,8 +1,16 @@
 //! Start guard policy: whether a guest may be started on a host by `virsh start`, libvirt-guests or autostart.
 //!
-//! Controllers send each agent a [`Custody`]. The agent keeps it on disk as a [`GuardTable`], so that the libvirt hook
-//! can decide while the agent or the quorum is away. Permission to start lasts for one boot: the cluster moves a guest
-//! only after its owner's boot is proven over.
+//! The *start guard* is a libvirt hook. Controllers send each agent a [`Custody`]. The agent keeps it on disk as a
+//! [`GuardTable`], so that the hook can decide while the agent or the quorum is away.
+//!
+//! | [`Location`] of a protected guest | a start is | location after a reboot |
+//! | --- | --- | --- |
+//! | `Here`, `Unregistered` | allowed, unless the disks or the state are outdated | `Undecided` |
+//! | `Undecided` | deferred until the cluster has decided | unchanged |
+//! | `Migrated`, `Elsewhere` | refused | unchanged |
+//!
+//! Invariant: permission to start lasts for one boot, because the cluster may recover a guest elsewhere as soon as that
+//! boot is proven over (S1 in deploy/docs/safety.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -116,7 +124,7 @@ pub struct GuestRecord {
     pub details: Option<Arc<GuestDetails>>,
     /// The requests that are due on the asking host.
     pub requests: Vec<GuestRequest>,
-    /// Its definition if one of those is a start or a migration, and empty otherwise.
+    /// The guest's definition if one of the requests is a start or a migration, and empty otherwise.
     pub definition: String,
     /// What to check and clear before a start.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
@@ -173,17 +181,22 @@ pub enum StartVerdict {
 impl StartVerdict {
     /// Decides about a start. `tagged` is whether the definition that is being started opts in.
     pub fn of(tagged: bool, ownership: Option<&Ownership>) -> Self {
-        if !tagged && !ownership.is_some_and(|known| known.protected) {
+        let Some(ownership) = ownership else {
+            return if tagged { Self::Unknown } else { Self::Allow };
+        };
+        // An old definition may lack the tag of a guest that the log has as protected.
+        if !tagged && !ownership.protected {
             return Self::Allow;
         }
-        match ownership.map(|known| &known.location) {
-            _ if ownership.is_some_and(|known| *known.is_forgotten) => Self::Forgotten,
-            Some(Location::Here) if ownership.is_some_and(|known| *known.has_newer_state) => Self::OldState,
-            Some(Location::Here | Location::Unregistered) => Self::Allow,
-            Some(Location::Undecided) => Self::Defer,
-            Some(Location::Migrated) => Self::Migrated,
-            Some(Location::Elsewhere(host)) => Self::Elsewhere(host.clone()),
-            None => Self::Unknown,
+        if *ownership.is_forgotten {
+            return Self::Forgotten;
+        }
+        match &ownership.location {
+            Location::Here if *ownership.has_newer_state => Self::OldState,
+            Location::Here | Location::Unregistered => Self::Allow,
+            Location::Undecided => Self::Defer,
+            Location::Migrated => Self::Migrated,
+            Location::Elsewhere(host) => Self::Elsewhere(host.clone()),
         }
     }
 }
@@ -196,10 +209,13 @@ impl Ownership {
         if self.disks_digest.is_some_and(|last| last != disks_digest) {
             return Some(StartVerdict::OldDisks);
         }
-        (*self.has_newer_state && has_quorum).then_some(StartVerdict::OldState)
+        if *self.has_newer_state && has_quorum {
+            return Some(StartVerdict::OldState);
+        }
+        None
     }
 
-    /// Returns whether it is a server that may not start on this host without the word of the cluster and of Nova.
+    /// Returns whether the guest is a server of Nova that may start here only if both the cluster and Nova agree.
     pub fn is_server_in_doubt(&self) -> bool {
         *self.belongs_to_nova && self.location != Location::Unregistered
     }
@@ -221,8 +237,8 @@ impl GuardTable {
         Some(if self.boot == Some(boot) { known } else { known.after_reboot() })
     }
 
-    /// Returns the table after an inventory, or `None` if that changes nothing. Each guest comes with its state, and with
-    /// whether it was booted here.
+    /// Returns the table with its `arrivals` updated from an inventory, or `None` if that changes nothing. Each guest
+    /// comes with its state, and with whether it was booted here instead of arriving by live migration.
     pub fn after_inventory(
         &self,
         as_of: LogIndex,
@@ -230,18 +246,24 @@ impl GuardTable {
     ) -> Option<Self> {
         let mut arrivals = BTreeMap::new();
         for (id, state, was_booted) in listed {
-            let known = self.arrivals.get(&id).copied();
+            let recorded = self.arrivals.get(&id).copied();
             let is_owned = self.guests.get(&id).is_some_and(|guest| guest.location == Location::Here);
             let arrival = match state {
                 InstanceState::Running if was_booted => None,
-                // The entry may be from an earlier stay, so it advances until the log has followed the guest.
-                InstanceState::Running => known.filter(|_| is_owned).or(Some(as_of)),
+                InstanceState::Running if is_owned && recorded.is_some() => recorded,
+                // A recorded arrival may be from an earlier stay, so it advances until the log has followed the guest.
+                InstanceState::Running => Some(as_of),
                 InstanceState::Moving | InstanceState::Migrated => None,
-                InstanceState::Stopped | InstanceState::Crashed => known,
+                InstanceState::Stopped | InstanceState::Crashed => recorded,
             };
-            arrivals.extend(arrival.map(|at| (id, at)));
+            if let Some(at) = arrival {
+                arrivals.insert(id, at);
+            }
         }
-        (self.enforced && arrivals != self.arrivals).then(|| Self { arrivals, ..self.clone() })
+        if !self.enforced || arrivals == self.arrivals {
+            return None;
+        }
+        Some(Self { arrivals, ..self.clone() })
     }
 
     /// Corrects the log's record of a guest that ran here last, although the log never heard of its arrival. This host's
@@ -249,14 +271,18 @@ impl GuardTable {
     pub fn complete(&self, instance: InstanceId, record: &mut GuestRecord) {
         let Some(arrived) = self.arrivals.get(&instance) else { return };
         let ran_here_last = if record.is_owner {
+            // The log doubts that the guest ever ran here, but this host saw it run.
             *record.died_on_arrival
         } else {
+            // The guest is being recovered here, and the log has not seen it on its owner since it arrived.
             record.ownership.location == Location::Undecided && record.seen_at.is_some_and(|seen| seen <= *arrived)
         };
         if ran_here_last {
             record.is_owner = true;
             *record.died_on_arrival = false;
-            record.restores.iter_mut().for_each(|restore| restore.only_if_missing = true);
+            for restore in record.restores.iter_mut() {
+                restore.only_if_missing = true;
+            }
         }
     }
 
@@ -271,14 +297,28 @@ impl GuardTable {
         custody: &Custody,
         is_defined: impl Fn(&InstanceId) -> bool,
     ) -> Option<Self> {
-        let enforced = custody.mode == CustodyMode::Guard;
-        if as_of < self.as_of || !(enforced || self.enforced) {
+        if as_of < self.as_of {
+            // A controller that lags could bring back a permission that has ended.
             return None;
         }
-        let kept = self.guests.keys().filter(|id| is_defined(id));
-        let kept = kept.filter_map(|id| Some((*id, self.ownership(id, boot)?)));
-        let guests = kept.chain(custody.guests.clone()).collect();
-        let next = Self { as_of: self.as_of, boot: Some(boot), enforced, guests, arrivals: self.arrivals.clone() };
-        (next != *self).then_some(Self { as_of, ..next })
+        let enforced = custody.mode == CustodyMode::Guard;
+        if !enforced && !self.enforced {
+            return None;
+        }
+
+        let mut guests = BTreeMap::new();
+        for id in self.guests.keys().filter(|id| is_defined(id)) {
+            // This lookup ends a permission from an earlier boot, which the new table would otherwise renew.
+            if let Some(ownership) = self.ownership(id, boot) {
+                guests.insert(*id, ownership);
+            }
+        }
+        guests.extend(custody.guests.clone());
+
+        // A later `as_of` alone is no change, or the agent would write the table after every entry.
+        if self.boot == Some(boot) && self.enforced == enforced && self.guests == guests {
+            return None;
+        }
+        Some(Self { as_of, boot: Some(boot), enforced, guests, arrivals: self.arrivals.clone() })
     }
 }

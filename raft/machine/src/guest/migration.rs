@@ -1,7 +1,8 @@
-//! A requested migration.
+//! A requested migration, and the check of its URI.
 //!
-//! Live: the target's agent checks that it would overwrite nothing, then the owner's agent carries it out. Offline: the
-//! owner's agent releases the stopped guest, then the target's agent defines it and restores its state.
+//! In a live migration, the target's agent checks that it would overwrite nothing, and then the owner's agent migrates
+//! the guest. In an offline one, the owner's agent releases the stopped guest, and then the target's agent defines it
+//! and restores its state. `state/guest/migration.rs` has the steps.
 
 use serde::{Deserialize, Serialize};
 
@@ -65,24 +66,37 @@ impl Migration {
 
     /// Returns the time until it is aborted.
     pub fn time_left(&self, clock: ClusterTime) -> Millis {
-        Millis(self.timeout.0.saturating_sub(clock.since(self.requested_at).0))
+        self.timeout - clock.since(self.requested_at)
     }
 
     /// Checks a URI. libvirt opens it as root, and other transports and URI parameters can name a command to run.
     pub fn check_uri(uri: &str) -> Result<(), String> {
-        let is_plain = |word: &str| {
-            word.starts_with(|letter: char| letter.is_ascii_alphanumeric())
-                && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter))
-        };
-        let is_server = |server: &str| {
-            let (login, port) = server.split_once(':').unwrap_or((server, "0"));
-            login.splitn(2, '@').all(is_plain) && is_plain(port) && port.parse::<u16>().is_ok()
-        };
-        let rest = ["qemu+ssh://", "qemu+tls://", "qemu+tcp://"].iter().find_map(|scheme| uri.strip_prefix(scheme));
-        if uri.len() <= URI_BYTES_MAX && rest.and_then(|rest| rest.strip_suffix("/system")).is_some_and(is_server) {
+        if uri.len() <= URI_BYTES_MAX && is_plain_uri(uri) {
             return Ok(());
         }
         Err("a migration URI is qemu+ssh, qemu+tls or qemu+tcp, then ://[USER@]HOST[:PORT]/system, without parameters"
             .into())
     }
+}
+
+/// Returns whether a URI is `SCHEME://[USER@]HOST[:PORT]/system`, with one of the allowed schemes.
+fn is_plain_uri(uri: &str) -> bool {
+    let Some(("qemu+ssh" | "qemu+tls" | "qemu+tcp", rest)) = uri.split_once("://") else { return false };
+    let Some(server) = rest.strip_suffix("/system") else { return false };
+    let user_and_host = match server.split_once(':') {
+        // `parse` alone would accept a leading plus sign.
+        Some((user_and_host, port)) if is_plain_word(port) && port.parse::<u16>().is_ok() => user_and_host,
+        Some(_) => return false,
+        None => server,
+    };
+    match user_and_host.split_once('@') {
+        Some((user, host)) => is_plain_word(user) && is_plain_word(host),
+        None => is_plain_word(user_and_host),
+    }
+}
+
+/// A plain word has no character with a meaning in a URI, and cannot be taken for an option of `ssh`.
+fn is_plain_word(word: &str) -> bool {
+    word.starts_with(|letter: char| letter.is_ascii_alphanumeric())
+        && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter))
 }

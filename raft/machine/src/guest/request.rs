@@ -161,7 +161,7 @@ impl GuestAction {
         self.migration().is_some_and(|migration| *migration.is_offline)
     }
 
-    /// Returns whether the cluster asks for it by itself, and retries it after a failure.
+    /// Returns whether this is a start that the cluster requests after a host's boot, and retries after a failure.
     pub fn is_automatic(&self) -> bool {
         matches!(self, Self::Autostart | Self::Restart)
     }
@@ -171,24 +171,45 @@ impl TagChange {
     /// Returns the combined effect of an earlier change and this one.
     #[must_use]
     pub fn after(self, earlier: Self) -> Self {
+        // Of setting and unsetting the limit of restarts, the later one counts.
         let max_restarts = self.max_restarts_after(earlier.max_restarts);
+        let stays_unset = *earlier.unset_max_restarts && self.max_restarts.is_none();
         Self {
             enabled: self.enabled.or(earlier.enabled),
             priority: self.priority.or(earlier.priority),
             may_lose: self.may_lose.or(earlier.may_lose),
             autostart: self.autostart.or(earlier.autostart),
             max_restarts,
-            unset_max_restarts: Added(
-                *self.unset_max_restarts || (*earlier.unset_max_restarts && self.max_restarts.is_none()),
-            ),
+            unset_max_restarts: Added(*self.unset_max_restarts || stays_unset),
             heartbeat: self.heartbeat.or(earlier.heartbeat),
             copy_state: Added(self.copy_state.or(*earlier.copy_state)),
         }
     }
 
-    /// Returns the limit of restarts that a guest with this one has after the change.
+    /// Returns a guest's own limit of restarts after this change, given the limit that it had before.
     pub fn max_restarts_after(&self, before: Option<u32>) -> Option<u32> {
-        self.max_restarts.or(before.filter(|_| !*self.unset_max_restarts))
+        match self.max_restarts {
+            Some(limit) => Some(limit),
+            None if *self.unset_max_restarts => None,
+            None => before,
+        }
+    }
+
+    /// Lists the values that the change sets.
+    fn describe(&self) -> String {
+        let switch = |on| if on { "on" } else { "off" };
+        let parts = [
+            self.enabled.map(|on| format!("protection {}", switch(on))),
+            self.priority.map(|priority| format!("priority {priority}")),
+            self.may_lose.as_ref().map(|kinds| format!("may-lose {}", StateKind::list(kinds))),
+            self.autostart.map(|on| format!("autostart {}", switch(on))),
+            self.max_restarts.map(|most| format!("at most {most} restart(s)")),
+            if *self.unset_max_restarts { Some("the cluster's limit of restarts".into()) } else { None },
+            self.heartbeat.map(|on| format!("heartbeat {}", switch(on))),
+            self.copy_state.map(|on| format!("state copies {}", switch(on))),
+        ];
+        let given: Vec<String> = parts.into_iter().flatten().collect();
+        given.join(", ")
     }
 }
 
@@ -206,20 +227,7 @@ impl fmt::Display for GuestAction {
             Self::Destroy => f.write_str("forced stop"),
             Self::Migrate(migration) if *migration.is_offline => write!(f, "offline migration to {}", migration.to),
             Self::Migrate(migration) => write!(f, "live migration to {}", migration.to),
-            Self::Tag(change) => {
-                let switch = |on| if on { "on" } else { "off" };
-                let parts = [
-                    change.enabled.map(|on| format!("protection {}", switch(on))),
-                    change.priority.map(|priority| format!("priority {priority}")),
-                    change.may_lose.as_ref().map(|kinds| format!("may-lose {}", StateKind::list(kinds))),
-                    change.autostart.map(|on| format!("autostart {}", switch(on))),
-                    change.max_restarts.map(|most| format!("at most {most} restart(s)")),
-                    change.unset_max_restarts.then(|| "the cluster's limit of restarts".into()),
-                    change.heartbeat.map(|on| format!("heartbeat {}", switch(on))),
-                    change.copy_state.map(|on| format!("state copies {}", switch(on))),
-                ];
-                f.write_str(&Vec::from_iter(parts.into_iter().flatten()).join(", "))
-            }
+            Self::Tag(change) => f.write_str(&change.describe()),
         }
     }
 }

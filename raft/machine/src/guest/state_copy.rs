@@ -26,7 +26,7 @@ pub struct StateCopy {
     pub kind: StateKind,
     /// The digest of the file.
     pub digest: StateDigest,
-    /// The file, compressed. It is also sealed everywhere but in the agent protocol.
+    /// The file, compressed. Outside the agent protocol it is also sealed, that is, encrypted with the cluster key.
     pub data: StateData,
 }
 
@@ -45,7 +45,7 @@ pub struct StateUpload {
     pub copy: StateCopy,
 }
 
-/// What everybody may know about a copy.
+/// The facts about a copy that are not secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CopySummary {
     /// The entry that stored it.
@@ -80,7 +80,8 @@ impl fmt::Debug for StateData {
     }
 }
 
-/// The digest beside it stands for the content. Each `status` hashes the whole state, which must stay cheap.
+/// Only the length is hashed, because [`StateCopy::digest`] stands for the content. Each `status` hashes the whole
+/// state, which must stay cheap.
 impl Hash for StateData {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.0.len().hash(state);

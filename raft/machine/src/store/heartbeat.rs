@@ -1,4 +1,4 @@
-//! The segment value that switches storage heartbeats on.
+//! The segment's setting for storage heartbeats, and the place that it leads to.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{CephPool, Store};
 
-/// Every host repeats the value in its reports.
+/// The setting is limited to this length, because every host repeats it in its reports.
 const SETTING_BYTES_MAX: usize = 1024;
 
 /// Where the hosts of a segment write storage heartbeats, as an operator gave it.
@@ -37,33 +37,32 @@ pub enum HeartbeatStore {
 impl HeartbeatSetting {
     /// Returns where heartbeats go in a segment whose guests use these stores.
     pub(crate) fn resolve(&self, stores: &BTreeSet<Store>) -> Option<HeartbeatStore> {
-        let (user, pool) = match self {
-            Self::Off => return None,
-            Self::Directory(path) => return Some(HeartbeatStore::Directory(path.clone())),
-            Self::Rados { user, pool } => (user, pool),
-        };
-        for store in stores {
-            if let Store::Ceph(ceph) = store
-                && ceph.pool == *pool
-                && user.as_ref().is_none_or(|user| *user == ceph.user)
-            {
-                return Some(HeartbeatStore::Rados(ceph.clone()));
-            }
+        match self {
+            Self::Off => None,
+            Self::Directory(path) => Some(HeartbeatStore::Directory(path.clone())),
+            Self::Rados { user, pool } => match ceph_login(user.as_deref(), pool, stores) {
+                Some(login) => Some(HeartbeatStore::Rados(login)),
+                None => Some(HeartbeatStore::Unusable(format!(
+                    "storage heartbeats are set to {self}, and no protected guest has a disk in that pool; correct the \
+                     pool, or name a Ceph user as in rados:USER@{pool}"
+                ))),
+            },
         }
-        Some(match user {
-            Some(user) => HeartbeatStore::Rados(CephPool {
-                pool: pool.clone(),
-                user: user.clone(),
-                // Ceph's manual gives libvirt's secret this name.
-                secret: format!("client.{user} secret"),
-                ..CephPool::default()
-            }),
-            None => HeartbeatStore::Unusable(format!(
-                "storage heartbeats are set to {self}, and no protected guest has a disk in that pool; correct the pool, \
-                 or name a Ceph user as in rados:USER@{pool}"
-            )),
-        })
     }
+}
+
+/// Returns the way to log in to a pool: as a guest does, or else as the named user with Ceph's defaults.
+fn ceph_login(user: Option<&str>, pool: &str, stores: &BTreeSet<Store>) -> Option<CephPool> {
+    for store in stores {
+        let Store::Ceph(ceph) = store else { continue };
+        if ceph.pool == pool && user.is_none_or(|user| user == ceph.user) {
+            return Some(ceph.clone());
+        }
+    }
+    let user = user?;
+    // Ceph's manual gives libvirt's secret this name.
+    let secret = format!("client.{user} secret");
+    Some(CephPool { pool: pool.into(), user: user.into(), secret, ..CephPool::default() })
 }
 
 impl FromStr for HeartbeatSetting {
@@ -77,23 +76,35 @@ impl FromStr for HeartbeatSetting {
         if text.eq_ignore_ascii_case("off") {
             return Ok(Self::Off);
         }
-        if let Some(place) = text.strip_prefix("rados:") {
-            let (user, pool) = match place.split_once('@') {
-                Some((user, pool)) => (Some(user.trim().trim_start_matches("client.").trim()), pool.trim()),
-                None => (None, place.trim()),
-            };
-            if !pool.is_empty() && user != Some("") {
-                return Ok(Self::Rados { user: user.map(String::from), pool: pool.into() });
-            }
-        }
-        let parts = Vec::from_iter(text.split('/').filter(|part| !["", "."].contains(part)));
-        if text.starts_with('/') && !parts.is_empty() && !parts.contains(&"..") {
-            return Ok(Self::Directory(format!("/{}", parts.join("/"))));
+        if let Some(setting) = parse_rados(text).or_else(|| parse_directory(text)) {
+            return Ok(setting);
         }
         Err(format!(
             "'{text}' is no place for storage heartbeats; give off, rados:POOL, rados:USER@POOL or the absolute path of a directory"
         ))
     }
+}
+
+/// Parses `rados:POOL` or `rados:USER@POOL`.
+fn parse_rados(text: &str) -> Option<HeartbeatSetting> {
+    let place = text.strip_prefix("rados:")?;
+    let (user, pool) = match place.split_once('@') {
+        Some((user, pool)) => (Some(user.trim().trim_start_matches("client.").trim()), pool.trim()),
+        None => (None, place.trim()),
+    };
+    if pool.is_empty() || user == Some("") {
+        return None;
+    }
+    Some(HeartbeatSetting::Rados { user: user.map(String::from), pool: pool.into() })
+}
+
+/// Parses and normalises an absolute path. The root and paths with `..` are refused.
+fn parse_directory(text: &str) -> Option<HeartbeatSetting> {
+    let parts: Vec<&str> = text.split('/').filter(|part| !["", "."].contains(part)).collect();
+    if !text.starts_with('/') || parts.is_empty() || parts.contains(&"..") {
+        return None;
+    }
+    Some(HeartbeatSetting::Directory(format!("/{}", parts.join("/"))))
 }
 
 impl fmt::Display for HeartbeatSetting {
