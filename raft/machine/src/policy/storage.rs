@@ -1,6 +1,10 @@
 //! Storage heartbeats as evidence: which agents witness a silent host, and what their readings mean (rule 25 in
 //! deploy/docs/safety.md).
 //!
+//! Each host keeps writing a counter to shared storage. A *witness* is another host of its segment that reads this
+//! counter for the controllers. A counter that advances prevents an automatic power-off, and one that has stopped
+//! shortens the wait for it.
+//!
 //! Only the files of silent hosts are read, each by a few witnesses, so the reads grow linearly with the hosts.
 
 use std::collections::BTreeMap;
@@ -13,7 +17,7 @@ pub const STORAGE_SILENCE: Millis = Millis(15_000);
 /// A counter has stopped when it misses four writes. A witness can say so before [`STORAGE_SILENCE`] is over.
 const STOPPED_AFTER: Millis = STORAGE_INTERVAL.times(4);
 
-/// Witnesses of one host.
+/// A silent host gets at most this many witnesses.
 const WITNESSES: usize = 3;
 
 /// Most hosts that one controller asks one witness about.
@@ -33,60 +37,106 @@ impl Host {
         self.monitors().into_iter().flat_map(|report| report.working_directories())
     }
 
-    /// A directory that it has reported lost may have come back while it was silent.
+    /// Returns all of the host's heartbeat directories. One that it reported as lost may have come back while the host
+    /// was silent.
     fn directories(&self) -> impl Iterator<Item = &String> {
         self.monitors().into_iter().flat_map(|report| report.directories.keys())
     }
 }
 
 impl View {
-    /// Takes a witness's reading.
+    /// Updates the evidence about a host from a witness's reading, which arrived at the time `at`.
     pub fn read_storage(&mut self, reading: &PeerReading, at: Millis) {
         let Some(observed) = self.hosts.get_mut(&reading.host) else { return };
-        let wrote = reading.wrote_within.filter(|_| reading.stopped_for < STOPPED_AFTER).map(|age| at - age);
         let evidence = &mut observed.storage;
-        if observed.heartbeat.is_none_or(|beat| beat.boot != reading.boot) {
-            // The writes of a later boot protect no guest, and an earlier boot's file says nothing.
-            evidence.wrote.take_if(|_| wrote.is_some());
-        } else if reading.stopped_for >= STOPPED_AFTER {
+        let has_stopped = reading.stopped_for >= STOPPED_AFTER;
+
+        let is_last_heard_boot = observed.heartbeat.is_some_and(|beat| beat.boot == reading.boot);
+        if !is_last_heard_boot {
+            // Another boot that writes is a later one, and its writes protect no guest. A file that stands still may be
+            // an earlier boot's, and says nothing.
+            if !has_stopped && reading.wrote_within.is_some() {
+                evidence.wrote = None;
+            }
+            return;
+        }
+        if has_stopped {
             evidence.stopped = Some(at);
-        } else if wrote.is_some_and(|wrote| at - wrote < STOPPED_AFTER) {
-            *evidence = StorageEvidence { wrote: wrote.max(evidence.wrote), stopped: None };
+            return;
+        }
+        let Some(age) = reading.wrote_within else { return };
+        let wrote = at - age;
+        if at - wrote < STOPPED_AFTER {
+            // Another witness may have seen a later write.
+            evidence.wrote = evidence.wrote.max(Some(wrote));
+            evidence.stopped = None;
         }
     }
 }
 
-/// Returns the silent hosts whose storage heartbeats each agent is to read.
+/// Returns, for each witness, the silent hosts whose storage heartbeats it is to read.
 ///
-/// A host's witnesses are the next ones by name that send heartbeats and write to all of its directories.
+/// A host's witnesses are the next hosts of its segment by name that send heartbeats and can see its writes.
 pub fn storage_witnesses(state: &State, view: &View, now: Millis) -> BTreeMap<HostId, Vec<HostId>> {
-    let suspect_after = state.settings().suspect_after;
-    let hosts = |are_silent: bool| {
-        let chosen = view.of_hosts(state).filter(move |(_, observed)| {
-            observed.heartbeat.is_some_and(|beat| (now - beat.at > suspect_after) == are_silent)
-        });
-        let writing = chosen.map(|(host, _)| host).filter(|host| host.directories().next().is_some());
-        writing.filter(|host| !matches!(host.state, HostState::Fenced { .. }))
-    };
-    let mut watched: BTreeMap<HostId, Vec<HostId>> = BTreeMap::new();
-    let mut silent = hosts(true).peekable();
-    if silent.peek().is_none() {
-        return watched;
+    let silent = hosts_with_storage_heartbeat(state, view, now, Contact::Silent);
+    if silent.is_empty() {
+        return BTreeMap::new();
     }
     let mut candidates: BTreeMap<Option<&SegmentId>, Vec<&Host>> = BTreeMap::new();
-    hosts(false).for_each(|host| candidates.entry(host.segment()).or_default().push(host));
+    for host in hosts_with_storage_heartbeat(state, view, now, Contact::Heard) {
+        candidates.entry(host.segment()).or_default().push(host);
+    }
+
+    let mut watched_by: BTreeMap<HostId, Vec<HostId>> = BTreeMap::new();
     for host in silent {
         let Some(peers) = candidates.get(&host.segment()) else { continue };
+        // The search begins after the host's own name and wraps around, which spreads the reads over the segment.
         let (before, after) = peers.split_at(peers.partition_point(|peer| peer.id < host.id));
-        let can_witness = |peer: &&&Host| {
-            let is_shared = |path| peer.working_directories().any(|own| own == path);
-            watched.get(&peer.id).is_none_or(|hosts| hosts.len() < WATCHED_MAX)
-                && host.working_directories().all(is_shared)
-                && host.directories().any(is_shared)
-        };
-        for witness in after.iter().chain(before).filter(can_witness).take(WITNESSES).collect::<Vec<_>>() {
-            watched.entry(witness.id.clone()).or_default().push(host.id.clone());
+        let mut witnesses = 0;
+        for peer in after.iter().chain(before) {
+            let is_full = watched_by.get(&peer.id).is_some_and(|hosts| hosts.len() >= WATCHED_MAX);
+            if is_full || !can_witness(peer, host) {
+                continue;
+            }
+            watched_by.entry(peer.id.clone()).or_default().push(host.id.clone());
+            witnesses += 1;
+            if witnesses == WITNESSES {
+                break;
+            }
         }
     }
-    watched
+    watched_by
+}
+
+/// Whether this controller still receives a host's heartbeats over the network.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Contact {
+    Heard,
+    Silent,
+}
+
+/// Returns the heard or the silent hosts that have a storage heartbeat and are not fenced, by name. A host that this
+/// controller has never heard is neither.
+fn hosts_with_storage_heartbeat<'a>(state: &'a State, view: &'a View, now: Millis, wanted: Contact) -> Vec<&'a Host> {
+    let suspect_after = state.settings().suspect_after;
+    let mut hosts = Vec::new();
+    for (host, observed) in view.of_hosts(state) {
+        let Some(beat) = &observed.heartbeat else { continue };
+        let contact = if now - beat.at > suspect_after { Contact::Silent } else { Contact::Heard };
+        // This is checked first, so that the search for silent hosts does not read the record of every healthy one.
+        if contact != wanted {
+            continue;
+        }
+        if host.directories().next().is_some() && !matches!(host.state, HostState::Fenced { .. }) {
+            hosts.push(host);
+        }
+    }
+    hosts
+}
+
+/// A witness must reach every directory that worked for the host, or it could miss a write. If none worked, it must
+/// reach one of those that the host had lost.
+fn can_witness(peer: &Host, host: &Host) -> bool {
+    let peer_reaches = |path| peer.working_directories().any(|own| own == path);
+    host.working_directories().all(peer_reaches) && host.directories().any(peer_reaches)
 }
