@@ -266,7 +266,7 @@ pub(super) fn result(
     outcomes: &[Outcome<OffSeen>],
 ) -> Effect {
     let cluster = state.cluster().ok_or(Rejected::NoCluster)?.clone();
-    let host = open_fence(state, token)?.host.clone();
+    let host = unproven_fence_mut(state, token)?.host.clone();
     let fence = state.fences.get(&token).ok_or(Rejected::NoParent(token.0))?;
     let given = fence.permits.iter().find(|given| given.at == permit && !given.ended);
     let &Permit { level, executor, read_only: Added(read_only), .. } = given.ok_or(Rejected::NoParent(permit))?;
@@ -287,7 +287,7 @@ pub(super) fn result(
     let readers = attempt::readers_of_off(state.host(&host), &cluster);
     let has_fallback = state.host(&host).is_some_and(|row| state.awaits_fallback(row, cluster.clock));
 
-    let fence = open_fence(state, token)?;
+    let fence = unproven_fence_mut(state, token)?;
     fence.end_permit(permit, cluster.clock);
     let remembers = cluster.version >= Version::CONFIRMS_LEVELS;
     if remembers {
@@ -351,7 +351,7 @@ impl Fence {
 pub(super) fn new_boot(state: &mut State, at: LogIndex, token: Token, boot: BootId) -> Effect {
     let settings = state.settings();
     let (host, fenced_boot) = {
-        let fence = open_fence(state, token)?;
+        let fence = unproven_fence_mut(state, token)?;
         (fence.host.clone(), fence.boot)
     };
     let reported = state.hosts.get(&host).and_then(|row| row.agent.as_ref()).map(|agent| agent.boot);
@@ -364,7 +364,7 @@ pub(super) fn new_boot(state: &mut State, at: LogIndex, token: Token, boot: Boot
     Ok((Reply::Done, prove(state, at, token, Proof::NewBootId { boot }, LogIndex::default())))
 }
 
-fn open_fence(state: &mut State, token: Token) -> Result<&mut Fence, Rejected> {
+fn unproven_fence_mut(state: &mut State, token: Token) -> Result<&mut Fence, Rejected> {
     let proven = state.fences.get(&token).is_none_or(|fence| matches!(fence.stage, Stage::Proven { .. }));
     if proven {
         return Err(Rejected::NoParent(token.0));

@@ -236,7 +236,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     {
         host.state = HostState::Lost { boot, at };
         events.push(Event::HostRebooted { host: name.clone(), boot: report.boot });
-        events.extend(lifecycle::lost(state, name));
+        events.extend(lifecycle::count_loss(state, name));
     } else if boot_before != Some(report.boot) {
         events.push(Event::HostBooted { host: name.clone(), boot: report.boot });
     }
@@ -332,7 +332,7 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     if let Some(facts) = &mut host.agent {
         facts.keep_of_earlier_boots(|_| false);
     }
-    lifecycle::returned(state, at, name);
+    lifecycle::record_return(state, at, name);
     recovery::end_where_evacuation_is_off(state, at, name);
     certificates::heard(state, name);
     let mut events = vec![Event::HostAdmitted { host: name.clone(), boot }];

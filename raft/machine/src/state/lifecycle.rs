@@ -136,7 +136,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
 }
 
 /// Counts an unplanned loss, and quarantines a host that has too many.
-pub(super) fn lost(state: &mut State, name: &HostId) -> Option<Event> {
+pub(super) fn count_loss(state: &mut State, name: &HostId) -> Option<Event> {
     let (clock, counts) = (state.clock(), state.protects_hosts() && state.is_armed_for(name));
     let host = state.hosts.get_mut(name)?;
     if !counts || host.maintenance.is_some() || host.announced_stop().is_some() {
@@ -154,7 +154,7 @@ pub(super) fn lost(state: &mut State, name: &HostId) -> Option<Event> {
 }
 
 /// Ends what only applied until a host was up again.
-pub(super) fn returned(state: &mut State, at: LogIndex, name: &HostId) {
+pub(super) fn record_return(state: &mut State, at: LogIndex, name: &HostId) {
     let (clock, is_tracked) = (state.clock(), state.protects_hosts());
     let Some(host) = state.hosts.get_mut(name).filter(|_| is_tracked) else { return };
     let boot = host.up_boot();
@@ -193,7 +193,7 @@ fn device_read(
             level.void();
         }
     }
-    if is_changed { store(state, host, what) } else { Vec::new() }
+    if is_changed { store_with_event(state, host, what) } else { Vec::new() }
 }
 
 fn end_quarantine(state: &mut State, mut host: Host, by_operator: bool) -> Vec<Event> {
@@ -201,11 +201,11 @@ fn end_quarantine(state: &mut State, mut host: Host, by_operator: bool) -> Vec<E
         return Vec::new();
     }
     host.life.losses.clear();
-    store(state, host, HostEvent::QuarantineEnded)
+    store_with_event(state, host, HostEvent::QuarantineEnded)
 }
 
 /// Stores a changed host, and returns the event of the change.
-fn store(state: &mut State, host: Host, what: HostEvent) -> Vec<Event> {
+fn store_with_event(state: &mut State, host: Host, what: HostEvent) -> Vec<Event> {
     let event = host.event(what);
     state.hosts.insert(host.id.clone(), host);
     vec![event]

@@ -123,7 +123,7 @@ pub(super) fn recount(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Eve
             }
             let lost =
                 Event::HostLost { host: name.clone(), votes: saturating_u8(dead_votes), voters: saturating_u8(voters) };
-            [lost].into_iter().chain(lifecycle::lost(state, name)).collect()
+            [lost].into_iter().chain(lifecycle::count_loss(state, name)).collect()
         }
         HostState::Lost { boot, at: lost_at }
             if count_cast(state, name, |vote| vote.verdict == Verdict::Alive { boot } && vote.at > lost_at)
@@ -132,7 +132,7 @@ pub(super) fn recount(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Eve
         {
             regain(state, at, name)
         }
-        HostState::Fenced { .. } => lifecycle::power::check_proof(state, at, name).unwrap_or_default(),
+        HostState::Fenced { .. } => lifecycle::power::refute_proof_if_heard(state, at, name).unwrap_or_default(),
         HostState::New | HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } => Vec::new(),
     }
 }
@@ -145,7 +145,7 @@ pub(super) fn regain(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Even
     facts.heard_again_at = at;
     host.state = HostState::Up { boot };
     certificates::heard(state, name);
-    lifecycle::returned(state, at, name);
+    lifecycle::record_return(state, at, name);
     let mut events = vec![Event::HostRegained { host: name.clone() }];
     // An inventory with `as_of` is stale now, and the next one reconciles. Old logs without it must replay unchanged.
     events.extend(instance::settle(state, at, name));

@@ -115,7 +115,7 @@ fn confirm_again(state: &mut State, host: Host) -> Effect {
             host.id
         )));
     }
-    Ok((Reply::Done, lifecycle::power::proven_again(state, host)))
+    Ok((Reply::Done, lifecycle::power::record_off_again(state, host)))
 }
 
 /// Returns the boot that a fenced host has reported since.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Fence, level_devices, open_fence};
+use super::{Fence, level_devices, unproven_fence_mut};
 use crate::policy::access::{self, Access};
 use crate::state::State;
 use crate::state::apply::Effect;
@@ -115,7 +115,7 @@ pub(in crate::state) fn grant(state: &mut State, at: LogIndex, token: Token, req
     let outlived = state.hosts.get(&fence.host).is_some_and(|host| fence.is_outlived(host, &settings));
     let access = access::of_fence(state, fence);
     let permit = request.permit(at, clock, &settings, level_devices(state, &fence.host, request.level));
-    let fence = open_fence(state, token)?;
+    let fence = unproven_fence_mut(state, token)?;
     if fence.level != request.level || outlived {
         return Err(Rejected::NoParent(token.0));
     }

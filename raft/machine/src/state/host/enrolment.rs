@@ -69,7 +69,7 @@ pub(in crate::state) fn restart_on_levels(state: &mut State, at: LogIndex, name:
     {
         events.push(Event::FenceNeedsHuman { host: name.clone(), token: fence.token });
     }
-    events.extend(lifecycle::power::devices_changed(state, at, name));
+    events.extend(lifecycle::power::restart_job(state, at, name));
     events
 }
 

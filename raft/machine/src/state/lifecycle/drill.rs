@@ -1,6 +1,6 @@
 //! Fence drills in the state. [`crate::Drill`] has the phases.
 
-use super::{power, store, wiring};
+use super::{power, store_with_event, wiring};
 use crate::policy::access::{self, VoteCount};
 use crate::policy::silence_min;
 use crate::state::apply::Effect;
@@ -50,7 +50,7 @@ pub(super) fn start(
     level: Option<u8>,
     assume_empty: bool,
 ) -> Result<Vec<Event>, Rejected> {
-    let (name, levels) = (&host.id, u8::try_from(power::levels(&host)?).unwrap_or(u8::MAX));
+    let (name, levels) = (&host.id, u8::try_from(power::level_count(&host)?).unwrap_or(u8::MAX));
     access::check_armed(state, &host).map_err(Rejected::Held)?;
     let refuse = |why: String| Err(Rejected::Conflict(format!("host {name} cannot be drilled: {why}")));
     if level.is_some_and(|level| level >= levels) {
@@ -76,7 +76,7 @@ pub(super) fn start(
     }
     let first = level.unwrap_or(0);
     host.life.drill = Some(ready(state, at, first, level.unwrap_or(levels - 1), boot));
-    Ok(store(state, host, HostEvent::DrillStarted { level: first }))
+    Ok(store_with_event(state, host, HostEvent::DrillStarted { level: first }))
 }
 
 fn ready(state: &State, at: LogIndex, level: u8, last_level: u8, boot: BootId) -> Drill {
@@ -191,7 +191,7 @@ pub(super) fn advance(
             }
             host.life.drill = (level < drill.last_level).then(|| ready(state, at, level + 1, drill.last_level, boot));
             let next = host.life.drill.map(|next| host.event(HostEvent::DrillStarted { level: next.level }));
-            let mut events = store(state, host, HostEvent::DrillPassed { level, off_took, boot_took });
+            let mut events = store_with_event(state, host, HostEvent::DrillPassed { level, off_took, boot_took });
             events.extend(next);
             events
         }
@@ -357,7 +357,7 @@ fn update(state: &mut State, mut host: Host, drill: Drill, what: Option<HostEven
 
 fn fail(state: &mut State, mut host: Host, drill: Drill, why: DrillFailure) -> Vec<Event> {
     host.life.drill = None;
-    store(state, host, HostEvent::DrillFailed { level: drill.level, why })
+    store_with_event(state, host, HostEvent::DrillFailed { level: drill.level, why })
 }
 
 fn devices(host: &mut Host, level: u8) -> impl Iterator<Item = &mut Device> {

@@ -1,6 +1,6 @@
 //! Operators' orders to fence and to cancel, and the withdrawal of fences.
 
-use super::{drill, power, store};
+use super::{drill, power, store_with_event};
 use crate::policy::access::{self, VoteCount};
 use crate::state::{Host, HostState, State, fallback, vote};
 use crate::{
@@ -19,7 +19,7 @@ pub(super) fn fence(
 ) -> Result<Vec<Event>, Rejected> {
     let name = host.id.clone();
     let has_fallback = state.has_fallback(&host) && !matches!(host.state, HostState::Fenced { .. });
-    let levels = if has_fallback { host.levels().len() } else { power::levels(&host)? };
+    let levels = if has_fallback { host.levels().len() } else { power::level_count(&host)? };
     access::check_armed(state, &host).map_err(Rejected::Held)?;
     if host.agent.as_ref().zip(boot).is_some_and(|(agent, boot)| agent.boot != boot) {
         return Err(Rejected::Conflict(format!(
@@ -42,7 +42,7 @@ pub(super) fn fence(
         }
         HostState::Fenced { .. } => {
             host.life.cancelled = false;
-            let mut events = store(state, host, ordered);
+            let mut events = store_with_event(state, host, ordered);
             events.extend(power::open(state, at, &name, Power::Off, true));
             return Ok(events);
         }
@@ -57,7 +57,7 @@ pub(super) fn fence(
     }
     host.life.order = Some(FenceOrder { at, given: state.clock(), force, was_up });
     (host.life.cancelled, host.life.power) = (false, None);
-    Ok(store(state, host, ordered))
+    Ok(store_with_event(state, host, ordered))
 }
 
 pub(super) fn cancel(state: &mut State, at: LogIndex, mut host: Host, reason: &str) -> Result<Vec<Event>, Rejected> {
@@ -74,7 +74,7 @@ pub(super) fn cancel(state: &mut State, at: LogIndex, mut host: Host, reason: &s
     }
     if host.life.power.take_if(|job| job.power == Power::Off).is_some() {
         host.life.cancelled = state.may_have_survived(&host);
-        return Ok(store(state, host, cancelled));
+        return Ok(store_with_event(state, host, cancelled));
     }
     match host.state {
         HostState::Lost { .. } | HostState::Fencing { .. } if host.life.cancelled => Ok(Vec::new()),
@@ -84,7 +84,7 @@ pub(super) fn cancel(state: &mut State, at: LogIndex, mut host: Host, reason: &s
         }
         HostState::Fencing { .. } => {
             host.life.cancelled = true;
-            Ok(store(state, host, cancelled))
+            Ok(store_with_event(state, host, cancelled))
         }
         HostState::Fenced { .. } => Err(Rejected::Conflict(format!(
             "host {name} is fenced already; 'quorumfence host power on {name}' brings it back"
@@ -139,7 +139,7 @@ fn end_order(state: &mut State, at: LogIndex, mut host: Host, what: HostEvent) -
     let was_up = host.life.order.take().is_some_and(|order| order.was_up);
     // A cancelled host stays lost until it is voted alive, or its silence would fence it a moment later.
     let is_up = was_up && !host.life.cancelled;
-    let mut events = store(state, host, what);
+    let mut events = store_with_event(state, host, what);
     if is_up {
         events.extend(vote::regain(state, at, &name));
     }

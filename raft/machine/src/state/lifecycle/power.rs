@@ -3,7 +3,7 @@
 //! A power-off acts under the token of the host's fence and adds its permits to that fence, so admission and power-on
 //! wait for late orders as they do after any fence.
 
-use super::{drill, store, wiring};
+use super::{drill, store_with_event, wiring};
 use crate::policy::access::VoteCount;
 use crate::state::apply::Effect;
 use crate::state::openstack::evacuation;
@@ -86,7 +86,7 @@ pub(super) fn quiet_from(state: &State, host: &Host) -> ClusterTime {
 }
 
 /// Returns how many fencing levels a host has, if it has any.
-pub(super) fn levels(host: &Host) -> Result<usize, Rejected> {
+pub(super) fn level_count(host: &Host) -> Result<usize, Rejected> {
     let levels = host.enrolment.as_ref().ok_or(Rejected::Held(Reason::NotEnrolled))?.levels.len();
     if levels == 0 { Err(Rejected::Held(Reason::NoFencingLevel)) } else { Ok(levels) }
 }
@@ -138,7 +138,7 @@ pub(in crate::state) fn open(
 ) -> Option<Event> {
     let opened = state.clock();
     let outlets = fencing_outlets(state, state.host(name)?).filter(|_| power == Power::On);
-    let host = state.hosts.get_mut(name).filter(|host| levels(host).is_ok())?;
+    let host = state.hosts.get_mut(name).filter(|host| level_count(host).is_ok())?;
     host.life.power = Some(PowerJob {
         at,
         opened,
@@ -161,7 +161,7 @@ pub(in crate::state) fn open(
 }
 
 /// Has a fenced host powered off again if a majority receives heartbeats of the fenced boot.
-pub(in crate::state) fn check_proof(state: &mut State, at: LogIndex, name: &HostId) -> Option<Vec<Event>> {
+pub(in crate::state) fn refute_proof_if_heard(state: &mut State, at: LogIndex, name: &HostId) -> Option<Vec<Event>> {
     let host = state.host(name).filter(|_| state.protects_hosts())?;
     let fence = state.proven_fence(host).filter(|fence| fence.control.heard_again.is_none())?;
     let refuting = host.votes.values().filter(|vote| fence.is_refuted_by(vote)).count();
@@ -181,9 +181,9 @@ pub(in crate::state) fn check_proof(state: &mut State, at: LogIndex, name: &Host
 }
 
 /// Records that a fenced host is proven off once more, by a device or by a person.
-pub(in crate::state) fn proven_again(state: &mut State, host: Host) -> Vec<Event> {
+pub(in crate::state) fn record_off_again(state: &mut State, host: Host) -> Vec<Event> {
     let name = host.id.clone();
-    let mut events = store(state, host, HostEvent::PowerChanged(Power::Off));
+    let mut events = store_with_event(state, host, HostEvent::PowerChanged(Power::Off));
     events.extend(proven_over(state, &name));
     events
 }
@@ -207,7 +207,7 @@ pub(crate) fn is_due_on(state: &State, host: &Host, clock: ClusterTime) -> bool 
         && state.is_armed_for(&host.id)
         && host.maintenance.is_none()
         && host.life.quarantined_until.is_none()
-        && levels(host).is_ok()
+        && level_count(host).is_ok()
         && !vote::is_back(state, &host.id)
         && recovery::totals(state, fence).is_some()
         && evacuation::awaited(state, &host.id, clock).is_none()
@@ -224,7 +224,7 @@ pub(super) fn request_on(
     if !by_operator && !is_due_on(state, host, state.clock()) {
         return Ok(Vec::new());
     }
-    levels(host)?;
+    level_count(host)?;
     let is_going_off = host.life.power.is_some_and(|job| job.power == Power::Off) || host.life.order.is_some();
     if is_going_off || matches!(host.state, HostState::Fencing { .. }) {
         return Err(Rejected::Conflict(format!(
@@ -281,7 +281,7 @@ pub(super) fn result(
     }
     let is_last_phase = *job.phase == PowerPhase::Bmc;
     if is_last_phase && VoteCount::of(state, &host, clock).is_heard() {
-        return Ok(store(state, host, HostEvent::PowerChanged(Power::On)));
+        return Ok(store_with_event(state, host, HostEvent::PowerChanged(Power::On)));
     }
     if job.power == Power::On
         && state.confirms_levels()
@@ -292,8 +292,10 @@ pub(super) fn result(
         return Ok(Vec::new());
     }
     let ends_level = match (outcome, job.power) {
-        (Outcome::Observed(()), Power::Off) => return Ok(proven_again(state, host)),
-        (Outcome::Observed(()), Power::On) => return Ok(store(state, host, HostEvent::PowerChanged(Power::On))),
+        (Outcome::Observed(()), Power::Off) => return Ok(record_off_again(state, host)),
+        (Outcome::Observed(()), Power::On) => {
+            return Ok(store_with_event(state, host, HostEvent::PowerChanged(Power::On)));
+        }
         (Outcome::Refused(refusal), _) => *refusal != Refusal::PermitEnded,
         (Outcome::Unknown(doubt), _) => *doubt == Doubt::NoEffect,
     };
@@ -307,7 +309,7 @@ pub(super) fn result(
     if ends_level || job.failed >= settings.attempts_per_level {
         (job.level, job.failed) = (job.level.saturating_add(1), 0);
     }
-    if !is_last_phase && usize::from(job.level) < levels(&host).unwrap_or(0) {
+    if !is_last_phase && usize::from(job.level) < level_count(&host).unwrap_or(0) {
         host.life.power = Some(job);
         state.hosts.insert(host.id.clone(), host);
         return Ok(Vec::new());
@@ -323,12 +325,12 @@ pub(super) fn result(
         state.hosts.insert(host.id.clone(), host);
         return Ok(Vec::new());
     }
-    Ok(store(state, host, HostEvent::PowerFailed { power: job.power, why: outcome.clone() }))
+    Ok(store_with_event(state, host, HostEvent::PowerFailed { power: job.power, why: outcome.clone() }))
 }
 
 /// Restarts a host's power job on its new devices. A host that still runs after its fence gets another job,
 /// unless an operator cancelled that.
-pub(in crate::state) fn devices_changed(state: &mut State, at: LogIndex, name: &HostId) -> Option<Event> {
+pub(in crate::state) fn restart_job(state: &mut State, at: LogIndex, name: &HostId) -> Option<Event> {
     let host = state.host(name)?;
     let again = (state.may_have_survived(host) && !host.life.cancelled).then_some((Power::Off, false));
     let job = state.hosts.get_mut(name)?.life.power.take();

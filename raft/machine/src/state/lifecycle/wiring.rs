@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::store;
+use super::store_with_event;
 use crate::state::host::restart_on_levels;
 use crate::state::{Host, State};
 use crate::{Device, Event, HostEvent, HostId, Level, LogIndex, Rejected, Trust, Version, Wiring};
@@ -94,7 +94,7 @@ pub(super) fn vouch(
     for level in host.levels_mut().iter_mut().filter(|level| level.names() == *devices) {
         level.set_wiring(Wiring::Vouched);
     }
-    let mut events = store(state, host, vouched);
+    let mut events = store_with_event(state, host, vouched);
     if !was_usable {
         events.extend(restart_on_levels(state, at, &name));
     }
