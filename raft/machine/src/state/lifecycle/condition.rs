@@ -22,27 +22,28 @@ impl State {
     }
 
     fn condition(&self, host: &Host, clock: ClusterTime, cache: &mut LimitCache) -> Option<HostCondition> {
+        // No controller watches a host that is not enrolled.
         host.enrolment.as_ref()?;
-        let condition = |kind, since, needs_person| Some(HostCondition { kind, since, needs_person });
         if matches!(host.state, HostState::Fenced { .. }) {
-            return condition(ConditionKind::FencedButAlive, self.fenced_but_alive(host)?, true);
+            let since = self.fenced_but_alive(host)?;
+            return Some(HostCondition { kind: ConditionKind::FencedButAlive, since, needs_person: true });
         }
         let votes = VoteCount::of(self, host, clock);
-        match self.planned_stop(host, clock).filter(|_| host.life.order.is_none()) {
-            Some(StopKind::Host) => return condition(ConditionKind::Rebooting, host.life.announced, false),
-            Some(StopKind::Agent) if !votes.reads_off() => {
-                return condition(ConditionKind::AgentStopped, host.life.announced, false);
-            }
-            Some(StopKind::Agent) | None => {}
+        if let Some(kind) = planned_stop_kind(self, host, &votes, clock) {
+            return Some(HostCondition { kind, since: host.life.announced, needs_person: false });
         }
-        let Some(since) = votes.missed_since(host) else {
-            let since = ClusterTime(host.life.quarantined_until?.0.saturating_sub(QUARANTINE.0));
-            return condition(ConditionKind::Quarantined, since, false);
-        };
-        let is_overdue = clock.since(since) > failure_timeout(self, host) + SETTLE;
+        let Some(since) = votes.missed_since(host) else { return quarantine_condition(host) };
+
+        // From here on, a majority misses the heartbeats of the admitted boot.
+        let missed_for = clock.since(since);
+        let is_overdue = missed_for > failure_timeout(self, host) + SETTLE;
         let kind = match votes.objection() {
-            Some(Hold::Booting) => return condition(ConditionKind::Rebooting, since, false),
+            // It read Off and is on again, so it has the stop grace to boot.
+            Some(Hold::Booting) => {
+                return Some(HostCondition { kind: ConditionKind::Rebooting, since, needs_person: false });
+            }
             _ if votes.reads_off() => ConditionKind::Off,
+            // Heartbeats that arrive meanwhile are taken for those of a new boot that has yet to be admitted.
             Some(Hold::Heard) if !is_overdue => ConditionKind::Rebooting,
             Some(Hold::Heard | Hold::Answers) => ConditionKind::Degraded,
             Some(_) | None => ConditionKind::Silent,
@@ -51,20 +52,41 @@ impl State {
             HostState::Lost { .. } => guard::holds(self, host, cache).is_some_and(|reason| !passes_by_itself(&reason)),
             HostState::Fencing { token } => self.fence(&token).is_some_and(|fence| fence.stage == Stage::NeedsHuman),
             HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => {
-                kind == ConditionKind::Degraded && clock.since(since) > SETTLE
+                kind == ConditionKind::Degraded && missed_for > SETTLE
             }
         };
         let needs_person = if host.maintenance.is_some() {
             // Guests that were left on it are down, and the cluster will not recover them.
-            host.agent.as_ref().is_some_and(|agent| !agent.running.is_empty())
-                && clock.since(since) > self.stop_grace(host)
+            let has_guests = host.agent.as_ref().is_some_and(|agent| !agent.running.is_empty());
+            has_guests && missed_for > self.stop_grace(host)
         } else {
             is_overdue || (is_stuck && kind != ConditionKind::Rebooting)
         };
-        condition(kind, since, needs_person)
+        Some(HostCondition { kind, since, needs_person })
     }
 }
 
+/// Returns the condition of a host whose silence is explained by a stop that it announced.
+fn planned_stop_kind(state: &State, host: &Host, votes: &VoteCount, clock: ClusterTime) -> Option<ConditionKind> {
+    // An operator's order to fence does not wait for the grace.
+    if host.life.order.is_some() {
+        return None;
+    }
+    match state.planned_stop(host, clock)? {
+        StopKind::Host => Some(ConditionKind::Rebooting),
+        // A stop of the agent alone does not explain why the host is off.
+        StopKind::Agent if votes.reads_off() => None,
+        StopKind::Agent => Some(ConditionKind::AgentStopped),
+    }
+}
+
+fn quarantine_condition(host: &Host) -> Option<HostCondition> {
+    let until = host.life.quarantined_until?;
+    let since = ClusterTime(until.0.saturating_sub(QUARANTINE.0));
+    Some(HostCondition { kind: ConditionKind::Quarantined, since, needs_person: false })
+}
+
+/// Returns whether a reason that holds a fence back ends without an operator's help.
 fn passes_by_itself(reason: &Reason) -> bool {
     matches!(
         reason,

@@ -1,7 +1,16 @@
 //! Power jobs: powering a host on, and powering a fenced host off again.
 //!
-//! A power-off acts under the token of the host's fence and adds its permits to that fence, so admission and power-on
-//! wait for late orders as they do after any fence.
+//! A host has at most one job, and a new one replaces it. The module `attempt` takes a job through the fencing levels.
+//!
+//! | job | starts when | is held back while |
+//! | --- | --- | --- |
+//! | on, by an operator | `host power on` is run, or a recovery drill ends | a power-off may still arrive |
+//! | on, automatic | the segment's policy wants it | a power-off may still arrive; disarmed; in maintenance |
+//! | off, by an operator | `host fence` names a fenced host | disarmed |
+//! | off, automatic | the fenced boot is heard, or only blocklisted | disarmed; in maintenance; the host reboots |
+//!
+//! Invariant: a power-off acts under the token of the host's fence and adds its permits to that fence, so admission and
+//! power-on wait for late orders as they do after any fence (rule 18 in deploy/docs/safety.md).
 
 mod attempt;
 
@@ -24,7 +33,7 @@ impl State {
     /// Returns since when a fenced host is known to be still running in the boot that was fenced.
     pub fn fenced_but_alive(&self, host: &Host) -> Option<ClusterTime> {
         let fence = self.proven_fence(host)?;
-        fence.control.heard_again.filter(|_| host.agent.as_ref().map(|agent| agent.boot) == fence.boot)
+        if host.reported_boot() == fence.boot { fence.control.heard_again } else { None }
     }
 
     /// Returns whether the boot that was fenced is known to be running, or was only cut off from Ceph.
@@ -32,24 +41,21 @@ impl State {
         self.fenced_but_alive(host).is_some() || host.is_only_blocklisted()
     }
 
-    /// Returns the next attempt at a host's power job, unless something holds it back.
+    /// Returns the next attempt at a host's fence drill or power job, unless something holds it back.
     pub fn power_work(&self, host: &Host) -> Option<PowerWork> {
         if let Some(drill) = &host.life.drill {
             return drill::work(self, host, drill);
         }
         let job = host.life.power?;
-        let is_automatic = self.is_armed_for(&host.id) && host.maintenance.is_none();
-        let (may_act, not_before) = match job.power {
-            Power::On => (job.by_operator || is_automatic, job.not_before.max(quiet_from(self, host))),
-            Power::Off if job.by_operator => (self.is_armed_for(&host.id), job.not_before),
-            Power::Off => {
-                let has_rebooted = vote::another_boot_is_heard(self, &host.id, host.agent.as_ref()?.boot);
-                let is_rebooting = self.planned_stop(host, self.clock()) == Some(StopKind::Host);
-                let is_running = self.may_have_survived(host) && !has_rebooted && !is_rebooting;
-                (is_automatic && is_running, job.not_before)
-            }
+        if !may_attempt(self, host, job) {
+            return None;
+        }
+        let not_before = match job.power {
+            // A late power-off would cut the new boot short.
+            Power::On => job.not_before.max(quiet_from(self, host)),
+            Power::Off => job.not_before,
         };
-        let level = host.enrolment.as_ref()?.levels.get(usize::from(job.level)).filter(|_| may_act)?;
+        let level = host.levels().get(usize::from(job.level))?;
         Some(PowerWork {
             host: host.id.clone(),
             job: job.at,
@@ -65,13 +71,38 @@ impl State {
 impl Fence {
     /// Returns whether a vote rests on a heartbeat that the fenced boot sent after the proof.
     pub(crate) fn is_refuted_by(&self, vote: &CastVote) -> bool {
-        let after_proof = vote.clock.since(self.control.proven) - vote.evidence.heartbeat_age.unwrap_or_default();
-        matches!(self.stage, Stage::Proven { at, .. } if vote.at > at)
-            && self.boot.is_some_and(|boot| vote.verdict == Verdict::Alive { boot })
-            && after_proof > IN_TRANSIT_MAX
+        let Stage::Proven { at: proven_at, .. } = self.stage else { return false };
+        let Some(boot) = self.boot else { return false };
+        if vote.at <= proven_at || vote.verdict != (Verdict::Alive { boot }) {
+            return false;
+        }
+        // A heartbeat that arrived just after the proof may have been sent before the power was cut.
+        let heartbeat_age = vote.evidence.heartbeat_age.unwrap_or_default();
+        let arrived_after_proof = vote.clock.since(self.control.proven) - heartbeat_age;
+        arrived_after_proof > IN_TRANSIT_MAX
     }
 }
 
+/// Returns whether a job may use the host's devices in the present state.
+fn may_attempt(state: &State, host: &Host, job: PowerJob) -> bool {
+    let is_armed = state.is_armed_for(&host.id);
+    let may_act_unasked = is_armed && host.maintenance.is_none();
+    match job.power {
+        Power::On => job.by_operator || may_act_unasked,
+        Power::Off if job.by_operator => is_armed,
+        Power::Off => may_act_unasked && fenced_boot_may_run_on(state, host),
+    }
+}
+
+/// Returns whether the fenced boot may have survived, and no reboot has ended it or is about to.
+fn fenced_boot_may_run_on(state: &State, host: &Host) -> bool {
+    let Some(boot) = host.reported_boot() else { return false };
+    let has_rebooted = vote::another_boot_is_heard(state, &host.id, boot);
+    let is_rebooting = state.planned_stop(host, state.clock()) == Some(StopKind::Host);
+    state.may_have_survived(host) && !has_rebooted && !is_rebooting
+}
+
+/// Returns the next attempt at each power job and fence drill.
 pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
     state.hosts_in_question().filter_map(|host| state.power_work(host)).map(Work::Power)
 }
@@ -81,30 +112,39 @@ pub(super) fn quiet_from(state: &State, host: &Host) -> ClusterTime {
     state.proven_fence(host).map(|fence| fence.quiet_from(&state.settings())).unwrap_or_default()
 }
 
-/// Returns how many fencing levels a host has, if it has any.
+/// Returns how many fencing levels a host has, and refuses a host that has none.
 pub(super) fn level_count(host: &Host) -> Result<usize, Rejected> {
     let levels = host.enrolment.as_ref().ok_or(Rejected::Held(Reason::NotEnrolled))?.levels.len();
     if levels == 0 { Err(Rejected::Held(Reason::NoFencingLevel)) } else { Ok(levels) }
 }
 
-/// Returns the level that fenced a host, unless that is a BMC.
+/// Returns the level that fenced a host, if that level is of outlets, which is to say that it names no machine.
 fn fencing_outlets(state: &State, host: &Host) -> Option<u8> {
     let proved = &state.proven_fence(host)?.devices.proved;
-    host.levels().iter().position(|level| !level.names_its_machine() && level.names() == *proved)?.try_into().ok()
+    let number = host.levels().iter().position(|level| !level.names_its_machine() && level.names() == *proved)?;
+    u8::try_from(number).ok()
 }
 
-/// Returns the level that starts a host which stays off when the outlets of level `after` come back.
-pub(super) fn bmc_level(state: &State, host: &Host, after: u8) -> Option<u8> {
+/// Returns the level of the BMC that starts a host which stays off when the outlets of level `switched_on` come back.
+pub(super) fn bmc_level(state: &State, host: &Host, switched_on: u8) -> Option<u8> {
     if !state.confirms_levels() {
-        return (after > 0).then_some(0);
+        // Before cluster version 5 the first level is taken for the BMC.
+        return if switched_on > 0 { Some(0) } else { None };
     }
-    let mut levels = (0..).zip(host.levels()).filter(|(number, level)| *number != after && level.is_usable());
-    let named = levels.clone().find(|(_, level)| level.names_its_machine());
-    let (bmc, _) = named.or_else(|| levels.find(|(number, _)| *number == 0))?;
-    (!host.levels().get(usize::from(after))?.names_its_machine()).then_some(bmc)
+    if host.levels().get(usize::from(switched_on))?.names_its_machine() {
+        // That level is a BMC itself.
+        return None;
+    }
+    for (number, level) in (0..).zip(host.levels()) {
+        if level.is_usable() && level.names_its_machine() {
+            return Some(number);
+        }
+    }
+    // A BMC may report no UUID, so the first level is the last resort.
+    if switched_on > 0 && host.levels().first()?.is_usable() { Some(0) } else { None }
 }
 
-/// Opens a job in place of the one that the host has.
+/// Starts a job in place of the one that the host has. A host without fencing levels gets none.
 pub(in crate::state) fn open(
     state: &mut State,
     at: LogIndex,
@@ -113,47 +153,72 @@ pub(in crate::state) fn open(
     by_operator: bool,
 ) -> Option<Event> {
     let opened = state.clock();
-    let outlets = fencing_outlets(state, state.host(name)?).filter(|_| power == Power::On);
-    let host = state.hosts.get_mut(name).filter(|host| level_count(host).is_ok())?;
+    let (level, phase) = match fencing_outlets(state, state.host(name)?) {
+        // The BMC has no power until the outlets that fenced the host are on again.
+        Some(outlets) if power == Power::On => (outlets, PowerPhase::Outlets),
+        Some(_) | None => (0, PowerPhase::Levels),
+    };
+    let host = state.hosts.get_mut(name)?;
+    if host.levels().is_empty() {
+        return None;
+    }
     host.life.power = Some(PowerJob {
         at,
         opened,
         power,
         by_operator,
-        level: outlets.unwrap_or(0),
-        phase: Added(if outlets.is_some() { PowerPhase::Outlets } else { PowerPhase::Levels }),
+        level,
+        phase: Added(phase),
         failed: 0,
         refused: false,
         not_before: opened,
         permit: None,
     });
     if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
+        // The segment's policy must neither repeat a power-on nor undo a power-off.
         fence.control.stays_off = true;
         if power == Power::On {
+            // That a device once obeyed this fence says nothing about an Off that it reads after the power-on.
             fence.devices.switched.clear();
         }
     }
     Some(host.event(HostEvent::PowerRequested(power)))
 }
 
-/// Has a fenced host powered off again if a majority receives heartbeats of the fenced boot.
+/// Marks a fence's proof as wrong if a majority receives heartbeats of the fenced boot; `None` if nothing changes.
+///
+/// Whatever gave the proof loses its trust, and the host is powered off again, because its guests may be running twice
+/// (rule 42 in deploy/docs/safety.md).
 pub(in crate::state) fn refute_proof_if_heard(state: &mut State, at: LogIndex, name: &HostId) -> Option<Vec<Event>> {
-    let host = state.host(name).filter(|_| state.protects_hosts())?;
-    let fence = state.proven_fence(host).filter(|fence| fence.control.heard_again.is_none())?;
-    let refuting = host.votes.values().filter(|vote| fence.is_refuted_by(vote)).count();
-    if refuting < state.cluster()?.majority() || Some(host.agent.as_ref()?.boot) != fence.boot {
+    if !state.protects_hosts() {
         return None;
     }
-    let (token, clock, heard) = (fence.token, state.clock(), host.event(HostEvent::FencedBootHeard));
+    let host = state.host(name)?;
+    let fence = state.proven_fence(host)?;
+    let is_refuted_already = fence.control.heard_again.is_some();
+    let has_rebooted = Some(host.reported_boot()?) != fence.boot;
+    if is_refuted_already || has_rebooted {
+        return None;
+    }
+    let refuting_votes = host.votes.values().filter(|vote| fence.is_refuted_by(vote)).count();
+    if refuting_votes < state.cluster()?.majority() {
+        return None;
+    }
+
+    let mut events = vec![host.event(HostEvent::FencedBootHeard)];
+    let token = fence.token;
+    let clock = state.clock();
     let fence = state.fences.get_mut(&token)?;
     fence.control.heard_again = Some(clock);
-    let proved = std::mem::take(&mut *fence.devices).proved;
-    let by_lease = matches!(fence.stage, Stage::Proven { proof: Proof::LeaseExpired { .. }, .. });
-    let mut distrusted = Vec::from_iter(wiring::distrust(state, at, name, |level| level.names() == proved));
-    if by_lease {
-        distrusted.extend(fallback::lease::distrust(state, name));
+    // The fence forgets all that it has learnt about its devices.
+    let devices = std::mem::take(&mut *fence.devices);
+    let was_proven_by_lease = matches!(fence.stage, Stage::Proven { proof: Proof::LeaseExpired { .. }, .. });
+    events.extend(wiring::distrust(state, at, name, |level| level.names() == devices.proved));
+    if was_proven_by_lease {
+        events.extend(fallback::lease::distrust(state, name));
     }
-    Some([heard].into_iter().chain(distrusted).chain(open(state, at, name, Power::Off, false)).collect())
+    events.extend(open(state, at, name, Power::Off, false));
+    Some(events)
 }
 
 /// Records that a fenced host is proven off once more, by a device or by a person.
@@ -168,28 +233,44 @@ pub(in crate::state) fn record_off_again(state: &mut State, host: Host) -> Vec<E
 pub(in crate::state) fn proven_over(state: &mut State, name: &HostId) -> Vec<Event> {
     let clock = state.clock();
     let Some(host) = state.hosts.get_mut(name) else { return Vec::new() };
-    (host.life.power, host.life.cancelled) = (None, false);
+    host.life.power = None;
+    host.life.cancelled = false;
     if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
-        (fence.control.heard_again, fence.control.proven) = (None, clock);
+        fence.control.heard_again = None;
+        // Only heartbeats after this moment can refute the new proof.
+        fence.control.proven = clock;
     }
     fallback::boot_ended(state, name)
 }
 
 /// Returns whether the segment's policy wants a fenced host powered on now.
 pub(crate) fn is_due_on(state: &State, host: &Host, clock: ClusterTime) -> bool {
-    let Some(fence) = state.proven_fence(host).filter(|fence| !fence.control.stays_off) else { return false };
-    state.segment_of(&host.id).is_some_and(|segment| segment.policy.power_on)
-        && matches!(fence.stage, Stage::Proven { proof: Proof::PowerOffVerified { .. }, .. })
-        && state.is_armed_for(&host.id)
-        && host.maintenance.is_none()
-        && host.life.quarantined_until.is_none()
-        && level_count(host).is_ok()
-        && !vote::is_back(state, &host.id)
-        && recovery::totals(state, fence).is_some()
-        && evacuation::awaited(state, &host.id, clock).is_none()
-        && !(state.follows_servers() && evacuation::is_retried(state, &host.id))
+    let Some(fence) = state.proven_fence(host) else { return false };
+    if fence.control.stays_off {
+        return false;
+    }
+    let segment_wants_it = state.segment_of(&host.id).is_some_and(|segment| segment.policy.power_on);
+    let was_read_off = matches!(fence.stage, Stage::Proven { proof: Proof::PowerOffVerified { .. }, .. });
+    if !segment_wants_it || !was_read_off {
+        return false;
+    }
+    let is_held = !state.is_armed_for(&host.id) || host.maintenance.is_some() || host.life.quarantined_until.is_some();
+    if is_held || host.levels().is_empty() || vote::is_back(state, &host.id) {
+        return false;
+    }
+    has_recovery_ended(state, host, fence, clock)
 }
 
+/// Returns whether each guest of a fenced host runs again or is parked, and Nova does not need the host to stay off.
+fn has_recovery_ended(state: &State, host: &Host, fence: &Fence, clock: ClusterTime) -> bool {
+    if recovery::totals(state, fence).is_none() || evacuation::awaited(state, &host.id, clock).is_some() {
+        return false;
+    }
+    let nova_is_asked_again = state.follows_servers() && evacuation::is_retried(state, &host.id);
+    !nova_is_asked_again
+}
+
+/// Starts a power-on, unless the host is being fenced. The leader's own request is dropped if it is no longer due.
 pub(super) fn request_on(
     state: &mut State,
     at: LogIndex,
@@ -214,8 +295,10 @@ pub(super) fn request_on(
 /// unless an operator cancelled that.
 pub(in crate::state) fn restart_job(state: &mut State, at: LogIndex, name: &HostId) -> Option<Event> {
     let host = state.host(name)?;
-    let again = (state.may_have_survived(host) && !host.life.cancelled).then_some((Power::Off, false));
-    let job = state.hosts.get_mut(name)?.life.power.take();
-    let (power, by_operator) = job.map(|job| (job.power, job.by_operator)).or(again)?;
-    open(state, at, name, power, by_operator)
+    let needs_power_off = state.may_have_survived(host) && !host.life.cancelled;
+    match state.hosts.get_mut(name)?.life.power.take() {
+        Some(job) => open(state, at, name, job.power, job.by_operator),
+        None if needs_power_off => open(state, at, name, Power::Off, false),
+        None => None,
+    }
 }

@@ -1,4 +1,15 @@
-//! Recovery drills in the state. [`crate::RecoveryDrill`] has the phases.
+//! Recovery drills in the state: a host in maintenance is really fenced, and its one test guest is really recovered.
+//!
+//! | phase | waits until | next | after a failure or a timeout |
+//! | --- | --- | --- | --- |
+//! | `Fencing` | the host is proven off | `Recovering` | `Ended` |
+//! | `Recovering` | the guest runs on another host | `Writing` | `Returning` |
+//! | `Writing` | that host sees the guest write to a disk | `Returning` | `Returning` |
+//! | `Returning` | the drilled host is admitted again | `Ended` | `Ended` |
+//!
+//! The fence is an operator's order and the recovery is the usual one. The drill only watches and times them.
+//!
+//! Invariant: a drill that has seen its host proven off ends through `Returning`, which powers the host on.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +23,22 @@ use crate::{
 
 /// Time for each phase. The host's return has its segment's stop grace besides.
 const PHASE_TIMEOUT: Millis = Millis(600_000);
+
+/// The progress of what a phase waits for.
+enum Progress {
+    /// It has not happened yet.
+    Pending,
+    /// The host is proven off.
+    HostFenced,
+    /// The guest runs on this other host.
+    GuestStarted(HostId),
+    /// The guest has written to a disk.
+    GuestWrote,
+    /// The host is admitted again.
+    HostBack,
+    /// It will not happen, for this reason.
+    Failed(String),
+}
 
 impl Host {
     /// Returns its recovery drill, if one is under way.
@@ -45,6 +72,7 @@ pub(in crate::state) fn check_undisturbed(state: &State, change: &Change) -> Res
     )))
 }
 
+/// Starts a drill with a test guest, and orders the host's fence.
 pub(super) fn start(
     state: &mut State,
     at: LogIndex,
@@ -72,10 +100,13 @@ pub(super) fn start(
     let mut events = vec![host.event(HostEvent::RecoveryDrill(drill.clone().into()))];
     *host.life.recovery_drill = Some(drill.into());
     let boot = host.up_boot();
-    events.extend(order::fence(state, at, host, "recovery drill", boot, true)?);
+    // The host is sending heartbeats, so the order needs force. It stores the host, and the drill with it.
+    let force = true;
+    events.extend(order::fence(state, at, host, "recovery drill", boot, force)?);
     Ok(events)
 }
 
+/// Refuses a drill unless the host is healthy, is in maintenance, and runs nothing but the protected test guest.
 fn check_start(state: &State, host: &Host, guest: InstanceId, name: &str) -> Result<(), String> {
     let id = &host.id;
     if host.maintenance.is_none() {
@@ -83,27 +114,29 @@ fn check_start(state: &State, host: &Host, guest: InstanceId, name: &str) -> Res
     }
     let is_idle = host.life.power.is_none() && host.life.drill.is_none() && host.up_boot().is_some();
     let is_heard = VoteCount::of(state, host, state.clock()).is_heard();
-    let agent = host.agent.as_ref().filter(|agent| is_idle && is_heard && agent.is_current());
-    let agent = agent.ok_or("it must be up and sending heartbeats, and in no other drill")?;
-    let mut processes = &agent.running | &agent.moving;
+    let agent = match &host.agent {
+        Some(agent) if is_idle && is_heard && agent.is_current() => agent,
+        Some(_) | None => return Err("it must be up and sending heartbeats, and in no other drill".into()),
+    };
+    let mut present: BTreeSet<InstanceId> = agent.running.union(&agent.moving).copied().collect();
     if state.platform(id).is_nova() {
         let servers = agent.details.as_ref().and_then(|details| details.servers.as_ref());
         let servers = servers.ok_or("its agent does not list Nova's servers; upgrade it")?;
-        processes.extend(servers.running.union(&servers.moving));
+        present.extend(servers.running.union(&servers.moving));
     }
-    if !processes.remove(&guest) {
+    if !present.remove(&guest) {
         return Err(format!(
             "{name} does not run there; start it there, or migrate it there with the hypervisor's tools"
         ));
     }
-    if let Some(other) = processes.first() {
+    if let Some(other) = present.first() {
         return Err(format!(
             "it also runs {} other guest(s), such as {}; move or stop them, also unprotected ones",
-            processes.len(),
+            present.len(),
             state.guest_name(other)
         ));
     }
-    if state.instance(&guest).is_some_and(|row| !row.ha_enabled) {
+    if state.instance(&guest).is_some_and(|guest| !guest.ha_enabled) {
         return Err(format!("{name} is not protected; run 'quorumfence instance set {name} --protection on'"));
     }
     Ok(())
@@ -112,43 +145,40 @@ fn check_start(state: &State, host: &Host, guest: InstanceId, name: &str) -> Res
 /// Returns a host's drill in its next phase, if this one is over.
 pub(crate) fn next(state: &State, host: &Host, clock: ClusterTime) -> Option<RecoveryDrill> {
     let drill = host.open_recovery_drill()?;
-    let fence = host.fence().and_then(|token| state.fence(&token));
     let elapsed = Some(clock.since(drill.began));
-    let grace = if drill.phase == Phase::Returning { state.stop_grace(host) } else { Millis::ZERO };
-    let timeout = PHASE_TIMEOUT + grace;
-    let mut next = RecoveryDrill { since: clock, ..drill.clone() };
-    let step = match drill.phase {
-        Phase::Fencing => fence_result(host, fence).map(|result| {
-            result.map(|()| {
-                next.fenced_after = elapsed;
-                Phase::Recovering
-            })
-        }),
-        Phase::Recovering => recovery_result(state, host, fence, drill.guest).map(|result| {
-            result.map(|target| {
-                next.target = Some(target);
-                next.started_after = elapsed;
-                Phase::Writing
-            })
-        }),
-        Phase::Writing => has_written(state, drill).then(|| {
-            next.wrote_after = elapsed;
-            Ok(Phase::Returning)
-        }),
-        Phase::Returning => host.up_boot().map(|_| {
-            next.back_after = elapsed;
-            Ok(Phase::Ended)
-        }),
-        Phase::Ended => None,
-    };
-    let timed_out = || Err(format!("{} within {}", overdue(drill), span(timeout)));
-    match step.or_else(|| (clock.since(drill.since) >= timeout).then(timed_out))? {
-        Ok(phase) => Some(RecoveryDrill { phase, ..next }),
-        Err(why) => Some(failed(next, why)),
+    let next = RecoveryDrill { since: clock, ..drill.clone() };
+    match progress(state, host, drill) {
+        Progress::HostFenced => Some(RecoveryDrill { phase: Phase::Recovering, fenced_after: elapsed, ..next }),
+        Progress::GuestStarted(target) => {
+            Some(RecoveryDrill { phase: Phase::Writing, target: Some(target), started_after: elapsed, ..next })
+        }
+        Progress::GuestWrote => Some(RecoveryDrill { phase: Phase::Returning, wrote_after: elapsed, ..next }),
+        Progress::HostBack => Some(RecoveryDrill { phase: Phase::Ended, back_after: elapsed, ..next }),
+        Progress::Failed(why) => Some(failed(next, why)),
+        Progress::Pending => {
+            let grace = if drill.phase == Phase::Returning { state.stop_grace(host) } else { Millis::ZERO };
+            let timeout = PHASE_TIMEOUT + grace;
+            if clock.since(drill.since) < timeout {
+                return None;
+            }
+            Some(failed(next, format!("{} within {}", describe_timeout(drill), span(timeout))))
+        }
     }
 }
 
-fn overdue(drill: &RecoveryDrill) -> String {
+fn progress(state: &State, host: &Host, drill: &RecoveryDrill) -> Progress {
+    let fence = host.fence().and_then(|token| state.fence(&token));
+    match drill.phase {
+        Phase::Fencing => fence_progress(host, fence),
+        Phase::Recovering => recovery_progress(state, host, fence, drill.guest),
+        Phase::Writing if has_written(state, drill) => Progress::GuestWrote,
+        Phase::Returning if host.up_boot().is_some() => Progress::HostBack,
+        Phase::Writing | Phase::Returning | Phase::Ended => Progress::Pending,
+    }
+}
+
+/// Says what has not happened in a phase that timed out.
+fn describe_timeout(drill: &RecoveryDrill) -> String {
     match drill.phase {
         Phase::Fencing => "the host was not proven off".into(),
         Phase::Recovering => format!("{} was not started", drill.name),
@@ -157,73 +187,91 @@ fn overdue(drill: &RecoveryDrill) -> String {
     }
 }
 
-/// A host that was proven off is still powered on again.
-fn failed(drill: RecoveryDrill, why: String) -> RecoveryDrill {
-    let is_off = matches!(drill.phase, Phase::Recovering | Phase::Writing);
-    let phase = if is_off { Phase::Returning } else { Phase::Ended };
-    RecoveryDrill { phase, failure: drill.failure.clone().or(Some(why)), ..drill }
+/// Returns the drill after a failure, of which it keeps the first. A host that was proven off is still powered on.
+fn failed(mut drill: RecoveryDrill, why: String) -> RecoveryDrill {
+    drill.phase = match drill.phase {
+        Phase::Recovering | Phase::Writing => Phase::Returning,
+        Phase::Fencing | Phase::Returning | Phase::Ended => Phase::Ended,
+    };
+    drill.failure.get_or_insert(why);
+    drill
 }
 
-/// `None` while the fence is under way.
-fn fence_result(host: &Host, fence: Option<&Fence>) -> Option<Result<(), String>> {
+fn fence_progress(host: &Host, fence: Option<&Fence>) -> Progress {
     match fence.map(|fence| &fence.stage) {
-        Some(Stage::Proven { .. }) => Some(Ok(())),
-        Some(Stage::NeedsHuman) => Some(Err("no fencing level proved the host off".into())),
-        None if host.life.order.is_none() => Some(Err("its fence was held back".into())),
-        Some(Stage::Working) | None => None,
+        Some(Stage::Proven { .. }) => Progress::HostFenced,
+        Some(Stage::NeedsHuman) => Progress::Failed("no fencing level proved the host off".into()),
+        // The order has lapsed, or its fence was withdrawn.
+        None if host.life.order.is_none() => Progress::Failed("its fence was held back".into()),
+        Some(Stage::Working) | None => Progress::Pending,
     }
 }
 
-/// Returns the host that runs the guest; `None` while its recovery is under way.
-fn recovery_result(
-    state: &State,
-    host: &Host,
-    fence: Option<&Fence>,
-    guest: InstanceId,
-) -> Option<Result<HostId, String>> {
-    if let Some(fence) = fence {
-        recovery::totals(state, fence)?;
+fn recovery_progress(state: &State, host: &Host, fence: Option<&Fence>, id: InstanceId) -> Progress {
+    // A recovery has no totals until it has ended.
+    if let Some(fence) = fence
+        && recovery::totals(state, fence).is_none()
+    {
+        return Progress::Pending;
     }
-    if let Some(row) = state.instance(&guest) {
-        return match row.recovery.as_ref().map(|recovery| &recovery.stage) {
-            Some(RecoveryStage::Parked(why)) => Some(Err(format!("{} was parked: {why}", row.name))),
-            Some(RecoveryStage::Waiting | RecoveryStage::Assigned(_) | RecoveryStage::Refused { .. }) => None,
-            None if row.owner == host.id => Some(Err(format!("{} was not started on another host", row.name))),
-            None => Some(Ok(row.owner.clone())),
-        };
+    let Some(guest) = state.instance(&id) else { return evacuation_progress(state, host, fence, id) };
+    match guest.recovery.as_ref().map(|recovery| &recovery.stage) {
+        Some(RecoveryStage::Parked(why)) => Progress::Failed(format!("{} was parked: {why}", guest.name)),
+        Some(RecoveryStage::Waiting | RecoveryStage::Assigned(_) | RecoveryStage::Refused { .. }) => Progress::Pending,
+        None if guest.owner == host.id => Progress::Failed(format!("{} was not started on another host", guest.name)),
+        None => Progress::GuestStarted(guest.owner.clone()),
     }
-    if let Some(EvacuationStage::Stays(why)) = state.evacuee(&fence?.token, &guest).map(|evacuee| &evacuee.stage) {
-        return Some(Err(format!("Nova did not move {guest}: {why}")));
-    }
-    state.hosts_running(guest).find(|other| **other != host.id).cloned().map(Ok)
 }
 
+/// Follows a guest that Nova manages. It has no record of its own, so the agents' lists say where it runs.
+fn evacuation_progress(state: &State, host: &Host, fence: Option<&Fence>, guest: InstanceId) -> Progress {
+    let Some(fence) = fence else { return Progress::Pending };
+    if let Some(evacuee) = state.evacuee(&fence.token, &guest)
+        && let EvacuationStage::Stays(why) = &evacuee.stage
+    {
+        return Progress::Failed(format!("Nova did not move {guest}: {why}"));
+    }
+    match state.hosts_running(guest).find(|other| **other != host.id) {
+        Some(target) => Progress::GuestStarted(target.clone()),
+        None => Progress::Pending,
+    }
+}
+
+/// Returns whether the agent of the guest's new host has seen it write to a disk.
 fn has_written(state: &State, drill: &RecoveryDrill) -> bool {
-    let agent = drill.target.as_ref().and_then(|target| state.host(target)?.agent.as_ref());
-    agent.and_then(|agent| agent.details.as_ref()).is_some_and(|details| details.writing.contains(&drill.guest))
+    let Some(target) = drill.target.as_ref().and_then(|name| state.host(name)) else { return false };
+    let Some(agent) = &target.agent else { return false };
+    agent.details.as_ref().is_some_and(|details| details.writing.contains(&drill.guest))
 }
 
 /// Ends the phase of a host's drill, if that is due.
 pub(super) fn advance(state: &mut State, at: LogIndex, host: Host) -> Vec<Event> {
-    next(state, &host, state.clock()).map(|drill| enter(state, at, host, drill)).unwrap_or_default()
+    match next(state, &host, state.clock()) {
+        Some(drill) => enter(state, at, host, drill),
+        None => Vec::new(),
+    }
 }
 
-/// Ends a drill early, like any other fence while its host is not proven off.
+/// Applies `fence cancel`: fails the host's recovery drill, and cancels the drill's fence unless that is proven.
+/// A host without such a drill is left to [`order::cancel`].
 pub(super) fn cancel(state: &mut State, at: LogIndex, host: Host, reason: &str) -> Result<Vec<Event>, Rejected> {
     let Some(mut drill) = host.open_recovery_drill().cloned() else { return order::cancel(state, at, host, reason) };
     let name = host.id.clone();
     let mut events = Vec::new();
     match host.state {
         HostState::Lost { .. } | HostState::Fencing { .. } => events = order::cancel(state, at, host, reason)?,
+        // The drill has not seen the proof yet. It must fail from a later phase, or the host would stay off.
         HostState::Fenced { .. } if drill.phase == Phase::Fencing => drill.phase = Phase::Recovering,
         HostState::Fenced { .. } | HostState::New | HostState::Up { .. } => {}
     }
+    // Cancelling the fence may have changed the stored host.
     let host = state.host(&name).cloned().ok_or(Rejected::UnknownHost(name))?;
     let drill = failed(RecoveryDrill { since: state.clock(), ..drill }, "an operator cancelled it".into());
     events.extend(enter(state, at, host, drill));
     Ok(events)
 }
 
+/// Stores a drill in its new phase, and powers the host on if that phase is `Returning`.
 fn enter(state: &mut State, at: LogIndex, mut host: Host, drill: RecoveryDrill) -> Vec<Event> {
     let mut events = vec![host.event(HostEvent::RecoveryDrill(drill.clone().into()))];
     let powers_on = drill.phase == Phase::Returning && host.up_boot().is_none();
