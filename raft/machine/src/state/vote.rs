@@ -1,13 +1,25 @@
-//! Quorum liveness: votes of the current voters make a host lost.
+//! Quorum liveness: the votes of the current voters make a host lost, or up again.
+//!
+//! Each voter has one vote about each host, which its next one replaces. [`recount`] acts on a majority:
+//!
+//! | host | a majority | result |
+//! | --- | --- | --- |
+//! | `Up` | has recently found it unreachable, off, or in another boot | `Lost` |
+//! | `Lost` | has voted the lost boot alive since the loss | `Up` |
+//! | `Fenced` | has heard the fenced boot since the proof | the proof is wrong, and the host is powered off again |
+//!
+//! Invariant: a minority changes no host's state, and no vote takes a host out of `Fencing`, where a power-off may be on
+//! its way (rules 21 and 42 in deploy/docs/safety.md).
 
 use super::apply::Effect;
-use super::{CastVote, Cluster, Host, HostState, State, certificates, instance, lifecycle};
+use super::{CastVote, Host, HostState, State, certificates, instance, lifecycle};
 use crate::policy::VOTE_REFRESH;
-use crate::{BootId, ClusterTime, ControllerId, Event, HostId, LogIndex, Millis, Rejected, Reply, Verdict, Vote};
+use crate::{BootId, ControllerId, Event, HostId, LogIndex, Millis, Rejected, Reply, Verdict, Vote};
 
 /// How long a dead vote counts: three refresh intervals.
 pub(in crate::state) const VOTE_TTL: Millis = Millis(3 * VOTE_REFRESH.0);
 
+/// Records one voter's votes, with the planned stops that they carry, and counts again for each host.
 pub(super) fn cast(state: &mut State, at: LogIndex, controller: ControllerId, votes: &[Vote]) -> Effect {
     let cluster = state.cluster().ok_or(Rejected::NoCluster)?;
     if !cluster.voters.contains(&controller) {
@@ -18,7 +30,10 @@ pub(super) fn cast(state: &mut State, at: LogIndex, controller: ControllerId, vo
     for vote in votes {
         let Some(host) = state.hosts.get_mut(&vote.host) else { continue };
         let cast = CastVote { verdict: vote.verdict, at, clock, evidence: vote.evidence.clone() };
-        events.extend(vote.evidence.announcement.as_deref().and_then(|new| host.take_announcement(*new, clock)));
+        // The announcement comes before the count, which depends on whether a stop is planned.
+        if let Some(announcement) = vote.evidence.announcement.as_deref() {
+            events.extend(host.take_announcement(*announcement, clock));
+        }
         let before = host.votes.insert(controller, cast);
         if before.is_none_or(|before| before.verdict != vote.verdict) {
             events.push(Event::VoteCast { controller, host: vote.host.clone(), verdict: vote.verdict });
@@ -42,14 +57,15 @@ pub(super) fn voters_changed(state: &mut State, at: LogIndex) -> Vec<Event> {
     events
 }
 
-/// Returns how many current voters cast a verdict of this kind.
-fn count(state: &State, host: &HostId, of_kind: impl Fn(Verdict) -> bool) -> usize {
-    count_cast(state, host, |vote| of_kind(vote.verdict))
+/// Returns how many current voters have a vote about a host for which `counts` holds.
+pub(super) fn count_votes(state: &State, host: &Host, counts: impl Fn(&CastVote) -> bool) -> usize {
+    let Some(cluster) = state.cluster() else { return 0 };
+    host.votes.iter().filter(|(voter, vote)| cluster.voters.contains(voter) && counts(vote)).count()
 }
 
-fn count_cast(state: &State, host: &HostId, counts: impl Fn(&CastVote) -> bool) -> usize {
-    let (Some(cluster), Some(host)) = (state.cluster(), state.hosts.get(host)) else { return 0 };
-    host.votes.iter().filter(|(voter, vote)| cluster.voters.contains(voter) && counts(vote)).count()
+/// Returns whether a vote was cast or refreshed within [`VOTE_TTL`].
+pub(super) fn is_fresh(state: &State, vote: &CastVote) -> bool {
+    state.clock().since(vote.clock) <= VOTE_TTL
 }
 
 /// Returns how many current voters vote the admitted boot dead. Heartbeats of another boot count too, since they mean
@@ -57,87 +73,93 @@ fn count_cast(state: &State, host: &HostId, counts: impl Fn(&CastVote) -> bool) 
 ///
 /// A vote for a boot that was fenced earlier is no evidence about the admitted one. Neither is a vote that was not
 /// refreshed in time: its controller has died, perhaps long ago.
-fn count_dead_votes(state: &State, name: &HostId) -> usize {
-    let admitted = state.hosts.get(name).and_then(Host::admitted_boot);
-    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
+fn count_dead_votes(state: &State, host: &Host, admitted: BootId) -> usize {
     // After a planned stop another boot is expected, and its report ends the admitted one.
-    let admitted = admitted.filter(|_| state.host(name).is_some_and(|host| state.planned_stop(host, clock).is_none()));
-    count_cast(state, name, |vote| {
+    let expects_reboot = state.planned_stop(host, state.clock()).is_some();
+    count_votes(state, host, |vote| {
         let is_dead = match vote.verdict {
-            Verdict::Alive { boot } => {
-                admitted.is_some_and(|admitted| admitted != boot) && !state.is_fenced_boot(name, boot)
-            }
+            Verdict::Alive { boot } => !expects_reboot && boot != admitted && !state.is_fenced_boot(&host.id, boot),
             Verdict::Unreachable | Verdict::PoweredOff => true,
             Verdict::CannotTell(_) => false,
         };
-        is_dead && clock.since(vote.clock) <= VOTE_TTL
+        is_dead && is_fresh(state, vote)
     })
 }
 
 /// Returns whether some voter receives heartbeats of a later boot.
-pub(super) fn another_boot_is_heard(state: &State, host: &HostId, boot: BootId) -> bool {
-    let is_later = |verdict| match verdict {
-        Verdict::Alive { boot: heard } => heard != boot && !state.is_fenced_boot(host, heard),
+pub(super) fn another_boot_is_heard(state: &State, name: &HostId, boot: BootId) -> bool {
+    let Some(host) = state.host(name) else { return false };
+    let hears_later_boot = |vote: &CastVote| match vote.verdict {
+        Verdict::Alive { boot: heard } => heard != boot && !state.is_fenced_boot(name, heard),
         Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => false,
     };
-    count(state, host, is_later) > 0
+    count_votes(state, host, hears_later_boot) > 0
 }
 
 /// Returns whether a fenced host is running again, by its agent's report or an alive vote, in a boot that is not known
 /// to be over. If a majority has read it Off since, that boot has ended too.
-///
-/// An alive vote is refreshed only while other voters disagree, so until then it never expires.
 pub(super) fn is_back(state: &State, name: &HostId) -> bool {
-    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-    let agent = state.hosts.get(name).and_then(|host| host.agent.as_ref());
-    let is_over = |boot| state.is_fenced_boot(name, boot) || agent.is_some_and(|agent| agent.earlier.contains(&boot));
-    let is_clear = state.hosts.get(name).is_none_or(|host| super::unclear_since(state, host).is_none());
-    let is_heard = |vote: &CastVote| match vote.verdict {
-        Verdict::Alive { boot } => !is_over(boot) && (is_clear || clock.since(vote.clock) <= VOTE_TTL),
+    let Some(host) = state.host(name) else { return false };
+    // An alive vote is refreshed only while other voters disagree, so until then it never expires.
+    let votes_expire = super::unclear_since(state, host).is_some();
+    let hears_live_boot = |vote: &CastVote| match vote.verdict {
+        Verdict::Alive { boot } => !has_boot_ended(state, host, boot) && (!votes_expire || is_fresh(state, vote)),
         Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => false,
     };
-    let votes = state.hosts.get(name).into_iter().flat_map(|host| host.votes.values());
-    let heard_at =
-        votes.filter(|vote| is_heard(vote)).map(|vote| vote.at).chain(agent.map(|agent| agent.boot_at)).max();
-    let is_off = |vote: &CastVote| vote.verdict == Verdict::PoweredOff && Some(vote.at) > heard_at;
-    let majority = state.cluster().map_or(usize::MAX, Cluster::majority);
-    let is_seen = agent.is_some_and(|agent| !is_over(agent.boot)) || count_cast(state, name, is_heard) > 0;
-    is_seen && count_cast(state, name, is_off) < majority
+    let reports_live_boot = host.reported_boot().is_some_and(|boot| !has_boot_ended(state, host, boot));
+    if !reports_live_boot && count_votes(state, host, hears_live_boot) == 0 {
+        return false;
+    }
+
+    let last_heard_at = host.votes.values().filter(|vote| hears_live_boot(vote)).map(|vote| vote.at).max();
+    let booted_at = host.agent.as_ref().map(|agent| agent.boot_at);
+    let last_sign_of_life = last_heard_at.max(booted_at);
+    let off_votes =
+        count_votes(state, host, |vote| vote.verdict == Verdict::PoweredOff && Some(vote.at) > last_sign_of_life);
+    let is_off_again = state.cluster().is_some_and(|cluster| off_votes >= cluster.majority());
+    !is_off_again
 }
 
-/// A lost host becomes up again only while nothing is decided, and only in the boot that was lost (rules 40 and 42 in
-/// deploy/docs/safety.md).
-///
-/// A majority must vote that boot alive (rule 21 in deploy/docs/safety.md), and do so after the loss (rule 42): neither
-/// an inconclusive vote nor that of a controller which died earlier revives a dead host.
+fn has_boot_ended(state: &State, host: &Host, boot: BootId) -> bool {
+    state.is_fenced_boot(&host.id, boot) || host.agent.as_ref().is_some_and(|agent| agent.earlier.contains(&boot))
+}
+
+/// Counts the votes about a host, and acts on a majority as the module's table says.
 pub(super) fn recount(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
-    let dead_votes = count_dead_votes(state, name);
-    let Some((majority, voters)) = state.cluster().map(|cluster| (cluster.majority(), cluster.voters.len())) else {
-        return Vec::new();
-    };
+    let Some(cluster) = state.cluster() else { return Vec::new() };
     let Some(host) = state.hosts.get(name) else { return Vec::new() };
+    let majority = cluster.majority();
     match host.state {
-        HostState::Up { boot } if dead_votes >= majority => {
+        HostState::Up { boot } => {
+            let dead_votes = count_dead_votes(state, host, boot);
+            if dead_votes < majority {
+                return Vec::new();
+            }
+            let voters = saturating_u8(cluster.voters.len());
             if let Some(host) = state.hosts.get_mut(name) {
                 host.state = HostState::Lost { boot, at };
             }
-            let lost =
-                Event::HostLost { host: name.clone(), votes: saturating_u8(dead_votes), voters: saturating_u8(voters) };
-            [lost].into_iter().chain(lifecycle::count_loss(state, name)).collect()
+            let mut events = vec![Event::HostLost { host: name.clone(), votes: saturating_u8(dead_votes), voters }];
+            events.extend(lifecycle::count_loss(state, name));
+            events
         }
-        HostState::Lost { boot, at: lost_at }
-            if count_cast(state, name, |vote| vote.verdict == Verdict::Alive { boot } && vote.at > lost_at)
-                >= majority
-                && host.life.order.is_none_or(|order| !order.force) =>
-        {
+        HostState::Lost { boot, at: lost_at } => {
+            // Only votes after the loss count: an earlier one may be that of a controller which has died.
+            let alive_votes =
+                count_votes(state, host, |vote| vote.verdict == Verdict::Alive { boot } && vote.at > lost_at);
+            // `host fence --force` is meant for a host that is sending heartbeats.
+            let is_forced = host.life.order.is_some_and(|order| order.force);
+            if alive_votes < majority || is_forced {
+                return Vec::new();
+            }
             regain(state, at, name)
         }
         HostState::Fenced { .. } => lifecycle::power::refute_proof_if_heard(state, at, name).unwrap_or_default(),
-        HostState::New | HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } => Vec::new(),
+        HostState::New | HostState::Fencing { .. } => Vec::new(),
     }
 }
 
-/// Makes a lost host up again, unless it has reported another boot.
+/// Makes a lost host up again, unless it has reported another boot (rule 40 in deploy/docs/safety.md).
 pub(super) fn regain(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
     let Some(host) = state.hosts.get_mut(name) else { return Vec::new() };
     let HostState::Lost { boot, .. } = host.state else { return Vec::new() };

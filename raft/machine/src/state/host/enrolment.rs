@@ -1,55 +1,79 @@
 //! Enrolment: a host's segment, probes and fencing devices.
 
-use super::{Host, HostState};
+use super::{Host, HostState, host_mut};
 use crate::state::apply::Effect;
 use crate::state::{State, lifecycle, segment};
 use crate::{Device, Enrolment, Event, HostId, LEVELS_MAX, Level, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid};
 
+/// Enrols a host, or replaces its enrolment.
 pub(in crate::state) fn enrol(state: &mut State, at: LogIndex, name: &HostId, enrolment: &Enrolment) -> Effect {
     if !state.segments.contains(&enrolment.segment) {
         return Err(Rejected::UnknownSegment(enrolment.segment.clone()));
     }
+    check_sizes(enrolment)?;
+    let host = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    let may_be_replaced = may_be_replaced(state, host);
+    check_devices(state, host, enrolment)?;
+    segment::change_platform(state, name, &enrolment.segment)?;
+
+    let host = host_mut(state, name)?;
+    let levels_before = match host.enrolment.replace(enrolment.clone()) {
+        Some(before) => before.levels,
+        None => Vec::new(),
+    };
+    keep_newer_statuses(&levels_before, host);
+    if may_be_replaced && let Some(agent) = &mut host.agent {
+        // The new devices say which machine the host is now. If none does, its agent's next report will.
+        agent.system_uuid = enrolment.devices().find_map(|device| device.identity);
+    }
+    Ok((Reply::Done, devices_changed(state, at, name, &levels_before)))
+}
+
+fn check_sizes(enrolment: &Enrolment) -> Result<(), Rejected> {
     if enrolment.levels.len() > LEVELS_MAX
         || enrolment.levels.iter().any(|level| level.devices.is_empty() || level.devices.len() > LEVELS_MAX)
     {
         return Err(Rejected::Invalid(format!("a host has at most {LEVELS_MAX} levels of 1 to {LEVELS_MAX} devices")));
     }
-    if enrolment.pings().count().max(enrolment.health_checks().count()) > PROBES_MAX {
+    if enrolment.pings().count() > PROBES_MAX || enrolment.health_checks().count() > PROBES_MAX {
         return Err(Rejected::Invalid(format!(
             "a host has at most {PROBES_MAX} ping addresses and as many health endpoints"
         )));
     }
-    let known = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    let is_gone = is_gone(state, known);
-    let machine = state.machine(known);
-    for device in enrolment.devices() {
-        device.check_budget(&state.settings())?;
-        let has_it = |other: &&Host| other.id != *name && other.devices().any(|known| known.is_same(device));
-        if let Some(other) = state.hosts.values().find(has_it) {
-            return Err(Rejected::DeviceTaken { address: device.name(), host: other.id.clone() });
-        }
-        if device.identity.is_some() && machine.is_some() && device.identity != machine {
-            return Err(Rejected::WrongMachine { address: device.address.clone(), host: name.clone() });
-        }
-    }
-    segment::change_platform(state, name, &enrolment.segment)?;
-    let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    let before = host.enrolment.replace(enrolment.clone());
-    // The enrolment may have been put together before the last finding about a device was committed.
-    for device in host.enrolment.iter_mut().flat_map(|new| &mut new.levels).flat_map(|level| &mut level.devices) {
-        let known = before.iter().flat_map(Enrolment::devices).find(|known| known.is_same(device));
-        if let Some(newer) =
-            known.map(|known| known.details.status).filter(|known| known.as_of > device.details.status.as_of)
-        {
-            device.details.status = newer;
-        }
-    }
-    if let Some(agent) = host.agent.as_mut().filter(|_| is_gone) {
-        agent.system_uuid = enrolment.levels.iter().flat_map(|level| &level.devices).find_map(|device| device.identity);
-    }
-    Ok((Reply::Done, devices_changed(state, at, name, &before.map(|before| before.levels).unwrap_or_default())))
+    Ok(())
 }
 
+/// Refuses a device that is too slow for a permit, or is not the host's own (rule 12 in deploy/docs/safety.md).
+fn check_devices(state: &State, host: &Host, enrolment: &Enrolment) -> Result<(), Rejected> {
+    let machine = state.machine(host);
+    for device in enrolment.devices() {
+        device.check_budget(&state.settings())?;
+        for other in state.hosts.values() {
+            if other.id != host.id && other.devices().any(|known| known.is_same(device)) {
+                return Err(Rejected::DeviceTaken { address: device.name(), host: other.id.clone() });
+            }
+        }
+        if device.identity.is_some() && machine.is_some() && device.identity != machine {
+            return Err(Rejected::WrongMachine { address: device.address.clone(), host: host.id.clone() });
+        }
+    }
+    Ok(())
+}
+
+/// Keeps each device's stored status where that is newer than the enrolment's. An enrolment may have been put together
+/// before the last finding about a device was committed.
+fn keep_newer_statuses(before: &[Level], host: &mut Host) {
+    for device in host.devices_mut() {
+        let known = before.iter().flat_map(|level| &level.devices).find(|known| known.is_same(device));
+        if let Some(known) = known
+            && known.details.status.as_of > device.details.status.as_of
+        {
+            device.details.status = known.details.status;
+        }
+    }
+}
+
+/// Voids the confirmation of each level that differs from `before`, and restarts whatever was using the old devices.
 fn devices_changed(state: &mut State, at: LogIndex, name: &HostId, before: &[Level]) -> Vec<Event> {
     let confirms_levels = state.confirms_levels();
     let Some(host) = state.hosts.get_mut(name) else { return Vec::new() };
@@ -57,17 +81,21 @@ fn devices_changed(state: &mut State, at: LogIndex, name: &HostId, before: &[Lev
         lifecycle::wiring::carry_over(before, host);
     }
     let levels = host.levels().iter().map(|level| level.devices.iter().map(|device| device.driver).collect()).collect();
-    [vec![Event::HostEnrolled { host: name.clone(), levels }], restart_on_levels(state, at, name)].concat()
+    let mut events = vec![Event::HostEnrolled { host: name.clone(), levels }];
+    events.extend(restart_on_levels(state, at, name));
+    events
 }
 
-/// A fence that the old devices or accounts could not carry out begins anew with the first level.
+/// Restarts a host's fence and its power job, since the present devices or accounts may succeed where the old failed.
 pub(in crate::state) fn restart_on_levels(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
     let mut events = Vec::new();
     if let Some(host) = state.hosts.get(name)
         && let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token))
-        && fence.levels_changed(host.levels().len())
     {
-        events.push(Event::FenceNeedsHuman { host: name.clone(), token: fence.token });
+        let calls_operator = fence.levels_changed(host.levels().len());
+        if calls_operator {
+            events.push(Event::FenceNeedsHuman { host: name.clone(), token: fence.token });
+        }
     }
     events.extend(lifecycle::power::restart_job(state, at, name));
     events
@@ -88,16 +116,14 @@ pub(in crate::state) fn change_login(
     address: &str,
     login: &Login<'_>,
 ) -> Effect {
-    let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    let host = host_mut(state, name)?;
     if !host.devices().any(|device| device.address == address) {
         return Err(Rejected::Invalid(format!(
             "host {name} has no fencing device at {address}; 'quorumfence host show {name}' lists those that it has"
         )));
     }
     let before = host.levels().to_vec();
-    let enrolment = host.enrolment.as_mut().expect("a host with a device is enrolled");
-    let devices = enrolment.levels.iter_mut().flat_map(|level| &mut level.devices);
-    for device in devices.filter(|device| device.address == address) {
+    for device in host.devices_mut().filter(|device| device.address == address) {
         device.user = login.user.into();
         device.sealed_password = login.sealed_password.into();
         device.suite = login.suite;
@@ -105,16 +131,19 @@ pub(in crate::state) fn change_login(
     Ok((Reply::Done, devices_changed(state, at, name, &before)))
 }
 
-/// A fenced host may return as another machine: until it does, its devices say which, or its agent says it first.
-fn is_gone(state: &State, host: &Host) -> bool {
+/// Returns whether a host is fenced and has reported no new boot. Such a host may return as another machine.
+fn may_be_replaced(state: &State, host: &Host) -> bool {
     let is_fenced = matches!(host.state, HostState::Fenced { .. });
-    is_fenced && host.agent.as_ref().is_some_and(|agent| state.is_fenced_boot(&host.id, agent.boot))
+    is_fenced && host.reported_boot().is_some_and(|boot| state.is_fenced_boot(&host.id, boot))
 }
 
 impl State {
     /// Returns the machine that a host's fencing devices must belong to; `None` while any may.
     pub fn machine(&self, host: &Host) -> Option<SystemUuid> {
-        host.agent.as_ref().filter(|_| !is_gone(self, host)).and_then(|agent| agent.system_uuid)
+        if may_be_replaced(self, host) {
+            return None;
+        }
+        host.agent.as_ref()?.system_uuid
     }
 }
 

@@ -5,23 +5,24 @@ use crate::state::State;
 use crate::state::indexed::Grouped;
 use crate::{HostId, LeaseStage, Reserve, Verdict};
 
+/// A set of hosts that can be listed without a scan. A host may be in several.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::state) enum Group {
-    /// Not up, a vote does not say that it lives, or it has a planned stop, a power job, a drill or a quarantine.
+    /// It is not up, some vote is not `Alive`, or it has a planned stop, a power job, a drill or a quarantine.
     InQuestion,
-    /// Lost, and not proven unable to run yet.
+    /// It is lost, and not proven unable to run yet.
     LostOrFencing,
-    /// In a fence drill.
+    /// It is in a fence drill or a watchdog drill.
     InDrill,
-    /// In a recovery drill.
+    /// It is in a recovery drill.
     InRecoveryDrill,
-    /// Proven unable to run.
+    /// It is proven unable to run.
     Fenced,
     /// Its compute service has a pending update.
     WithServiceUpdate,
     /// Its monitors report a failure, or did.
     WithMonitorWork,
-    /// Taken from the reserve in place of this host.
+    /// It was taken from the reserve in place of the named host.
     StandsInFor(HostId),
     /// It has an open drain or restore.
     Relocating,
@@ -37,44 +38,50 @@ pub(in crate::state) enum Group {
 
 impl Grouped<Group> for Host {
     fn groups(&self) -> impl Iterator<Item = Group> {
-        let is_heard = self.votes.values().all(|vote| matches!(vote.verdict, Verdict::Alive { .. }));
-        let is_busy =
-            self.announced_stop().is_some() || self.life.power.is_some() || self.life.quarantined_until.is_some();
-        let in_drill = (self.life.drill.is_some() || self.watchdog_drill().is_some()).then_some(Group::InDrill);
-        // A fence without levels was decided for the sake of a fallback.
-        let is_bare = matches!(self.state, HostState::Fencing { .. }) && self.levels().is_empty();
-        let has_fallback_work =
-            is_bare || self.lease().is_some() || self.blocklisting().is_some() || self.watchdog_drill().is_some();
-        let in_recovery_drill = self.open_recovery_drill().map(|_| Group::InRecoveryDrill);
-        let is_drilled = in_drill.is_some() || in_recovery_drill.is_some();
-        let in_question = (self.up_boot().is_none() || !is_heard || is_busy || is_drilled).then_some(Group::InQuestion);
-        let down = match self.state {
-            HostState::New | HostState::Up { .. } => None,
-            HostState::Lost { .. } | HostState::Fencing { .. } => Some(Group::LostOrFencing),
-            HostState::Fenced { .. } => Some(Group::Fenced),
-        };
+        let memberships = [
+            (Group::InQuestion, is_in_question(self)),
+            (Group::LostOrFencing, matches!(self.state, HostState::Lost { .. } | HostState::Fencing { .. })),
+            (Group::InDrill, is_in_drill(self)),
+            (Group::InRecoveryDrill, self.open_recovery_drill().is_some()),
+            (Group::Fenced, matches!(self.state, HostState::Fenced { .. })),
+            (Group::WithServiceUpdate, self.service.errand.is_some()),
+            (Group::WithMonitorWork, self.has_monitor_work()),
+            (Group::Relocating, self.open_relocation().is_some()),
+            (Group::WithFallbackWork, has_fallback_work(self)),
+            (Group::Blocklisted, self.is_only_blocklisted()),
+            (Group::WithRevokedLease, self.lease().is_some_and(|lease| lease.stage == LeaseStage::Revoked)),
+            (Group::Receiving, self.agent.as_ref().is_some_and(|agent| !agent.moving.is_empty())),
+        ];
         let stands_in = match &self.service.reserve {
             Reserve::No | Reserve::Reserved => None,
             Reserve::StandsIn(dead) => Some(Group::StandsInFor(dead.clone())),
         };
-        let receiving = self.agent.as_ref().is_some_and(|agent| !agent.moving.is_empty()).then_some(Group::Receiving);
-        [
-            in_question,
-            in_drill,
-            receiving,
-            down,
-            stands_in,
-            self.service.errand.as_ref().map(|_| Group::WithServiceUpdate),
-        ]
-        .into_iter()
-        .flatten()
-        .chain(self.has_monitor_work().then_some(Group::WithMonitorWork))
-        .chain(in_recovery_drill)
-        .chain(has_fallback_work.then_some(Group::WithFallbackWork))
-        .chain(self.is_only_blocklisted().then_some(Group::Blocklisted))
-        .chain(self.lease().filter(|lease| lease.stage == LeaseStage::Revoked).map(|_| Group::WithRevokedLease))
-        .chain(self.open_relocation().map(|_| Group::Relocating))
+        memberships.into_iter().filter(|(_, is_member)| *is_member).map(|(group, _)| group).chain(stands_in)
     }
+}
+
+fn is_in_question(host: &Host) -> bool {
+    let all_votes_are_alive = host.votes.values().all(|vote| matches!(vote.verdict, Verdict::Alive { .. }));
+    host.up_boot().is_none()
+        || !all_votes_are_alive
+        || host.announced_stop().is_some()
+        || host.life.power.is_some()
+        || host.life.quarantined_until.is_some()
+        || is_in_drill(host)
+        || host.open_recovery_drill().is_some()
+}
+
+fn is_in_drill(host: &Host) -> bool {
+    host.life.drill.is_some() || host.watchdog_drill().is_some()
+}
+
+fn has_fallback_work(host: &Host) -> bool {
+    // A fence without levels was decided for the sake of a fallback.
+    let is_fencing_without_levels = matches!(host.state, HostState::Fencing { .. }) && host.levels().is_empty();
+    is_fencing_without_levels
+        || host.lease().is_some()
+        || host.blocklisting().is_some()
+        || host.watchdog_drill().is_some()
 }
 
 impl State {

@@ -21,16 +21,16 @@ pub struct Host {
     pub enrolment: Option<Enrolment>,
     /// What its agent reported; `None` before the first report.
     pub agent: Option<AgentFacts>,
-    /// Maintenance, when it is in it.
+    /// Its maintenance; `None` while it is in service.
     pub maintenance: Option<Maintenance>,
     /// Where it is on its way from admission to fence and back.
     pub state: HostState,
     /// The current verdict of each controller.
     pub votes: BTreeMap<ControllerId, CastVote>,
-    /// What Masakari's clients keep with it.
+    /// The attributes that Masakari's clients store with it.
     #[serde(default)]
     pub label: Label,
-    /// Whether it takes instances.
+    /// Whether it takes guests.
     #[serde(default)]
     pub service: Availability,
     /// Planned stops, orders and quarantine.
@@ -41,9 +41,9 @@ pub struct Host {
 /// A host's maintenance record.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Maintenance {
-    /// Why.
+    /// The reason that was given for it.
     pub reason: String,
-    /// Since which entry.
+    /// The entry that started it.
     pub since: LogIndex,
 }
 
@@ -57,7 +57,7 @@ pub enum HostState {
         /// The admitted boot.
         boot: BootId,
     },
-    /// A majority sees it dead; nothing is decided.
+    /// A majority sees it dead, it has rebooted, or an operator has ordered its fence. No fence is decided yet.
     Lost {
         /// The boot that is lost.
         boot: BootId,
