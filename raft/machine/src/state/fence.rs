@@ -1,4 +1,18 @@
-//! Fences: from the decision over permits and attempts to the proof.
+//! Fences: from the decision, through permits and attempts, to the proof that a host cannot run its guests.
+//!
+//! | stage | step | next stage |
+//! | --- | --- | --- |
+//! | none; the host is lost | [`decide`]: no limit holds the fence back | `Working` |
+//! | `Working`, `NeedsHuman` | [`grant`]: an executor gets a permit for one attempt at one level | the same |
+//! | `Working`, `NeedsHuman` | [`result`]: the attempt failed | the same, or `NeedsHuman` after the last level |
+//! | `Working`, `NeedsHuman` | [`result`]: every device of the level read Off twice | `Proven` |
+//! | `Working`, `NeedsHuman` | [`new_boot`], [`confirm_dead`], Ceph's blocklist or an expired lease | `Proven` |
+//! | `Working`, `NeedsHuman` | the fence is paused, and `lifecycle::order` withdraws it | none |
+//!
+//! An executor is the controller that talks to the devices. A fence's token is the log index of its decision.
+//!
+//! Invariant: only [`prove`] opens the recovery of a host's guests, and neither a timeout nor an accepted order is a
+//! proof (S2 and rules 1 to 4 in deploy/docs/safety.md).
 
 mod attempt;
 mod confirmation;
@@ -7,7 +21,7 @@ mod record;
 
 use std::collections::BTreeSet;
 
-use self::attempt::FailedAttempt;
+use self::attempt::Attempt;
 pub(crate) use self::confirmation::unclear_since;
 pub(super) use self::confirmation::{Confirmation, confirm_dead};
 pub use self::permit::Permit;
@@ -15,7 +29,7 @@ pub(super) use self::permit::{Request, grant};
 pub use self::record::{Fence, Proof, ProofClass, Stage};
 use super::apply::Effect;
 use super::lifecycle::wiring;
-use super::{AgentFacts, Host, HostState, State, recovery, vote};
+use super::{Host, HostState, State, recovery, vote};
 use crate::policy::access::{self, Access};
 use crate::policy::guard::{self, LimitCache};
 use crate::{
@@ -27,9 +41,10 @@ use crate::{
 /// cutting power.
 const REPORT_GRACE: Millis = Millis(5000);
 
-/// Proven fences that are remembered for `fence status`.
+/// This many fences are remembered for `fence status`, and more only while all are in use.
 const FENCES_MAX: usize = 1000;
 
+/// Decides the fence of a host that is still lost by the entry `lost_at`.
 pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: LogIndex) -> Effect {
     let host = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     let boot = match host.state {
@@ -40,22 +55,27 @@ pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: Lo
         | HostState::Fencing { .. }
         | HostState::Fenced { .. } => return Err(Rejected::NoParent(lost_at)),
     };
+    // The limits are checked again here, because two decisions that were each allowed alone may meet in the log.
     if let Some(reason) = guard::holds(state, host, &mut LimitCache::at(state.clock())) {
         return Err(Rejected::Held(reason));
     }
     let needs_power = guard::needs_power(state, host);
     let read_only = needs_power && access::to_host(state, host, state.clock()) == Ok(Access::Read);
-    let is_limited = needs_power && !read_only && host.life.order.is_none();
-    let mut events = Vec::from_iter(read_only.then(|| host.event(HostEvent::ReadsOff)));
+    // The storm limit counts only the power-offs that the cluster decides by itself.
+    let is_automatic_power_off = needs_power && !read_only && host.life.order.is_none();
+    let mut events = Vec::new();
+    if read_only {
+        events.push(host.event(HostEvent::ReadsOff));
+    }
     let token = open(state, at, name, boot, lost_at);
     if let Some(fence) = state.fences.get_mut(&token) {
         fence.control.read_only = read_only;
     }
     if let Some(cluster) = state.cluster.get_mut(&())
-        && is_limited
+        && is_automatic_power_off
     {
-        // Kept for the longest window that there may be, and not for the present one: a window that is shortened for a
-        // moment forgets nothing.
+        // Decisions are kept for the longest window that the settings allow, so that shortening the window for a moment
+        // forgets none.
         let clock = cluster.clock;
         cluster.decided.retain(|decided| clock.since(*decided) < STORM_WINDOW_MAX);
         cluster.decided.push(clock);
@@ -72,7 +92,7 @@ fn open(state: &mut State, at: LogIndex, name: &HostId, boot: BootId, lost_at: L
     forget_oldest(state);
     let token = Token(at);
     let grace = if vote::another_boot_is_heard(state, name, boot) { REPORT_GRACE } else { Millis::ZERO };
-    let decided = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
+    let decided = state.clock();
     let fence = Fence {
         token,
         host: name.clone(),
@@ -99,6 +119,7 @@ fn open(state: &mut State, at: LogIndex, name: &HostId, boot: BootId, lost_at: L
     token
 }
 
+/// Makes room for a new fence by deleting the oldest one that no host, guest or evacuation refers to.
 fn forget_oldest(state: &mut State) {
     if state.fences.len() < FENCES_MAX {
         return;
@@ -107,9 +128,9 @@ fn forget_oldest(state: &mut State) {
         .hosts
         .values()
         .filter_map(|host| host.fence())
-        .chain(state.instances.values().filter_map(|row| row.recovery.as_ref().map(|recovery| recovery.fence)))
+        .chain(state.instances.values().filter_map(|guest| guest.recovery.as_ref().map(|recovery| recovery.fence)))
         .chain(state.evacuations.keys().copied())
-        .chain(state.instances.values().filter_map(|row| row.may_have_died.as_ref().map(|death| death.fence)))
+        .chain(state.instances.values().filter_map(|guest| guest.may_have_died.as_ref().map(|death| death.fence)))
         .collect();
     let oldest = state.fences.keys().find(|token| !in_use.contains(token)).copied();
     if let Some(token) = oldest {
@@ -117,78 +138,79 @@ fn forget_oldest(state: &mut State) {
     }
 }
 
-/// Off counts when every device of the level was read Off twice in separate sessions. Everything else is a failed
-/// attempt: neither a timeout nor an accepted order is a proof (rules 1 to 4 in deploy/docs/safety.md).
+/// Applies the result of one attempt, which has an outcome for each device of the permit's level.
+///
+/// The host is proven off if every device read Off twice, in separate sessions. Anything else is a failed attempt.
 pub(super) fn result(
     state: &mut State,
     at: LogIndex,
     token: Token,
-    permit: LogIndex,
+    permit_at: LogIndex,
     outcomes: &[Outcome<OffSeen>],
 ) -> Effect {
     let cluster = state.cluster().ok_or(Rejected::NoCluster)?.clone();
-    let host = unproven_fence_mut(state, token)?.host.clone();
+    let name = unproven_fence_mut(state, token)?.host.clone();
     let fence = state.fences.get(&token).ok_or(Rejected::NoParent(token.0))?;
-    let given = fence.permits.iter().find(|given| given.at == permit && !given.ended);
-    let &Permit { level, executor, read_only: Added(read_only), .. } = given.ok_or(Rejected::NoParent(permit))?;
-    let is_paused = state.fence_hold(fence).is_some();
-    let devices = level_devices(state, &host, level);
-    let complete = outcomes.len() == devices.len() && !outcomes.is_empty();
-    let used = Level { devices: devices.into() };
-    let is_unconfirmed = used.wiring() == Some(Wiring::Unconfirmed);
-    let trust = devices.iter().map(|device| if is_unconfirmed { Trust::Distrusted } else { device.trust() });
-    let trust = trust.chain(std::iter::repeat(Trust::Trusted));
-    let bad: Vec<Outcome<()>> = outcomes.iter().zip(trust).filter_map(|(seen, trust)| not_off(seen, trust)).collect();
-    // A refusal takes precedence over unknown outcomes: a device that refused its password is not asked again.
-    let locked_out =
-        bad.iter().find(|outcome| state.protects_hosts() && **outcome == Outcome::Refused(Refusal::Credentials));
-    let refusal = locked_out.or(bad.iter().find(|outcome| matches!(outcome, Outcome::Refused(_))));
-    let doubt = refusal.or(bad.first()).cloned();
-    let levels = state.hosts.get(&host).and_then(|row| row.enrolment.as_ref()).map_or(0, |row| row.levels.len());
-    let readers = attempt::readers_of_off(state.host(&host), &cluster);
-    let has_fallback = state.host(&host).is_some_and(|row| state.awaits_fallback(row, cluster.clock));
+    // A result counts only once, and only under a permit of this very fence.
+    let permit = fence.permits.iter().find(|permit| permit.at == permit_at && !permit.ended);
+    let permit = permit.ok_or(Rejected::NoParent(permit_at))?.clone();
+    let level = Level { devices: level_devices(state, &name, permit.level).into() };
+    let failures = device_failures(&level, outcomes);
+    let attempt = Attempt::assess(state, fence, &permit, &failures);
 
     let fence = unproven_fence_mut(state, token)?;
-    fence.end_permit(permit, cluster.clock);
-    let remembers = cluster.version >= Version::CONFIRMS_LEVELS;
-    if remembers {
-        fence.note_switched(&used, outcomes);
+    fence.end_permit(permit_at, cluster.clock);
+    let remembers_devices = cluster.version >= Version::CONFIRMS_LEVELS;
+    if remembers_devices {
+        fence.note_switched(&level, outcomes);
     }
-    if complete && doubt.is_none() && cluster.settings.proofs.contains(&ProofClass::PowerOffVerified) {
+    // A host runs on any one of its power feeds, so no device may be left out.
+    let covers_level = !outcomes.is_empty() && outcomes.len() == level.devices.len();
+    if covers_level && failures.is_empty() && cluster.settings.proofs.contains(&ProofClass::PowerOffVerified) {
+        if remembers_devices {
+            fence.devices.proved.extend(level.names());
+        }
         let ordered = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Observed(seen) if seen.ordered));
-        let proof = Proof::PowerOffVerified { level, ordered };
-        fence.devices.proved.extend(used.names().into_iter().filter(|_| remembers));
-        return Ok((Reply::Done, prove(state, at, token, proof, permit)));
+        let proof = Proof::PowerOffVerified { level: permit.level, ordered };
+        return Ok((Reply::Done, prove(state, at, token, proof, permit_at)));
     }
-    let why = doubt.unwrap_or(Outcome::Observed(()));
-    let is_doubtful = |outcome: &Outcome<()>| match outcome {
-        Outcome::Unknown(_) | Outcome::Refused(Refusal::PermitEnded) => true,
-        Outcome::Observed(()) | Outcome::Refused(_) => false,
-    };
-    let failed = FailedAttempt { why: &why, in_doubt: bad.iter().any(is_doubtful), executor, has_fallback };
-    let mut events = vec![Event::FenceAttemptFailed { host: host.clone(), token, level, why: why.clone() }];
-    let reads_on = read_only && bad.contains(&Outcome::Observed(()));
-    let unable = failed.in_doubt.then(|| fence.executor.unwrap_or(executor));
-    if reads_on || (is_paused && failed.in_doubt && !failed.is_refusal()) {
-        fence.try_later(levels, &cluster);
-    } else if fence.level == level && fence.attempt_failed(failed, levels, &cluster) {
-        events.push(Event::FenceNeedsHuman { host: host.clone(), token });
-    }
-    if let Some(unable) = unable.filter(|_| cluster.version >= Version::PASSES_TO_READERS) {
-        fence.pass_to_reader(unable, &readers);
-    }
-    if why == Outcome::Refused(Refusal::StillRuns) && !used.names_its_machine() {
-        // Otherwise it would be found off, and prove the host off, once the sign of life is out of reach.
-        events.extend(wiring::distrust(state, at, &host, |level| *level == used));
+
+    let mut events = fence.record_failure(&attempt, &cluster);
+    if attempt.why == Outcome::Refused(Refusal::StillRuns) && !level.names_its_machine() {
+        // These outlets are off and the host runs on. If they stayed trusted, they would prove the host off as soon as
+        // its signs of life are out of reach.
+        events.extend(wiring::distrust(state, at, &name, |other| *other == level));
     }
     Ok((Reply::Done, events))
 }
 
-/// Returns why an outcome does not show its device off; `None` when it does.
-fn not_off(outcome: &Outcome<OffSeen>, trust: Trust) -> Option<Outcome<()>> {
+/// Returns one failure for each device whose outcome does not prove it off.
+fn device_failures(level: &Level, outcomes: &[Outcome<OffSeen>]) -> Vec<Outcome<()>> {
+    let is_unconfirmed = level.wiring() == Some(Wiring::Unconfirmed);
+    let mut failures = Vec::new();
+    for (index, outcome) in outcomes.iter().enumerate() {
+        let trust = match level.devices.get(index) {
+            // Nothing shows that this level feeds the host (rule 50 in deploy/docs/safety.md).
+            Some(_) if is_unconfirmed => Trust::Distrusted,
+            Some(device) => device.trust(),
+            // A result with more outcomes than devices is no proof in any case.
+            None => Trust::Trusted,
+        };
+        failures.extend(why_not_off(outcome, trust));
+    }
+    failures
+}
+
+/// Returns why an outcome does not prove its device off; `None` when it does. As a failure, `Observed` means that the
+/// device answered but did not read Off twice.
+fn why_not_off(outcome: &Outcome<OffSeen>, trust: Trust) -> Option<Outcome<()>> {
     match outcome {
         Outcome::Observed(seen) if seen.reads >= 2 && seen.sessions >= 2 => {
-            (!trust.proves_off(seen.ordered)).then_some(Outcome::Refused(Refusal::Untrusted))
+            if trust.proves_off(seen.ordered) {
+                None
+            } else {
+                Some(Outcome::Refused(Refusal::Untrusted))
+            }
         }
         Outcome::Observed(_) => Some(Outcome::Observed(())),
         Outcome::Refused(refusal) => Some(Outcome::Refused(*refusal)),
@@ -196,26 +218,29 @@ fn not_off(outcome: &Outcome<OffSeen>, trust: Trust) -> Option<Outcome<()>> {
     }
 }
 
-fn level_devices<'a>(state: &'a State, host: &HostId, level: u8) -> &'a [Device] {
-    let enrolment = state.hosts.get(host).and_then(|row| row.enrolment.as_ref());
-    enrolment.and_then(|row| row.levels.get(usize::from(level))).map_or(&[], |level| &level.devices)
+fn level_devices<'a>(state: &'a State, name: &HostId, level: u8) -> &'a [Device] {
+    let Some(host) = state.hosts.get(name) else { return &[] };
+    match host.levels().get(usize::from(level)) {
+        Some(level) => &level.devices,
+        None => &[],
+    }
 }
 
 impl Fence {
     /// Returns whether the host reports another boot, which the settings take for a proof: then no power is cut.
     pub(super) fn is_outlived(&self, host: &Host, settings: &Settings) -> bool {
-        let reported = host.agent.as_ref().map(|agent| agent.boot);
+        let reported = host.reported_boot();
         settings.proofs.contains(&ProofClass::NewBootId) && reported.is_some() && reported != self.boot
     }
 }
 
+/// Proves a fence by the new boot that its host has reported (rule 20 in deploy/docs/safety.md).
 pub(super) fn new_boot(state: &mut State, at: LogIndex, token: Token, boot: BootId) -> Effect {
     let settings = state.settings();
-    let (host, fenced_boot) = {
-        let fence = unproven_fence_mut(state, token)?;
-        (fence.host.clone(), fence.boot)
-    };
-    let reported = state.hosts.get(&host).and_then(|row| row.agent.as_ref()).map(|agent| agent.boot);
+    let fence = unproven_fence_mut(state, token)?;
+    let host = fence.host.clone();
+    let fenced_boot = fence.boot;
+    let reported = state.hosts.get(&host).and_then(Host::reported_boot);
     if reported != Some(boot) || fenced_boot == Some(boot) {
         return Err(Rejected::WrongBoot(host));
     }
@@ -225,60 +250,80 @@ pub(super) fn new_boot(state: &mut State, at: LogIndex, token: Token, boot: Boot
     Ok((Reply::Done, prove(state, at, token, Proof::NewBootId { boot }, LogIndex::default())))
 }
 
+/// Returns a fence for a change, and refuses one that is proven or gone.
 fn unproven_fence_mut(state: &mut State, token: Token) -> Result<&mut Fence, Rejected> {
-    let proven = state.fences.get(&token).is_none_or(|fence| matches!(fence.stage, Stage::Proven { .. }));
-    if proven {
+    // The fence is read first, because `get_mut` would mark a proven one as changed.
+    let fence = state.fences.get(&token).ok_or(Rejected::NoParent(token.0))?;
+    if matches!(fence.stage, Stage::Proven { .. }) {
         return Err(Rejected::NoParent(token.0));
     }
     state.fences.get_mut(&token).ok_or(Rejected::NoParent(token.0))
 }
 
-/// Records a proof that was obtained after the entry `after`. A new boot that reported before that entry is over too;
-/// one that reported later may have started after the power was read.
-pub(super) fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof, after: LogIndex) -> Vec<Event> {
-    let clock = state.protects_hosts().then(|| state.clock());
+/// Records a proof, marks the host as fenced, and opens the recovery of its guests.
+///
+/// The whole machine was found off at some time after the entry `off_after`. That is 0 for a proof which is only about
+/// the fenced boot.
+pub(super) fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof, off_after: LogIndex) -> Vec<Event> {
+    // The record of a fence has no time of proof before cluster version 4.
+    let proven = if state.protects_hosts() { state.clock() } else { ClusterTime::default() };
     let Some(fence) = state.fences.get_mut(&token) else { return Vec::new() };
     fence.stage = Stage::Proven { at, proof: proof.clone() };
     fence.executor = None;
-    let (name, boot) = (fence.host.clone(), fence.boot);
+    let name = fence.host.clone();
     if let Some(host) = state.hosts.get_mut(&name) {
         host.state = HostState::Fenced { token };
-        fence.control.proven = clock.unwrap_or_default();
-        fence.control.stays_off = host.life.order.take().is_some() || host.announced_stop() == Some(StopKind::Host);
+        fence.control.proven = proven;
+        // The segment's policy does not power on a host that a person meant to be off.
+        fence.control.stays_off = host.life.order.is_some() || host.announced_stop() == Some(StopKind::Host);
+        host.life.order = None;
         host.life.cancelled = false;
+        // A new boot that reported before `off_after` is over too. One that reported later may have started after the
+        // power was read.
+        if let Some(agent) = &mut host.agent
+            && Some(agent.boot) != fence.boot
+            && agent.boot_at < off_after
+        {
+            agent.end_all_boots();
+        }
     }
-    let facts = state.hosts.get_mut(&name).and_then(|host| host.agent.as_mut());
-    let is_over = |facts: &&mut AgentFacts| Some(facts.boot) != boot && facts.boot_at < after;
-    facts.into_iter().filter(is_over).for_each(AgentFacts::end_all_boots);
     let mut events = recovery::open(state, at, &name, token);
     events.push(Event::HostFenced { host: name, token, proof });
     events
 }
 
-/// Returns the attempts to make now.
+/// Returns the next attempt at each fence that needs one.
 pub(super) fn work(state: &State) -> Vec<Work> {
-    let open = state.fences.values().filter(|fence| !matches!(fence.stage, Stage::Proven { .. }));
     let settings = state.settings();
+    state.fences.values().filter_map(|fence| next_attempt(state, fence, &settings)).map(Work::Fence).collect()
+}
+
+fn next_attempt(state: &State, fence: &Fence, settings: &Settings) -> Option<FenceWork> {
+    // A fence in `NeedsHuman` is still tried, because a device may come back before a person does.
+    if matches!(fence.stage, Stage::Proven { .. }) || fence.skips(fence.level) {
+        return None;
+    }
     // The attempt in flight at a pause goes on to its result: its order may have been sent.
-    let is_in_flight =
-        |fence: &Fence| fence.permits.last().is_some_and(|permit| !permit.ended && state.clock() < permit.ends);
-    open.filter(|fence| !fence.skips(fence.level))
-        .filter(|fence| state.fence_hold(fence).is_none() || is_in_flight(fence))
-        .filter_map(|fence| {
-            let host = state.hosts.get(&fence.host).filter(|host| !fence.is_outlived(host, &settings))?;
-            let level = host.enrolment.as_ref()?.levels.get(usize::from(fence.level))?;
-            Some(Work::Fence(FenceWork {
-                token: fence.token,
-                host: fence.host.clone(),
-                level: fence.level,
-                attempt: fence.attempt,
-                not_before: fence.not_before,
-                executor: fence.executor,
-                identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
-                devices: level.devices.clone(),
-            }))
-        })
-        .collect()
+    let is_paused = state.fence_hold(fence).is_some();
+    let is_in_flight = fence.permits.last().is_some_and(|permit| !permit.ended && state.clock() < permit.ends);
+    if is_paused && !is_in_flight {
+        return None;
+    }
+    let host = state.hosts.get(&fence.host)?;
+    if fence.is_outlived(host, settings) {
+        return None;
+    }
+    let level = host.levels().get(usize::from(fence.level))?;
+    Some(FenceWork {
+        token: fence.token,
+        host: fence.host.clone(),
+        level: fence.level,
+        attempt: fence.attempt,
+        not_before: fence.not_before,
+        executor: fence.executor,
+        identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
+        devices: level.devices.clone(),
+    })
 }
 
 /// Reassigns the attempts of former voters to the leader.

@@ -1,7 +1,18 @@
 //! Manual confirmation that a host is dead (`host confirm-dead`), and the votes that block it.
+//!
+//! | host | effect of the operator's word |
+//! | --- | --- |
+//! | `Lost` | It opens a fence and proves it. |
+//! | `Fencing` | It proves the fence that is under way. |
+//! | `Up` or `New`, and silent to a majority | It opens a fence and proves it. |
+//! | `Fenced`, and has reported a new boot | It opens a fence of that boot and proves it. |
+//! | `Fenced`, and the fenced boot may have survived | It renews the proof, once the host is silent to a majority. |
+//! | `Fenced` otherwise | It changes nothing. |
+//!
+//! Invariant: the word holds only for the boot that the operator saw, and proves no fence while a voter hears the host.
 
 use super::super::apply::Effect;
-use super::super::vote::VOTE_TTL;
+use super::super::vote::{VOTE_TTL, is_fresh};
 use super::{open, prove};
 use crate::state::{CastVote, Host, HostState, State, lifecycle};
 use crate::{
@@ -15,7 +26,7 @@ const REPEAT_GRACE: Millis = Millis(5000);
 
 /// An operator's confirmation.
 pub(in crate::state) struct Confirmation<'a> {
-    /// Who.
+    /// The sender of the command, who must be an operator.
     pub(in crate::state) by: &'a Actor,
     /// Why the person is sure.
     pub(in crate::state) reason: &'a str,
@@ -23,13 +34,15 @@ pub(in crate::state) struct Confirmation<'a> {
     pub(in crate::state) boot: Option<BootId>,
 }
 
-/// Accepts a confirmation only for a host that the quorum has lost and that no voter sees alive.
-///
-/// It applies to the boot that the operator saw: the host may have rebooted while the command waited for a quorum.
-///
-/// An alive vote counts if it was cast after the host was lost. An earlier one may be from a dead controller: a live
-/// one repeats its vote as soon as it learns of the loss, and gets `REPEAT_GRACE` to do so. While most votes are
-/// inconclusive, a live controller repeats it too, more slowly.
+/// The fence that a confirmation proves.
+enum FenceToProve {
+    /// The host's fence is decided already.
+    Decided(Token),
+    /// The confirmation also decides the fence of this boot.
+    New { boot: BootId, lost_at: LogIndex },
+}
+
+/// Takes an operator's word as the proof that a host is dead, unless the votes contradict it.
 pub(in crate::state) fn confirm_dead(
     state: &mut State,
     at: LogIndex,
@@ -43,32 +56,53 @@ pub(in crate::state) fn confirm_dead(
         return Err(Rejected::Invalid("the settings do not accept a person's word as proof".into()));
     }
     let host = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    if host.agent.as_ref().zip(confirmation.boot).is_some_and(|(agent, boot)| agent.boot != boot) {
+    // The host may have rebooted while the command waited for a quorum.
+    if confirmation.boot.is_some_and(|seen| host.reports_another_boot_than(seen)) {
         return Err(Rejected::Invalid(format!(
             "host {name} has come up in another boot since you looked; your word is about the boot before. 'quorumfence host show {name}' shows how it is. If it is dead again, say so again"
         )));
     }
-    let lost = match host.state {
-        HostState::Lost { boot, at } => Some((boot, at)),
-        HostState::Fencing { .. } => None,
-        HostState::Fenced { token } => match returned(state, host, token) {
+    let fence = match host.state {
+        HostState::Lost { boot, at: lost_at } => FenceToProve::New { boot, lost_at },
+        HostState::Fencing { token } => FenceToProve::Decided(token),
+        HostState::Fenced { token } => match boot_after_fence(state, host, token) {
             // It came back and may run what it listed; nothing fences a boot that was never admitted.
-            Some(boot) => Some((boot, at)),
+            Some(boot) => FenceToProve::New { boot, lost_at: at },
             None if state.may_have_survived(host) => return confirm_again(state, host.clone()),
             None => return Ok((Reply::Done, Vec::new())),
         },
-        HostState::Up { .. } if host.enrolment.is_none() => return Err(not_enrolled(host)),
-        // After a site-wide power cut no controller has seen the host yet; and while most hosts are silent, as when a
-        // feed fails with its BMCs, each controller assumes that it is cut off. Only an operator can declare it dead
-        // then.
-        HostState::Up { boot } if unclear_since(state, host).is_some() => Some((boot, at)),
+        // A dead host can stay up. After a site-wide power cut no controller has seen it yet; and while most hosts are
+        // silent, as when a feed fails with its BMCs, each controller assumes that it is cut off itself.
+        HostState::Up { boot } => {
+            check_silent_to_majority(state, host)?;
+            FenceToProve::New { boot, lost_at: at }
+        }
         // A host that was never admitted cannot become lost, but recoveries may be waiting for its next inventory.
-        HostState::New => match listed_while_new(state, host)? {
-            Some(boot) => Some((boot, at)),
-            None => return Err(Rejected::HostLives(name.clone())),
-        },
-        HostState::Up { .. } => return Err(Rejected::HostLives(name.clone())),
+        HostState::New => {
+            let boot = host.reported_boot().ok_or_else(|| Rejected::HostLives(name.clone()))?;
+            check_silent_to_majority(state, host)?;
+            FenceToProve::New { boot, lost_at: at }
+        }
     };
+    check_no_sign_of_life(state, host)?;
+
+    let mut events = Vec::new();
+    let token = match fence {
+        FenceToProve::Decided(token) => token,
+        FenceToProve::New { boot, lost_at } => {
+            let token = open(state, at, name, boot, lost_at);
+            events.push(Event::FenceDecided { host: name.clone(), token });
+            token
+        }
+    };
+    let proof = Proof::Human { operator: operator.clone(), reason: confirmation.reason.into() };
+    events.extend(prove(state, at, token, proof, at));
+    Ok((Reply::Fence(token), events))
+}
+
+/// Refuses the confirmation while a voter receives the host's heartbeats, or a lost host answers in another way.
+fn check_no_sign_of_life(state: &State, host: &Host) -> Result<(), Rejected> {
+    let name = &host.id;
     let voters = alive_voters(state, host);
     if !voters.is_empty() {
         let names: Vec<String> = voters.iter().map(ToString::to_string).collect();
@@ -84,22 +118,10 @@ pub(in crate::state) fn confirm_dead(
             "host {name} answers probes or runs a controller, so its guests may be running; power it off by hand, then try again"
         )));
     }
-    let mut events = Vec::new();
-    let token = match (lost, host.fence()) {
-        (Some((boot, lost_at)), _) => {
-            let token = open(state, at, name, boot, lost_at);
-            events.push(Event::FenceDecided { host: name.clone(), token });
-            token
-        }
-        (None, Some(token)) => token,
-        (None, None) => return Err(Rejected::HostLives(name.clone())),
-    };
-    let proof = Proof::Human { operator: operator.clone(), reason: confirmation.reason.into() };
-    events.extend(prove(state, at, token, proof, at));
-    Ok((Reply::Fence(token), events))
+    Ok(())
 }
 
-/// Returns whether some voter has a sign of life other than heartbeats, and no majority finds the host silent.
+/// Returns whether some voter gets answers to its probes or runs on the host, and no majority finds the host silent.
 fn answers(state: &State, host: &Host) -> bool {
     let is_answer = |vote: &CastVote| {
         matches!(vote.verdict, Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere))
@@ -119,18 +141,20 @@ fn confirm_again(state: &mut State, host: Host) -> Effect {
 }
 
 /// Returns the boot that a fenced host has reported since.
-fn returned(state: &State, host: &Host, token: Token) -> Option<BootId> {
+fn boot_after_fence(state: &State, host: &Host, token: Token) -> Option<BootId> {
     let fenced = state.fences.get(&token)?.boot;
-    host.agent.as_ref().map(|agent| agent.boot).filter(|boot| Some(*boot) != fenced)
+    host.reported_boot().filter(|boot| Some(*boot) != fenced)
 }
 
-/// Returns the reported boot of a host that was never admitted, if it is silent to a majority.
-fn listed_while_new(state: &State, host: &Host) -> Result<Option<BootId>, Rejected> {
-    let Some(agent) = &host.agent else { return Ok(None) };
+/// Refuses the confirmation for a host that is not lost, unless the voters listen for it and a majority misses it.
+fn check_silent_to_majority(state: &State, host: &Host) -> Result<(), Rejected> {
     if host.enrolment.is_none() {
         return Err(not_enrolled(host));
     }
-    Ok(unclear_since(state, host).map(|_| agent.boot))
+    if silent_since(state, host).is_none() {
+        return Err(Rejected::HostLives(host.id.clone()));
+    }
+    Ok(())
 }
 
 fn not_enrolled(host: &Host) -> Rejected {
@@ -140,25 +164,37 @@ fn not_enrolled(host: &Host) -> Rejected {
     ))
 }
 
+/// Returns the voters whose alive vote contradicts the operator.
+///
+/// The last vote of a dead controller must not block the confirmation for ever. A live controller repeats its alive vote
+/// as soon as it learns that the host is lost, and more slowly while the host is silent to a majority. So a vote that
+/// should have been repeated, and was not, does not count.
 fn alive_voters(state: &State, host: &Host) -> Vec<ControllerId> {
-    let lost_at = state.lost_at(host).filter(|lost_at| {
-        let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-        let loss = state.events.values().find(|row| row.at >= *lost_at);
-        loss.is_some_and(|loss| clock.since(loss.clock) >= REPEAT_GRACE)
-    });
-    // Votes about a boot that is proven over do not apply to the next boot.
-    let is_over = |boot| matches!(host.state, HostState::Fenced { .. }) && state.is_fenced_boot(&host.id, boot);
-    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-    let is_old = |at: ClusterTime| clock.since(at) > VOTE_TTL;
-    let is_long_unclear = unclear_since(state, host).is_some_and(is_old);
-    let is_alive = |vote: &&CastVote| match vote.verdict {
-        Verdict::Alive { boot } => {
-            let may_be_dead = is_long_unclear && is_old(vote.clock);
-            !is_over(boot) && !may_be_dead && lost_at.is_none_or(|lost_at| vote.at > lost_at)
+    let known_loss = loss_known_to_voters(state, host);
+    let is_long_silent = unclear_since(state, host).is_some_and(|since| state.clock().since(since) > VOTE_TTL);
+    let is_fenced = matches!(host.state, HostState::Fenced { .. });
+    let mut voters = Vec::new();
+    for (voter, vote) in &host.votes {
+        let Verdict::Alive { boot } = vote.verdict else { continue };
+        // Votes about a boot that is proven over do not apply to the next boot.
+        if is_fenced && state.is_fenced_boot(&host.id, boot) {
+            continue;
         }
-        Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => false,
-    };
-    host.votes.iter().filter(|(_, vote)| is_alive(vote)).map(|(voter, _)| *voter).collect()
+        let predates_loss = known_loss.is_some_and(|lost_at| vote.at <= lost_at);
+        let has_expired = is_long_silent && !is_fresh(state, vote);
+        if !predates_loss && !has_expired {
+            voters.push(*voter);
+        }
+    }
+    voters
+}
+
+/// Returns the entry that made a host lost, once the voters have had [`REPEAT_GRACE`] to contradict it.
+fn loss_known_to_voters(state: &State, host: &Host) -> Option<LogIndex> {
+    let lost_at = state.lost_at(host)?;
+    // The first event from that entry on gives the time of the loss, or a later one if older events were dropped.
+    let loss = state.events.values().find(|event| event.at >= lost_at)?;
+    if state.clock().since(loss.clock) >= REPEAT_GRACE { Some(lost_at) } else { None }
 }
 
 /// Returns since when a host that is up, came back or was never admitted has been silent to a majority of voters: they
@@ -166,14 +202,15 @@ fn alive_voters(state: &State, host: &Host) -> Vec<ControllerId> {
 pub(crate) fn unclear_since(state: &State, host: &Host) -> Option<ClusterTime> {
     let is_in_question = match host.state {
         HostState::Up { .. } | HostState::New => true,
-        HostState::Fenced { token } => returned(state, host, token).is_some(),
+        HostState::Fenced { token } => boot_after_fence(state, host, token).is_some(),
         HostState::Lost { .. } | HostState::Fencing { .. } => false,
     };
     if is_in_question { silent_since(state, host) } else { None }
 }
 
+/// Returns since when a majority of voters has had no heartbeat, probe answer or storage heartbeat from a host.
 fn silent_since(state: &State, host: &Host) -> Option<ClusterTime> {
-    let is_unclear = |verdict| match verdict {
+    let is_silent = |verdict| match verdict {
         Verdict::CannotTell(
             Uncertainty::NeverSeen
             | Uncertainty::CutOff
@@ -188,8 +225,10 @@ fn silent_since(state: &State, host: &Host) -> Option<ClusterTime> {
         Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing)
         | Verdict::Alive { .. } => false,
     };
-    let unclear = host.votes.values().filter(|vote| is_unclear(vote.verdict));
-    let mut since: Vec<ClusterTime> = unclear.map(|vote| vote.clock).collect();
+    let silent = host.votes.values().filter(|vote| is_silent(vote.verdict));
+    let mut since: Vec<ClusterTime> = silent.map(|vote| vote.clock).collect();
     since.sort_unstable();
-    since.get(state.cluster()?.majority().checked_sub(1)?).copied()
+    // The silence counts from the vote that completed the majority.
+    let majority = state.cluster()?.majority();
+    since.get(majority - 1).copied()
 }

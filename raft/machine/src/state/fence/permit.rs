@@ -1,4 +1,14 @@
-//! Permits: which executor may act on a fence, and until when its orders may arrive.
+//! Permits: the committed right of one executor to make one attempt at a host's fencing devices.
+//!
+//! A BMC cannot check a fencing token, so time limits its orders instead (rule 18 in deploy/docs/safety.md):
+//!
+//! | period | lasts until | a power-off |
+//! | --- | --- | --- |
+//! | the permit's life | `ends`, which the executor's result brings forward | may be sent |
+//! | late delivery | `late_delivery` after that | is not sent, but may still arrive |
+//! | quiet | | cannot arrive |
+//!
+//! Invariant: [`Fence::quiet_from`] covers every permit that allowed an order, also those that the fence has dropped.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +18,7 @@ use crate::state::State;
 use crate::state::apply::Effect;
 use crate::{Added, ClusterTime, ControllerId, Device, Event, LogIndex, Millis, Rejected, Reply, Settings, Token};
 
-/// Permits remembered per fence; the oldest go first.
+/// A fence remembers this many permits, and drops the oldest first.
 const PERMITS_MAX: usize = 64;
 
 /// Permission to act, for one executor and a bounded time.
@@ -39,6 +49,7 @@ pub(in crate::state) struct Request {
 }
 
 impl Request {
+    /// Refuses an executor that is no voter, and a longer life than the settings allow.
     pub(in crate::state) fn check(&self, state: &State) -> Result<(), Rejected> {
         let cluster = state.cluster().ok_or(Rejected::NoCluster)?;
         if !cluster.voters.contains(&self.executor) {
@@ -50,6 +61,7 @@ impl Request {
         Ok(())
     }
 
+    /// Returns the permit that the entry `at` grants for these devices.
     pub(in crate::state) fn permit(
         &self,
         at: LogIndex,
@@ -79,11 +91,16 @@ impl Fence {
 
     /// Returns from when on no order of this fence can arrive.
     pub fn quiet_from(&self, settings: &Settings) -> ClusterTime {
-        let late = |permit: &Permit| permit.late_delivery.max(settings.late_delivery);
-        let ordering = self.permits.iter().filter(|permit| !*permit.read_only);
-        ordering.map(|permit| permit.ends.after(late(permit))).max().unwrap_or_default()
+        let mut quiet_from = ClusterTime::default();
+        for permit in self.permits.iter().filter(|permit| !*permit.read_only) {
+            // A change of the setting may lengthen the wait for an order that has left, but never shortens it.
+            let late_delivery = permit.late_delivery.max(settings.late_delivery);
+            quiet_from = quiet_from.max(permit.ends.after(late_delivery));
+        }
+        quiet_from
     }
 
+    /// Adds a permit, and returns the event of its grant.
     pub(in crate::state) fn add_permit(&mut self, permit: Permit) -> Event {
         if self.permits.len() >= PERMITS_MAX {
             // The next permit inherits the wait for the evicted one's late orders.
@@ -108,18 +125,23 @@ impl Fence {
     }
 }
 
+/// Grants a permit for the fence's present level. The evidence of this moment decides whether it allows a power-off,
+/// allows only a reading, or is refused.
 pub(in crate::state) fn grant(state: &mut State, at: LogIndex, token: Token, request: Request) -> Effect {
     request.check(state)?;
-    let (clock, settings) = (state.clock(), state.settings());
+    let clock = state.clock();
+    let settings = state.settings();
     let fence = state.fences.get(&token).ok_or(Rejected::NoParent(token.0))?;
-    let outlived = state.hosts.get(&fence.host).is_some_and(|host| fence.is_outlived(host, &settings));
+    // A new boot is about to prove the fence, and must not be powered off.
+    let has_rebooted = state.hosts.get(&fence.host).is_some_and(|host| fence.is_outlived(host, &settings));
     let access = access::of_fence(state, fence);
     let permit = request.permit(at, clock, &settings, level_devices(state, &fence.host, request.level));
     let fence = unproven_fence_mut(state, token)?;
-    if fence.level != request.level || outlived {
+    if fence.level != request.level || has_rebooted {
         return Err(Rejected::NoParent(token.0));
     }
     let read_only = access.map_err(Rejected::Held)? == Access::Read;
     let event = fence.add_permit(Permit { read_only: Added(read_only), ..permit });
-    Ok((if read_only { Reply::ReadPermit(at) } else { Reply::Permit(at) }, vec![event]))
+    let reply = if read_only { Reply::ReadPermit(at) } else { Reply::Permit(at) };
+    Ok((reply, vec![event]))
 }

@@ -30,15 +30,15 @@ pub struct Fence {
     /// Levels whose devices refused the password (before cluster version 4: anything); they are not asked again until
     /// the host is enrolled anew or their retry is due (rule 11 in deploy/docs/safety.md).
     pub refused: BTreeSet<u8>,
-    /// The next attempt waits for this.
+    /// The earliest time of the next attempt.
     pub not_before: ClusterTime,
     /// The voter that makes the next attempt; `None` means the leader.
     pub executor: Option<ControllerId>,
-    /// Every permit given, oldest first.
+    /// Its latest permits, oldest first.
     pub permits: Vec<Permit>,
     /// How far it is.
     pub stage: Stage,
-    /// Instances that run again because of it.
+    /// The number of guests that its recovery has started.
     pub started: u32,
     /// What it may do, and what followed its proof.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
@@ -81,9 +81,9 @@ pub enum Proof {
     },
     /// An operator confirmed it.
     Human {
-        /// Who.
+        /// The operator's name.
         operator: String,
-        /// Why.
+        /// The reason that the operator gave.
         reason: String,
     },
     /// Ceph refuses the host's addresses. That holds only for guests that write nowhere else.
@@ -93,7 +93,7 @@ pub enum Proof {
     },
     /// Its watchdog has reset it, since its lease could be renewed nowhere.
     LeaseExpired {
-        /// For how long.
+        /// The time that the leader waited for the reset.
         waited: Millis,
     },
 }
@@ -105,11 +105,11 @@ pub enum ProofClass {
     PowerOffVerified,
     /// A new boot id.
     NewBootId,
-    /// A person.
+    /// An operator's confirmation.
     Human,
     /// Entries in Ceph's blocklist. A segment opts in to it, so settings never name it.
     StorageBlocked,
-    /// A watchdog's lease, likewise.
+    /// The end of a watchdog's lease. A segment opts in to it, so settings never name it.
     LeaseExpired,
 }
 
