@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Added, Enrolment, LogIndex, Millis, Power, Rejected, Settings, SystemUuid, Version, WallMillis};
 
-/// Fencing levels of one host, and devices of one level.
+/// A host has at most this many fencing levels, and a level at most this many devices.
 pub const LEVELS_MAX: usize = 8;
 
 /// Default time for a login. Loaded BMCs take seconds to check an account.
@@ -23,7 +23,7 @@ const OFF_TIMEOUT: Millis = Millis(60_000);
 const TIMEOUT_MIN: Millis = Millis(100);
 const TIMEOUT_MAX: Millis = Millis(600_000);
 
-/// One fencing level.
+/// One fencing level: a set of devices that together cut all power of a host. A fence tries the levels in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Level {
     /// Its devices; all must be off.
@@ -111,22 +111,22 @@ pub struct DeviceStatus {
     pub drill: Option<DrillRecord>,
     /// The log entry as of which this holds. An enrolment that carries an older status does not replace it.
     pub as_of: LogIndex,
-    /// The same for all devices of a level. An enrolment can only make it `Unconfirmed`.
+    /// The wiring of its level, which each of the level's devices stores. An enrolment can only make it `Unconfirmed`.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub wiring: Added<Wiring>,
 }
 
-/// What shows that a level stops its host, if it names no machine (rule 50 in deploy/docs/safety.md).
+/// The evidence that a level stops its host, if it names no machine (rule 50 in deploy/docs/safety.md).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Wiring {
-    /// Nothing does, but it was stored before cluster version 5, so fences still use it.
+    /// There is none, but the level was stored before cluster version 5, so fences still use it.
     #[default]
     Assumed,
-    /// Nothing does, and no fence uses it.
+    /// There is none, and no fence uses the level.
     Unconfirmed,
-    /// An operator's word.
+    /// An operator has vouched for the level.
     Vouched,
-    /// A drill.
+    /// The level has passed a fence drill.
     Drilled,
 }
 
@@ -190,12 +190,11 @@ impl Device {
             (Millis::ZERO, Millis::ZERO)
         };
         let answer = answer.unwrap_or(usual_answer.max(settings.device_deadline));
-        let room = before_order - answer.times(2);
-        Timeouts {
-            login: login.unwrap_or(LOGIN_TIMEOUT.max(answer.times(3)).min(room).max(answer)),
-            answer,
-            off: off.unwrap_or(usual_off.max(answer.times(4))),
-        }
+        // The login gets at most what those two answers leave of the permit, but never less than one answer.
+        let room_for_login = before_order - answer.times(2);
+        let wanted_login = LOGIN_TIMEOUT.max(answer.times(3));
+        let usual_login = wanted_login.min(room_for_login).max(answer);
+        Timeouts { login: login.unwrap_or(usual_login), answer, off: off.unwrap_or(usual_off.max(answer.times(4))) }
     }
 
     /// Returns the timeouts for an attempt, counted from 1, at a device whose slowest answer took `measured`.
@@ -207,12 +206,14 @@ impl Device {
             return usual;
         }
         let longest = Millis((settings.permit_life - settings.device_deadline).0 / 2);
-        let wanted = usual.answer.max(measured.times(2)).times(1 << attempt.saturating_sub(1).min(10));
+        let at_first_attempt = usual.answer.max(measured.times(2));
+        let doublings = attempt.saturating_sub(1).min(10);
+        let wanted = at_first_attempt.times(1 << doublings);
         let answer = wanted.min(longest).max(usual.answer);
         Timeouts { answer, login: self.details.budget.login.unwrap_or(usual.login.max(answer)), ..usual }
     }
 
-    /// Returns the timeouts that a fence reaches at last.
+    /// Returns the timeouts that a fence reaches once they have stopped doubling.
     pub fn longest_timeouts(&self, settings: &Settings, version: Version) -> Timeouts {
         self.grown_timeouts(settings, version, u32::MAX, Millis::ZERO)
     }
@@ -244,9 +245,13 @@ impl Level {
         self.devices.iter().all(|device| device.identity.is_some())
     }
 
-    /// Returns what shows that it stops its host; `None` if it names its machine.
+    /// Returns the evidence that it stops its host; `None` if it names its machine.
     pub fn wiring(&self) -> Option<Wiring> {
-        self.devices.first().filter(|_| !self.names_its_machine()).map(|device| *device.details.status.wiring)
+        if self.names_its_machine() {
+            return None;
+        }
+        // Every device of a level stores the same wiring.
+        self.devices.first().map(|device| *device.details.status.wiring)
     }
 
     /// Returns whether it lacks a drill or an operator's word.
@@ -293,7 +298,11 @@ impl Timeouts {
 impl Trust {
     /// Returns whether a reading without an order is evidence.
     pub fn believes(self, power: Power) -> bool {
-        self.proves_off(power == Power::On)
+        match self {
+            Self::Trusted => true,
+            Self::Unverified => power == Power::On,
+            Self::Distrusted => false,
+        }
     }
 
     /// Returns whether two readings of Off are a proof; `ordered` says that the device read On and got the order first.

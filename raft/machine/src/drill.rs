@@ -32,9 +32,9 @@ pub struct Drill {
     pub boot: BootId,
     /// The permit of the attempt in flight.
     pub permit: Option<LogIndex>,
-    /// From when on no power-off can arrive; `None` while none was permitted.
+    /// The time from which no power-off can arrive; `None` while none was permitted.
     pub quiet_from: Option<ClusterTime>,
-    /// The next power-on waits for this.
+    /// The earliest time of the next power order.
     pub not_before: ClusterTime,
     /// Failed attempts in this phase.
     pub failed: u32,

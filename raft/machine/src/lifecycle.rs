@@ -20,7 +20,7 @@ pub const ORDER_LIFE: Millis = Millis(120_000);
 /// A heartbeat that arrives this long after a reading of Off was not merely on its way.
 pub const IN_TRANSIT_MAX: Millis = Millis(2000);
 
-/// What an agent stops for.
+/// The kind of stop that an agent announces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum StopKind {
     /// Only the agent stops, as far as it knows.
@@ -45,13 +45,13 @@ pub struct Announcement {
 pub struct HostLife {
     /// The agent's latest announcement.
     pub announcement: Option<Announcement>,
-    /// When its grace began: when it reached the log, or when maintenance ended since.
+    /// When the stop grace began: when the announcement reached the log, or when maintenance ended after that.
     pub announced: ClusterTime,
     /// An operator's order to fence it, until the fence is proven or withdrawn.
     pub order: Option<FenceOrder>,
     /// An operator cancelled its fence. That holds until the host is up again or an operator fences it.
     pub cancelled: bool,
-    /// The open change of its power, other than a fence.
+    /// The power job that is under way.
     pub power: Option<PowerJob>,
     /// When it was lost recently, oldest first.
     pub losses: Vec<ClusterTime>,
@@ -59,7 +59,7 @@ pub struct HostLife {
     pub quarantined_until: Option<ClusterTime>,
     /// When it was last up again after a loss.
     pub returned: ClusterTime,
-    /// The entry that did that.
+    /// The entry that last made it up.
     pub returned_at: LogIndex,
     /// The fence drill that is under way.
     pub drill: Option<Drill>,
@@ -109,11 +109,11 @@ pub struct PowerJob {
     pub failed: u32,
     /// Whether a device refused the password. The next round then waits longer, because BMCs lock accounts.
     pub refused: bool,
-    /// The next attempt waits for this.
+    /// The earliest time of the next attempt.
     pub not_before: ClusterTime,
     /// The permit of the attempt in flight.
     pub permit: Option<LogIndex>,
-    /// Why it is at this level.
+    /// The phase of a power-on, which says why the job is at this level.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub phase: Added<PowerPhase>,
 }
@@ -162,7 +162,7 @@ pub struct FenceDevices {
 pub struct PasswordRetry {
     /// How often it was refused.
     pub refusals: u32,
-    /// The next try waits for this.
+    /// The earliest time of the next try.
     pub not_before: ClusterTime,
 }
 
@@ -170,7 +170,8 @@ impl PasswordRetry {
     /// Returns the pause after so many refusals: a minute, doubling up to 16. BMCs usually lock an account after three
     /// to five failures within a minute or a few.
     pub fn pause(refusals: u32) -> Millis {
-        Millis(60_000).times(1 << refusals.saturating_sub(1).min(4))
+        let doublings = refusals.saturating_sub(1).min(4);
+        Millis(60_000).times(1 << doublings)
     }
 }
 
@@ -192,7 +193,8 @@ pub enum HostStep {
     Withdraw,
     /// Lets an executor make one attempt at a power job.
     PowerPermit { job: LogIndex, executor: ControllerId, life: Millis },
-    /// The result of that attempt. `Observed` means that every device of the level was read in the wanted state.
+    /// An executor reports the result of an attempt at a power job. `Observed` means that every device of the level was
+    /// read in the wanted state.
     PowerResult { permit: LogIndex, outcome: Outcome<()> },
     /// An operator starts a drill of one level, or of all. `assume_empty` is needed where Nova has the instances.
     Drill { level: Option<u8>, assume_empty: bool },
@@ -278,7 +280,7 @@ pub enum HostEvent {
     Labelled(Labels),
     /// A drain or a restore began.
     RelocationBegan(RelocationKind),
-    /// It ended.
+    /// A drain or a restore ended.
     RelocationEnded { is_drain: bool, end: RelocationEnd },
     /// Its recovery drill entered a phase.
     RecoveryDrill(Box<RecoveryDrill>),
@@ -324,7 +326,7 @@ pub enum Hold {
 pub struct HostCondition {
     /// What is the matter.
     pub kind: ConditionKind,
-    /// Since when.
+    /// When the condition began.
     pub since: ClusterTime,
     /// Whether the cluster will not resolve it by itself.
     pub needs_person: bool,

@@ -33,11 +33,11 @@ pub enum Refusal {
     OldToken,
     /// The order names another boot of this host.
     WrongBoot,
-    /// The log does not give this instance to this host and token.
+    /// The log does not give this guest to this host and token.
     NotAssigned,
-    /// The host is quarantined: no instance starts until it is admitted.
+    /// The host is quarantined: no guest starts until it is admitted.
     Quarantined,
-    /// The hypervisor refused the definition or could not start the instance.
+    /// The hypervisor refused the definition or could not start the guest.
     Hypervisor,
     /// The executor's permit has ended.
     PermitEnded,
@@ -77,7 +77,7 @@ pub enum Power {
     Off,
 }
 
-/// An instance as the hypervisor on one host reports it.
+/// A guest's state as the hypervisor on one host reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum InstanceState {
     /// It runs, or is paused with its memory in place.
@@ -101,7 +101,7 @@ impl InstanceState {
         }
     }
 
-    /// Returns whether an instance in this state is lost with its owner. One that ended is to stay so, and one that a
+    /// Returns whether a guest in this state is lost with its owner. One that was stopped stays stopped, and one that a
     /// live migration took away is elsewhere.
     pub fn dies_with_its_owner(self) -> bool {
         match self {
@@ -110,7 +110,7 @@ impl InstanceState {
         }
     }
 
-    /// Returns the state to store when the owner reports this one: a moving instance runs somewhere.
+    /// Returns the state to store when the owner reports this one: a moving guest runs somewhere.
     pub fn of_owner(self) -> Self {
         match self {
             Self::Moving => Self::Running,

@@ -12,19 +12,19 @@ use crate::{
 pub enum Work {
     /// Power a host off at every device of a level and prove it.
     Fence(FenceWork),
-    /// Start an instance on its assigned host.
+    /// Start a guest on its assigned host.
     Start(StartWork),
-    /// Stop a copy of an instance that the log does not give to this host.
+    /// Stop a copy of a guest that the log does not give to this host.
     Stop(StopWork),
-    /// Have Nova list the instances of a fenced host, and force the host down.
+    /// Have Nova list the guests of a fenced host, and force the host down.
     Survey(SurveyWork),
-    /// Read the tags of an instance that the survey could not.
+    /// Read the tags of a guest that the survey could not.
     Tags(TagsWork),
-    /// Have Nova move an instance away from a fenced host.
+    /// Have Nova move a guest away from a fenced host.
     Evacuate(EvacuateWork),
     /// Update the compute service of a host that is up.
     Service(ServiceWork),
-    /// Have Nova restart an instance that crashed.
+    /// Have Nova restart a guest that crashed.
     Restart(RestartWork),
     /// Power a host on, or a fenced host off again.
     Power(PowerWork),
@@ -35,7 +35,7 @@ pub enum Work {
 /// Power a host off.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FenceWork {
-    /// The decision.
+    /// The fence's token.
     pub token: Token,
     /// The host.
     pub host: HostId,
@@ -43,11 +43,11 @@ pub struct FenceWork {
     pub level: u8,
     /// The attempt at this fence, from 1.
     pub attempt: u32,
-    /// Not before this.
+    /// The earliest time at which it may be carried out.
     pub not_before: ClusterTime,
     /// The assigned voter; `None` means the leader, which also takes over from an absent voter.
     pub executor: Option<ControllerId>,
-    /// The machine that the agent saw; each device is compared with it before off.
+    /// The machine that the agent saw; each device is compared with it before the power-off.
     pub identity: Option<SystemUuid>,
     /// The level's devices.
     pub devices: Vec<Device>,
@@ -62,7 +62,7 @@ pub struct PowerWork {
     pub job: LogIndex,
     /// The state to reach.
     pub power: Power,
-    /// Not before this.
+    /// The earliest time at which it may be carried out.
     pub not_before: ClusterTime,
     /// The machine that the agent saw; each device is compared with it first.
     pub identity: Option<SystemUuid>,
@@ -72,31 +72,31 @@ pub struct PowerWork {
     pub is_drill: bool,
 }
 
-/// Start an instance.
+/// Start a guest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct StartWork {
     /// The assignment's token; the agent refuses older ones.
     pub token: Token,
-    /// The instance.
+    /// The guest.
     pub instance: InstanceId,
-    /// Where.
+    /// The host that is to start it.
     pub host: HostId,
-    /// In which boot of it.
+    /// The boot of that host for which the order is valid.
     pub boot: BootId,
-    /// From what (libvirt XML).
+    /// The guest's definition (libvirt XML).
     pub definition: String,
 }
 
 /// Stop a stray copy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct StopWork {
-    /// The token under which the instance belongs elsewhere.
+    /// The token under which the guest belongs elsewhere.
     pub token: Token,
-    /// The instance.
+    /// The guest.
     pub instance: InstanceId,
     /// Where the stray copy runs.
     pub host: HostId,
-    /// In which boot of it.
+    /// The boot of that host for which the order is valid.
     pub boot: BootId,
 }
 
@@ -107,33 +107,33 @@ pub struct SurveyWork {
     pub token: Token,
     /// The host.
     pub host: HostId,
-    /// Whether to force it down in Nova. For a host that is running again the instances are only listed.
+    /// Whether to force it down in Nova. For a host that is running again the guests are only listed.
     pub takes_down: bool,
-    /// Which instances take part.
+    /// The rules that say which guests take part.
     pub rules: Rules,
-    /// Not before this.
+    /// The earliest time at which it may be carried out.
     pub not_before: ClusterTime,
 }
 
-/// Find out whether an instance is to be moved.
+/// Find out whether a guest is to be moved.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TagsWork {
     /// The fence.
     pub token: Token,
-    /// The instance.
+    /// The guest.
     pub instance: InstanceId,
     /// The host that it would leave.
     pub host: HostId,
-    /// Not before this.
+    /// The earliest time at which it may be carried out.
     pub not_before: ClusterTime,
 }
 
-/// Evacuate an instance.
+/// Evacuate a guest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EvacuateWork {
     /// The fence.
     pub token: Token,
-    /// The instance.
+    /// The guest.
     pub instance: InstanceId,
     /// The host that it is to leave.
     pub host: HostId,
@@ -151,7 +151,7 @@ pub struct EvacuateWork {
     pub rebuilds_disks: bool,
     /// Whether it was tried or parked before, or has waited long: its host may have been powered on since.
     pub is_retry: bool,
-    /// Not before this.
+    /// The earliest time at which it may be carried out.
     pub not_before: ClusterTime,
     /// An intent with an unknown outcome, which is read back without another call. `None` if a new intent is needed.
     pub intent: Option<LogIndex>,
@@ -168,22 +168,22 @@ pub struct ServiceWork {
     pub returns: bool,
     /// Its desired state.
     pub duty: DesiredService,
-    /// Not before this.
+    /// The earliest time at which it may be carried out.
     pub not_before: ClusterTime,
 }
 
-/// Have Nova restart an instance.
+/// Have Nova restart a guest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RestartWork {
     /// The report of its crash.
     pub notification: LogIndex,
     /// Where it crashed.
     pub host: HostId,
-    /// When, by the monitor's wall clock.
+    /// When it crashed, by the monitor's wall clock.
     pub crashed: WallMillis,
     /// How far it is.
     pub restart: Restart,
-    /// Which instances take part.
+    /// The rules that say which guests take part.
     pub rules: Rules,
 }
 
@@ -196,11 +196,11 @@ pub enum WorkId {
     Start { instance: InstanceId, token: Token },
     /// One stray copy.
     Stop { instance: InstanceId, host: HostId, boot: BootId },
-    /// One fenced host.
+    /// The survey of one fenced host.
     Survey { token: Token },
-    /// The tags of one instance of it.
+    /// The tags of one guest of a fenced host.
     Tags { token: Token, instance: InstanceId },
-    /// One instance of it.
+    /// The evacuation of one guest of a fenced host.
     Evacuate { token: Token, instance: InstanceId },
     /// One compute service, whatever its desired state: a call in flight runs to completion.
     Service { host: HostId },

@@ -17,11 +17,11 @@ use crate::{ClusterTime, HostId, InstanceId, Millis, WallMillis, span};
 pub struct RecoveryDrill {
     /// The test guest.
     pub guest: InstanceId,
-    /// Its name; for a server of Nova, its id.
+    /// The guest's name; for a server of Nova, its id.
     pub name: String,
-    /// When it began, for people.
+    /// When it began by the wall clock, which is only for display.
     pub date: WallMillis,
-    /// When it began.
+    /// When it began by the cluster's clock.
     pub began: ClusterTime,
     /// How far it is.
     pub phase: RecoveryDrillPhase,
@@ -29,13 +29,13 @@ pub struct RecoveryDrill {
     pub since: ClusterTime,
     /// Where the guest was recovered.
     pub target: Option<HostId>,
-    /// Until the host was proven off.
+    /// The time until the host was proven off.
     pub fenced_after: Option<Millis>,
-    /// Until the guest was started.
+    /// The time until the guest was started.
     pub started_after: Option<Millis>,
-    /// Until it was seen to have written to a disk.
+    /// The time until the guest was seen to have written to a disk.
     pub wrote_after: Option<Millis>,
-    /// Until the host was admitted again.
+    /// The time until the host was admitted again.
     pub back_after: Option<Millis>,
     /// The first thing that went wrong.
     pub failure: Option<String>,
