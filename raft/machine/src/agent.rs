@@ -3,16 +3,15 @@
 //! The agent acts only on orders, and only after a quorum read has confirmed that this host, in this boot, holds the
 //! instance under that token. Orders may be duplicated, late, or from a deposed leader.
 
+mod message;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
+pub use self::message::{Action, Answer, Holder, Holding, Input, Order, Output, Refused, Stray};
 use crate::{
-    Added, BootId, ControllerId, Doubt, GuestRecord, HostId, InstanceId, InstanceState, LogIndex, Millis, Outcome,
-    Refusal, Token,
+    Added, BootId, ControllerId, Doubt, HostId, InstanceId, InstanceState, LogIndex, Millis, Outcome, Refusal, Token,
 };
 
 /// Orders that may be open at once; more are answered with [`Doubt::Busy`].
@@ -69,156 +68,6 @@ pub struct Inventory {
     pub running: BTreeSet<InstanceId>,
     /// Those that a live migration brought or took away.
     pub moving: BTreeSet<InstanceId>,
-}
-
-/// An order of the leader to one host's agent.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Order {
-    /// The decision that it rests on.
-    pub token: Token,
-    /// The instance.
-    pub instance: InstanceId,
-    /// The boot of the host that it is meant for.
-    pub boot: BootId,
-    /// What to do.
-    pub action: Action,
-}
-
-/// What to do with an instance.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Action {
-    /// Start it from this definition (libvirt XML).
-    Start {
-        /// The definition.
-        definition: String,
-    },
-    /// Stop it: the log gives it to another host.
-    Stop,
-}
-
-/// The answer to an order.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Answer {
-    /// The order's token.
-    pub token: Token,
-    /// The order's instance.
-    pub instance: InstanceId,
-    /// What the agent saw.
-    pub outcome: Outcome<InstanceState>,
-    /// The hypervisor's reason for a refusal.
-    #[serde(default, skip_serializing_if = "Added::is_unset")]
-    pub reason: Added<String>,
-}
-
-/// An order that the agent never runs again, because it was refused or carried out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Refused {
-    /// The instance.
-    pub instance: InstanceId,
-    /// The order's token.
-    pub token: Token,
-    /// Why it was refused; `None` where it was carried out.
-    pub refusal: Option<Refusal>,
-}
-
-/// Who may run an instance, read from the log through a quorum.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Holder {
-    /// The host.
-    pub host: HostId,
-    /// The decision that says so.
-    pub token: Token,
-    /// The boot of the host that is to start it; `None` once the start is committed.
-    pub boot: Option<BootId>,
-}
-
-/// A copy of an instance that is to be stopped.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Stray {
-    /// Where it is.
-    pub host: HostId,
-    /// The boot of the host that listed it.
-    pub boot: BootId,
-}
-
-/// The result of a quorum read about one instance.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Holding {
-    /// Who may run it; `None` when nobody may, or the log does not know it.
-    pub holder: Option<Holder>,
-    /// Its copies that are to be stopped.
-    pub strays: Vec<Stray>,
-    /// What else the asking agent needs to know; `None` from a controller of release 0.1.0.
-    #[serde(default, skip_serializing_if = "Added::is_unset")]
-    pub guest: Added<Option<Box<GuestRecord>>>,
-}
-
-/// An input to the agent.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Input {
-    /// A controller answered a heartbeat that was sent at `sent`.
-    Acknowledged {
-        /// The controller.
-        from: ControllerId,
-        /// When the heartbeat was sent, on this agent's clock.
-        sent: Millis,
-        /// The boot of this host that the log admits; `None` while none is.
-        admitted: Option<BootId>,
-    },
-    /// The controllers are these.
-    Controllers(BTreeSet<ControllerId>),
-    /// A controller orders something.
-    Order {
-        /// Who.
-        from: ControllerId,
-        /// What.
-        order: Order,
-    },
-    /// A quorum read of who holds an instance ended; `Unknown` when no quorum answered.
-    Holder {
-        /// The instance.
-        instance: InstanceId,
-        /// When it was asked, on this agent's clock.
-        asked: Millis,
-        /// The answer.
-        holding: Outcome<Holding>,
-    },
-    /// A new inventory from the hypervisor. It MUST reach the agent before it reaches the log.
-    Inventory(Inventory),
-    /// The hypervisor answered.
-    Hypervisor {
-        /// The instance.
-        instance: InstanceId,
-        /// The token of the order that it was asked under.
-        token: Token,
-        /// What it said.
-        outcome: Outcome<InstanceState>,
-    },
-}
-
-/// An effect that the agent requests.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Output {
-    /// Ask the controllers, through a quorum, who holds the instance; the answer comes back as [`Input::Holder`].
-    AskHolder {
-        /// The instance.
-        instance: InstanceId,
-    },
-    /// Run the order on the hypervisor, if [`Agent::dispatch`] allows it; the answer comes back as
-    /// [`Input::Hypervisor`].
-    Carry {
-        /// The order.
-        order: Order,
-    },
-    /// Send the result of an order to a controller.
-    Answer {
-        /// Whom.
-        to: ControllerId,
-        /// What.
-        answer: Answer,
-    },
-    /// The log admits this host's boot, or does not any more.
-    Admitted(bool),
 }
 
 impl Agent {

@@ -1,19 +1,17 @@
 //! Recovery policy: which guests of fenced hosts are planned now, and which of them start.
 
-mod auto;
-mod auto_priority;
 pub(super) mod loss;
-mod reserved_host;
-mod rh_priority;
+mod method;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use self::method::Pool;
 use super::report::{Decision, Reason};
 use crate::state::{awaited_inventories, listed_anywhere, may_run_on, runs_since, waits_for_owner};
 use crate::{
     Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Move, Parking, PlacementChange,
-    RecoveryMethod, RecoveryStage, Reserve, SegmentId, State, Token,
+    RecoveryStage, SegmentId, State, Token,
 };
 
 /// Moves in one command: what one entry can carry with definitions left out.
@@ -129,46 +127,6 @@ fn propose(mut outcomes: Vec<(&Instance, Destination)>, decision: &mut Decision)
     }
     for ((host, why), instances) in parked {
         decision.report.note(&host, Reason::Parked { instances, why });
-    }
-}
-
-/// A class of candidate targets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pool {
-    /// Those that are not kept free.
-    Ordinary,
-    /// Those that are kept free, or were until a host died.
-    Reserved,
-}
-
-impl RecoveryMethod {
-    /// Returns where it looks for a target, in order.
-    pub(crate) fn pools(self) -> &'static [Pool] {
-        match self {
-            Self::Auto => auto::POOLS,
-            Self::ReservedHost => reserved_host::POOLS,
-            Self::AutoPriority => auto_priority::POOLS,
-            Self::RhPriority => rh_priority::POOLS,
-        }
-    }
-
-    /// Returns a host's rank as a target for guests of `dead`, lowest first; `None` if the method does not use it.
-    pub(super) fn rank(self, reserve: &Reserve, dead: &HostId) -> Option<(usize, u8)> {
-        self.pools().iter().enumerate().find_map(|(place, pool)| Some((place, pool.rank(reserve, dead)?)))
-    }
-}
-
-impl Pool {
-    /// Returns a host's rank as a target for instances of `dead`, lowest first; `None` if it is not in this pool. One
-    /// reserved host is filled before the next is used, and the replacement of another dead host comes last.
-    pub(crate) fn rank(self, reserve: &Reserve, dead: &HostId) -> Option<u8> {
-        match (self, reserve) {
-            (Self::Ordinary, Reserve::Reserved) | (Self::Reserved, Reserve::No) => None,
-            (Self::Ordinary, Reserve::No | Reserve::StandsIn(_)) => Some(0),
-            (Self::Reserved, Reserve::StandsIn(host)) if host == dead => Some(0),
-            (Self::Reserved, Reserve::Reserved) => Some(1),
-            (Self::Reserved, Reserve::StandsIn(_)) => Some(2),
-        }
     }
 }
 
