@@ -1,123 +1,165 @@
-//! Inventory comparison: whether an agent's report would change the state, and so has to be proposed.
+//! Inventory comparison: deciding whether an agent's report has to go into the log.
+//!
+//! A report holds an inventory, the list of the guests on a host. Most reports repeat what the log knows, so a
+//! controller proposes only those for which [`differs`] is true. The checks here mirror the code that applies a report
+//! (`state/host.rs` and `state/instance/report.rs`), and must change with it.
 
 use std::collections::BTreeSet;
 
 use crate::state::definedness_changes;
 use crate::{
-    AgentReport, BootId, Host, HostId, HostState, Instance, InstanceId, InstanceReport, InstanceState, LogIndex,
-    Millis, State, SystemUuid, Version,
+    AgentFacts, AgentReport, BootId, Host, HostId, HostState, Instance, InstanceId, InstanceReport, InstanceState,
+    LogIndex, Millis, State, SystemUuid, Version,
 };
 
-/// Returns whether applying a report would change the state. It mirrors what the machine does with one.
+/// Returns whether applying a host's report would change the state.
 pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
     let Some(host) = state.host(id) else { return false };
+    // A host's first report is always news.
+    let Some(stored) = &host.agent else { return true };
+    // Parts that the log would not store must not count, or the report would differ for ever.
     let report = &*state.storable(report);
     let report = &*state.applicable_report(id, report);
-    let machine = host.agent.as_ref().and_then(|facts| facts.system_uuid);
-    if host.state != HostState::New && contradict(machine, report.system_uuid) {
-        // The machine refuses the whole report, each time.
+
+    // A report from another machine would be rejected each time.
+    if host.state != HostState::New && contradict(stored.system_uuid, report.system_uuid) {
         return false;
     }
-    if host.agent.as_ref().is_some_and(|facts| facts.is_newer_than(report) || facts.earlier.contains(&report.boot)) {
+    // The report was delayed, and the log has a later one.
+    if stored.is_newer_than(report) || stored.earlier.contains(&report.boot) {
         return false;
     }
+    // Another boot counts only if its report proves it to be the later one. The agent is asked for such a report.
     if let Some(since) = state.new_boot_since(id, report.boot) {
-        // The agent is asked for an inventory that proves this boot to be the later one.
-        return report.as_of >= Some(since);
+        return postdates(report.as_of, since);
     }
-    let running: BTreeSet<InstanceId> = listed(report, InstanceState::is_here).collect();
-    let moving: BTreeSet<InstanceId> = listed(report, |state| state == InstanceState::Moving).collect();
-    let facts_agree = host.agent.as_ref().is_some_and(|facts| {
-        facts.boot == report.boot
-            && (report.system_uuid.is_none() || facts.system_uuid == report.system_uuid)
-            && facts.memory_mib == report.memory_mib
-            && facts.cannot_refuse == report.cannot_refuse
-            && facts.running == running
-            && facts.moving == moving
-            && facts.details == report.details
-    });
-    if !facts_agree {
+
+    if !matches_facts(stored, report) {
         return true;
     }
-    let may_own = match host.state {
-        HostState::New => true,
-        HostState::Up { boot } => boot == report.boot,
-        HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
-    };
-    report.instances.iter().any(|row| row_differs(state, host, report, row, may_own))
-        || state.refreshes_inventory(id, report)
-        || (may_own && some_are_missing(state, id, &running, report))
-        || state.advances_claim(id, report)
-        || state.answers_for_target(id, report)
-        || (may_own && !definedness_changes(state, id, report).is_empty())
-        || (may_own && answers_a_request(state, id, report))
+    if report.instances.iter().any(|listed| guest_differs(state, host, stored, report, listed)) {
+        return true;
+    }
+    // The same list of guests is news if a decision waits for an inventory as recent as this one.
+    if state.refreshes_inventory(id, report) || state.advances_claim(id, report) || state.answers_for_target(id, report)
+    {
+        return true;
+    }
+    if !host.may_own_guests_in(report.boot) {
+        return false;
+    }
+    lacks_an_expected_guest(state, id, stored, report)
+        || !definedness_changes(state, id, report).is_empty()
+        || answers_a_request(state, id, report)
+}
+
+/// Returns whether a report says the same about its host, and about which guests are there, as the stored facts.
+fn matches_facts(stored: &AgentFacts, report: &AgentReport) -> bool {
+    stored.boot == report.boot
+        && (report.system_uuid.is_none() || stored.system_uuid == report.system_uuid)
+        && stored.memory_mib == report.memory_mib
+        && stored.cannot_refuse == report.cannot_refuse
+        && stored.running == present_guests(report)
+        && stored.moving == moving_guests(report)
+        && stored.details == report.details
+}
+
+/// Returns whether a listed guest would be registered, complete its recovery, be updated, or change its owner.
+fn guest_differs(
+    state: &State,
+    host: &Host,
+    stored: &AgentFacts,
+    report: &AgentReport,
+    listed: &InstanceReport,
+) -> bool {
+    let may_own = host.may_own_guests_in(report.boot);
+    let Some(known) = state.instance(&listed.id) else { return may_own && state.registers(listed) };
+    let runs_here = listed.state == InstanceState::Running && known.is_located_by(report.as_of);
+    if let Some(assignment) = known.assignment()
+        && assignment.host == host.id
+        && assignment.boot == report.boot
+    {
+        return runs_here;
+    }
+    if known.recovery.is_some() {
+        return false;
+    }
+    if known.owner == host.id {
+        return may_own && !is_up_to_date(known, listed, report.as_of, state.version());
+    }
+    // The guest belongs to another host, and changes its owner if it has migrated here.
+    runs_here
+        && host.up_boot() == Some(report.boot)
+        && !predates(report.as_of, stored.heard_again_at)
+        && state.is_last_to_list(host, known, report.as_of)
+        && state.has_released(&known.owner, listed.id)
+}
+
+/// Returns whether a guest's record has nothing to learn from what its owner lists.
+fn is_up_to_date(known: &Instance, listed: &InstanceReport, as_of: Option<LogIndex>, version: Version) -> bool {
+    if known.is_newer_than(listed, as_of) {
+        return true;
+    }
+    known.name == listed.name
+        && known.ha_enabled == listed.ha_enabled
+        && known.priority == listed.priority
+        && known.memory_mib == listed.memory_mib
+        && known.state == known.state_after(listed.state, as_of)
+        && known.has_definition_of(listed, version)
+}
+
+/// Returns whether a report lacks one of its host's guests, which would then be marked as stopped.
+fn lacks_an_expected_guest(state: &State, host: &HostId, stored: &AgentFacts, report: &AgentReport) -> bool {
+    let listed: BTreeSet<InstanceId> = report.instances.iter().map(|listed| listed.id).collect();
+    state.instances_of(host).any(|guest| guest.is_expected_in(report, &stored.running) && !listed.contains(&guest.id))
+}
+
+/// Returns whether a report carries a result that would close an open request to this host.
+fn answers_a_request(state: &State, host: &HostId, report: &AgentReport) -> bool {
+    let Some(details) = report.details.as_ref() else { return false };
+    for result in &details.results {
+        let Some(guest) = state.instance(&result.instance) else { continue };
+        let mut to_this_host = guest.tracking.requests.iter().filter(|request| guest.addressee(request) == host);
+        let Some(request) = to_this_host.find(|request| request.token == result.token) else { continue };
+        // An automatic request stays open after a failure, because it is retried.
+        if result.failure.is_empty() || !request.action.is_automatic() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns when the stored inventory of a host was taken, if it is from this boot.
 pub fn listed_in(state: &State, host: &HostId, boot: BootId) -> Option<Millis> {
-    let facts = state.host(host).and_then(|host| host.agent.as_ref()).filter(|facts| facts.boot == boot);
-    facts.map(|facts| facts.listed)
-}
-
-fn listed(report: &AgentReport, is_in: impl Fn(InstanceState) -> bool) -> impl Iterator<Item = InstanceId> {
-    report.instances.iter().filter(move |row| is_in(row.state)).map(|row| row.id)
+    let facts = state.host(host)?.agent.as_ref()?;
+    if facts.boot == boot { Some(facts.listed) } else { None }
 }
 
 /// Returns whether two system UUIDs are both known and differ.
 pub fn contradict(known: Option<SystemUuid>, reported: Option<SystemUuid>) -> bool {
-    known.zip(reported).is_some_and(|(known, reported)| known != reported)
+    known.is_some() && reported.is_some() && known != reported
 }
 
-fn row_differs(state: &State, host: &Host, report: &AgentReport, row: &InstanceReport, may_own: bool) -> bool {
-    let Some(known) = state.instance(&row.id) else { return may_own && state.registers(row) };
-    let is_running = row.state == InstanceState::Running;
-    if known.assignment().is_some_and(|to| to.host == host.id && to.boot == report.boot) {
-        return is_running && known.is_located_by(report.as_of);
-    }
-    if known.owner == host.id {
-        return may_own && known.recovery.is_none() && !agrees(known, row, report.as_of, state.version());
-    }
-    let may_move = is_running && known.recovery.is_none() && host.up_boot() == Some(report.boot);
-    let is_last = known.is_located_by(report.as_of) && state.is_last_to_list(host, known, report.as_of);
-    may_move && is_last && is_current(host, report) && state.has_released(&known.owner, row.id)
+/// Returns whether an inventory was provably taken after an entry. `as_of` is the last entry that its agent knew of.
+///
+/// An inventory without `as_of`, as old logs have them, neither postdates nor [`predates`] any entry.
+pub(crate) fn postdates(as_of: Option<LogIndex>, entry: LogIndex) -> bool {
+    as_of.is_some_and(|as_of| as_of >= entry)
 }
 
-/// Returns whether a report was made after its host last came back from being lost.
-fn is_current(host: &Host, report: &AgentReport) -> bool {
-    let heard_again = host.agent.as_ref().map(|facts| facts.heard_again_at);
-    report.as_of.is_none_or(|as_of| heard_again.is_none_or(|since| since <= as_of))
+/// Returns whether an inventory was taken before its agent knew of an entry, so that it may miss the entry's effects.
+pub(crate) fn predates(as_of: Option<LogIndex>, entry: LogIndex) -> bool {
+    as_of.is_some_and(|as_of| as_of < entry)
 }
 
-fn agrees(known: &Instance, row: &InstanceReport, as_of: Option<LogIndex>, version: Version) -> bool {
-    if known.is_newer_than(row, as_of) {
-        return true;
-    }
-    known.name == row.name
-        && known.ha_enabled == row.ha_enabled
-        && known.priority == row.priority
-        && known.memory_mib == row.memory_mib
-        && known.state == known.state_after(row.state, as_of)
-        && known.has_definition_of(row, version)
+/// Returns the guests of a report that run on its host, or may begin to.
+pub(crate) fn present_guests(report: &AgentReport) -> BTreeSet<InstanceId> {
+    report.instances.iter().filter(|listed| listed.state.is_here()).map(|listed| listed.id).collect()
 }
 
-fn answers_a_request(state: &State, host: &HostId, report: &AgentReport) -> bool {
-    report.details.iter().flat_map(|details| &details.results).any(|result| {
-        let Some(row) = state.instance(&result.instance) else { return false };
-        let open = row.tracking.requests.iter().find(|open| open.token == result.token && row.addressee(open) == host);
-        open.is_some_and(|open| result.failure.is_empty() || !open.action.is_automatic())
-    })
-}
-
-fn some_are_missing(state: &State, id: &HostId, running: &BTreeSet<InstanceId>, report: &AgentReport) -> bool {
-    let mut reported: Option<BTreeSet<InstanceId>> = None;
-    state
-        .instances_of(id)
-        .filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner())
-        .filter(|row| row.could_be_missing(running, report))
-        .any(|row| {
-            let reported = reported.get_or_insert_with(|| report.instances.iter().map(|row| row.id).collect());
-            !reported.contains(&row.id)
-        })
+/// Returns the guests of a report that a live migration is bringing or taking away.
+pub(crate) fn moving_guests(report: &AgentReport) -> BTreeSet<InstanceId> {
+    report.instances.iter().filter(|listed| listed.state == InstanceState::Moving).map(|listed| listed.id).collect()
 }
 
 #[cfg(test)]

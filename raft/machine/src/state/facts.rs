@@ -1,15 +1,18 @@
 //! Agent facts: the replicated summary of a host's reports.
+//!
+//! The facts hold the host's last inventory, which is the list of its guests. When the host reboots, they also keep
+//! which guests the ended boots had, until the host is admitted again. A guest that had just migrated there may have
+//! died with such a boot, and nothing else would show that (`state/recovery/claim.rs`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Added, AgentReport, BootId, HostDetails, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, SystemUuid,
-};
+use crate::inventory::{moving_guests, predates, present_guests};
+use crate::{Added, AgentReport, BootId, HostDetails, InstanceId, LogIndex, Millis, SystemUuid};
 
-/// Boots that are remembered. No report is delayed for as long as this many reboots take.
+/// The number of ended boots that are remembered. No report is delayed for as long as this many reboots take.
 const EARLIER_BOOTS_MAX: usize = 16;
 
 /// The summary of an agent's reports about its host.
@@ -21,17 +24,17 @@ pub struct AgentFacts {
     pub boot_at: LogIndex,
     /// The machine's SMBIOS UUID.
     pub system_uuid: Option<SystemUuid>,
-    /// Memory for instances, in MiB.
+    /// Memory for guests, in MiB.
     pub memory_mib: u64,
-    /// The instances that are there: they run, or may begin to.
+    /// The guests that are there: they run, or may begin to.
     pub running: BTreeSet<InstanceId>,
-    /// Those of them that a live migration brings or takes away.
+    /// The guests in `running` that a live migration is bringing or taking away.
     pub moving: BTreeSet<InstanceId>,
-    /// Those of them that a live migration has brought, or is bringing.
+    /// The guests in `running` that a live migration has brought, or is bringing.
     pub brought: BTreeSet<InstanceId>,
-    /// The instances that earlier boots, from the admitted one on, last reported as running.
+    /// The guests that earlier boots, from the admitted one on, last reported as running.
     pub ran_before: BTreeSet<InstanceId>,
-    /// The instances that were migrating to those boots and were not seen running there, or not since their owner had
+    /// The guests that were migrating to those boots and were not seen running there, or not since their owner had
     /// them again.
     pub came_before: BTreeSet<InstanceId>,
     /// The agent cannot persist refusals, so it could not safely refuse a start and is not a recovery target.
@@ -44,7 +47,7 @@ pub struct AgentFacts {
     pub list_at: LogIndex,
     /// The entry that made this boot up again after it was lost; 0 if there is none.
     pub heard_again_at: LogIndex,
-    /// Boots that are over: those that it reported before, the last one last, and the present one once that is proven.
+    /// The boots that are over, oldest first. `boot` is among them if a fence of an earlier boot has ended it too.
     pub earlier: Vec<BootId>,
     /// What the host offers; `None` from an agent of release 0.1.0.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
@@ -54,17 +57,14 @@ pub struct AgentFacts {
 impl AgentFacts {
     /// Returns the facts after an accepted report.
     pub(super) fn after(before: Option<Self>, at: LogIndex, report: &AgentReport) -> Self {
-        let here = |row: &&InstanceReport| row.state.is_here();
-        let running: BTreeSet<InstanceId> = report.instances.iter().filter(here).map(|row| row.id).collect();
-        let moving: BTreeSet<InstanceId> =
-            report.instances.iter().filter(|row| row.state == InstanceState::Moving).map(|row| row.id).collect();
+        let moving = moving_guests(report);
         let mut facts = Self {
             boot: report.boot,
             boot_at: at,
             system_uuid: report.system_uuid,
             memory_mib: report.memory_mib,
             brought: moving.clone(),
-            running,
+            running: present_guests(report),
             moving,
             ran_before: BTreeSet::new(),
             came_before: BTreeSet::new(),
@@ -77,47 +77,66 @@ impl AgentFacts {
             details: report.details.clone(),
         };
         let Some(before) = before else { return facts };
-        let (ran_before, came_before) = (before.ran(before.boot), before.came(before.boot));
-        facts.system_uuid = facts.system_uuid.or(before.system_uuid);
-        facts.earlier = before.earlier;
+        facts.system_uuid = report.system_uuid.or(before.system_uuid);
         if before.boot == report.boot {
-            facts.boot_at = before.boot_at;
-            facts.brought.extend(before.brought.intersection(&facts.running));
-            (facts.ran_before, facts.came_before) = (before.ran_before, before.came_before);
-            facts.heard_again_at = before.heard_again_at;
-            for row in report.instances.iter().filter(|row| row.details.as_ref().is_some_and(|details| details.booted))
-            {
-                facts.brought.remove(&row.id);
-            }
+            facts.carry_over_within_boot(before, report);
         } else {
-            facts.ends(before.boot);
-            (facts.ran_before, facts.came_before) = (ran_before, came_before);
+            facts.carry_over_reboot(before);
         }
         facts
     }
 
-    /// Returns whether the inventory postdates the host's return from being lost; an older one misses migrations in
-    /// between. Inventories without `as_of` occur only in old logs, which must replay unchanged.
+    fn carry_over_within_boot(&mut self, before: Self, report: &AgentReport) {
+        self.boot_at = before.boot_at;
+        self.heard_again_at = before.heard_again_at;
+        self.ran_before = before.ran_before;
+        self.came_before = before.came_before;
+        self.earlier = before.earlier;
+        self.brought.extend(before.brought.intersection(&self.running));
+        // libvirt shows a start like an incoming migration, so a guest that was booted here may have passed for one.
+        for listed in &report.instances {
+            if listed.details.as_ref().is_some_and(|details| details.booted) {
+                self.brought.remove(&listed.id);
+            }
+        }
+    }
+
+    fn carry_over_reboot(&mut self, before: Self) {
+        self.ran_before = before.last_running_in(before.boot);
+        self.came_before = before.last_arriving_in(before.boot);
+        self.earlier = before.earlier;
+        self.record_ended_boot(before.boot);
+    }
+
+    /// Returns whether the inventory was taken after the host last came back from being lost. An older one misses the
+    /// migrations in between. Inventories without `as_of` occur only in old logs, which must replay unchanged.
     pub fn is_current(&self) -> bool {
-        self.as_of.is_none_or(|as_of| self.heard_again_at <= as_of)
+        !predates(self.as_of, self.heard_again_at)
     }
 
-    /// Returns an entry that postdates every inventory of this host with the instance; `None` if none had it.
-    pub(super) fn listed_until(&self, instance: &InstanceId) -> Option<LogIndex> {
-        let before = self.ran_before.contains(instance).then_some(self.boot_at);
-        self.running.contains(instance).then_some(self.list_at).max(before)
+    /// Returns an entry by which the host's last inventory with a guest was committed, or `None` if none had the guest.
+    pub(super) fn listed_until(&self, guest: &InstanceId) -> Option<LogIndex> {
+        let mut until = None;
+        if self.ran_before.contains(guest) {
+            until = Some(self.boot_at);
+        }
+        if self.running.contains(guest) {
+            until = until.max(Some(self.list_at));
+        }
+        until
     }
 
-    /// Returns whether an instance runs there, and is not just being moved there or away.
-    pub fn runs(&self, instance: &InstanceId) -> bool {
-        self.running.contains(instance) && !self.moving.contains(instance)
+    /// Returns whether a guest runs on the host, and is not in the middle of a migration to or from it.
+    pub fn runs(&self, guest: &InstanceId) -> bool {
+        self.running.contains(guest) && !self.moving.contains(guest)
     }
 
-    /// Returns the instances last reported as running by a boot and by its predecessors, from the admitted one on.
-    pub(super) fn ran(&self, boot: BootId) -> BTreeSet<InstanceId> {
+    /// Returns the guests that a boot last listed as running. The guests of all boots that have ended since the host's
+    /// admission are kept in one set, so those are included.
+    pub(super) fn last_running_in(&self, boot: BootId) -> BTreeSet<InstanceId> {
         if self.boot == boot {
-            let runs = self.running.difference(&self.moving);
-            runs.chain(&self.ran_before).copied().collect()
+            let running = self.running.difference(&self.moving);
+            running.chain(&self.ran_before).copied().collect()
         } else if self.earlier.contains(&boot) {
             self.ran_before.clone()
         } else {
@@ -125,58 +144,66 @@ impl AgentFacts {
         }
     }
 
-    /// Returns what a live migration was bringing to such a boot or those before it, and was not seen to run there. It
-    /// may have arrived since.
-    pub(super) fn came(&self, boot: BootId) -> BTreeSet<InstanceId> {
-        let moving = (self.boot == boot).then_some(&self.moving).into_iter().flatten();
-        let before = (self.boot == boot || self.earlier.contains(&boot)).then_some(&self.came_before);
-        let ran = self.ran(boot);
-        moving.chain(before.into_iter().flatten()).filter(|id| !ran.contains(id)).copied().collect()
+    /// Returns the guests that a boot, or one that has ended since the host's admission, listed only as migrating. They
+    /// may have arrived after that inventory.
+    pub(super) fn last_arriving_in(&self, boot: BootId) -> BTreeSet<InstanceId> {
+        let arriving = if self.boot == boot {
+            self.moving.union(&self.came_before).copied().collect()
+        } else if self.earlier.contains(&boot) {
+            self.came_before.clone()
+        } else {
+            BTreeSet::new()
+        };
+        arriving.difference(&self.last_running_in(boot)).copied().collect()
     }
 
-    /// Moves instances that went back to their owner from `ran_before` to `came_before`: they may have migrated here
-    /// again.
-    pub(super) fn demote_returned(&mut self, was_back: impl Fn(&InstanceId) -> bool) {
-        let (back, ran) = std::mem::take(&mut self.ran_before).into_iter().partition(was_back);
-        self.ran_before = ran;
-        self.came_before.extend::<BTreeSet<_>>(back);
+    /// Moves the guests that went back to their owner from `ran_before` to `came_before`. They are not forgotten,
+    /// because they may have migrated here once more.
+    pub(super) fn demote_returned(&mut self, went_back: impl Fn(&InstanceId) -> bool) {
+        let returned: Vec<InstanceId> = self.ran_before.iter().copied().filter(went_back).collect();
+        for guest in returned {
+            self.ran_before.remove(&guest);
+            self.came_before.insert(guest);
+        }
     }
 
-    /// Keeps of the earlier boots only these instances.
+    /// Forgets the guests of ended boots, except those for which `is_kept` is true.
     pub(super) fn keep_of_earlier_boots(&mut self, is_kept: impl Fn(&InstanceId) -> bool) {
         self.ran_before.retain(&is_kept);
         self.came_before.retain(&is_kept);
     }
 
-    /// Forgets that a boot of this host, or one before it, had an instance.
-    pub(super) fn forget(&mut self, boot: BootId, instance: &InstanceId) {
+    /// Forgets that a boot of this host, or one before it, had a guest.
+    pub(super) fn forget(&mut self, boot: BootId, guest: &InstanceId) {
         if self.boot == boot {
-            self.running.remove(instance);
-            self.moving.remove(instance);
+            self.running.remove(guest);
+            self.moving.remove(guest);
         }
-        self.keep_of_earlier_boots(|id| id != instance);
+        self.keep_of_earlier_boots(|id| id != guest);
     }
 
     /// Marks every reported boot as ended, and clears the current inventory.
     pub(super) fn end_all_boots(&mut self) {
-        self.ends(self.boot);
-        for set in [&mut self.running, &mut self.moving, &mut self.brought] {
-            set.clear();
-        }
+        self.record_ended_boot(self.boot);
+        self.running.clear();
+        self.moving.clear();
+        self.brought.clear();
     }
 
-    /// Forgets every instance, because Nova manages them.
+    /// Forgets every guest, because Nova manages them.
     pub(super) fn clear_inventory(&mut self) {
-        for set in [&mut self.running, &mut self.moving, &mut self.brought, &mut self.ran_before, &mut self.came_before]
-        {
-            set.clear();
-        }
+        self.running.clear();
+        self.moving.clear();
+        self.brought.clear();
+        self.ran_before.clear();
+        self.came_before.clear();
     }
 
-    fn ends(&mut self, boot: BootId) {
+    fn record_ended_boot(&mut self, boot: BootId) {
         self.earlier.retain(|earlier| *earlier != boot);
         self.earlier.push(boot);
-        self.earlier.drain(..self.earlier.len().saturating_sub(EARLIER_BOOTS_MAX));
+        let excess = self.earlier.len().saturating_sub(EARLIER_BOOTS_MAX);
+        self.earlier.drain(..excess);
     }
 
     /// Returns whether the stored inventory is from the same boot and newer than this report, which may have been

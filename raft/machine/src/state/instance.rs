@@ -1,4 +1,11 @@
-//! Instances: who owns them, and the inventory that agents report.
+//! The record of a libvirt guest: its definition, its owner, and its recovery if it has one.
+//!
+//! The *owner* is the host that the log has the guest on. The *holder* is the host that may run it now: normally the
+//! owner, but during a recovery the assigned target, or nobody. So at most one host may start a guest at any time.
+//!
+//! The record follows the agents' inventories ([`report`]), which can arrive late. Each inventory therefore carries
+//! `as_of`, the last entry that its agent knew of before taking it. The methods here compare that with the entries in
+//! the record, so that an old inventory never undoes a newer start or move.
 
 mod report;
 
@@ -7,15 +14,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::report::{inventory, settle, transfer};
+pub(super) use self::report::{
+    apply_inventory as inventory, reconcile_migrations as settle, transfer, transfer_to_confirmed_hosts,
+};
 use super::indexed::Grouped;
-use super::{AgentFacts, Host};
+use super::{AgentFacts, Host, HostState};
+use crate::inventory::{postdates, predates};
 use crate::{
     Added, AgentReport, BootId, ClusterTime, GuestDetails, HostId, InstanceId, InstanceState, LogIndex, Parking,
     Refusal, Token, Tracking,
 };
 
-/// An instance and who may run it.
+/// A guest and who may run it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Instance {
     /// Its identity.
@@ -46,8 +56,8 @@ pub struct Instance {
     pub started_at: Option<LogIndex>,
     /// Its recovery, while the old owner is fenced.
     pub recovery: Option<Recovery>,
-    /// The failure of a host other than its owner in which it may have died, until the owner's inventory decides. It is
-    /// derived from that host's record while the host is fenced, and stored here at readmission.
+    /// The death of a host that the guest may have migrated to, until inventories show whether it died there. This is
+    /// set only once that host is admitted again; see `state/recovery/claim.rs`.
     #[serde(default)]
     pub may_have_died: Option<Death>,
     /// What it needs of a host, as its owner reported last.
@@ -58,7 +68,7 @@ pub struct Instance {
     pub tracking: Added<Tracking>,
 }
 
-/// The proven end of a boot of a host.
+/// The proven end of a host's boot, in which a guest of another host may have died.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Death {
     /// The host.
@@ -67,20 +77,20 @@ pub struct Death {
     pub fence: Token,
     /// The entry that proved it.
     pub proven_at: LogIndex,
-    /// Whether a live migration was still bringing it, as that host listed it last, or its owner had it since.
+    /// Whether the guest's arrival is uncertain: the host listed it only as migrating, or its owner has run it since.
     pub on_its_way: bool,
 }
 
-/// One instance's recovery from a fenced host.
+/// One guest's recovery from a fenced host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Recovery {
     /// The fence that it rests on.
     pub fence: Token,
     /// How far it is.
     pub stage: RecoveryStage,
-    /// Starts that were refused in this round.
+    /// The number of starts that were refused in this round of attempts.
     pub refusals: u32,
-    /// After a refusal the next start, and after the last of a round the next round, waits for this.
+    /// The end of the pause that follows a refused start, or a whole round of them.
     pub not_before: ClusterTime,
 }
 
@@ -91,7 +101,7 @@ pub enum RecoveryStage {
     Waiting,
     /// A target is chosen; the start is ordered until its agent answers.
     Assigned(Assignment),
-    /// No target can be found, looked at again when hosts change; or every start was refused, tried again slowly.
+    /// No host can take the guest at present, or all have refused it. The leader keeps looking for a target.
     Parked(Parking),
     /// The last start was refused, which proves that it did not run there.
     Refused {
@@ -102,7 +112,7 @@ pub enum RecoveryStage {
     },
 }
 
-/// A target that may start an instance.
+/// A target that may start a guest.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Assignment {
     /// The entry that made it; agents refuse older ones.
@@ -114,90 +124,127 @@ pub struct Assignment {
 }
 
 impl Instance {
-    /// Returns the assignment in flight.
+    /// Returns the guest's assignment, while a start on a target is in flight.
     pub fn assignment(&self) -> Option<&Assignment> {
-        match self.recovery.as_ref().map(|recovery| &recovery.stage) {
-            Some(RecoveryStage::Assigned(assignment)) => Some(assignment),
-            Some(RecoveryStage::Waiting | RecoveryStage::Parked(_) | RecoveryStage::Refused { .. }) | None => None,
+        match &self.recovery.as_ref()?.stage {
+            RecoveryStage::Assigned(assignment) => Some(assignment),
+            RecoveryStage::Waiting | RecoveryStage::Parked(_) | RecoveryStage::Refused { .. } => None,
         }
     }
 
-    /// Returns the host that may run it, the decision that says so, and the boot that is to start it, while one is.
-    ///
-    /// This is what an agent asks before it starts anything. `None` while its old host is fenced and no new one is
-    /// chosen: then nobody may run it, not even the old host in another boot.
+    /// Returns the host that may run the guest, the token of that decision, and, while a start is in flight, the boot
+    /// that is to carry it out. An agent asks for this before it starts anything.
     pub fn holder(&self) -> Option<(&HostId, Token, Option<BootId>)> {
-        match (&self.recovery, self.assignment()) {
-            (_, Some(assignment)) => Some((&assignment.host, assignment.token, Some(assignment.boot))),
-            (None, None) => Some((&self.owner, self.token, None)),
-            (Some(_), None) => None,
+        if let Some(assignment) = self.assignment() {
+            return Some((&assignment.host, assignment.token, Some(assignment.boot)));
         }
+        // Until a target is chosen nobody may run the guest, not even its owner in a new boot.
+        if self.recovery.is_some() {
+            return None;
+        }
+        Some((&self.owner, self.token, None))
     }
 
-    /// Returns whether its absence from its owner's report means that it has ended. An inventory from before its start
-    /// is no evidence.
+    /// Returns whether the log lets `host` run the guest.
+    pub(crate) fn is_held_by(&self, host: &HostId) -> bool {
+        self.holder().is_some_and(|(holder, _, _)| holder == host)
+    }
+
+    /// Returns whether a copy on `host` is a stray, because the guest belongs to another host or waits for a target.
+    pub(crate) fn is_stray_on(&self, host: &Host) -> bool {
+        // A live migration from a healthy owner creates no stray: the owner releases the guest, or the copy vanishes.
+        if self.recovery.is_none()
+            && let Some(facts) = &host.agent
+            && facts.brought.contains(&self.id)
+        {
+            return false;
+        }
+        !self.is_held_by(&host.id)
+    }
+
+    /// Returns whether its owner's report has to list the guest, unless the guest has ended or left.
+    pub(crate) fn is_expected_in(&self, report: &AgentReport, running_before: &BTreeSet<InstanceId>) -> bool {
+        self.recovery.is_none() && self.state.dies_with_its_owner() && self.could_be_missing(running_before, report)
+    }
+
+    /// Returns whether its owner's report was made after the guest's start. Only then does the guest's absence from it
+    /// mean anything. `running_before` holds the guests of the owner's previous inventory.
     pub fn could_be_missing(&self, running_before: &BTreeSet<InstanceId>, report: &AgentReport) -> bool {
-        match self.started_at.zip(report.as_of) {
-            Some((started, as_of)) => started <= as_of,
-            None => running_before.contains(&self.id) || self.state == InstanceState::Crashed,
+        if let Some(started_at) = self.started_at
+            && let Some(as_of) = report.as_of
+        {
+            return started_at <= as_of;
         }
+        // With no entries to compare, an earlier report must have shown the start. A crash, too, follows a start.
+        running_before.contains(&self.id) || self.state == InstanceState::Crashed
     }
 
-    /// Returns the last entry that changed its location: a new owner, an assignment, or its owner's report that it
-    /// migrated away. Older inventories are stale: it may have returned to its owner unseen, and left again.
-    pub(super) fn relocated_at(&self) -> LogIndex {
-        let given = self.assignment().map_or(self.token, |assignment| assignment.token);
-        given.0.max(self.left_at.unwrap_or_default())
+    /// Returns the last entry that changed where the guest is: a new owner, an assignment, or its owner's report that
+    /// it has migrated away.
+    pub(super) fn last_moved_at(&self) -> LogIndex {
+        let Token(given_at) = match self.assignment() {
+            Some(assignment) => assignment.token,
+            None => self.token,
+        };
+        // A host that listed the guest before it left need not be its destination: the guest may have returned to its
+        // owner unseen, and left again for another host.
+        given_at.max(self.left_at.unwrap_or_default())
     }
 
-    /// Returns whether an inventory is recent enough to locate it. Inventories without `as_of` occur only in old logs,
-    /// which must replay unchanged.
+    /// Returns whether an inventory is recent enough to say where the guest is. One without `as_of` always is: those
+    /// occur only in old logs, which must replay unchanged.
     pub fn is_located_by(&self, as_of: Option<LogIndex>) -> bool {
-        as_of.is_none_or(|as_of| self.relocated_at() <= as_of)
+        !predates(as_of, self.last_moved_at())
     }
 
-    /// Returns its state after its owner's report. A migrated instance stays `Migrated` while the definition left
-    /// behind is shut off, or while it is migrating back. An inventory from before its start cannot mark it as ended.
+    /// Returns the state to store when the guest's owner reports it in the state `reported`.
     pub fn state_after(&self, reported: InstanceState, as_of: Option<LogIndex>) -> InstanceState {
-        let is_started_since = self.started_at.zip(as_of).is_some_and(|(started, as_of)| as_of < started);
-        match reported {
-            InstanceState::Stopped | InstanceState::Crashed | InstanceState::Migrated if is_started_since => self.state,
-            // The host that a stopped guest is moved back to remembers how the guest had left it.
-            InstanceState::Migrated if self.has_moved_offline() => InstanceState::Stopped,
-            InstanceState::Crashed if self.has_moved_offline() && self.requested_power() != Some(true) => {
-                InstanceState::Stopped
-            }
-            InstanceState::Stopped | InstanceState::Moving if self.state == InstanceState::Migrated => {
-                InstanceState::Migrated
-            }
-            InstanceState::Running
-            | InstanceState::Stopped
-            | InstanceState::Crashed
-            | InstanceState::Moving
-            | InstanceState::Migrated => reported.of_owner(),
+        // An inventory from before the guest's start cannot show that it has ended or left.
+        if let Some(started_at) = self.started_at
+            && predates(as_of, started_at)
+            && !reported.is_here()
+        {
+            return self.state;
         }
+        // When a stopped guest is moved back to a former host, that host still reports how its last stay there ended.
+        if self.has_moved_offline() {
+            let is_to_start = self.requested_power() == Some(true);
+            if reported == InstanceState::Migrated || (reported == InstanceState::Crashed && !is_to_start) {
+                return InstanceState::Stopped;
+            }
+        }
+        // A guest that migrated away is still elsewhere while its old definition is shut off, or it is migrating back.
+        if self.state == InstanceState::Migrated && matches!(reported, InstanceState::Stopped | InstanceState::Moving) {
+            return InstanceState::Migrated;
+        }
+        reported.of_owner()
     }
 
-    /// Returns whether its owner's last inventory was taken during its start, which libvirt shows like a migration.
-    /// That inventory may have reached the log after the result of the start.
+    /// Returns whether its owner took an inventory between the order to start the guest and the result of that start.
+    /// The inventory may still have reached the log after the result.
     fn was_listed_while_starting(&self, owner: &AgentFacts) -> bool {
-        Some(self.token.0) <= owner.as_of && owner.as_of < self.started_at
+        let Some(started_at) = self.started_at else { return false };
+        postdates(owner.as_of, self.token.0) && predates(owner.as_of, started_at)
     }
 
-    /// Returns whether its owner listed it as running in an inventory that postdates an entry.
-    pub(super) fn was_seen_since(&self, at: LogIndex) -> bool {
-        self.seen_as_of >= Some(at)
+    /// Returns whether its owner has listed the guest as running after an entry.
+    pub(super) fn was_seen_since(&self, entry: LogIndex) -> bool {
+        postdates(self.seen_as_of, entry)
     }
 
-    /// Returns whether its ownership rests on an inventory that predates an entry. It may have left by then.
-    pub(super) fn is_given_by_older_list(&self, at: LogIndex) -> bool {
-        let is_started = self.started_at >= Some(self.token.0);
-        !is_started && self.seen_as_of.is_some_and(|seen| seen < at)
+    /// Returns whether the only evidence that the guest is on its owner is an inventory from before an entry. The guest
+    /// may have left by the time of that entry.
+    pub(super) fn is_given_by_older_list(&self, entry: LogIndex) -> bool {
+        let was_started_on_owner = self.started_at >= Some(self.token.0);
+        !was_started_on_owner && predates(self.seen_as_of, entry)
     }
 
-    /// Transfers it to a new owner.
+    /// Gives the guest to a new owner, and forgets what applied only to its stay on the former one.
     pub(super) fn set_owner(&mut self, owner: HostId, token: Token) {
-        self.tracking.home.take_if(|home| *home == owner);
+        // A guest that is back home needs no restore.
+        if self.tracking.home.as_ref() == Some(&owner) {
+            *self.tracking.home = None;
+        }
         self.owner = owner;
         self.token = token;
         self.seen_as_of = None;
@@ -206,27 +253,21 @@ impl Instance {
         self.drop_power_request();
         self.runs_again();
     }
+}
 
-    /// Returns whether this host's inventory may change its owner.
-    pub(super) fn is_open_on(&self, host: &HostId) -> bool {
-        self.owner != *host || self.recovery.is_some()
-    }
-
-    /// Returns whether a copy on `host` is a stray: the instance belongs to another host, or waits for a target. A live
-    /// migration from a healthy owner creates no stray: either the owner releases the instance, or the copy vanishes.
-    pub(crate) fn is_stray_on(&self, host: &Host) -> bool {
-        let is_brought = host.agent.as_ref().is_some_and(|facts| facts.brought.contains(&self.id));
-        let is_the_instance = self.recovery.is_none() && is_brought;
-        !is_the_instance && !self.is_held_by(&host.id)
-    }
-
-    /// Returns whether the log lets `host` run it.
-    pub(crate) fn is_held_by(&self, host: &HostId) -> bool {
-        self.holder().is_some_and(|(holder, _, _)| holder == host)
+impl Host {
+    /// Returns whether a report from this boot speaks for the host's guests: the host is up in that boot, or it is new
+    /// and has no admitted boot yet.
+    pub(crate) fn may_own_guests_in(&self, boot: BootId) -> bool {
+        match self.state {
+            HostState::New => true,
+            HostState::Up { boot: admitted } => admitted == boot,
+            HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
+        }
     }
 }
 
-/// Secondary index keys of instances.
+/// Secondary index keys of guests.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
     OwnedBy(HostId),
@@ -239,10 +280,19 @@ pub(super) enum Group {
 
 impl Grouped<Group> for Instance {
     fn groups(&self) -> impl Iterator<Item = Group> {
-        let may_have_died = self.may_have_died.iter().map(|_| Group::MayHaveDied);
-        let in_recovery = self.recovery.iter().map(|_| Group::InRecovery);
-        let migrating = self.migration().map(|migration| Group::MigratingTo(migration.to.clone()));
-        let away = self.tracking.home.iter().map(|_| Group::Away);
-        may_have_died.chain(in_recovery).chain(migrating).chain(away).chain([Group::OwnedBy(self.owner.clone())])
+        let mut groups = vec![Group::OwnedBy(self.owner.clone())];
+        if self.may_have_died.is_some() {
+            groups.push(Group::MayHaveDied);
+        }
+        if self.recovery.is_some() {
+            groups.push(Group::InRecovery);
+        }
+        if let Some(migration) = self.migration() {
+            groups.push(Group::MigratingTo(migration.to.clone()));
+        }
+        if self.tracking.home.is_some() {
+            groups.push(Group::Away);
+        }
+        groups.into_iter()
     }
 }

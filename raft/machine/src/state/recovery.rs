@@ -1,179 +1,224 @@
-//! Recoveries: from a proven fence to instances that run again.
+//! Recovery of libvirt guests: from the proof that a host is dead to its guests running again.
+//!
+//! The leader chooses a new host for each guest, its *target* (`policy/recovery.rs`). This module checks that choice
+//! again when it is applied, and records the result of the start. Each guest goes through these stages:
+//!
+//! | from                     | when                                 | to       | in                     |
+//! | ------------------------ | ------------------------------------ | -------- | ---------------------- |
+//! | no recovery              | the fence of its owner is proven     | Waiting  | [`open`]               |
+//! | Waiting, Refused, Parked | the leader names a target            | Assigned | [`plan`]               |
+//! | Waiting, Refused, Parked | the leader finds no target           | Parked   | [`plan`]               |
+//! | Assigned                 | the target refuses the start         | Refused  | [`record_refusal`]     |
+//! | Assigned                 | the fence of the target is proven    | Waiting  | [`open`]               |
+//! | Assigned                 | the guest runs on the target         | done     | [`complete_on_target`] |
+//! | Assigned                 | the guest has migrated on from there | done     | [`complete_elsewhere`] |
+//!
+//! A recovery also begins for a guest that died on a host which it had just migrated to ([`claim`]), and for one that
+//! kept crashing, once its owner has proven it stopped. An operator's stop ends a recovery.
+//!
+//! The invariant (S1, S2 and S9 in deploy/docs/safety.md): a guest has at most one assignment, and gets it only after
+//! a proof, and only while no other host may run it ([`locate`]). Silence and timeouts never end an assignment, because
+//! a silent target may still carry out the start.
 
 mod claim;
 mod locate;
 mod orders;
 
 pub(crate) use self::claim::resolution::awaited_inventories;
-pub(super) use self::claim::resolution::{inventories_to_request, settle_deaths};
-pub(super) use self::claim::{keep_unsettled, may_have_died, remember_deaths};
-use self::locate::is_free_for;
-pub(super) use self::locate::{is_over, may_run, stale_inventories};
-pub(crate) use self::locate::{listed_anywhere, may_run_on, runs_since};
+pub(super) use self::claim::resolution::{inventories_to_request, resolve_claims_by_report as settle_deaths};
+pub(super) use self::claim::{
+    forget_unclaimed_guests as keep_unsettled, has_open_claim as may_have_died, store_claims as remember_deaths,
+};
+pub(crate) use self::locate::confirmed_host as runs_since;
+use self::locate::may_run_elsewhere;
+pub(crate) use self::locate::{confirmed_host, listed_anywhere, may_run_on};
+pub(super) use self::locate::{is_boot_over as is_over, may_run, stale_inventories};
 pub(super) use self::orders::work;
+pub(super) use self::{finished_event as finished, record_refusal as refused, wait_for_target as wait};
 use super::apply::Effect;
 use super::openstack::evacuation;
-use super::{
-    Assignment, Fence, Host, HostState, Instance, Recovery, RecoveryStage, Stage, State, guest, instance, reserve,
-};
+use super::{Assignment, Fence, HostState, Instance, Recovery, RecoveryStage, Stage, State, guest, instance, reserve};
 use crate::{
     Added, ClusterTime, Destination, Event, Finding, HostId, InstanceId, InstanceState, LogIndex, Move, Outcome,
     Parking, Refusal, Rejected, Reply, Token,
 };
 
-/// Opens the recovery of every instance that a fenced host ran or was about to run, including those migrated there
-/// whose owner can no longer report. An instance that it had released goes to the host that runs it.
-///
-/// An assignment to it ends here, also when there is no successor: a kept target would be tried again after its reboot,
-/// which is a second copy (rule 39 in deploy/docs/safety.md).
-pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, token: Token) -> Vec<Event> {
-    evacuation::open(state, host, token);
+/// The pause after a refused start doubles with each refusal, and at most this often, so that it stays bounded.
+const PAUSE_DOUBLINGS_MAX: u32 = 10;
+
+/// Opens the recovery of every guest that a host ran or was ordered to start, now that its fence is proven.
+pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, fence: Token) -> Vec<Event> {
+    evacuation::open(state, host, fence);
+    // Open requests come before the choice of guests: one that was to start is recovered, one that was to stop is not.
     guest::owner_died(state, host);
-    let mut events = claim::resolution::end_with(state, at, host);
+    let mut events = claim::resolution::resolve_claims_by_fence(state, at, host);
     events.extend(evacuation::retry_stranded(state));
-    let touched: Vec<InstanceId> = state
-        .instances
-        .values()
-        .filter(|row| {
-            let assigned_here = row.assignment().is_some_and(|assignment| assignment.host == *host);
-            let ran_here =
-                row.owner == *host && row.recovery.is_none() && row.ha_enabled && row.state.dies_with_its_owner();
-            assigned_here || ran_here
-        })
-        .map(|row| row.id)
-        .collect();
-    for id in touched {
+
+    let lost_guests: Vec<InstanceId> =
+        state.instances.values().filter(|guest| is_lost_with(guest, host)).map(|guest| guest.id).collect();
+    for id in lost_guests {
         match guest::request::end_cancelled_start(state, id) {
+            // An operator stopped the guest while its start was in flight, so it needs no other target.
             Some(ended) => events.extend(ended),
-            None => wait(state, id, token),
+            None => wait_for_target(state, id, fence),
         }
     }
-    let left = state.instances_of(host).filter(|row| row.recovery.is_none());
-    let left = left.filter_map(|row| Some((row.id, runs_since(state, row)?.id.clone()))).collect();
-    events.extend(instance::transfer(state, at, left));
+
+    // The host's other guests need no recovery. Those that have migrated away go to the hosts that run them.
+    let other_guests = state.instances_of(host).filter(|guest| guest.recovery.is_none());
+    let other_guests = other_guests.map(|guest| guest.id).collect();
+    events.extend(instance::transfer_to_confirmed_hosts(state, at, other_guests));
     events
 }
 
-/// Lets an instance wait for another host, under the fence that proved its last one dead.
-pub(super) fn wait(state: &mut State, id: InstanceId, fence: Token) {
-    let Some(instance) = state.instances.get_mut(&id) else { return };
-    let refusals = instance.recovery.as_ref().map_or(0, |recovery| recovery.refusals);
-    let stage = RecoveryStage::Waiting;
-    instance.recovery = Some(Recovery { fence, stage, refusals, not_before: ClusterTime::default() });
-    instance.may_have_died = None;
-    instance.drop_power_request();
+/// Returns whether a guest needs a new target because this host is dead.
+fn is_lost_with(guest: &Instance, dead: &HostId) -> bool {
+    if let Some(assignment) = guest.assignment() {
+        // The assignment ends even if no other target exists. If it were kept, it would be tried again after the
+        // target's reboot, and could start a second copy (rule 39).
+        return assignment.host == *dead;
+    }
+    guest.owner == *dead && guest.recovery.is_none() && guest.ha_enabled && guest.state.dies_with_its_owner()
 }
 
-/// Gives a host that returns its own instances back, stopped, where evacuation is off: no other host waits for them,
-/// and its former boot is proven over.
-pub(super) fn end_where_evacuation_is_off(state: &mut State, at: LogIndex, host: &HostId) {
-    let segment = state.hosts.get(host).and_then(Host::segment).and_then(|segment| state.segments.get(segment));
-    if segment.is_none_or(|segment| segment.evacuation_enabled) {
-        return;
-    }
-    let may_run_somewhere = |id: InstanceId| {
-        let not_fenced = state.hosts.values().filter(|row| !matches!(row.state, HostState::Fenced { .. }));
-        not_fenced.filter_map(|row| row.agent.as_ref()).any(|agent| agent.running.contains(&id))
+/// Puts a guest into the stage `Waiting`, under the fence that proved its last host dead.
+pub(super) fn wait_for_target(state: &mut State, id: InstanceId, fence: Token) {
+    let Some(guest) = state.instances.get_mut(&id) else { return };
+    let refusals = match &guest.recovery {
+        Some(earlier) => earlier.refusals,
+        None => 0,
     };
-    let returned: Vec<InstanceId> = state
-        .instances_of(host)
-        .filter(|row| row.recovery.is_some() && row.assignment().is_none())
-        .filter(|row| !may_run_somewhere(row.id))
-        .map(|row| row.id)
-        .collect();
-    for id in returned {
-        let Some(instance) = state.instances.get_mut(&id) else { continue };
-        instance.recovery = None;
-        instance.state = InstanceState::Stopped;
-        instance.token = Token(at);
-        instance.tracking.left_down = instance.details.is_some();
-    }
+    guest.recovery =
+        Some(Recovery { fence, stage: RecoveryStage::Waiting, refusals, not_before: ClusterTime::default() });
+    guest.may_have_died = None;
+    guest.drop_power_request();
 }
 
-pub(super) fn plan(state: &mut State, at: LogIndex, token: Token, moves: &[Move]) -> Effect {
-    let proven = state.fences.get(&token).is_some_and(|fence| matches!(fence.stage, Stage::Proven { .. }));
-    if !proven
-        && !state.instances_in_recovery().any(|row| row.is_relocated() && row.tracking.crashes.stopped == Some(token))
-    {
-        return Err(Rejected::NoParent(token.0));
+/// Applies the leader's plan for the guests of one fence. Each move assigns a guest to a target, or parks it.
+pub(super) fn plan(state: &mut State, at: LogIndex, fence: Token, moves: &[Move]) -> Effect {
+    if !has_proof(state, fence) {
+        return Err(Rejected::NoParent(fence.0));
     }
-    // One move that is out of date does not keep the others waiting.
-    let (moves, refused): (Vec<&Move>, Vec<&Move>) =
-        moves.iter().partition(|step| check_move(state, token, step).is_ok());
-    if let (true, Some(step)) = (moves.is_empty(), refused.first()) {
-        check_move(state, token, step)?;
-    }
+    let moves = valid_moves(state, fence, moves)?;
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
-    let round_pause = state.settings().human_retry_pause;
-    let is_tracked = state.guards_guests();
+    let next_round = clock.after(state.settings().human_retry_pause);
     let mut events = Vec::new();
     for step in moves {
-        let Some(instance) = state.instances.get_mut(&step.instance) else { continue };
-        let from = instance.owner.clone();
-        let Some(recovery) = &mut instance.recovery else { continue };
-        let stage = match &step.to {
-            Destination::Host { host, boot } => {
-                RecoveryStage::Assigned(Assignment { token: Token(at), host: host.clone(), boot: *boot })
-            }
-            Destination::Parked(why) => RecoveryStage::Parked(*why),
-        };
-        if recovery.stage != stage {
-            if matches!(step.to, Destination::Parked(Parking::Refused(_))) {
-                recovery.refusals = 0;
-                instance.tracking.refused_by.clear();
-                recovery.not_before = clock.after(round_pause);
-            }
-            recovery.stage = stage;
-            events.push(Event::RecoveryPlanned {
-                instance: step.instance,
-                from: from.clone(),
-                to: step.to.clone(),
-                token: Token(at),
-            });
-        }
-        if let Destination::Host { host, .. } = &step.to {
-            *instance.tracking.queued_for = None;
-            instance.tracking.ordered_elsewhere |= is_tracked && *host != from;
-            events.extend(reserve::consume(state, at, host, &from));
-        }
+        events.extend(apply_move(state, at, step, next_round));
     }
-    events.extend(finished(state, token));
+    events.extend(finished_event(state, fence));
     Ok((Reply::Done, events))
 }
 
-fn check_move(state: &State, token: Token, step: &Move) -> Result<(), Rejected> {
-    let free = state
-        .instances
-        .get(&step.instance)
-        .and_then(|row| row.recovery.as_ref())
-        .is_some_and(|recovery| recovery.fence == token && !matches!(recovery.stage, RecoveryStage::Assigned(_)));
-    if !free {
-        return Err(Rejected::NoAssignment(step.instance));
+/// Returns whether a token stands for a proof that allows guests to start elsewhere (S2).
+fn has_proof(state: &State, token: Token) -> bool {
+    if let Some(fence) = state.fences.get(&token)
+        && matches!(fence.stage, Stage::Proven { .. })
+    {
+        return true;
     }
-    match &step.to {
-        Destination::Parked(_) => Ok(()),
-        Destination::Host { host, boot } => {
-            let target = state.hosts.get(host).ok_or_else(|| Rejected::UnknownHost(host.clone()))?;
-            if target.up_boot() != Some(*boot) {
-                return Err(Rejected::WrongBoot(host.clone()));
-            }
-            // Nothing starts on a host that is in maintenance or not enrolled. An instance that migrated there runs
-            // already.
-            let row = state.instances.get(&step.instance);
-            match row.and_then(|row| runs_since(state, row)) {
-                _ if !is_free_for(state, step.instance, host) => Err(Rejected::NoAssignment(step.instance)),
-                None if row.is_some_and(|row| state.may_still_write(row).is_some()) => {
-                    Err(Rejected::NoAssignment(step.instance))
-                }
-                None if target.maintenance.is_some() || target.enrolment.is_none() => {
-                    Err(Rejected::WrongBoot(host.clone()))
-                }
-                Some(_) | None => Ok(()),
-            }
-        }
-    }
+    // A guest that kept crashing is moved without a fence. Its token is the entry in which its owner proved it stopped.
+    state.instances_in_recovery().any(|guest| guest.is_relocated() && guest.tracking.crashes.stopped == Some(token))
 }
 
+/// Returns the moves that are still valid: the state may have changed since the leader planned them.
+///
+/// One outdated move must not keep the others waiting, so the plan is rejected only if all its moves are.
+fn valid_moves<'a>(state: &State, fence: Token, moves: &'a [Move]) -> Result<Vec<&'a Move>, Rejected> {
+    let mut valid = Vec::new();
+    let mut rejections = Vec::new();
+    for step in moves {
+        match check_move(state, fence, step) {
+            Ok(()) => valid.push(step),
+            Err(rejection) => rejections.push(rejection),
+        }
+    }
+    if valid.is_empty()
+        && let Some(first) = rejections.into_iter().next()
+    {
+        return Err(first);
+    }
+    Ok(valid)
+}
+
+/// Decides whether a guest may be parked or assigned as a move says.
+fn check_move(state: &State, fence: Token, step: &Move) -> Result<(), Rejected> {
+    let not_assignable = Rejected::NoAssignment(step.instance);
+    let Some(guest) = state.instances.get(&step.instance) else { return Err(not_assignable) };
+    let Some(recovery) = &guest.recovery else { return Err(not_assignable) };
+    if recovery.fence != fence {
+        return Err(not_assignable);
+    }
+    // A plan never replaces an assignment: the first target may still start the guest.
+    if guest.assignment().is_some() {
+        return Err(not_assignable);
+    }
+
+    let (host, boot) = match &step.to {
+        Destination::Parked(_) => return Ok(()),
+        Destination::Host { host, boot } => (host, *boot),
+    };
+    let target = state.hosts.get(host).ok_or_else(|| Rejected::UnknownHost(host.clone()))?;
+    // An order to start is valid for one boot of its target (rule 38).
+    if target.up_boot() != Some(boot) {
+        return Err(Rejected::WrongBoot(host.clone()));
+    }
+    if may_run_elsewhere(state, guest.id, host) {
+        return Err(not_assignable);
+    }
+    // All other hosts were just ruled out, so a guest that runs has migrated to the target. Nothing will be started,
+    // and the remaining checks do not apply.
+    if confirmed_host(state, guest).is_some() {
+        return Ok(());
+    }
+    // A host that was only cut off from Ceph runs on, and its copy may still reach a disk (rule 56).
+    if state.may_still_write(guest).is_some() {
+        return Err(not_assignable);
+    }
+    if target.maintenance.is_some() || target.enrolment.is_none() {
+        return Err(Rejected::WrongBoot(host.clone()));
+    }
+    Ok(())
+}
+
+/// Assigns or parks one guest. If it is parked because its targets refused it, they are tried again at `next_round`.
+fn apply_move(state: &mut State, at: LogIndex, step: &Move, next_round: ClusterTime) -> Vec<Event> {
+    let tracks_orders = state.guards_guests();
+    let Some(guest) = state.instances.get_mut(&step.instance) else { return Vec::new() };
+    let Some(recovery) = &mut guest.recovery else { return Vec::new() };
+    let owner = guest.owner.clone();
+    // The start gets a token of its own, and not the fence's, so that an agent can tell an old order from a new one.
+    let token = Token(at);
+    let stage = match &step.to {
+        Destination::Host { host, boot } => {
+            RecoveryStage::Assigned(Assignment { token, host: host.clone(), boot: *boot })
+        }
+        Destination::Parked(why) => RecoveryStage::Parked(*why),
+    };
+
+    let mut events = Vec::new();
+    if recovery.stage != stage {
+        if matches!(stage, RecoveryStage::Parked(Parking::Refused(_))) {
+            // This round of attempts is over. The next one begins with all targets again.
+            recovery.refusals = 0;
+            recovery.not_before = next_round;
+            guest.tracking.refused_by.clear();
+        }
+        recovery.stage = stage;
+        events.push(Event::RecoveryPlanned { instance: guest.id, from: owner.clone(), to: step.to.clone(), token });
+    }
+    if let Destination::Host { host: target, .. } = &step.to {
+        *guest.tracking.queued_for = None;
+        if tracks_orders && *target != owner {
+            // The guest may write to its disks from now on, which makes a saved image on its owner stale.
+            guest.tracking.ordered_elsewhere = true;
+        }
+        events.extend(reserve::consume(state, at, target, &owner));
+    }
+    events
+}
+
+/// Applies a target's answer to the start that was ordered under `token`.
 pub(super) fn result(
     state: &mut State,
     at: LogIndex,
@@ -182,88 +227,103 @@ pub(super) fn result(
     outcome: &Outcome<InstanceState>,
     reason: &str,
 ) -> Effect {
-    let instance = state.instances.get(&id).ok_or(Rejected::NoAssignment(id))?;
-    let assignment = instance.assignment().filter(|assignment| assignment.token == token).cloned();
-    let assignment = assignment.ok_or(Rejected::NoAssignment(id))?;
+    let guest = state.instances.get(&id).ok_or(Rejected::NoAssignment(id))?;
+    let assignment = guest.assignment().ok_or(Rejected::NoAssignment(id))?.clone();
+    // A late answer to an earlier order says nothing about the present one.
+    if assignment.token != token {
+        return Err(Rejected::NoAssignment(id));
+    }
     let events = match outcome {
-        Outcome::Observed(InstanceState::Running) => started(state, at, id, token),
+        Outcome::Observed(InstanceState::Running) => complete_on_target(state, at, id, assignment),
         Outcome::Observed(InstanceState::Stopped | InstanceState::Crashed) => {
-            refused(state, id, &assignment, Refusal::Hypervisor, reason)
+            record_refusal(state, id, &assignment, Refusal::Hypervisor, reason)
         }
-        Outcome::Refused(refusal) => refused(state, id, &assignment, *refusal, reason),
+        Outcome::Refused(refusal) => record_refusal(state, id, &assignment, *refusal, reason),
+        // The guest may have started, so the assignment stays and the same target is asked again.
         Outcome::Observed(InstanceState::Moving | InstanceState::Migrated) | Outcome::Unknown(_) => Vec::new(),
     };
     Ok((Reply::Done, events))
 }
 
-/// Completes the recovery of an instance that has migrated from its assigned host to another.
-pub(super) fn moved(state: &mut State, at: LogIndex, id: InstanceId, to: &HostId) -> Vec<Event> {
-    let Some(instance) = state.instances.get_mut(&id) else { return Vec::new() };
-    let Some(recovery) = instance.recovery.take() else { return Vec::new() };
-    let from = instance.owner.clone();
-    instance.set_owner(to.clone(), Token(at));
-    instance.state = InstanceState::Running;
-    if let Some(fence) = state.fences.get_mut(&recovery.fence) {
-        fence.started += 1;
+/// Completes the recovery of a guest that runs on the target of its assignment. The target becomes its owner.
+pub(super) fn complete_on_target(
+    state: &mut State,
+    at: LogIndex,
+    id: InstanceId,
+    assignment: Assignment,
+) -> Vec<Event> {
+    // This compares the target with the former owner, so it must come before the change of owner.
+    let state_left_behind = guest::state_left_behind(state, id, &assignment.host);
+    let records_homes = state.plans_placement();
+    let Some(guest) = state.instances.get_mut(&id) else { return Vec::new() };
+    // A restore takes a guest back to its home. A host on which the guest kept crashing does not become its home.
+    if records_homes && !guest.is_relocated() && guest.tracking.home.is_none() {
+        *guest.tracking.home = Some(guest.owner.clone());
     }
-    let mut events = vec![Event::InstanceMoved { instance: id, from, to: to.clone() }];
-    events.extend(finished(state, recovery.fence));
+    let was_cancelled = guest.is_start_cancelled();
+    let requests = guest.tracking.requests.clone();
+    let Some(recovery) = guest.recovery.take() else { return Vec::new() };
+    guest.set_owner(assignment.host.clone(), assignment.token);
+    if was_cancelled {
+        // An operator's stop came too late to prevent the start. The change of owner has dropped that request, so it
+        // is put back for the new owner to carry out.
+        guest.tracking.requests = requests;
+    }
+    guest.state = InstanceState::Running;
+    guest.started_at = Some(at);
+    count_start(state, recovery.fence);
+
+    let mut events = vec![Event::InstanceStarted { instance: id, host: assignment.host, token: assignment.token }];
+    events.extend(state_left_behind);
+    events.extend(finished_event(state, recovery.fence));
     events
 }
 
-/// Completes the recovery of an instance on its assigned host.
-pub(super) fn started(state: &mut State, at: LogIndex, id: InstanceId, token: Token) -> Vec<Event> {
-    let target = state.instance(&id).and_then(Instance::assignment);
-    let left_behind = target.and_then(|target| guest::state_left_behind(state, id, &target.host));
-    let keeps_homes = state.plans_placement();
-    let Some(instance) = state.instances.get_mut(&id) else { return Vec::new() };
-    let Some(assignment) = instance.assignment().filter(|assignment| assignment.token == token).cloned() else {
-        return Vec::new();
-    };
-    // A guest that kept crashing on its host is not taken back there.
-    if keeps_homes && !instance.is_relocated() && instance.tracking.home.is_none() {
-        *instance.tracking.home = Some(instance.owner.clone());
-    }
-    let with_stop = instance.is_start_cancelled().then(|| instance.tracking.requests.clone());
-    let Some(recovery) = instance.recovery.take() else { return Vec::new() };
-    instance.set_owner(assignment.host.clone(), token);
-    if let Some(requests) = with_stop {
-        // The stop came too late to prevent the start, so the new owner carries it out.
-        instance.tracking.requests = requests;
-    }
-    instance.state = InstanceState::Running;
-    instance.started_at = Some(at);
-    if let Some(fence) = state.fences.get_mut(&recovery.fence) {
-        fence.started += 1;
-    }
-    let mut events = vec![Event::InstanceStarted { instance: id, host: assignment.host, token }];
-    events.extend(left_behind);
-    events.extend(finished(state, recovery.fence));
+/// Completes the recovery of a guest that migrated from its target to `host` before the log learnt of its start.
+pub(super) fn complete_elsewhere(state: &mut State, at: LogIndex, id: InstanceId, host: &HostId) -> Vec<Event> {
+    let Some(guest) = state.instances.get_mut(&id) else { return Vec::new() };
+    let Some(recovery) = guest.recovery.take() else { return Vec::new() };
+    let from = guest.owner.clone();
+    guest.set_owner(host.clone(), Token(at));
+    guest.state = InstanceState::Running;
+    count_start(state, recovery.fence);
+
+    let mut events = vec![Event::InstanceMoved { instance: id, from, to: host.clone() }];
+    events.extend(finished_event(state, recovery.fence));
     events
 }
 
-pub(super) fn refused(
+fn count_start(state: &mut State, fence: Token) {
+    if let Some(fence) = state.fences.get_mut(&fence) {
+        fence.started += 1;
+    }
+}
+
+/// Ends an assignment that its target has refused. After a pause, the leader may name the next target.
+pub(super) fn record_refusal(
     state: &mut State,
     id: InstanceId,
     assignment: &Assignment,
     refusal: Refusal,
     reason: &str,
 ) -> Vec<Event> {
+    // If an operator has stopped the guest meanwhile, the refusal ends the whole recovery.
     if let Some(events) = guest::request::end_cancelled_start(state, id) {
         return events;
     }
-    let is_tracked = state.guards_guests();
+    let tries_every_target = state.guards_guests();
     let settings = state.settings();
-    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-    let Some(instance) = state.instances.get_mut(&id) else { return Vec::new() };
-    if let Some(recovery) = &mut instance.recovery {
-        if is_tracked {
-            instance.tracking.refused_by.insert(assignment.host.clone());
+    let clock = state.clock();
+    let Some(guest) = state.instances.get_mut(&id) else { return Vec::new() };
+    if let Some(recovery) = &mut guest.recovery {
+        let mut doublings = recovery.refusals.min(PAUSE_DOUBLINGS_MAX);
+        if tries_every_target {
+            guest.tracking.refused_by.insert(assignment.host.clone());
             let reason = if reason.is_empty() { refusal.to_string() } else { reason.into() };
-            instance.tracking.failure = format!("{}: {reason}", assignment.host);
+            guest.tracking.failure = format!("{}: {reason}", assignment.host);
+            // There may be many targets to try, so the pause stops growing after the usual number of attempts.
+            doublings = doublings.min(settings.max_restart_attempts);
         }
-        // A round tries every eligible host, so the pause stops growing with the usual number of attempts.
-        let doublings = recovery.refusals.min(if is_tracked { settings.max_restart_attempts.min(10) } else { 10 });
         recovery.refusals += 1;
         recovery.not_before = clock.after(settings.retry_pause.times(1 << doublings));
         recovery.stage = RecoveryStage::Refused { host: assignment.host.clone(), refusal };
@@ -277,7 +337,35 @@ pub(super) fn refused(
     }]
 }
 
-/// The totals of a finished recovery.
+/// Ends the recoveries of a returning host's guests if its segment has evacuation off. They stay there, stopped.
+///
+/// That is safe for a guest that has no start in flight and runs nowhere, since the host's former boot is proven over.
+pub(super) fn end_where_evacuation_is_off(state: &mut State, at: LogIndex, host: &HostId) {
+    let Some(segment) = state.segment_of(host) else { return };
+    if segment.evacuation_enabled {
+        return;
+    }
+    let left_down: Vec<InstanceId> = state
+        .instances_of(host)
+        .filter(|guest| guest.recovery.is_some() && guest.assignment().is_none())
+        .filter(|guest| !is_listed_by_unfenced_host(state, guest.id))
+        .map(|guest| guest.id)
+        .collect();
+    for id in left_down {
+        let Some(guest) = state.instances.get_mut(&id) else { continue };
+        guest.recovery = None;
+        guest.state = InstanceState::Stopped;
+        guest.token = Token(at);
+        guest.tracking.left_down = guest.details.is_some();
+    }
+}
+
+fn is_listed_by_unfenced_host(state: &State, id: InstanceId) -> bool {
+    let unfenced = state.hosts.values().filter(|host| !matches!(host.state, HostState::Fenced { .. }));
+    unfenced.filter_map(|host| host.agent.as_ref()).any(|facts| facts.running.contains(&id))
+}
+
+/// The numbers of guests that were started and parked after one fence.
 pub(super) struct RecoveryTotals {
     started: u32,
     parked: u32,
@@ -292,23 +380,26 @@ impl RecoveryTotals {
     }
 }
 
-/// Returns the `RecoveryFinished` event of a fence, if none of its instances is pending.
-pub(super) fn finished(state: &State, fence: Token) -> Option<Event> {
-    let row = state.fences.get(&fence)?;
-    let RecoveryTotals { started, parked } = totals(state, row)?;
-    Some(Event::RecoveryFinished { host: row.host.clone(), token: fence, started, parked })
+/// Returns the `RecoveryFinished` event of a fence, if each of its guests is started or parked.
+pub(super) fn finished_event(state: &State, token: Token) -> Option<Event> {
+    let fence = state.fences.get(&token)?;
+    let RecoveryTotals { started, parked } = totals(state, fence)?;
+    Some(Event::RecoveryFinished { host: fence.host.clone(), token, started, parked })
 }
 
-/// Returns the recovery totals of a proven fence; `None` while an instance is pending.
+/// Returns the totals of a fence, or `None` until it is proven and each of its guests is started or parked.
 pub(super) fn totals(state: &State, fence: &Fence) -> Option<RecoveryTotals> {
+    if !matches!(fence.stage, Stage::Proven { .. }) {
+        return None;
+    }
+    // Nova's servers have records of their own, and count towards the same totals.
     let mut parked = evacuation::parked(state, &fence.token)?;
-    for recovery in state.instances_in_recovery().filter_map(|instance| instance.recovery.as_ref()) {
+    let recoveries = state.instances_in_recovery().filter_map(|guest| guest.recovery.as_ref());
+    for recovery in recoveries.filter(|recovery| recovery.fence == fence.token) {
         match recovery.stage {
-            _ if recovery.fence != fence.token => {}
             RecoveryStage::Parked(_) => parked += 1,
             RecoveryStage::Waiting | RecoveryStage::Assigned(_) | RecoveryStage::Refused { .. } => return None,
         }
     }
-    let is_proven = matches!(fence.stage, Stage::Proven { .. });
-    is_proven.then_some(RecoveryTotals { started: fence.started, parked })
+    Some(RecoveryTotals { started: fence.started, parked })
 }

@@ -1,4 +1,19 @@
 //! Applying an agent's inventory to the guests' records.
+//!
+//! An inventory is an agent's list of the guests on its host, the *sender*. Its effect on each listed guest depends on
+//! what the log knows of that guest:
+//!
+//! | in the log, the guest is | effect                                                                          |
+//! | ------------------------ | ------------------------------------------------------------------------------- |
+//! | unknown                  | It is registered, with the sender as its owner.                                 |
+//! | assigned to a target     | If it runs, its recovery is complete.                                           |
+//! | owned by the sender      | Its record is updated.                                                          |
+//! | owned by another host    | If it has migrated, the sender becomes its owner. Otherwise it is a stray copy. |
+//!
+//! A guest of the sender that is not listed goes to the host that runs it, or else counts as stopped.
+//!
+//! The invariant: outside a recovery, an inventory changes a guest's owner only if the old owner has released the guest
+//! and the new one is the last to list it. The two reports of a migration may arrive in either order.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,253 +23,320 @@ use crate::{
     Added, AgentReport, Event, FaultKind, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Token, Tracking,
 };
 
-/// Applies an agent's inventory, as far as the log gives the instances to its host.
-pub(in crate::state) fn inventory(
+/// The host whose report is being applied.
+struct Sender<'a> {
+    id: &'a HostId,
+    report: &'a AgentReport,
+    /// The inventory that the report is compared with, to find the guests that have started or crashed since.
+    previous: Option<&'a AgentFacts>,
+    /// Whether the host is up in the reporting boot, or new. A lost or fenced host does not speak for its guests.
+    may_own_guests: bool,
+}
+
+impl Sender<'_> {
+    fn is_up(&self, state: &State) -> bool {
+        state.host(self.id).and_then(Host::up_boot) == Some(self.report.boot)
+    }
+
+    fn is_lost(&self, state: &State) -> bool {
+        state.host(self.id).is_some_and(|host| state.is_lost_in(host, self.report.boot))
+    }
+
+    /// Returns whether a guest runs on the sender, and did not in the previous inventory.
+    fn newly_runs(&self, listed: &InstanceReport) -> bool {
+        let ran_before = self.previous.is_some_and(|previous| previous.runs(&listed.id));
+        listed.state == InstanceState::Running && !ran_before
+    }
+}
+
+/// Applies the inventory in a host's report. The host's facts are updated already, and `before` holds the former ones.
+pub(in crate::state) fn apply_inventory(
     state: &mut State,
     at: LogIndex,
     host: &HostId,
     report: &AgentReport,
     before: Option<&AgentFacts>,
 ) -> Vec<Event> {
-    let running_before = before.map(|facts| facts.running.clone()).unwrap_or_default();
-    let may_own = state.hosts.get(host).is_some_and(|row| match row.state {
-        HostState::New => true,
-        HostState::Up { boot } => boot == report.boot,
-        HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
-    });
+    let previous = match before {
+        // No guest runs on across a reboot. Older cluster versions compare across boots, and must replay unchanged.
+        Some(facts) if facts.boot != report.boot && state.guards_guests() => None,
+        Some(_) | None => before,
+    };
+    let may_own_guests = state.host(host).is_some_and(|host| host.may_own_guests_in(report.boot));
+    let sender = Sender { id: host, report, previous, may_own_guests };
     let mut events = Vec::new();
-    for row in &report.instances {
-        let before = before.filter(|facts| facts.boot == report.boot || !state.guards_guests());
-        let newly_running = row.state == InstanceState::Running && !before.is_some_and(|facts| facts.runs(&row.id));
-        // A guest that was starting or migrating may have failed there, and may run on another host.
-        let ran = before.zip(state.instance(&row.id)).is_some_and(|(facts, known)| {
-            let has_arrived = !facts.moving.contains(&row.id) || known.started_at > Some(facts.list_at);
-            let was_starting = state.records_guests() && known.was_listed_while_starting(facts);
-            known.state == InstanceState::Running && (has_arrived || was_starting)
-        });
-        let ran = ran || monitor::crashed_in_unreported_run(state, &row.id, report, before);
-        events.extend(apply_row(state, at, host, report, row, RowContext { may_own, newly_running, ran }));
+    for listed in &report.instances {
+        events.extend(apply_listed_guest(state, at, &sender, listed));
     }
-    if may_own {
-        events.extend(follow_migrations(state, at, host, report, &running_before));
-        end_missing(state, host, report, &running_before);
+    if sender.may_own_guests {
+        let running_before = before.map(|facts| facts.running.clone()).unwrap_or_default();
+        // Migrations come first, so that only the missing guests that run nowhere else count as stopped.
+        events.extend(transfer_departed_guests(state, at, &sender, &running_before));
+        mark_missing_guests_stopped(state, &sender, &running_before);
         guest::storage::record_identities(state, host, before);
         events.extend(guest::reported(state, at, host, report));
     }
     events
 }
 
-/// Reconciles migrations that happened while this host was away, at its admission or its first inventory after a loss.
-/// Instances that it no longer runs go to the admitted host that does, and it gets those that it runs and their owner
-/// has released.
-pub(in crate::state) fn settle(state: &mut State, at: LogIndex, host: &HostId) -> Vec<Event> {
-    let listed = state.hosts.get(host).and_then(|row| row.agent.as_ref()).map(|facts| &facts.running);
-    let owned = state.instances_of(host).map(|row| &row.id);
-    let concerned: BTreeSet<&InstanceId> = owned.chain(listed.into_iter().flatten()).collect();
-    let moved = concerned
-        .into_iter()
-        .filter_map(|id| state.instances.get(id))
-        .filter(|row| row.recovery.is_none() && state.has_released(&row.owner, row.id))
-        .filter_map(|row| Some((row.id, recovery::runs_since(state, row)?.id.clone())))
-        .collect();
-    transfer(state, at, moved)
-}
-
-/// Transfers the instances that this host released to the admitted hosts that run them.
-///
-/// A live migration ends with two reports. When the target's came first, nothing else follows the source's.
-fn follow_migrations(
-    state: &mut State,
-    at: LogIndex,
-    host: &HostId,
-    report: &AgentReport,
-    running_before: &BTreeSet<InstanceId>,
-) -> Vec<Event> {
-    let Some(up) = state.hosts.get(host).filter(|row| row.up_boot().is_some()) else { return Vec::new() };
-    let Some(agent) = up.agent.as_ref().filter(|agent| agent.is_current()) else { return Vec::new() };
-    let moved: Vec<(InstanceId, HostId)> = state
-        .instances_of(host)
-        .filter(|row| row.recovery.is_none())
-        .filter(|row| row.could_be_missing(running_before, report) && !agent.running.contains(&row.id))
-        .filter_map(|row| Some((row.id, recovery::runs_since(state, row)?.id.clone())))
-        .collect();
-    transfer(state, at, moved)
-}
-
-/// Gives instances to the hosts that run them, or ran them last.
-pub(in crate::state) fn transfer(state: &mut State, at: LogIndex, moved: Vec<(InstanceId, HostId)>) -> Vec<Event> {
-    let mut events = Vec::new();
-    for (id, to) in moved {
-        let Some(instance) = state.instances.get_mut(&id) else { continue };
-        let from = instance.owner.clone();
-        instance.set_owner(to.clone(), Token(at));
-        instance.state = InstanceState::Running;
-        if from != to {
-            events.push(Event::InstanceMoved { instance: id, from, to });
-        }
-    }
-    events
-}
-
-/// What one row of a report may change.
-struct RowContext {
-    may_own: bool,
-    newly_running: bool,
-    /// Whether it was running, and not in transit.
-    ran: bool,
-}
-
-fn apply_row(
-    state: &mut State,
-    at: LogIndex,
-    host: &HostId,
-    report: &AgentReport,
-    row: &InstanceReport,
-    context: RowContext,
-) -> Vec<Event> {
-    let Some(known) = state.instances.get(&row.id) else {
-        let is_new = context.may_own && state.registers(row);
-        let events = if is_new { register(state, at, host, row) } else { Vec::new() };
-        track_presence(state, at, row, report.as_of);
-        return events;
-    };
-    let assigned_here = known
-        .assignment()
-        .filter(|assignment| assignment.host == *host && assignment.boot == report.boot)
-        .map(|assignment| assignment.token);
-    if let Some(token) = assigned_here {
-        return if row.state == InstanceState::Running && known.is_located_by(report.as_of) {
-            recovery::started(state, at, row.id, token)
-        } else {
-            Vec::new()
-        };
-    }
-    let is_up_here = state.hosts.get(host).is_some_and(|here| here.up_boot() == Some(report.boot));
-    if known.assignment().is_some_and(|assignment| assignment.host != *host)
-        && row.state == InstanceState::Running
-        && known.is_located_by(report.as_of)
-        && is_up_here
-    {
-        // It was not here when its start was ordered, so it was started there and moved since.
-        return recovery::moved(state, at, row.id, host);
-    }
-    if known.owner == *host {
-        // An instance that migrated away may be back, although the host is lost by now.
-        let is_lost_here = state.hosts.get(host).is_some_and(|here| state.is_lost_in(here, report.boot));
-        let is_back = is_lost_here && known.left_at.is_some() && row.state == InstanceState::Running;
-        if (context.may_own || is_back) && known.recovery.is_none() && !known.is_newer_than(row, report.as_of) {
-            let event = guest::listed(state, at, row, context.newly_running);
-            let changes = update(state, at, row, report.as_of);
-            track_presence(state, at, row, report.as_of);
-            let is_crashed = state.instance(&row.id).is_some_and(|known| known.state == InstanceState::Crashed);
-            let crash = (context.ran && is_crashed).then(|| guest::failed(state, at, row.id, FaultKind::Crashed));
-            return event.into_iter().chain(changes).chain(crash.into_iter().flatten()).collect();
+fn apply_listed_guest(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &InstanceReport) -> Vec<Event> {
+    let Some(known) = state.instances.get(&listed.id) else {
+        if sender.may_own_guests && state.registers(listed) {
+            return vec![register(state, at, sender, listed)];
         }
         return Vec::new();
+    };
+
+    if let Some(assignment) = known.assignment().cloned() {
+        // An inventory from before the assignment says nothing about the start that it ordered.
+        let has_started = listed.state == InstanceState::Running && known.is_located_by(sender.report.as_of);
+        if assignment.host == *sender.id && assignment.boot == sender.report.boot {
+            if has_started {
+                return recovery::complete_on_target(state, at, listed.id, assignment);
+            }
+            return Vec::new();
+        }
+        if assignment.host != *sender.id && has_started && sender.is_up(state) {
+            // The guest was not here when its start was ordered, so it started on its target and has migrated since.
+            return recovery::complete_elsewhere(state, at, listed.id, sender.id);
+        }
+    }
+
+    if known.owner == *sender.id {
+        return apply_own_guest(state, at, sender, listed);
     }
     let owner = known.owner.clone();
-    let may_move = row.state == InstanceState::Running && known.recovery.is_none() && is_up_here;
-    let is_last = |here: &Host| {
-        here.agent.as_ref().is_some_and(AgentFacts::is_current) && state.is_last_to_list(here, known, report.as_of)
-    };
-    let is_last = known.is_located_by(report.as_of) && state.hosts.get(host).is_some_and(is_last);
-    if may_move && is_last && state.has_released(&owner, row.id) {
-        let changes = update(state, at, row, report.as_of);
-        if let Some(instance) = state.instances.get_mut(&row.id) {
-            instance.set_owner(host.clone(), Token(at));
+    if has_migrated_to_sender(state, sender, known, listed) {
+        let mut events = vec![Event::InstanceMoved { instance: listed.id, from: owner, to: sender.id.clone() }];
+        events.extend(update_record(state, at, listed, sender.report.as_of));
+        if let Some(guest) = state.instances.get_mut(&listed.id) {
+            guest.set_owner(sender.id.clone(), Token(at));
         }
-        track_presence(state, at, row, report.as_of);
-        return [vec![Event::InstanceMoved { instance: row.id, from: owner, to: host.clone() }], changes].concat();
+        // This follows the change of owner, which erases the former owner's sightings.
+        record_sighting(state, at, listed, sender.report.as_of);
+        return events;
     }
-    if context.newly_running {
-        return vec![Event::InstanceStray { instance: row.id, host: host.clone(), owner }];
+    if sender.newly_runs(listed) {
+        return vec![Event::InstanceStray { instance: listed.id, host: sender.id.clone(), owner }];
     }
     Vec::new()
 }
 
+/// Updates the record of a guest that the sender owns, and reacts if the guest has crashed.
+fn apply_own_guest(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &InstanceReport) -> Vec<Event> {
+    let Some(known) = state.instances.get(&listed.id) else { return Vec::new() };
+    let as_of = sender.report.as_of;
+    // A lost host is believed in one thing: that a guest which had migrated away is back. Otherwise that guest would
+    // not be recovered with the host's others.
+    let is_back_on_lost_owner =
+        known.left_at.is_some() && listed.state == InstanceState::Running && sender.is_lost(state);
+    if !sender.may_own_guests && !is_back_on_lost_owner {
+        return Vec::new();
+    }
+    if known.recovery.is_some() || known.is_newer_than(listed, as_of) {
+        return Vec::new();
+    }
+
+    // These two steps compare the report with the old record, so they come before its update.
+    let was_running = was_running_on_sender(state, sender, known)
+        || monitor::crashed_in_unreported_run(state, &listed.id, sender.report, sender.previous);
+    let mut events = Vec::from_iter(guest::listed(state, at, listed, sender.newly_runs(listed)));
+    events.extend(update_record(state, at, listed, as_of));
+    record_sighting(state, at, listed, as_of);
+
+    let is_crashed = state.instance(&listed.id).is_some_and(|guest| guest.state == InstanceState::Crashed);
+    if was_running && is_crashed {
+        events.extend(guest::failed(state, at, listed.id, FaultKind::Crashed));
+    }
+    events
+}
+
+/// Returns whether a guest was running on the sender before this report, and was not in the middle of a migration.
+/// Only then does a crash call for a restart: after a failed migration, the guest may run on another host.
+fn was_running_on_sender(state: &State, sender: &Sender<'_>, guest: &Instance) -> bool {
+    let Some(previous) = sender.previous else { return false };
+    if guest.state != InstanceState::Running {
+        return false;
+    }
+    if !previous.moving.contains(&guest.id) {
+        return true;
+    }
+    // libvirt shows a start like a migration. It was a start if the log has the result of one from that time.
+    let has_started_since = guest.started_at > Some(previous.list_at);
+    has_started_since || (state.records_guests() && guest.was_listed_while_starting(previous))
+}
+
+/// Returns whether a live migration has taken another host's guest to the sender.
+fn has_migrated_to_sender(state: &State, sender: &Sender<'_>, known: &Instance, listed: &InstanceReport) -> bool {
+    if listed.state != InstanceState::Running || known.recovery.is_some() || !sender.is_up(state) {
+        return false;
+    }
+    let Some(host) = state.host(sender.id) else { return false };
+    let Some(facts) = &host.agent else { return false };
+    let as_of = sender.report.as_of;
+    let is_latest_news = facts.is_current() && known.is_located_by(as_of) && state.is_last_to_list(host, known, as_of);
+    is_latest_news && state.has_released(&known.owner, known.id)
+}
+
 impl State {
-    /// Returns whether an owner's inventory lacks an instance, or the owner is proven off. For a lost owner, its last
-    /// report that the instance migrated away counts: the host that lists it afterwards has it.
+    /// Returns whether an owner is known not to run its guest, so that a host which does run it may become its owner.
     pub fn has_released(&self, owner: &HostId, id: InstanceId) -> bool {
-        self.hosts.get(owner).is_some_and(|owner| match owner.state {
-            HostState::Up { .. } if !owner.agent.as_ref().is_none_or(AgentFacts::is_current) => false,
-            HostState::Up { .. } | HostState::Fenced { .. } => !recovery::may_run(self, owner, id),
-            HostState::Lost { .. } | HostState::Fencing { .. } => {
-                let has_left = self.instances.get(&id).is_some_and(|row| row.left_at.is_some());
-                // It may have been on its way back to a boot that is over.
-                let facts = owner.agent.as_ref();
-                let was_back =
-                    facts.is_some_and(|facts| facts.ran_before.contains(&id) || facts.came_before.contains(&id));
-                has_left && !was_back && !recovery::may_run(self, owner, id)
-            }
+        let Some(owner) = self.hosts.get(owner) else { return false };
+        if recovery::may_run(self, owner, id) {
+            return false;
+        }
+        match owner.state {
             HostState::New => false,
-        })
+            // An inventory from before the owner was lost does not count: the guest may have come back meanwhile.
+            HostState::Up { .. } => owner.agent.as_ref().is_none_or(AgentFacts::is_current),
+            HostState::Fenced { .. } => true,
+            // A lost owner cannot be asked, so its last report must have said that the guest migrated away.
+            HostState::Lost { .. } | HostState::Fencing { .. } => {
+                // The guest may have come back since, to a boot of the owner that has ended.
+                if let Some(facts) = &owner.agent
+                    && (facts.ran_before.contains(&id) || facts.came_before.contains(&id))
+                {
+                    return false;
+                }
+                self.instances.get(&id).is_some_and(|guest| guest.left_at.is_some())
+            }
+        }
     }
 }
 
-fn register(state: &mut State, at: LogIndex, host: &HostId, row: &InstanceReport) -> Vec<Event> {
-    let instance = Instance {
-        id: row.id,
-        name: row.name.clone(),
-        ha_enabled: row.ha_enabled,
-        priority: row.priority,
-        memory_mib: row.memory_mib,
-        definition: Arc::clone(&row.definition),
-        owner: host.clone(),
+fn register(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &InstanceReport) -> Event {
+    let guest = Instance {
+        id: listed.id,
+        name: listed.name.clone(),
+        ha_enabled: listed.ha_enabled,
+        priority: listed.priority,
+        memory_mib: listed.memory_mib,
+        definition: Arc::clone(&listed.definition),
+        owner: sender.id.clone(),
         token: Token(at),
-        state: row.state.of_owner(),
+        state: listed.state.of_owner(),
         seen_as_of: None,
         left_at: None,
         started_at: None,
         recovery: None,
         may_have_died: None,
-        details: row.details.clone(),
-        tracking: Added(Tracking { definition_outdated: row.omits_definition(), ..Tracking::default() }),
+        details: listed.details.clone(),
+        tracking: Added(Tracking { definition_outdated: listed.omits_definition(), ..Tracking::default() }),
     };
-    state.forgotten.remove(&row.id);
-    state.instances.insert(row.id, instance);
-    vec![Event::InstanceRegistered { instance: row.id, name: row.name.clone(), host: host.clone() }]
+    state.forgotten.remove(&listed.id);
+    state.instances.insert(listed.id, guest);
+    record_sighting(state, at, listed, sender.report.as_of);
+    Event::InstanceRegistered { instance: listed.id, name: listed.name.clone(), host: sender.id.clone() }
 }
 
-fn update(state: &mut State, at: LogIndex, row: &InstanceReport, as_of: Option<LogIndex>) -> Vec<Event> {
+fn update_record(state: &mut State, at: LogIndex, listed: &InstanceReport, as_of: Option<LogIndex>) -> Vec<Event> {
     let version = state.version();
-    let events = guest::intent::compare(state, at, row);
-    let Some(instance) = state.instances.get_mut(&row.id) else { return events };
-    instance.name.clone_from(&row.name);
-    instance.ha_enabled = row.ha_enabled;
-    instance.priority = row.priority;
-    instance.memory_mib = row.memory_mib;
-    instance.take_definition(row, version);
-    instance.state = instance.state_after(row.state, as_of);
-    guest::state_copy::drop_unwanted(state, row.id);
+    let events = guest::intent::compare(state, at, listed);
+    let Some(guest) = state.instances.get_mut(&listed.id) else { return events };
+    guest.name.clone_from(&listed.name);
+    guest.ha_enabled = listed.ha_enabled;
+    guest.priority = listed.priority;
+    guest.memory_mib = listed.memory_mib;
+    guest.take_definition(listed, version);
+    guest.state = guest.state_after(listed.state, as_of);
+    guest::state_copy::drop_unwanted(state, listed.id);
     events
 }
 
-/// Records when its owner last listed an instance as running, or first as migrated. An instance that is still migrating
-/// back may vanish with its source.
-fn track_presence(state: &mut State, at: LogIndex, row: &InstanceReport, as_of: Option<LogIndex>) {
-    let Some(instance) = state.instances.get_mut(&row.id) else { return };
-    if row.state == InstanceState::Running {
-        instance.seen_as_of = instance.seen_as_of.max(as_of);
+/// Records when its owner last listed a guest as running, and when it first listed the guest as migrated away.
+fn record_sighting(state: &mut State, at: LogIndex, listed: &InstanceReport, as_of: Option<LogIndex>) {
+    let Some(guest) = state.instances.get_mut(&listed.id) else { return };
+    // A guest that is still migrating back does not count as seen: it may vanish with the migration's source.
+    if listed.state == InstanceState::Running {
+        guest.seen_as_of = guest.seen_as_of.max(as_of);
     }
-    instance.left_at = instance.left_at.or(Some(at)).filter(|_| instance.state == InstanceState::Migrated);
+    if guest.state != InstanceState::Migrated {
+        guest.left_at = None;
+    } else if guest.left_at.is_none() {
+        guest.left_at = Some(at);
+    }
 }
 
-/// Marks missing instances as stopped: they ended, or died with a migration's target. An inventory from before a start
-/// is no evidence, so this covers only instances that were started before it, or that an earlier report showed running
-/// or crashed (a crash is always reported after the start).
-fn end_missing(state: &mut State, host: &HostId, report: &AgentReport, running_before: &BTreeSet<InstanceId>) {
-    let reported: BTreeSet<InstanceId> = report.instances.iter().map(|row| row.id).collect();
+/// Gives the guests that the sender no longer runs to the hosts that do.
+///
+/// This ends a migration whose destination reported before its source. The destination will not report it again.
+fn transfer_departed_guests(
+    state: &mut State,
+    at: LogIndex,
+    sender: &Sender<'_>,
+    running_before: &BTreeSet<InstanceId>,
+) -> Vec<Event> {
+    let Some(host) = state.hosts.get(sender.id) else { return Vec::new() };
+    let Some(facts) = &host.agent else { return Vec::new() };
+    if host.up_boot().is_none() || !facts.is_current() {
+        return Vec::new();
+    }
+    let departed = state
+        .instances_of(sender.id)
+        .filter(|guest| guest.recovery.is_none() && !facts.running.contains(&guest.id))
+        .filter(|guest| guest.could_be_missing(running_before, sender.report))
+        .map(|guest| guest.id)
+        .collect();
+    transfer_to_confirmed_hosts(state, at, departed)
+}
+
+/// Marks the guests that the sender no longer lists as stopped. They ended, or died with a migration's destination.
+fn mark_missing_guests_stopped(state: &mut State, sender: &Sender<'_>, running_before: &BTreeSet<InstanceId>) {
+    let listed: BTreeSet<InstanceId> = sender.report.instances.iter().map(|listed| listed.id).collect();
     let missing: Vec<InstanceId> = state
-        .instances_of(host)
-        .filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner())
-        .filter(|row| row.could_be_missing(running_before, report))
-        .filter(|row| !reported.contains(&row.id))
-        .map(|row| row.id)
+        .instances_of(sender.id)
+        .filter(|guest| guest.is_expected_in(sender.report, running_before) && !listed.contains(&guest.id))
+        .map(|guest| guest.id)
         .collect();
     for id in missing {
-        if let Some(instance) = state.instances.get_mut(&id) {
-            instance.state = InstanceState::Stopped;
+        if let Some(guest) = state.instances.get_mut(&id) {
+            guest.state = InstanceState::Stopped;
         }
     }
+}
+
+/// Catches up on the migrations to and from a host that could not be followed while it was not up. This runs when the
+/// host is admitted or heard again, and at its first inventory after that.
+pub(in crate::state) fn reconcile_migrations(state: &mut State, at: LogIndex, host: &HostId) -> Vec<Event> {
+    let mut owned_or_listed: BTreeSet<InstanceId> = state.instances_of(host).map(|guest| guest.id).collect();
+    if let Some(host) = state.hosts.get(host)
+        && let Some(facts) = &host.agent
+    {
+        owned_or_listed.extend(&facts.running);
+    }
+    let released = owned_or_listed
+        .iter()
+        .filter_map(|id| state.instances.get(id))
+        .filter(|guest| guest.recovery.is_none() && state.has_released(&guest.owner, guest.id))
+        .map(|guest| guest.id)
+        .collect();
+    transfer_to_confirmed_hosts(state, at, released)
+}
+
+/// Gives each of these guests to the host that is known to run it. A guest without such a host keeps its owner.
+pub(in crate::state) fn transfer_to_confirmed_hosts(
+    state: &mut State,
+    at: LogIndex,
+    guests: Vec<InstanceId>,
+) -> Vec<Event> {
+    let mut events = Vec::new();
+    for id in guests {
+        let Some(guest) = state.instances.get(&id) else { continue };
+        let Some(host) = recovery::confirmed_host(state, guest) else { continue };
+        let new_owner = host.id.clone();
+        events.extend(transfer(state, at, id, new_owner));
+    }
+    events
+}
+
+/// Gives a guest to the host that runs it, or that ran it last. Returns an event if that is another host than before.
+pub(in crate::state) fn transfer(state: &mut State, at: LogIndex, id: InstanceId, to: HostId) -> Option<Event> {
+    let guest = state.instances.get_mut(&id)?;
+    let from = guest.owner.clone();
+    guest.set_owner(to.clone(), Token(at));
+    guest.state = InstanceState::Running;
+    if from == to {
+        return None;
+    }
+    Some(Event::InstanceMoved { instance: id, from, to })
 }

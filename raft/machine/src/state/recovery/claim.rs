@@ -1,161 +1,257 @@
-//! Migration claims: instances that may have died on a host that did not own them.
+//! Migration claims: guests that may have died on a host that did not own them.
 //!
-//! An instance was migrated there, and its owner has not reported releasing it. The migration may also have failed or
-//! been reversed, so only an inventory that the owner took after the proof decides. If the dead host listed the
-//! instance as still arriving, that inventory must show it as migrated: it may have ended before it arrived. Even then
-//! the target is unknown, since a second migration may have gone elsewhere. So every host that may run anything must
-//! have sent a newer inventory without the instance.
+//! Somebody migrates a guest from its owner A to host B, and B dies before the log has made it the owner. If the guest
+//! died with B, it must be recovered. But the migration may have failed, or the guest may have gone back to A or on to
+//! C, and then a recovery would start a second copy. A *claim* is this open question.
+//!
+//! | stage    | begins when                                     | the claim is                                |
+//! | -------- | ----------------------------------------------- | ------------------------------------------- |
+//! | derived  | B's fence is proven, and B had listed the guest | computed from B's last inventories          |
+//! | stored   | B is admitted again, which erases those         | kept in the guest's field `may_have_died`   |
+//! | resolved | newer inventories show what became of the guest | dropped, and a guest that died is recovered |
+//!
+//! This module finds and stores claims, and [`resolution`] decides them. The invariant: a claim alone starts nothing,
+//! and it outlasts B's reboots, fences and admission, so that a guest that did die is not overlooked.
 
 pub(super) mod resolution;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::state::instance::Group;
-use crate::state::{Death, Host, HostState, Instance, Stage, State, host};
+use crate::state::{AgentFacts, Death, Host, HostState, Instance, Stage, State, host, instance};
 use crate::{BootId, HostId, InstanceId, InstanceState, LogIndex, Token};
 
-/// Stands for the fence of a boot that ended without one: its host rebooted and was admitted again while disarmed.
-const UNFENCED: Token = Token(LogIndex(0));
+/// Stands in for the fence of a boot that ended without one, as when a host reboots while the cluster is disarmed.
+const NO_FENCE: Token = Token(LogIndex(0));
 
-/// A dead host listed an instance that the log gives to another host: it had migrated there, or was about to. The
-/// owner's next inventory decides.
+/// The open question whether a guest died with a host that had listed it.
 struct Claim<'a> {
-    id: InstanceId,
-    owner: &'a HostId,
-    dead: &'a HostId,
+    guest: &'a Instance,
+    dead_host: &'a HostId,
+    /// The fence of the dead host, or [`NO_FENCE`].
     fence: Token,
+    /// The entry by which the host's death was certain. Only inventories that were taken after it decide the claim.
     proven_at: LogIndex,
-    /// Whether it was still on its way there, as the host listed it last, or had gone back.
-    on_its_way: bool,
+    arrival: Arrival,
 }
 
-/// Returns the open claims, one per instance. Of several, the latest in which the instance had arrived wins, and it
-/// carries the latest proof of them all.
-fn claims(state: &State) -> impl Iterator<Item = Claim<'_>> {
-    let mut joined: BTreeMap<InstanceId, Claim<'_>> = BTreeMap::new();
-    let of_admitted = state.instances.group(&Group::MayHaveDied).filter_map(|row| {
-        let Death { host, fence, proven_at, on_its_way } = row.may_have_died.as_ref()?;
-        Claim::of(row, host, *fence, *proven_at, *on_its_way)
-    });
-    for claim in of_fenced(state).chain(of_admitted) {
-        let claim = match joined.remove(&claim.id) {
-            Some(other) => claim.join(other),
-            None => claim,
-        };
-        joined.insert(claim.id, claim);
-    }
-    joined.into_values()
-}
-
-/// Returns the claims of hosts that are fenced, all of each instance.
-fn of_fenced(state: &State) -> impl Iterator<Item = Claim<'_>> {
-    let ended = state.hosts.group(&host::Group::Fenced).filter_map(|host| dead_boot(state, host));
-    of_boots(state, ended)
-}
-
-/// Returns the claims of boots that are over, each given with its host, its fence and the entry that proved its end.
-fn of_boots<'a>(
-    state: &'a State,
-    ended: impl Iterator<Item = (&'a Host, Token, BootId, LogIndex)>,
-) -> impl Iterator<Item = Claim<'a>> {
-    ended.flat_map(move |(host, fence, boot, proven_at)| {
-        let facts = host.agent.as_ref();
-        let ran = facts.into_iter().flat_map(move |facts| facts.ran(boot)).map(|id| (id, false));
-        let came = facts.into_iter().flat_map(move |facts| facts.came(boot)).map(|id| (id, true));
-        // An instance that arrived after the fence ended only with the next boot.
-        let next = facts.filter(|facts| facts.boot != boot).map(|facts| facts.boot_at);
-        let over_at = proven_at.max(next.unwrap_or_default());
-        let rows = ran.chain(came).filter_map(move |(id, on_its_way)| Some((state.instances.get(&id)?, on_its_way)));
-        let listed_at = move |row: &Instance| match facts {
-            Some(facts) if facts.boot == boot && facts.running.contains(&row.id) => facts.list_at,
-            Some(facts) => facts.boot_at,
-            None => LogIndex::default(),
-        };
-        // An instance that got its owner later had already left, unless that ownership rests on an older inventory.
-        let rows = rows.filter(move |(row, on_its_way)| {
-            let had_until = if *on_its_way { proven_at } else { proven_at.min(listed_at(row)) };
-            row.token.0 <= had_until || row.is_given_by_older_list(had_until)
-        });
-        // Its owner has listed it since, so it could only have been there after another migration.
-        let was_back = move |row: &Instance| row.was_seen_since(listed_at(row));
-        rows.filter_map(move |(row, on_its_way)| Claim::of(row, &host.id, fence, over_at, on_its_way || was_back(row)))
-    })
-}
-
-/// Returns the boot of a host that a fence has proven over, and the entry that did.
-fn dead_boot<'a>(state: &'a State, host: &'a Host) -> Option<(&'a Host, Token, BootId, LogIndex)> {
-    let HostState::Fenced { token } = host.state else { return None };
-    let fence = state.fences.get(&token)?;
-    let Stage::Proven { at, .. } = fence.stage else { return None };
-    Some((host, token, fence.boot?, at))
+/// The evidence that a guest had reached the dead host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Arrival {
+    /// The host listed the guest as running.
+    Seen,
+    /// The host listed the guest only as migrating, or the owner has run the guest again since.
+    Uncertain,
 }
 
 impl<'a> Claim<'a> {
-    /// Returns the claim while nothing has settled it.
-    fn of(row: &'a Instance, dead: &'a HostId, fence: Token, proven_at: LogIndex, on_its_way: bool) -> Option<Self> {
-        // An instance that left its owner may have been migrating back when the owner died.
-        let may_be_claimed = row.owner != *dead || row.state == InstanceState::Migrated;
-        let is_open = may_be_claimed && row.ha_enabled && row.recovery.is_none();
-        is_open.then_some(Self { id: row.id, owner: &row.owner, dead, fence, proven_at, on_its_way })
+    /// Returns the claim that is stored in a guest's record.
+    fn stored_in(guest: &'a Instance) -> Option<Self> {
+        let death = guest.may_have_died.as_ref()?;
+        let arrival = if death.on_its_way { Arrival::Uncertain } else { Arrival::Seen };
+        Some(Self { guest, dead_host: &death.host, fence: death.fence, proven_at: death.proven_at, arrival })
     }
 
-    fn join(self, other: Self) -> Self {
+    /// Returns the form in which the claim is stored.
+    fn to_record(&self) -> Death {
+        Death {
+            host: self.dead_host.clone(),
+            fence: self.fence,
+            proven_at: self.proven_at,
+            on_its_way: self.arrival == Arrival::Uncertain,
+        }
+    }
+
+    /// Returns whether the guest's recovery depends on this claim.
+    fn is_open(&self) -> bool {
+        if !self.guest.ha_enabled || self.guest.recovery.is_some() {
+            return false;
+        }
+        // A host's own guests are recovered without a claim. The exception is a guest that had migrated away: it may
+        // have been on its way back when its owner died.
+        self.guest.owner != *self.dead_host || self.has_left_owner()
+    }
+
+    /// Returns whether the owner has reported that a live migration took the guest away. It does not say where to.
+    fn has_left_owner(&self) -> bool {
+        self.guest.state == InstanceState::Migrated
+    }
+
+    /// Merges two claims on one guest. The host that saw the guest arrive wins, and otherwise the one that died later.
+    fn merge(self, other: Self) -> Self {
+        let other_wins = match (self.arrival, other.arrival) {
+            (Arrival::Uncertain, Arrival::Seen) => true,
+            (Arrival::Seen, Arrival::Uncertain) => false,
+            (Arrival::Seen, Arrival::Seen) | (Arrival::Uncertain, Arrival::Uncertain) => {
+                other.proven_at > self.proven_at
+            }
+        };
+        // The guest may have died with either host, so the inventories that decide must postdate both deaths.
         let proven_at = self.proven_at.max(other.proven_at);
-        let weight = |claim: &Self| (!claim.on_its_way, claim.proven_at);
-        let kept = if weight(&self) > weight(&other) { self } else { other };
-        Self { proven_at, ..kept }
+        let winner = if other_wins { other } else { self };
+        Self { proven_at, ..winner }
     }
 }
 
-/// Preserves a host's open claims across its admission, until each owner has reported.
-pub(in crate::state) fn remember_deaths(state: &mut State, at: LogIndex, host: &HostId) {
-    let rebooted =
-        state.host(host).and_then(|row| Some((row, UNFENCED, row.admitted_boot()?, row.agent.as_ref()?.boot_at)));
-    // No inventories were requested before this entry, and only a new one resolves a claim.
-    let unfenced = of_boots(state, rebooted.into_iter()).map(|claim| Claim { proven_at: at, ..claim });
-    let of_host = of_fenced(state).filter(|claim| claim.dead == host).chain(unfenced);
-    let death = |claim: Claim<'_>| {
-        let Claim { fence, proven_at, on_its_way, .. } = claim;
-        Death { host: host.clone(), fence, proven_at, on_its_way }
-    };
-    let deaths: Vec<(InstanceId, Death)> = of_host.map(|claim| (claim.id, death(claim))).collect();
-    for (id, death) in deaths {
-        let Some(instance) = state.instances.get_mut(&id) else { continue };
-        let proven_at =
-            instance.may_have_died.as_ref().map_or(death.proven_at, |known| known.proven_at.max(death.proven_at));
-        let weight = |death: &Death| (!death.on_its_way, death.proven_at);
-        let known = instance.may_have_died.take().filter(|known| weight(&death) <= weight(known));
-        instance.may_have_died = Some(Death { proven_at, ..known.unwrap_or(death) });
+/// A boot of a host that is known to be over.
+struct DeadBoot<'a> {
+    host: &'a Host,
+    boot: BootId,
+    /// The fence that ended the boot, or [`NO_FENCE`].
+    fence: Token,
+    /// The entry that proved the boot over.
+    proven_at: LogIndex,
+}
+
+impl<'a> DeadBoot<'a> {
+    /// Returns the fenced boot of a host, if the host is fenced.
+    fn of_fenced(state: &'a State, host: &HostId) -> Option<Self> {
+        let host = state.host(host)?;
+        let HostState::Fenced { token } = host.state else { return None };
+        let fence = state.fences.get(&token)?;
+        let Stage::Proven { at, .. } = fence.stage else { return None };
+        Some(Self { host, boot: fence.boot?, fence: token, proven_at: at })
+    }
+
+    /// Returns the former boot of a host that is being admitted again without a fence. The first report of its new
+    /// boot is the proof (rule 20 in deploy/docs/safety.md).
+    fn of_rebooted(state: &'a State, host: &HostId) -> Option<Self> {
+        let host = state.host(host)?;
+        let facts = host.agent.as_ref()?;
+        Some(Self { host, boot: host.admitted_boot()?, fence: NO_FENCE, proven_at: facts.boot_at })
+    }
+
+    /// Returns the open claims on the guests that this boot had listed, at most one for each guest.
+    fn claims(&self, state: &'a State) -> Vec<Claim<'a>> {
+        let Some(facts) = &self.host.agent else { return Vec::new() };
+        let mut claims = Vec::new();
+        for id in facts.last_running_in(self.boot) {
+            claims.extend(self.claim_on(state, facts, id, Arrival::Seen));
+        }
+        for id in facts.last_arriving_in(self.boot) {
+            claims.extend(self.claim_on(state, facts, id, Arrival::Uncertain));
+        }
+        claims.retain(Claim::is_open);
+        claims
+    }
+
+    /// Returns the claim on one listed guest, or `None` if the guest is known to have left the host alive.
+    fn claim_on(&self, state: &'a State, facts: &AgentFacts, id: InstanceId, arrival: Arrival) -> Option<Claim<'a>> {
+        let guest = state.instances.get(&id)?;
+        let has_booted_again = facts.boot != self.boot;
+        // Of an earlier boot's inventory, the log knows only that it came before the present boot's first report.
+        let listed_at = if !has_booted_again && facts.running.contains(&id) { facts.list_at } else { facts.boot_at };
+
+        let was_here_at = match arrival {
+            Arrival::Seen => listed_at.min(self.proven_at),
+            // The migration may have finished at any time until the host died.
+            Arrival::Uncertain => self.proven_at,
+        };
+        // A guest that got its owner after that had left this host. That does not follow if the owner's inventory was
+        // taken earlier, and only reached the log late.
+        if guest.token.0 > was_here_at && !guest.is_given_by_older_list(was_here_at) {
+            return None;
+        }
+
+        // If the owner has run the guest since, only another migration, which nobody saw, can have brought it here.
+        let arrival = if guest.was_seen_since(listed_at) { Arrival::Uncertain } else { arrival };
+        // A guest that reached the host after the fence ended only with the host's next boot.
+        let proven_at = if has_booted_again { self.proven_at.max(facts.boot_at) } else { self.proven_at };
+        Some(Claim { guest, dead_host: &self.host.id, fence: self.fence, proven_at, arrival })
     }
 }
 
-/// Drops all claims on an instance: the report that resolves one postdates them all.
-fn forget_deaths(state: &mut State, id: InstanceId) {
-    let dead = of_fenced(state).filter(|claim| claim.id == id);
-    let dead: Vec<(HostId, Token)> = dead.map(|claim| (claim.dead.clone(), claim.fence)).collect();
-    for (host, fence) in dead {
-        let boot = state.fences.get(&fence).and_then(|fence| fence.boot);
-        let facts = state.hosts.get_mut(&host).and_then(|row| row.agent.as_mut());
-        if let Some((facts, boot)) = facts.zip(boot) {
+/// Returns all open claims, merged into one for each guest, in the order of the guests' ids.
+fn open_claims(state: &State) -> impl Iterator<Item = Claim<'_>> {
+    let mut claims = derived_claims(state);
+    let stored = state.instances.group(&instance::Group::MayHaveDied).filter_map(Claim::stored_in);
+    claims.extend(stored.filter(Claim::is_open));
+
+    let mut by_guest: BTreeMap<InstanceId, Claim<'_>> = BTreeMap::new();
+    for claim in claims {
+        let merged = match by_guest.remove(&claim.guest.id) {
+            Some(known) => known.merge(claim),
+            None => claim,
+        };
+        by_guest.insert(merged.guest.id, merged);
+    }
+    by_guest.into_values()
+}
+
+/// Returns the open claims of all fenced hosts. Several of them may be about the same guest.
+fn derived_claims(state: &State) -> Vec<Claim<'_>> {
+    state.hosts.group(&host::Group::Fenced).flat_map(|host| derived_claims_of(state, &host.id)).collect()
+}
+
+/// Returns the open claims of one host, if it is fenced.
+fn derived_claims_of<'a>(state: &'a State, host: &HostId) -> Vec<Claim<'a>> {
+    match DeadBoot::of_fenced(state, host) {
+        Some(dead_boot) => dead_boot.claims(state),
+        None => Vec::new(),
+    }
+}
+
+/// Returns whether a guest may have died with a host that did not own it.
+pub(in crate::state) fn has_open_claim(state: &State, id: InstanceId) -> bool {
+    open_claims(state).any(|claim| claim.guest.id == id)
+}
+
+/// Stores a host's open claims in the guests' records. This must come before the host's admission, which erases the
+/// inventories that the claims are derived from.
+pub(in crate::state) fn store_claims(state: &mut State, at: LogIndex, host: &HostId) {
+    let mut claims = derived_claims_of(state, host);
+    if let Some(dead_boot) = DeadBoot::of_rebooted(state, host) {
+        for claim in dead_boot.claims(state) {
+            // Without a fence the claim begins only now. Dating it from this entry makes the hosts send the new
+            // inventories that resolve it.
+            claims.push(Claim { proven_at: at, ..claim });
+        }
+    }
+
+    let mut records = Vec::new();
+    for claim in claims {
+        let merged = match Claim::stored_in(claim.guest) {
+            Some(known) => known.merge(claim),
+            None => claim,
+        };
+        records.push((merged.guest.id, merged.to_record()));
+    }
+    for (id, record) in records {
+        if let Some(guest) = state.instances.get_mut(&id) {
+            guest.may_have_died = Some(record);
+        }
+    }
+}
+
+/// Prepares a fenced host for another fence. Of the guests of its earlier boots it keeps only those with an open claim,
+/// so that the new fence raises no claim on the others.
+pub(in crate::state) fn forget_unclaimed_guests(state: &mut State, host: &HostId) {
+    let claimed: BTreeSet<InstanceId> = derived_claims_of(state, host).iter().map(|claim| claim.guest.id).collect();
+    if let Some(host) = state.hosts.get_mut(host)
+        && matches!(host.state, HostState::Fenced { .. })
+        && let Some(facts) = &mut host.agent
+    {
+        facts.keep_of_earlier_boots(|id| claimed.contains(id));
+    }
+}
+
+/// Drops all claims on a guest, derived and stored. They were merged, so one resolution answers them all.
+fn drop_claims(state: &mut State, id: InstanceId) {
+    let dead_hosts: Vec<(HostId, Token)> = derived_claims(state)
+        .iter()
+        .filter(|claim| claim.guest.id == id)
+        .map(|claim| (claim.dead_host.clone(), claim.fence))
+        .collect();
+    // A derived claim would come back as long as the dead host's inventory lists the guest.
+    for (host, fence) in dead_hosts {
+        if let Some(host) = state.hosts.get_mut(&host)
+            && let Some(facts) = &mut host.agent
+            && let Some(fence) = state.fences.get(&fence)
+            && let Some(boot) = fence.boot
+        {
             facts.forget(boot, &id);
         }
     }
-    if let Some(instance) = state.instances.get_mut(&id) {
-        instance.may_have_died = None;
+    if let Some(guest) = state.instances.get_mut(&id) {
+        guest.may_have_died = None;
     }
-}
-
-/// Before a host is fenced again, drops the instances of its earlier boots that have no open claim.
-pub(in crate::state) fn keep_unsettled(state: &mut State, host: &HostId) {
-    let unsettled: BTreeSet<InstanceId> =
-        of_fenced(state).filter(|claim| claim.dead == host).map(|claim| claim.id).collect();
-    let row = state.hosts.get_mut(host).filter(|row| matches!(row.state, HostState::Fenced { .. }));
-    if let Some(facts) = row.and_then(|row| row.agent.as_mut()) {
-        facts.keep_of_earlier_boots(|id| unsettled.contains(id));
-    }
-}
-
-/// Returns whether it is still open if an instance died with a host that did not own it.
-pub(in crate::state) fn may_have_died(state: &State, id: InstanceId) -> bool {
-    claims(state).any(|claim| claim.id == id)
 }

@@ -1,125 +1,184 @@
 //! Locating a guest by the hosts' inventories.
+//!
+//! An inventory is an agent's list of the guests on its host. People migrate guests without asking the cluster, and
+//! inventories arrive late and in any order, so several hosts may list one guest. This module answers two questions,
+//! and errs on the safe side in both:
+//!
+//! | question                    | function           | inventories that count             | effect               |
+//! | --------------------------- | ------------------ | ---------------------------------- | -------------------- |
+//! | Where *may* the guest run?  | [`may_run_on`]     | any, until its boot is proven over | forbids other starts |
+//! | Where is it *known* to run? | [`confirmed_host`] | only one that is provably the last | changes its owner    |
+//!
+//! The log orders inventories without a common clock. Each was taken after the entry `as_of`, which its agent knew of
+//! by then, and before the entry `list_at`, which committed it. So one inventory is provably later than another if its
+//! `as_of` has reached the other's `list_at`. Where the order is unknown, [`stale_inventories`] asks for a new one.
 
 use std::collections::BTreeSet;
 
+use crate::inventory::predates;
 use crate::state::{AgentFacts, Host, HostState, Instance, State};
 use crate::{AgentReport, BootId, HostId, InstanceId, LogIndex};
 
-/// Returns the hosts with a stale inventory, each with the entry that a new one must postdate: a change of owner,
-/// another host's inventory, or their own return from being lost.
-pub(in crate::state) fn stale_inventories(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
-    state.hosts.values().flat_map(|host| {
-        host.agent.iter().flat_map(|facts| {
-            let is_open = |row: &&Instance| row.is_open_on(&host.id) && may_run(state, host, row.id);
-            let rows = facts.running.iter().filter_map(|id| state.instances.get(id)).filter(is_open);
-            let asked_for = rows.filter_map(|row| list_wanted(state, host, facts, row));
-            let heard_again = (host.up_boot().is_some() && !facts.is_current()).then_some(facts.heard_again_at);
-            asked_for.chain(heard_again).map(|since| (&host.id, since))
-        })
-    })
-}
-
-/// Returns the entry that a host's inventory must postdate to locate an instance; `None` if this or another host's
-/// inventory already does.
-fn list_wanted(state: &State, host: &Host, facts: &AgentFacts, row: &Instance) -> Option<LogIndex> {
-    if !row.is_located_by(facts.as_of) {
-        return Some(row.relocated_at());
-    }
-    if facts.runs(&row.id) && row.was_seen_since(facts.list_at) {
-        return row.seen_as_of;
-    }
-    let is_last = state.is_last_to_list(host, row, facts.as_of);
-    let is_unclear = !is_last && host.up_boot() == Some(facts.boot) && runs_since(state, row).is_none();
-    is_unclear.then(|| listed_elsewhere_until(state, host, row))
-}
-
-impl State {
-    /// Returns whether a report is recent enough to locate an instance, while the stored inventory is not.
-    pub fn refreshes_inventory(&self, host: &HostId, report: &AgentReport) -> bool {
-        let facts = self.hosts.get(host).and_then(|row| row.agent.as_ref());
-        let wanted = |id: &InstanceId, last: &AgentFacts| {
-            let row = self.instances.get(id).filter(|row| row.is_open_on(host))?;
-            list_wanted(self, self.hosts.get(host)?, last, row)
-        };
-        facts.is_some_and(|last| {
-            let heard_again = (!last.is_current()).then_some(last.heard_again_at);
-            let mut wanted = last.running.iter().filter_map(|id| wanted(id, last)).chain(heard_again);
-            wanted.any(|since| report.as_of.is_none_or(|as_of| since <= as_of))
-        })
-    }
-
-    /// Returns whether a host's inventory postdates every other one with the instance; older ones predate its
-    /// migration. The owner's inventory is ignored, since the owner had it first.
-    pub fn is_last_to_list(&self, host: &Host, row: &Instance, as_of: Option<LogIndex>) -> bool {
-        as_of.is_none_or(|as_of| listed_elsewhere_until(self, host, row) <= as_of)
-    }
-}
-
-/// Returns the admitted host that runs an instance, by an inventory that postdates its last change of location.
-///
-/// A live migration can finish while its source is being fenced; its target is then the only valid destination. Of
-/// several inventories the latest counts, if their order is known and the owner has not listed the instance since.
-pub(crate) fn runs_since<'a>(state: &'a State, row: &Instance) -> Option<&'a Host> {
-    state.hosts.values().find(|host| {
-        lists_running(host, row.id).is_some_and(|agent| {
-            let is_last = state.is_last_to_list(host, row, agent.as_of) && !row.was_seen_since(agent.list_at);
-            row.is_located_by(agent.as_of) && is_last
-        })
-    })
-}
-
-fn lists_running(host: &Host, id: InstanceId) -> Option<&AgentFacts> {
-    let runs = |agent: &&AgentFacts| host.up_boot() == Some(agent.boot) && agent.is_current() && agent.runs(&id);
-    host.agent.as_ref().filter(runs)
-}
-
-/// Returns an entry that postdates every inventory with the instance, except those of this host and of its owner.
-fn listed_elsewhere_until(state: &State, host: &Host, row: &Instance) -> LogIndex {
-    let others = state.hosts.values().filter(|other| other.id != host.id && other.id != row.owner);
-    let listed = others.filter_map(|other| other.agent.as_ref()?.listed_until(&row.id));
-    let died = row.may_have_died.as_ref().filter(|death| death.host != host.id).map(|death| death.proven_at);
-    listed.chain(died).max().unwrap_or_default()
-}
-
-/// Returns the hosts that an instance may still run on, as their agents listed it in a boot that is not proven over.
-///
-/// That includes lost hosts and hosts that rebooted with it: a start elsewhere would be a second copy.
+/// Returns the hosts on which a guest may still run. A start anywhere else could make a second copy.
 pub(crate) fn may_run_on(state: &State, id: InstanceId) -> impl Iterator<Item = &Host> {
     state.hosts.values().filter(move |host| may_run(state, host, id))
 }
 
+/// Returns whether a guest may still run on any host but `target`.
+pub(super) fn may_run_elsewhere(state: &State, id: InstanceId, target: &HostId) -> bool {
+    may_run_on(state, id).any(|host| host.id != *target)
+}
+
+/// Returns whether a host's last inventory lists a guest, in a boot that is not proven over.
+///
+/// That includes a lost host, and a fenced host that has booted again and lists the guest in its new boot.
 pub(in crate::state) fn may_run(state: &State, host: &Host, id: InstanceId) -> bool {
-    host.agent.as_ref().is_some_and(|agent| agent.running.contains(&id) && !is_over(state, host, agent.boot))
+    let Some(facts) = &host.agent else { return false };
+    facts.running.contains(&id) && !is_boot_over(state, host, facts.boot)
 }
 
-/// Returns the instances that any host may still run. Nothing else has to be looked for on every host.
+/// Returns every guest that may run on some host. A caller with many guests can skip [`may_run_on`], which scans all
+/// hosts, for those that are not in this set.
 pub(crate) fn listed_anywhere(state: &State) -> BTreeSet<InstanceId> {
-    let lists = state.hosts.values().filter_map(|host| Some((host, host.agent.as_ref()?)));
-    let living = lists.filter(|(host, agent)| !is_over(state, host, agent.boot));
-    living.flat_map(|(_, agent)| agent.running.iter().copied()).collect()
-}
-
-/// Returns whether a boot of a host is proven over.
-pub(in crate::state) fn is_over(state: &State, host: &Host, boot: BootId) -> bool {
-    match host.state {
-        HostState::Fenced { token } => {
-            let is_over = host.agent.as_ref().is_some_and(|facts| facts.earlier.contains(&boot));
-            is_over
-                || state
-                    .fences
-                    .get(&token)
-                    .is_none_or(|fence| fence.boot == Some(boot) && fence.control.heard_again.is_none())
+    let mut listed = Vec::new();
+    for host in state.hosts.values() {
+        if let Some(facts) = &host.agent
+            && !is_boot_over(state, host, facts.boot)
+        {
+            listed.extend(facts.running.iter().copied());
         }
-        HostState::New | HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } => false,
     }
+    BTreeSet::from_iter(listed)
 }
 
-/// Returns whether a host is proven off, so that it cannot report.
-pub(super) fn is_proven_off(state: &State, host: &HostId) -> bool {
-    state.hosts.get(host).is_some_and(|host| matches!(host.state, HostState::Fenced { .. }))
+/// Returns whether a host is fenced, and this boot of it is proven over.
+pub(in crate::state) fn is_boot_over(state: &State, host: &Host, boot: BootId) -> bool {
+    let HostState::Fenced { token } = host.state else { return false };
+    if let Some(facts) = &host.agent
+        && facts.earlier.contains(&boot)
+    {
+        return true;
+    }
+    let Some(fence) = state.fences.get(&token) else { return true };
+    // A fence proves nothing about a later boot. If the fenced boot was heard again, the proof was wrong (rule 42 in
+    // deploy/docs/safety.md).
+    fence.boot == Some(boot) && fence.control.heard_again.is_none()
 }
 
-/// Returns whether a start on this host would be the only copy, as far as agents have listed what runs.
-pub(super) fn is_free_for(state: &State, id: InstanceId, target: &HostId) -> bool {
-    may_run_on(state, id).all(|host| host.id == *target)
+/// Returns the host on which a guest is known to run.
+///
+/// It need not be the guest's owner. For example, a live migration can finish while its source is being fenced.
+pub(crate) fn confirmed_host<'a>(state: &'a State, guest: &Instance) -> Option<&'a Host> {
+    state.hosts.values().find(|host| is_confirmed_on(state, guest, host))
+}
+
+fn is_confirmed_on(state: &State, guest: &Instance, host: &Host) -> bool {
+    let Some(facts) = &host.agent else { return false };
+    // The host must be up, and its inventory must not be from another boot or from before it was lost.
+    if host.up_boot() != Some(facts.boot) || !facts.is_current() {
+        return false;
+    }
+    if !facts.runs(&guest.id) {
+        return false;
+    }
+    // The log has recorded a move of the guest that this inventory may have missed.
+    if !guest.is_located_by(facts.as_of) {
+        return false;
+    }
+    // The owner has run the guest after this inventory, so the guest went back.
+    if guest.was_seen_since(facts.list_at) {
+        return false;
+    }
+    state.is_last_to_list(host, guest, facts.as_of)
+}
+
+/// Returns the last entry until which a third host, neither `host` nor the owner, may have listed a guest. It is 0 if
+/// none has.
+fn listed_elsewhere_until(state: &State, host: &Host, guest: &Instance) -> LogIndex {
+    let mut until = LogIndex::default();
+    for other in state.hosts.values().filter(|other| other.id != host.id && other.id != guest.owner) {
+        if let Some(facts) = &other.agent
+            && let Some(listed_until) = facts.listed_until(&guest.id)
+        {
+            until = until.max(listed_until);
+        }
+    }
+    // The admission of a host that had died erases its old inventories. The guest's own record stands in for them.
+    if let Some(death) = &guest.may_have_died
+        && death.host != host.id
+    {
+        until = until.max(death.proven_at);
+    }
+    until
+}
+
+/// Returns the hosts whose inventory is too old to locate their guests, each with the entry that a new inventory must
+/// postdate. A host may appear several times.
+pub(in crate::state) fn stale_inventories(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
+    let mut stale = Vec::new();
+    for host in state.hosts.values() {
+        let Some(facts) = &host.agent else { continue };
+        for guest in guests_to_locate(state, host, facts) {
+            if may_run(state, host, guest.id)
+                && let Some(entry) = entry_to_postdate(state, host, facts, guest)
+            {
+                stale.push((&host.id, entry));
+            }
+        }
+        // Guests may have come and gone while the host was lost.
+        if host.up_boot().is_some() && !facts.is_current() {
+            stale.push((&host.id, facts.heard_again_at));
+        }
+    }
+    stale.into_iter()
+}
+
+/// Returns the guests that a host lists although they belong to another host, or are in recovery.
+fn guests_to_locate<'a>(state: &'a State, host: &Host, facts: &AgentFacts) -> impl Iterator<Item = &'a Instance> {
+    let listed = facts.running.iter().filter_map(|id| state.instances.get(id));
+    listed.filter(|guest| guest.owner != host.id || guest.recovery.is_some())
+}
+
+/// Returns the entry that a host's next inventory must postdate to show whether a guest runs there, or `None` if no
+/// new inventory is needed. The three cases match the last three checks of [`is_confirmed_on`].
+fn entry_to_postdate(state: &State, host: &Host, facts: &AgentFacts, guest: &Instance) -> Option<LogIndex> {
+    if !guest.is_located_by(facts.as_of) {
+        return Some(guest.last_moved_at());
+    }
+    if facts.runs(&guest.id) && guest.was_seen_since(facts.list_at) {
+        return guest.seen_as_of;
+    }
+    // A third host has listed the guest too, and no inventory is provably the last.
+    if !state.is_last_to_list(host, guest, facts.as_of)
+        && host.up_boot() == Some(facts.boot)
+        && confirmed_host(state, guest).is_none()
+    {
+        return Some(listed_elsewhere_until(state, host, guest));
+    }
+    None
+}
+
+impl State {
+    /// Returns whether a report is recent enough to locate a guest, while the host's stored inventory is not. Such a
+    /// report is worth committing even if it lists the same guests.
+    pub fn refreshes_inventory(&self, host: &HostId, report: &AgentReport) -> bool {
+        let Some(host) = self.hosts.get(host) else { return false };
+        let Some(stored) = &host.agent else { return false };
+        for guest in guests_to_locate(self, host, stored) {
+            if let Some(entry) = entry_to_postdate(self, host, stored, guest)
+                && !predates(report.as_of, entry)
+            {
+                return true;
+            }
+        }
+        !stored.is_current() && !predates(report.as_of, stored.heard_again_at)
+    }
+
+    /// Returns whether a host's inventory, taken after the entry `as_of`, is later than every other that lists a
+    /// guest. The owner's inventory is left out, since the owner had the guest first.
+    pub fn is_last_to_list(&self, host: &Host, guest: &Instance, as_of: Option<LogIndex>) -> bool {
+        // Inventories without `as_of` occur only in old logs, which must replay unchanged.
+        let Some(as_of) = as_of else { return true };
+        listed_elsewhere_until(self, host, guest) <= as_of
+    }
 }

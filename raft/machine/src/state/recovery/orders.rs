@@ -1,61 +1,91 @@
 //! Orders for agents: starts of assigned guests, and stops of stray copies.
+//!
+//! A stray is a second copy of a guest, on a host that has booted again after its fence or has survived it. Orders are
+//! not stored. They follow from the state, so every leader sends the same ones until their results are committed.
 
-use super::locate::{is_free_for, listed_anywhere};
-use crate::state::{HostState, Instance, State, guest};
-use crate::{HostId, InstanceId, StartWork, StopWork, Stray, Work};
+use super::locate::{listed_anywhere, may_run_elsewhere};
+use crate::state::{Host, Instance, State, guest};
+use crate::{BootId, InstanceId, StartWork, StopWork, Stray, Token, Work};
 
-/// Returns the starts that are assigned, and the stray copies to stop on hosts that came back.
+/// Returns the orders that are due.
 pub(in crate::state) fn work(state: &State) -> Vec<Work> {
-    let mut assigned = state.instances_in_recovery().filter(|row| row.assignment().is_some()).peekable();
-    let listed = assigned.peek().map(|_| listed_anywhere(state)).unwrap_or_default();
-    let is_free = |row: &Instance, on: &HostId| !listed.contains(&row.id) || is_free_for(state, row.id, on);
-    let starts = assigned.filter_map(|row| {
-        let assignment = row.assignment()?;
-        let up = state.hosts.get(&assignment.host).is_some_and(|host| host.up_boot() == Some(assignment.boot));
-        (up && is_free(row, &assignment.host)).then(|| {
-            Work::Start(StartWork {
-                token: assignment.token,
-                instance: row.id,
-                host: assignment.host.clone(),
-                boot: assignment.boot,
-                definition: row.definition.to_string(),
-            })
-        })
-    });
-    starts.chain(strays(state).map(Work::Stop)).collect()
+    let mut work = Vec::new();
+    work.extend(starts(state).into_iter().map(Work::Start));
+    work.extend(stops(state).into_iter().map(Work::Stop));
+    work
 }
 
-/// A copy is stray on a host that rebooted or survived its fence, if the log gives the instance to another host.
-fn strays(state: &State) -> impl Iterator<Item = StopWork> {
-    state.hosts_in_question().flat_map(move |host| {
-        let returned = match host.state {
-            HostState::Fenced { token } | HostState::Fencing { token } => {
-                state.fences.get(&token).map(|fence| fence.boot)
+fn starts(state: &State) -> Vec<StartWork> {
+    // Usually nothing is assigned, and then the inventories of all hosts need not be read.
+    if state.instances_in_recovery().all(|guest| guest.assignment().is_none()) {
+        return Vec::new();
+    }
+    let listed = listed_anywhere(state);
+    let mut starts = Vec::new();
+    for guest in state.instances_in_recovery() {
+        let Some(assignment) = guest.assignment() else { continue };
+        let Some(target) = state.hosts.get(&assignment.host) else { continue };
+        // An order to start is valid for one boot of its target (rule 38 in deploy/docs/safety.md).
+        if target.up_boot() != Some(assignment.boot) {
+            continue;
+        }
+        // Another host may have listed the guest since it was assigned. The start waits until that copy is gone.
+        if listed.contains(&guest.id) && may_run_elsewhere(state, guest.id, &target.id) {
+            continue;
+        }
+        starts.push(StartWork {
+            token: assignment.token,
+            instance: guest.id,
+            host: assignment.host.clone(),
+            boot: assignment.boot,
+            definition: guest.definition.to_string(),
+        });
+    }
+    starts
+}
+
+fn stops(state: &State) -> Vec<StopWork> {
+    let mut stops = Vec::new();
+    for host in state.hosts_in_question() {
+        let Some(facts) = &host.agent else { continue };
+        if !runs_despite_fence(state, host, facts.boot) {
+            continue;
+        }
+        for guest in facts.running.iter().filter_map(|id| state.instances.get(id)) {
+            if guest::is_second_copy(state, guest, host) {
+                let token = latest_token(guest);
+                stops.push(StopWork { token, instance: guest.id, host: host.id.clone(), boot: facts.boot });
             }
-            HostState::New | HostState::Up { .. } | HostState::Lost { .. } => None,
-        };
-        let survived = state.fenced_but_alive(host).is_some();
-        let agent =
-            host.agent.as_ref().filter(|agent| survived || returned.is_some_and(|boot| boot != Some(agent.boot)));
-        agent.into_iter().flat_map(move |agent| {
-            agent.running.iter().filter_map(move |id| {
-                let row = state.instances.get(id).filter(|row| guest::is_second_copy(state, row, host))?;
-                let token = match (row.holder(), &row.recovery) {
-                    (Some((_, token, _)), _) => token,
-                    (None, Some(recovery)) => recovery.fence,
-                    (None, None) => return None,
-                };
-                Some(StopWork { token, instance: *id, host: host.id.clone(), boot: agent.boot })
-            })
-        })
-    })
+        }
+    }
+    stops
+}
+
+/// Returns whether a host has survived its fence, or reports another boot than the one that the fence is about.
+fn runs_despite_fence(state: &State, host: &Host, reported_boot: BootId) -> bool {
+    if state.fenced_but_alive(host).is_some() {
+        return true;
+    }
+    let Some(token) = host.fence() else { return false };
+    let Some(fence) = state.fences.get(&token) else { return false };
+    fence.boot != Some(reported_boot)
+}
+
+/// Returns the token of the decision that says where a guest may run now. A stop of a stray copy rests on it.
+fn latest_token(guest: &Instance) -> Token {
+    if let Some(assignment) = guest.assignment() {
+        return assignment.token;
+    }
+    match &guest.recovery {
+        Some(recovery) => recovery.fence,
+        None => guest.token,
+    }
 }
 
 impl State {
-    /// Returns the copies of an instance that are to be stopped.
+    /// Returns the copies of a guest that are to be stopped.
     pub fn strays(&self, id: &InstanceId) -> Vec<Stray> {
-        let copies =
-            strays(self).filter(|stop| stop.instance == *id).map(|stop| Stray { host: stop.host, boot: stop.boot });
-        copies.collect()
+        let of_guest = stops(self).into_iter().filter(|stop| stop.instance == *id);
+        of_guest.map(|stop| Stray { host: stop.host, boot: stop.boot }).collect()
     }
 }

@@ -1,249 +1,323 @@
-//! Resolution of migration claims.
+//! Resolution of migration claims: deciding whether a guest died with a host that did not own it.
+//!
+//! A claim is open when a dead host had listed another host's guest, because a live migration was bringing it or had
+//! brought it. The claim is looked at again after each report and each proven fence. The first matching line decides:
+//!
+//! | evidence from after the proof of the host's death                            | resolution |
+//! | ---------------------------------------------------------------------------- | ---------- |
+//! | The report at hand shows the guest on its owner, or on a host that is up.    | Survived   |
+//! | The owner has not reported yet, and is not fenced.                           | stays open |
+//! | A stored inventory confirms that another host runs the guest.                | Moved      |
+//! | Some host may still run the guest.                                           | stays open |
+//! | The owner says that the guest migrated away, and some host has not reported. | stays open |
+//! | The owner says that the guest migrated away, and no host has it.             | Died       |
+//! | The guest is gone, and the dead host had seen it arrive.                     | Died       |
+//! | The guest is gone, and nothing shows that it ever arrived.                   | Ended      |
+//!
+//! The invariant (S1 and S2 in deploy/docs/safety.md): only `Died` leads to a start. It needs an owner that has
+//! reported since the proof or is fenced, and no living host may list the guest. No timeout resolves a claim.
 
-use super::{Claim, UNFENCED, claims, dead_boot, forget_deaths};
+use super::{Arrival, Claim, DeadBoot, NO_FENCE, drop_claims, open_claims};
+use crate::inventory::{postdates, predates};
 use crate::state::instance::transfer;
-use crate::state::recovery::locate::{is_over, is_proven_off, may_run_on, runs_since};
-use crate::state::recovery::wait;
-use crate::state::{Host, HostState, State, guest};
-use crate::{AgentReport, BootId, Event, HostId, InstanceId, InstanceState, LogIndex, Token};
+use crate::state::recovery::locate::{confirmed_host, is_boot_over, may_run_on};
+use crate::state::recovery::wait_for_target;
+use crate::state::{Death, Host, HostState, State, guest};
+use crate::{AgentReport, BootId, Event, HostId, InstanceId, InstanceState, LogIndex};
 
-impl Claim<'_> {
-    /// Resolves the claim, given that the owner has released the instance and no other host lists it; `None` while a
-    /// host with a stale inventory may have it. `incoming` is a report that need not be in the state yet.
-    fn resolve_released(
-        &self,
-        state: &State,
-        is_migrated: bool,
-        incoming: Option<(&HostId, &AgentReport)>,
-    ) -> Option<Resolution> {
-        let (id, dead, fence) = (self.id, self.dead.clone(), self.fence);
-        match (self.on_its_way, is_migrated) {
-            (true, false) => Some(Resolution::Ended { id }),
-            (_, true) if self.possible_targets(state, incoming).next().is_some() => None,
-            (_, true) | (false, false) => Some(Resolution::Died { id, dead, fence, on_its_way: self.on_its_way }),
-        }
-    }
-
-    /// Returns the entry that an inventory must postdate to rule its host out as the migration's target.
-    fn left_at(&self, state: &State) -> LogIndex {
-        let left_at = state.instances.get(&self.id).and_then(|row| row.left_at);
-        left_at.unwrap_or_default().max(self.proven_at)
-    }
-
-    /// Returns the hosts that the instance may have migrated to instead: those that are lost or have sent no inventory
-    /// since it left, in a boot that is not proven over.
-    fn possible_targets<'s>(
-        &self,
-        state: &'s State,
-        incoming: Option<(&HostId, &AgentReport)>,
-    ) -> impl Iterator<Item = &'s Host> {
-        let since = Some(self.left_at(state));
-        let (sender, incoming) = incoming.map(|(host, report)| (host.clone(), (report.boot, report.as_of))).unzip();
-        state.hosts.values().filter(move |host| {
-            host.agent.as_ref().is_some_and(|facts| {
-                let told = incoming.filter(|_| sender.as_ref() == Some(&host.id));
-                let (boot, as_of) = told.unwrap_or((facts.boot, facts.as_of));
-                let since = since.max(Some(facts.heard_again_at));
-                !is_over(state, host, boot) && (as_of < since || state.is_lost_in(host, boot))
-            })
-        })
-    }
-
-    /// Returns whether its owner can be asked for an inventory: it is up, or not enrolled yet.
-    fn owner_can_report(&self, state: &State) -> bool {
-        let owner = state.hosts.get(self.owner);
-        owner.is_some_and(|owner| owner.up_boot().is_some() || owner.state == HostState::New)
-    }
-
-    /// Returns whether an inventory from this boot of its owner counts: the owner is up in it, or not enrolled yet.
-    fn is_owner_boot(&self, state: &State, boot: BootId) -> bool {
-        state.hosts.get(self.owner).is_some_and(|owner| match owner.state {
-            HostState::New => true,
-            HostState::Up { boot: up } => boot == up,
-            HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
-        })
-    }
-
-    /// Returns whether its owner has sent an inventory since the proof, or is proven off.
-    fn owner_has_reported(&self, state: &State) -> bool {
-        let owner = state.hosts.get(self.owner);
-        let facts = owner.and_then(|owner| owner.agent.as_ref()).filter(|facts| facts.is_current());
-        let listed = facts.filter(|facts| facts.as_of >= Some(self.proven_at));
-        is_proven_off(state, self.owner) || listed.is_some_and(|facts| self.is_owner_boot(state, facts.boot))
-    }
-
-    /// Resolves the claim from all inventories; `None` while one is missing, or a host other than its owner may run the
-    /// instance. Until the owner is off, other hosts' inventories decide only about migrating instances.
-    fn resolve(&self, state: &State, incoming: Option<(&HostId, &AgentReport)>) -> Option<Resolution> {
-        let is_owners =
-            incoming.is_some_and(|(host, report)| host == self.owner && self.is_owner_boot(state, report.boot));
-        let others_decide = self.depends_on_others(state) || is_proven_off(state, self.owner);
-        let is_decidable = is_owners || (others_decide && self.owner_has_reported(state));
-        let row = state.instances.get(&self.id).filter(|_| is_decidable)?;
-        let told = |other: &&Host| incoming.is_none_or(|(host, _)| other.id != *host);
-        if let Some(other) = runs_since(state, row).filter(told) {
-            // It may have left that host for the dead one after an older inventory; the next one decides.
-            let has_reported =
-                other.agent.as_ref().is_none_or(|facts| facts.as_of.is_none_or(|as_of| as_of >= self.proven_at));
-            return has_reported.then(|| Resolution::Moved { id: self.id, to: other.id.clone() });
-        }
-        if may_run_on(state, self.id).any(|other| told(&other)) {
-            return None;
-        }
-        let listed = incoming.filter(|_| is_owners).and_then(|(_, report)| listed(report, self.id));
-        self.resolve_released(state, is_migrated(state, self.id) || listed == Some(InstanceState::Migrated), incoming)
-    }
-
-    /// Returns whether it migrated away from its owner to an unknown target. The dead host had it before, but it may
-    /// have returned to its owner and left again.
-    fn may_have_gone_elsewhere(&self, state: &State) -> bool {
-        is_migrated(state, self.id)
-    }
-
-    /// Returns whether other hosts' inventories matter too: it was migrating, or has left its owner.
-    fn depends_on_others(&self, state: &State) -> bool {
-        self.on_its_way || self.may_have_gone_elsewhere(state)
-    }
-
-    /// Returns whether a report was made after the proof.
-    fn is_older_than(&self, report: &AgentReport) -> bool {
-        report.as_of >= Some(self.proven_at)
-    }
+/// The fate of a guest that had a claim on it.
+enum Resolution {
+    /// The host that has just reported has the guest.
+    Survived,
+    /// The guest ended before it ever ran on the dead host, so it is not recovered.
+    Ended,
+    /// This host runs the guest, and becomes its owner.
+    Moved(HostId),
+    /// The guest died with the host, and is recovered.
+    Died(Death),
 }
 
-/// Resolves claims by a report: an instance that its owner has is alive, and any other died with the dead host, unless
-/// it runs on a third.
-pub(in crate::state) fn settle_deaths(
+/// The report at hand. It may not be committed yet, so it takes the place of its sender's stored inventory.
+#[derive(Clone, Copy)]
+struct Incoming<'a> {
+    sender: &'a HostId,
+    report: &'a AgentReport,
+}
+
+/// Resolves the claims that a host's report decides.
+pub(in crate::state) fn resolve_claims_by_report(
     state: &mut State,
     at: LogIndex,
-    host: &HostId,
+    sender: &HostId,
     report: &AgentReport,
 ) -> Vec<Event> {
-    let resolutions = resolved_by(state, host, report).map(|(_, resolution)| resolution).collect();
-    end_claims(state, at, resolutions)
+    let mut resolved = Vec::new();
+    for claim in open_claims(state) {
+        if let Some(resolution) = claim.resolve_by_report(state, Incoming { sender, report }) {
+            resolved.push((claim.guest.id, resolution));
+        }
+    }
+    apply_resolutions(state, at, resolved)
 }
 
-/// What became of an instance that may have died with a host.
-enum Resolution {
-    /// Its owner has it, or another host that is up.
-    Lives { id: InstanceId },
-    /// It ended on its way, before it ever ran on the host.
-    Ended { id: InstanceId },
-    /// Another host runs it.
-    Moved { id: InstanceId, to: HostId },
-    /// It died with the host.
-    Died { id: InstanceId, dead: HostId, fence: Token, on_its_way: bool },
+/// Resolves the claims that were only waiting for the report of a host which is now fenced.
+pub(in crate::state) fn resolve_claims_by_fence(state: &mut State, at: LogIndex, fenced: &HostId) -> Vec<Event> {
+    let mut resolved = Vec::new();
+    for claim in open_claims(state) {
+        // The caller recovers this guest anyway, together with the fenced host's other guests.
+        if claim.guest.owner == *fenced && claim.guest.state.dies_with_its_owner() {
+            continue;
+        }
+        if let Some(resolution) = claim.resolve_by_all_inventories(state, None) {
+            resolved.push((claim.guest.id, resolution));
+        }
+    }
+    apply_resolutions(state, at, resolved)
 }
 
-fn end_claims(state: &mut State, at: LogIndex, resolutions: Vec<Resolution>) -> Vec<Event> {
-    let mut events = Vec::new();
-    for resolution in resolutions {
-        match resolution {
-            Resolution::Lives { id } | Resolution::Ended { id } => forget_deaths(state, id),
-            Resolution::Moved { id, to } => events.extend(transfer(state, at, vec![(id, to)])),
-            Resolution::Died { id, dead, fence, on_its_way } => {
-                let fenced_since =
-                    state.host(&dead).and_then(|host| dead_boot(state, host)).map(|(_, fence, ..)| fence);
-                events.extend(transfer(state, at, vec![(id, dead)]));
-                if on_its_way
-                    && state.records_guests()
-                    && let Some(instance) = state.instances.get_mut(&id)
-                {
-                    *instance.tracking.died_on_arrival = instance.details.is_some();
-                }
-                match Some(fence).filter(|fence| *fence != UNFENCED).or(fenced_since) {
-                    Some(fence) => wait(state, id, fence),
-                    None => events.extend(guest::ended_on_arrival(state, at, id)),
-                }
+impl Claim<'_> {
+    /// Returns the resolution that a report brings, or `None` if the claim stays open.
+    fn resolve_by_report(&self, state: &State, incoming: Incoming<'_>) -> Option<Resolution> {
+        let Incoming { sender, report } = incoming;
+        // After an older inventory, the guest may still have migrated to the host that then died.
+        if !postdates(report.as_of, self.proven_at) {
+            return None;
+        }
+        let sender_is_owner = *sender == self.guest.owner;
+        let sender_is_up = state.host(sender).and_then(Host::up_boot) == Some(report.boot);
+        match reported_state(report, self.guest.id) {
+            Some(InstanceState::Running) if sender_is_owner || sender_is_up => Some(Resolution::Survived),
+            Some(InstanceState::Crashed) if sender_is_owner => Some(Resolution::Survived),
+            // The guest is alive, but on a host that is not admitted and so cannot become its owner.
+            Some(InstanceState::Running) => None,
+            // This may be a migration from the dead host, which vanishes with its source.
+            Some(InstanceState::Moving) => None,
+            // The sender does not have the guest. A definition that is shut off is what a migration leaves behind.
+            Some(InstanceState::Crashed | InstanceState::Stopped | InstanceState::Migrated) | None => {
+                self.resolve_by_all_inventories(state, Some(incoming))
             }
+        }
+    }
+
+    /// Returns the resolution that all inventories bring together, or `None` if the claim stays open. The sender of
+    /// `incoming` is known not to have the guest.
+    fn resolve_by_all_inventories(&self, state: &State, incoming: Option<Incoming<'_>>) -> Option<Resolution> {
+        let id = self.guest.id;
+        let owners_report = self.owners_report(state, incoming);
+        if owners_report.is_none() && !self.waits_only_for_other_hosts(state) {
+            return None;
+        }
+
+        if let Some(host) = confirmed_host(state, self.guest)
+            && report_of(&host.id, incoming).is_none()
+        {
+            // After an older inventory the guest may have left this host for the dead one. The next inventory decides.
+            if let Some(facts) = &host.agent
+                && predates(facts.as_of, self.proven_at)
+            {
+                return None;
+            }
+            return Some(Resolution::Moved(host.id.clone()));
+        }
+        if may_run_on(state, id).any(|host| report_of(&host.id, incoming).is_none()) {
+            return None;
+        }
+
+        // No host lists the guest.
+        let state_on_owner = owners_report.and_then(|report| reported_state(report, id));
+        if self.has_left_owner() || state_on_owner == Some(InstanceState::Migrated) {
+            // The guest left alive, but a second migration may have taken it to any host. All must rule that out.
+            if self.possible_destinations(state, incoming).next().is_some() {
+                return None;
+            }
+            return Some(Resolution::Died(self.to_record()));
+        }
+        match self.arrival {
+            Arrival::Seen => Some(Resolution::Died(self.to_record())),
+            Arrival::Uncertain => Some(Resolution::Ended),
+        }
+    }
+
+    /// Returns the incoming report if it is the owner's, from a boot that may own guests.
+    fn owners_report<'r>(&self, state: &State, incoming: Option<Incoming<'r>>) -> Option<&'r AgentReport> {
+        let report = report_of(&self.guest.owner, incoming)?;
+        let owner = state.host(&self.guest.owner)?;
+        if owner.may_own_guests_in(report.boot) { Some(report) } else { None }
+    }
+
+    /// Returns whether the claim can be decided without a further report of the owner.
+    fn waits_only_for_other_hosts(&self, state: &State) -> bool {
+        let Some(owner) = state.host(&self.guest.owner) else { return false };
+        if matches!(owner.state, HostState::Fenced { .. }) {
+            return true;
+        }
+        // While the owner lives, other hosts' reports decide only about a guest that was last seen migrating.
+        let was_migrating = self.arrival == Arrival::Uncertain || self.has_left_owner();
+        if !was_migrating {
+            return false;
+        }
+        let Some(facts) = &owner.agent else { return false };
+        owner.may_own_guests_in(facts.boot) && facts.is_current() && postdates(facts.as_of, self.proven_at)
+    }
+
+    /// Returns the entry that an inventory must postdate to show that the guest did not migrate to its host: the
+    /// proof, or the owner's report that the guest has left, whichever came later.
+    fn missing_since(&self) -> LogIndex {
+        self.proven_at.max(self.guest.left_at.unwrap_or_default())
+    }
+
+    /// Returns the hosts to which the guest may have migrated without any inventory showing it.
+    fn possible_destinations<'s>(
+        &self,
+        state: &'s State,
+        incoming: Option<Incoming<'_>>,
+    ) -> impl Iterator<Item = &'s Host> {
+        state.hosts.values().filter(move |host| self.is_possible_destination(state, host, incoming))
+    }
+
+    fn is_possible_destination(&self, state: &State, host: &Host, incoming: Option<Incoming<'_>>) -> bool {
+        let Some(facts) = &host.agent else { return false };
+        // An inventory from before the host was last heard again misses what arrived while it was lost.
+        let since = self.missing_since().max(facts.heard_again_at);
+        match report_of(&host.id, incoming) {
+            Some(report) => may_have_unlisted_guests(state, host, report.boot, report.as_of, since),
+            None => may_have_unlisted_guests(state, host, facts.boot, facts.as_of, since),
+        }
+    }
+}
+
+/// Returns whether a host's inventory, given by its `boot` and `as_of`, may lack a guest that went missing at `since`.
+fn may_have_unlisted_guests(
+    state: &State,
+    host: &Host,
+    boot: BootId,
+    as_of: Option<LogIndex>,
+    since: LogIndex,
+) -> bool {
+    if is_boot_over(state, host, boot) {
+        return false;
+    }
+    // A lost host may be running, and cannot tell what has arrived since its last inventory.
+    !postdates(as_of, since) || state.is_lost_in(host, boot)
+}
+
+/// Returns the incoming report if this host sent it.
+fn report_of<'r>(host: &HostId, incoming: Option<Incoming<'r>>) -> Option<&'r AgentReport> {
+    let Incoming { sender, report } = incoming?;
+    if sender == host { Some(report) } else { None }
+}
+
+fn reported_state(report: &AgentReport, id: InstanceId) -> Option<InstanceState> {
+    report.instances.iter().find(|listed| listed.id == id).map(|listed| listed.state)
+}
+
+fn apply_resolutions(state: &mut State, at: LogIndex, resolved: Vec<(InstanceId, Resolution)>) -> Vec<Event> {
+    let mut events = Vec::new();
+    for (id, resolution) in resolved {
+        match resolution {
+            Resolution::Survived | Resolution::Ended => drop_claims(state, id),
+            Resolution::Moved(host) => events.extend(transfer(state, at, id, host)),
+            Resolution::Died(death) => events.extend(recover_from_dead_host(state, at, id, &death)),
         }
     }
     events
 }
 
-/// Returns the claims that a report resolves, and how. A claim stays open while the owner lacks the instance and a
-/// third host may run it. A definition that is shut off is what a migration leaves behind.
-fn resolved_by<'a>(
-    state: &'a State,
-    host: &HostId,
-    report: &AgentReport,
-) -> impl Iterator<Item = (Claim<'a>, Resolution)> {
-    let is_up = state.hosts.get(host).is_some_and(|row| row.up_boot() == Some(report.boot));
-    claims(state).filter(|claim| claim.is_older_than(report)).filter_map(move |claim| {
-        let is_owners = claim.owner == host;
-        let resolution = match listed(report, claim.id) {
-            Some(InstanceState::Running) if is_owners || is_up => Some(Resolution::Lives { id: claim.id }),
-            Some(InstanceState::Crashed) if is_owners => Some(Resolution::Lives { id: claim.id }),
-            // A migration from the dead host vanishes with it; an instance that runs on an unadmitted host is alive.
-            Some(InstanceState::Moving | InstanceState::Running) => None,
-            Some(InstanceState::Crashed | InstanceState::Stopped | InstanceState::Migrated) | None => {
-                claim.resolve(state, Some((host, report)))
-            }
-        };
-        Some((claim, resolution?))
-    })
+/// Gives a guest to the host that it died with, and then treats it like that host's own guests.
+fn recover_from_dead_host(state: &mut State, at: LogIndex, id: InstanceId, death: &Death) -> Vec<Event> {
+    let mut events = Vec::from_iter(transfer(state, at, id, death.host.clone()));
+    // The migration may not have finished, so what the host has on disk may be from an earlier stay of the guest. The
+    // transfer clears this mark, and so has to come first.
+    if death.on_its_way
+        && state.records_guests()
+        && let Some(guest) = state.instances.get_mut(&id)
+    {
+        *guest.tracking.died_on_arrival = guest.details.is_some();
+    }
+
+    if death.fence != NO_FENCE {
+        wait_for_target(state, id, death.fence);
+    } else if let Some(DeadBoot { fence: later_fence, .. }) = DeadBoot::of_fenced(state, &death.host) {
+        wait_for_target(state, id, later_fence);
+    } else {
+        // Without a fence the guest may not start elsewhere. The host has only rebooted, so the guest restarts there.
+        events.extend(guest::ended_on_arrival(state, at, id));
+    }
+    events
 }
 
-/// Returns an instance's state in a report.
-fn listed(report: &AgentReport, id: InstanceId) -> Option<InstanceState> {
-    report.instances.iter().find(|row| row.id == id).map(|row| row.state)
-}
-
-/// Returns whether its owner has said that a live migration took an instance away.
-fn is_migrated(state: &State, id: InstanceId) -> bool {
-    state.instances.get(&id).is_some_and(|row| row.state == InstanceState::Migrated)
-}
-
-/// Returns the hosts whose inventories open claims need, each with the entry to postdate: the instance's owner, and the
-/// hosts that listed it before.
+/// Returns the hosts that are asked for an inventory because of an open claim, each with the entry that the inventory
+/// must postdate. A host may appear several times.
 pub(in crate::state) fn inventories_to_request(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
-    claims(state).flat_map(move |claim| {
-        let has_reported = claim.depends_on_others(state) && claim.owner_has_reported(state);
-        let owner = Some(claim.owner).filter(|_| claim.owner_can_report(state) && !has_reported);
-        let others = may_run_on(state, claim.id).filter(|host| host.up_boot().is_some()).map(|host| &host.id);
-        let left_at = claim.left_at(state);
-        let may_have_it = claim.may_have_gone_elsewhere(state).then(|| claim.possible_targets(state, None));
-        let may_have_it = may_have_it.into_iter().flatten().map(move |host| (&host.id, left_at));
-        let proven_at = claim.proven_at;
-        others.chain(owner).map(move |host| (host, proven_at)).chain(may_have_it).collect::<Vec<_>>()
-    })
+    let mut requests = Vec::new();
+    for claim in open_claims(state) {
+        for host in may_run_on(state, claim.guest.id).filter(|host| host.up_boot().is_some()) {
+            requests.push((&host.id, claim.proven_at));
+        }
+        if let Some(owner) = state.host(&claim.guest.owner)
+            && matches!(owner.state, HostState::Up { .. } | HostState::New)
+            && !claim.waits_only_for_other_hosts(state)
+        {
+            requests.push((&owner.id, claim.proven_at));
+        }
+        if claim.has_left_owner() {
+            for host in claim.possible_destinations(state, None) {
+                requests.push((&host.id, claim.missing_since()));
+            }
+        }
+    }
+    requests.into_iter()
 }
 
-/// Resolves the claims that only waited for a host that was just fenced. An instance that died with this host as its
-/// owner is recovered with the host's other instances.
-pub(in crate::state) fn end_with(state: &mut State, at: LogIndex, host: &HostId) -> Vec<Event> {
-    let died_here = |claim: &Claim<'_>| {
-        let row = state.instances.get(&claim.id);
-        claim.owner == host && row.is_none_or(|row| row.state.dies_with_its_owner())
-    };
-    let others = claims(state).filter(|claim| !died_here(claim));
-    let settled = others.filter_map(|claim| claim.resolve(state, None)).collect();
-    end_claims(state, at, settled)
+/// Returns a pair for each open claim: the dead host, and a host whose inventory the claim waits for.
+pub(crate) fn awaited_inventories(state: &State) -> impl Iterator<Item = (&HostId, &HostId)> {
+    open_claims(state).map(move |claim| (claim.dead_host, awaited_host(state, &claim)))
+}
+
+/// Returns the host that a claim waits for: first the owner, and then any other host that may have the guest.
+fn awaited_host<'a>(state: &'a State, claim: &Claim<'a>) -> &'a HostId {
+    let owner = &claim.guest.owner;
+    if !is_fenced_or_has_reported(state, owner, claim.proven_at) {
+        return owner;
+    }
+    if let Some(host) = may_run_on(state, claim.guest.id).find(|host| host.id != *owner) {
+        return &host.id;
+    }
+    if claim.has_left_owner()
+        && let Some(host) = claim.possible_destinations(state, None).next()
+    {
+        return &host.id;
+    }
+    owner
+}
+
+fn is_fenced_or_has_reported(state: &State, host: &HostId, since: LogIndex) -> bool {
+    let Some(host) = state.host(host) else { return false };
+    if matches!(host.state, HostState::Fenced { .. }) {
+        return true;
+    }
+    let Some(facts) = &host.agent else { return false };
+    postdates(facts.as_of, since)
 }
 
 impl State {
-    /// Returns whether a report resolves a claim, or is one of several that a claim waits for.
+    /// Returns whether a report resolves a claim, or is one of several that a claim waits for. Such a report is worth
+    /// committing even if it lists the same guests as the host's last one.
     pub fn advances_claim(&self, host: &HostId, report: &AgentReport) -> bool {
-        let is_one_of_many = |claim: Claim<'_>| {
-            let wants = |incoming| claim.possible_targets(self, incoming).any(|wanted| wanted.id == *host);
-            claim.may_have_gone_elsewhere(self) && wants(None) && !wants(Some((host, report)))
-        };
-        claims(self).any(is_one_of_many) || resolved_by(self, host, report).next().is_some()
+        let incoming = Incoming { sender: host, report };
+        for claim in open_claims(self) {
+            // The report rules its sender out as the destination of the guest's migration.
+            if claim.has_left_owner()
+                && let Some(sender) = self.host(host)
+                && claim.is_possible_destination(self, sender, None)
+                && !claim.is_possible_destination(self, sender, Some(incoming))
+            {
+                return true;
+            }
+            if claim.resolve_by_report(self, incoming).is_some() {
+                return true;
+            }
+        }
+        false
     }
-}
-
-/// Returns each open claim as (dead host, host whose inventory is awaited): first the owner, then any other host that
-/// may have the instance.
-pub(crate) fn awaited_inventories(state: &State) -> impl Iterator<Item = (&HostId, &HostId)> {
-    claims(state).map(move |claim| {
-        let facts = state.hosts.get(claim.owner).and_then(|owner| owner.agent.as_ref());
-        let has_reported = facts.is_some_and(|facts| facts.as_of >= Some(claim.proven_at));
-        let has_reported = has_reported || is_proven_off(state, claim.owner);
-        let mut others = may_run_on(state, claim.id).filter(|other| other.id != *claim.owner);
-        let other = others.next().or_else(|| {
-            let wants_lists = claim.may_have_gone_elsewhere(state).then(|| claim.possible_targets(state, None).next());
-            wants_lists.flatten()
-        });
-        (claim.dead, other.filter(|_| has_reported).map_or(claim.owner, |other| &other.id))
-    })
 }
