@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Change, Hold, HostId, Outcome, Parking, Proof, Refusal, ServiceState, Stay, Token};
 
-/// What the leader does now.
+/// The result of one pass of the leader's policy.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Decision {
-    /// What it proposes, in order.
+    /// The changes that the leader proposes, in order.
     pub changes: Vec<Change>,
-    /// Why it holds back the rest.
+    /// The reasons why the leader does no more than that.
     pub report: Report,
 }
 
@@ -42,9 +42,9 @@ pub enum Reason {
     MinimumHealthy { healthy: u32, hosts: u32, percent: u8 },
     /// It was fenced and did not report another boot.
     WaitsForNewBoot,
-    /// A permit of its fence may still have an effect.
+    /// A power order under a permit of its fence may still arrive.
     WaitsForPermits,
-    /// Its instances have not all left.
+    /// Its guests have not all left.
     WaitsForInstances { left: u32 },
     /// Fewer than a majority of controllers receive heartbeats of its present boot.
     WaitsForHeartbeats { heard: u32, needed: u32 },
@@ -52,19 +52,19 @@ pub enum Reason {
     NeedsHuman { token: Token },
     /// The host's proof is of a class that the settings do not accept.
     ProofNotEnough { proof: Proof },
-    /// A host has listed instances that are to move in a boot that is not proven over: they may still run there.
+    /// Some of its guests may still run on `host`, so they are not started elsewhere yet.
     WaitsForCopies { instances: u32, host: HostId },
     /// Most controllers miss the heartbeats of a host that is up, but too few of them can vote it dead.
     NobodyCanTell { host: HostId },
     /// Controllers may run on it, and without them too few would remain for a quorum.
     BreaksQuorum { remain: u32, needed: u32 },
-    /// An instance found no place.
+    /// Some of its guests are down and waiting, because no host can take them at present.
     Parked { instances: u32, why: Parking },
-    /// Nova has not listed the host's instances yet.
+    /// Nova has not listed the host's guests yet.
     WaitsForNova { why: Outcome<()> },
-    /// Nova does not move instances.
+    /// Some of its Nova servers are not evacuated.
     InstancesStay { instances: u32, why: Stay },
-    /// Nova is to move instances, or does.
+    /// Some of its Nova servers are being evacuated, or wait for that.
     InstancesMove { instances: u32 },
     /// The host's compute service has not reached its desired state.
     WaitsForService { why: Outcome<ServiceState> },
