@@ -14,7 +14,7 @@ use crate::{
 pub struct Order {
     /// The decision that it rests on.
     pub token: Token,
-    /// The instance.
+    /// The guest.
     pub instance: InstanceId,
     /// The boot of the host that it is meant for.
     pub boot: BootId,
@@ -22,7 +22,7 @@ pub struct Order {
     pub action: Action,
 }
 
-/// What to do with an instance.
+/// What to do with a guest.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Action {
     /// Start it from this definition (libvirt XML).
@@ -39,7 +39,7 @@ pub enum Action {
 pub struct Answer {
     /// The order's token.
     pub token: Token,
-    /// The order's instance.
+    /// The order's guest.
     pub instance: InstanceId,
     /// What the agent saw.
     pub outcome: Outcome<InstanceState>,
@@ -51,7 +51,7 @@ pub struct Answer {
 /// An order that the agent never runs again, because it was refused or carried out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Refused {
-    /// The instance.
+    /// The guest.
     pub instance: InstanceId,
     /// The order's token.
     pub token: Token,
@@ -59,7 +59,7 @@ pub struct Refused {
     pub refusal: Option<Refusal>,
 }
 
-/// Who may run an instance, read from the log through a quorum.
+/// Who may run a guest, read from the log through a quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holder {
     /// The host.
@@ -70,7 +70,7 @@ pub struct Holder {
     pub boot: Option<BootId>,
 }
 
-/// A copy of an instance that is to be stopped.
+/// A copy of a guest that is to be stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Stray {
     /// Where it is.
@@ -79,7 +79,7 @@ pub struct Stray {
     pub boot: BootId,
 }
 
-/// The result of a quorum read about one instance.
+/// The result of a quorum read about one guest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holding {
     /// Who may run it; `None` when nobody may, or the log does not know it.
@@ -103,18 +103,18 @@ pub enum Input {
         /// The boot of this host that the log admits; `None` while none is.
         admitted: Option<BootId>,
     },
-    /// The controllers are these.
+    /// The present members of the cluster. The lease needs answers from a majority of them.
     Controllers(BTreeSet<ControllerId>),
-    /// A controller orders something.
+    /// A controller has sent an order.
     Order {
-        /// Who.
+        /// The controller that sent it, and gets the answer.
         from: ControllerId,
-        /// What.
+        /// The order.
         order: Order,
     },
-    /// A quorum read of who holds an instance ended; `Unknown` when no quorum answered.
+    /// A quorum read of who holds a guest ended; `Unknown` when no quorum answered.
     Holder {
-        /// The instance.
+        /// The guest.
         instance: InstanceId,
         /// When it was asked, on this agent's clock.
         asked: Millis,
@@ -125,7 +125,7 @@ pub enum Input {
     Inventory(Inventory),
     /// The hypervisor answered.
     Hypervisor {
-        /// The instance.
+        /// The guest.
         instance: InstanceId,
         /// The token of the order that it was asked under.
         token: Token,
@@ -137,9 +137,9 @@ pub enum Input {
 /// An effect that the agent requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// Ask the controllers, through a quorum, who holds the instance; the answer comes back as [`Input::Holder`].
+    /// Ask the controllers, through a quorum, who holds the guest; the answer comes back as [`Input::Holder`].
     AskHolder {
-        /// The instance.
+        /// The guest.
         instance: InstanceId,
     },
     /// Run the order on the hypervisor, if [`super::Agent::dispatch`] allows it; the answer comes back as
@@ -150,9 +150,9 @@ pub enum Output {
     },
     /// Send the result of an order to a controller.
     Answer {
-        /// Whom.
+        /// The controller.
         to: ControllerId,
-        /// What.
+        /// The result.
         answer: Answer,
     },
     /// The log admits this host's boot, or does not any more.
