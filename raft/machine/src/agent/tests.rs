@@ -214,7 +214,7 @@ fn an_agent_is_quarantined_until_its_own_boot_is_admitted() {
 }
 
 #[test]
-fn what_the_hypervisor_says_about_an_older_order_answers_no_newer_one() {
+fn hypervisor_result_of_an_older_order_does_not_answer_a_newer_one() {
     let mut agent = agent();
     let order = start(7);
     ordered(&mut agent, &order);
@@ -257,7 +257,7 @@ fn an_agent_takes_so_many_orders_at_once_and_no_more() {
 }
 
 #[test]
-fn what_the_log_says_without_an_open_order_moves_nothing() {
+fn quorum_read_without_an_open_order_is_ignored() {
     let mut agent = agent();
     assert_eq!(holder(&mut agent, "host1", 7, Some(ME)), []);
     let order = start(7);
@@ -276,7 +276,7 @@ fn listed(agent: &mut Agent, as_of: u64, running: &[InstanceId]) -> Vec<Output> 
 }
 
 #[test]
-fn an_order_is_begun_only_while_the_logs_word_is_fresh() {
+fn order_is_dispatched_only_while_its_quorum_read_is_fresh() {
     let mut agent = agent();
     let late = NOW + QUORUM_READ_TTL + Millis(1);
     ordered(&mut agent, &start(7));
@@ -315,7 +315,7 @@ fn a_start_that_was_seen_to_be_done_before_it_came_is_not_asked_about() {
 }
 
 #[test]
-fn what_is_here_is_not_started_and_neither_is_anything_before_the_first_list() {
+fn start_waits_for_an_inventory_without_its_guest() {
     let busy = answers(&start(7), Outcome::Unknown(Doubt::Busy));
     let mut agent = Agent::new("host1".parse().expect("a name"), ME, Millis(10_000));
     assert_eq!(ordered(&mut agent, &start(7)), busy, "nobody knows what is here");
@@ -326,7 +326,7 @@ fn what_is_here_is_not_started_and_neither_is_anything_before_the_first_list() {
 }
 
 #[test]
-fn what_has_run_here_under_a_token_is_not_started_again_under_it() {
+fn guest_is_not_started_twice_under_one_token() {
     let ends: [fn(&mut Agent) -> Vec<Output>; 2] =
         [|agent| listed(agent, 7, &[VM]), |agent| hypervisor_result(agent, 7, RUNS)];
     for end in ends {
@@ -358,7 +358,7 @@ fn a_copy_that_runs_is_stopped_all_the_same() {
 }
 
 #[test]
-fn what_was_asked_for_an_earlier_order_is_no_answer_to_a_later_one() {
+fn quorum_read_for_an_earlier_order_does_not_confirm_a_later_one() {
     let mut agent = agent();
     let order = start(7);
     ordered(&mut agent, &order);
@@ -392,7 +392,7 @@ fn a_start_that_the_hypervisor_has_is_refused_however_late_and_however_it_is_lis
 }
 
 #[test]
-fn what_is_here_or_on_its_way_is_not_started_before_the_log_was_asked_again() {
+fn start_of_a_present_or_arriving_guest_needs_a_new_quorum_read() {
     let order = start(7);
     let again = answers(&order, Outcome::Unknown(Doubt::Busy));
     let moving = || Inventory { as_of: LogIndex(3), running: BTreeSet::new(), moving: [VM].into() };

@@ -1,3 +1,5 @@
+//! Inventory comparison: the reports that are proposed, and those that only repeat the log.
+
 use super::differs;
 use crate::InstanceState::{Running, Stopped};
 use crate::state::tests_rig::{Rig, boot, host};
@@ -54,20 +56,20 @@ fn changes_state(known: &AgentReport, next: &AgentReport) -> bool {
 }
 
 #[test]
-fn first_report_of_a_host_says_something() {
+fn first_report_of_a_host_is_proposed() {
     let rig = cluster();
     assert!(differs(&rig.state, &host(1), &report(1, Vec::new())));
     assert!(!differs(&rig.state, &host(9), &report(1, Vec::new())), "a host that did not join is not heard");
 }
 
 #[test]
-fn same_report_says_nothing() {
+fn same_report_is_not_proposed() {
     let known = report(1, vec![instance(1, Running), instance(2, Stopped)]);
     assert!(!changes_state(&known, &known));
 }
 
 #[test]
-fn every_changed_field_says_something() {
+fn every_changed_field_is_proposed() {
     let known = report(1, vec![instance(1, Running), instance(2, Stopped)]);
     let with = |row: InstanceReport| AgentReport { instances: vec![instance(1, Running), row], ..known.clone() };
     let changed = [
@@ -82,19 +84,19 @@ fn every_changed_field_says_something() {
         with(InstanceReport { definition: "<domain id='2'/>".into(), ..instance(2, Stopped) }),
     ];
     let said: Vec<bool> = changed.iter().map(|next| changes_state(&known, next)).collect();
-    // A boot that has not been told of the last one may be over. A stopped instance that is gone changes nothing: it is
+    // A boot that has not been told of the last one may be over. A stopped guest that is gone changes nothing: it is
     // stopped either way.
     assert_eq!(said, [true, false, true, true, false, true, true, true, true]);
 }
 
 #[test]
-fn a_list_as_of_another_entry_says_nothing_new() {
+fn report_that_differs_only_in_as_of_is_not_proposed() {
     let known = report(1, vec![instance(1, Running)]);
     assert!(!changes_state(&known, &AgentReport { as_of: Some(LogIndex(9)), ..known.clone() }));
 }
 
 #[test]
-fn a_list_from_after_the_log_gave_an_instance_away_says_something() {
+fn report_from_after_a_change_of_owner_is_proposed() {
     let mut rig = cluster();
     let list = |at: u64| AgentReport { as_of: Some(LogIndex(at)), ..report(1, vec![instance(1, Running)]) };
     let before = rig.index;
@@ -108,13 +110,13 @@ fn a_list_from_after_the_log_gave_an_instance_away_says_something() {
 }
 
 #[test]
-fn running_instance_that_is_gone_says_something() {
+fn report_that_lacks_a_running_guest_is_proposed() {
     let known = report(1, vec![instance(1, Running)]);
     assert!(changes_state(&known, &report(1, Vec::new())));
 }
 
 #[test]
-fn instance_of_another_host_says_nothing_twice() {
+fn report_of_another_hosts_guest_is_not_proposed_twice() {
     let mut rig = cluster();
     commit(&mut rig, 2, report(2, vec![instance(1, Running)]));
     let stray = report(1, vec![instance(1, Running)]);
@@ -124,7 +126,7 @@ fn instance_of_another_host_says_nothing_twice() {
 }
 
 #[test]
-fn report_from_another_machine_says_nothing() {
+fn report_from_another_machine_is_not_proposed() {
     let from = |machine: Option<u8>| AgentReport {
         system_uuid: machine.map(|machine| SystemUuid([machine; 16])),
         ..report(1, Vec::new())
