@@ -20,6 +20,7 @@ pub(crate) mod power;
 pub(crate) mod recovery_drill;
 pub(super) mod wiring;
 
+use self::power::RequestedBy;
 use super::apply::Effect;
 use super::{Certificates, Host, HostState, State, fallback, monitor, recovery, segment};
 use crate::{
@@ -166,7 +167,8 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         HostStep::Cancel { reason } => recovery_drill::cancel(state, at, host, reason)?,
         HostStep::Vouch { devices, reason } => wiring::vouch(state, at, host, devices, reason)?,
         HostStep::Withdraw => order::withdraw(state, at, host),
-        HostStep::PowerOn => power::request_on(state, at, &host, by_operator)?,
+        HostStep::PowerOn if by_operator => power::request_on(state, at, &host, RequestedBy::Operator)?,
+        HostStep::PowerOn => power::request_on(state, at, &host, RequestedBy::Cluster)?,
         HostStep::PowerPermit { job, executor, life } => return power::grant(state, at, host, *job, *executor, *life),
         HostStep::PowerResult { permit, outcome } => power::result(state, at, host, *permit, outcome)?,
         HostStep::Drill { level, assume_empty } => drill::start(state, at, host, *level, *assume_empty)?,

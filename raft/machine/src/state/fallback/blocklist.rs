@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{event, is_due, open_fence, update};
 use crate::state::apply::Effect;
-use crate::state::lifecycle::power;
+use crate::state::lifecycle::power::{self, RequestedBy};
 use crate::state::{AgentFacts, Host, Proof, State, fence};
 use crate::{
     BlocklistGoal, BlocklistReading, BlocklistStage, BlocklistWork, Blocklisting, CephClient, ClusterTime, Event,
@@ -271,6 +271,6 @@ fn prove(state: &mut State, at: LogIndex, host: &Host, record: Blocklisting) -> 
     update(state, &host.id, |fallbacks| fallbacks.blocklisting = Some(record));
     let mut events = fence::prove(state, at, token, proof, LogIndex::default());
     // The host may be running, so its levels keep trying.
-    events.extend(power::open(state, at, &host.id, Power::Off, false));
+    events.extend(power::start_job(state, at, &host.id, Power::Off, RequestedBy::Cluster));
     events
 }

@@ -12,7 +12,8 @@
 //! Invariant: a fence is withdrawn only when none of its power-offs can arrive any more (rules 18 and 42 in
 //! deploy/docs/safety.md).
 
-use super::{drill, power, store_with_event};
+use super::power::{self, RequestedBy};
+use super::{drill, store_with_event};
 use crate::policy::access::{self, VoteCount};
 use crate::state::{Fence, Host, HostState, State, fallback, vote};
 use crate::{
@@ -61,7 +62,7 @@ pub(super) fn fence(
         HostState::Fenced { .. } => {
             host.life.cancelled = false;
             let mut events = store_with_event(state, host, ordered);
-            events.extend(power::open(state, at, &name, Power::Off, true));
+            events.extend(power::start_job(state, at, &name, Power::Off, RequestedBy::Operator));
             return Ok(events);
         }
         HostState::Up { boot } => host.state = HostState::Lost { boot, at },

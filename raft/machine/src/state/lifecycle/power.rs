@@ -23,6 +23,15 @@ use crate::{
     Reason, Rejected, StopKind, Verdict, Work,
 };
 
+/// The origin of a power job, which decides what may hold the job back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::state) enum RequestedBy {
+    /// An operator asked for it, directly or through a recovery drill.
+    Operator,
+    /// The cluster started it by itself.
+    Cluster,
+}
+
 impl State {
     /// Returns the proven fence that a host is in.
     pub(crate) fn proven_fence(&self, host: &Host) -> Option<&Fence> {
@@ -145,12 +154,12 @@ pub(super) fn bmc_level(state: &State, host: &Host, switched_on: u8) -> Option<u
 }
 
 /// Starts a job in place of the one that the host has. A host without fencing levels gets none.
-pub(in crate::state) fn open(
+pub(in crate::state) fn start_job(
     state: &mut State,
     at: LogIndex,
     name: &HostId,
     power: Power,
-    by_operator: bool,
+    requested_by: RequestedBy,
 ) -> Option<Event> {
     let opened = state.clock();
     let (level, phase) = match fencing_outlets(state, state.host(name)?) {
@@ -166,7 +175,7 @@ pub(in crate::state) fn open(
         at,
         opened,
         power,
-        by_operator,
+        by_operator: requested_by == RequestedBy::Operator,
         level,
         phase: Added(phase),
         failed: 0,
@@ -217,7 +226,7 @@ pub(in crate::state) fn refute_proof_if_heard(state: &mut State, at: LogIndex, n
     if was_proven_by_lease {
         events.extend(fallback::lease::distrust(state, name));
     }
-    events.extend(open(state, at, name, Power::Off, false));
+    events.extend(start_job(state, at, name, Power::Off, RequestedBy::Cluster));
     Some(events)
 }
 
@@ -275,10 +284,10 @@ pub(super) fn request_on(
     state: &mut State,
     at: LogIndex,
     host: &Host,
-    by_operator: bool,
+    requested_by: RequestedBy,
 ) -> Result<Vec<Event>, Rejected> {
     let name = &host.id;
-    if !by_operator && !is_due_on(state, host, state.clock()) {
+    if requested_by == RequestedBy::Cluster && !is_due_on(state, host, state.clock()) {
         return Ok(Vec::new());
     }
     level_count(host)?;
@@ -288,7 +297,7 @@ pub(super) fn request_on(
             "host {name} is being fenced; wait until that has ended, or stop it with 'fence cancel'"
         )));
     }
-    Ok(open(state, at, name, Power::On, by_operator).into_iter().collect())
+    Ok(start_job(state, at, name, Power::On, requested_by).into_iter().collect())
 }
 
 /// Restarts a host's power job on its new devices. A host that still runs after its fence gets another job,
@@ -297,8 +306,9 @@ pub(in crate::state) fn restart_job(state: &mut State, at: LogIndex, name: &Host
     let host = state.host(name)?;
     let needs_power_off = state.may_have_survived(host) && !host.life.cancelled;
     match state.hosts.get_mut(name)?.life.power.take() {
-        Some(job) => open(state, at, name, job.power, job.by_operator),
-        None if needs_power_off => open(state, at, name, Power::Off, false),
+        Some(job) if job.by_operator => start_job(state, at, name, job.power, RequestedBy::Operator),
+        Some(job) => start_job(state, at, name, job.power, RequestedBy::Cluster),
+        None if needs_power_off => start_job(state, at, name, Power::Off, RequestedBy::Cluster),
         None => None,
     }
 }

@@ -13,7 +13,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{order, power};
+use super::order;
+use super::power::{self, RequestedBy};
 use crate::policy::access::VoteCount;
 use crate::state::{EvacuationStage, Fence, Host, HostState, RecoveryStage, Stage, State, recovery};
 use crate::{
@@ -279,7 +280,7 @@ fn enter(state: &mut State, at: LogIndex, mut host: Host, drill: RecoveryDrill) 
     state.hosts.insert(host.id.clone(), host.clone());
     if powers_on {
         // If that is refused, the host is on its way already, or the phase times out and says so.
-        events.extend(power::request_on(state, at, &host, true).unwrap_or_default());
+        events.extend(power::request_on(state, at, &host, RequestedBy::Operator).unwrap_or_default());
     }
     events
 }
