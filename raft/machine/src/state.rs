@@ -56,7 +56,7 @@ pub use host::{CastVote, Host, HostState, Maintenance};
 use indexed::Indexed;
 pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
 pub use placement::broken::BrokenRule;
-pub(crate) use recovery::{awaited_inventories, listed_anywhere, may_run_on, runs_since};
+pub(crate) use recovery::{awaited_inventories, confirmed_host, listed_anywhere, may_run_on};
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
 use table::Table;
 

@@ -262,7 +262,8 @@ impl Trial<'_, '_> {
         let most_important = parked.iter().copied().min_by_key(|guest| Reverse(planner.guests[*guest].row.priority));
         let Some(guest) = most_important else { return Ok(layout) };
         let name = planner.guests[guest].row.name.clone();
-        let limit = Limit { lost: vec![self.names(lost)], guest: name, lack: loss::lack(planner, &layout, guest) };
+        let limit =
+            Limit { lost: vec![self.names(lost)], guest: name, lack: loss::explain_unplaced(planner, &layout, guest) };
         Err(FailedLoss { limit, parked: parked.len() })
     }
 

@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use self::method::Pool;
 use super::report::{Decision, Reason};
-use crate::state::{awaited_inventories, listed_anywhere, may_run_on, runs_since as confirmed_host, waits_for_owner};
+use crate::state::{awaited_inventories, confirmed_host, listed_anywhere, may_run_on, waits_for_owner};
 use crate::{
     Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Move, Parking, PlacementChange,
     RecoveryStage, SegmentId, State, Token,

@@ -88,7 +88,7 @@ pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: Lo
 fn open(state: &mut State, at: LogIndex, name: &HostId, boot: BootId, lost_at: LogIndex) -> Token {
     let former = state.hosts.get(name).and_then(Host::fence).and_then(|token| state.fences.get(&token));
     let permits = former.map(|fence| fence.permits.clone()).unwrap_or_default();
-    recovery::keep_unsettled(state, name);
+    recovery::forget_unclaimed_guests(state, name);
     forget_oldest(state);
     let token = Token(at);
     let grace = if vote::another_boot_is_heard(state, name, boot) { REPORT_GRACE } else { Millis::ZERO };

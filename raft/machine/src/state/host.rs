@@ -125,7 +125,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     } else if boot_before != Some(report.boot) {
         events.push(Event::HostBooted { host: name.clone(), boot: report.boot });
     }
-    events.extend(instance::inventory(state, at, name, report, before.as_ref()));
+    events.extend(instance::apply_inventory(state, at, name, report, before.as_ref()));
     events.extend(monitor::reported(state, at, name, report, before.as_ref()));
     events.extend(guest::storage::events(state, name, before.as_ref()));
     events.extend(fallback::reported(state, name, before.as_ref()));
@@ -135,9 +135,9 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     }
     if before.is_some_and(|before| before.boot == report.boot && !before.is_current()) {
         // The old inventory predates the host's return from being lost, and guests may have migrated meanwhile.
-        events.extend(instance::settle(state, at, name));
+        events.extend(instance::reconcile_migrations(state, at, name));
     }
-    events.extend(recovery::settle_deaths(state, at, name, report));
+    events.extend(recovery::resolve_claims_by_report(state, at, name, report));
     events.extend(guest::stopped_copies(state, name, &second_copies));
     Ok((Reply::Done, events))
 }
@@ -255,7 +255,7 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     let has_rebooted = host.state != HostState::New;
     let is_unfenced = host.fence().is_none();
     // This comes first, because it reads the host's old state and the guests of its earlier boots, which are dropped next.
-    recovery::remember_deaths(state, at, name);
+    recovery::store_claims(state, at, name);
     let host = host_mut(state, name)?;
     host.state = HostState::Up { boot };
     // Votes about an earlier boot do not apply to this one.
@@ -270,7 +270,7 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     events.extend(service::admitted(state, at, name));
     events.extend(evacuation::close(state, name, Stay::HostIsBack));
     servers::admitted(state, name);
-    events.extend(instance::settle(state, at, name));
+    events.extend(instance::reconcile_migrations(state, at, name));
     if has_rebooted {
         events.extend(guest::admitted(state, at, name, is_unfenced));
     }

@@ -25,16 +25,12 @@ mod locate;
 mod orders;
 
 pub(crate) use self::claim::resolution::awaited_inventories;
-pub(super) use self::claim::resolution::{inventories_to_request, resolve_claims_by_report as settle_deaths};
-pub(super) use self::claim::{
-    forget_unclaimed_guests as keep_unsettled, has_open_claim as may_have_died, store_claims as remember_deaths,
-};
-pub(crate) use self::locate::confirmed_host as runs_since;
+pub(super) use self::claim::resolution::{inventories_to_request, resolve_claims_by_report};
+pub(super) use self::claim::{forget_unclaimed_guests, has_open_claim, store_claims};
 use self::locate::may_run_elsewhere;
 pub(crate) use self::locate::{confirmed_host, listed_anywhere, may_run_on};
-pub(super) use self::locate::{is_boot_over as is_over, may_run, stale_inventories};
+pub(super) use self::locate::{is_boot_over, may_run, stale_inventories};
 pub(super) use self::orders::work;
-pub(super) use self::{finished_event as finished, record_refusal as refused, wait_for_target as wait};
 use super::apply::Effect;
 use super::openstack::evacuation;
 use super::{Assignment, Fence, HostState, Instance, Recovery, RecoveryStage, Stage, State, guest, instance, reserve};

@@ -170,7 +170,7 @@ pub(super) fn regain(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Even
     lifecycle::record_return(state, at, name);
     let mut events = vec![Event::HostRegained { host: name.clone() }];
     // An inventory with `as_of` is stale now, and the next one reconciles. Old logs without it must replay unchanged.
-    events.extend(instance::settle(state, at, name));
+    events.extend(instance::reconcile_migrations(state, at, name));
     events
 }
 

@@ -132,7 +132,7 @@ fn record(state: &State, planner: &Planner<'_>, layout: &Layout, mut guests: Vec
     for index in guests {
         let guest = planner.guests[index].row;
         let target = planner.host_of(layout, index);
-        let lack = target.is_none().then(|| loss::lack(planner, layout, index));
+        let lack = target.is_none().then(|| loss::explain_unplaced(planner, layout, index));
         let outlook = match target {
             None => Outlook::Blocked(Arc::new(match pinned(guest, &planner.segment.placement) {
                 Some(why) => stays(guest, &why),

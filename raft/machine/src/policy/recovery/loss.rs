@@ -261,7 +261,7 @@ pub(in crate::policy) fn destination(
 }
 
 /// Explains to an operator why a layout has no place for the planner's guest at `index`.
-pub(in crate::policy) fn lack(planner: &Planner<'_>, layout: &Layout, index: usize) -> String {
+pub(in crate::policy) fn explain_unplaced(planner: &Planner<'_>, layout: &Layout, index: usize) -> String {
     let guest = planner.guests[index].row;
     let owner_takes_guests = planner.available(&guest.owner).is_some_and(|owner| !layout.is_lost(owner));
     // If the guest cannot leave an owner that is gone, it does not matter what the other hosts lack.
@@ -288,7 +288,7 @@ pub(crate) fn parked_reasons(state: &State) -> BTreeMap<InstanceId, String> {
         let requests = Vec::from_iter(guests.iter().copied().map(request));
         let planner = Planner::new(state, segment, &requests, &|_| None, eligibility(state, segment));
         for (index, guest) in guests.iter().enumerate() {
-            reasons.insert(guest.id, lack(&planner, &planner.layout, index));
+            reasons.insert(guest.id, explain_unplaced(&planner, &planner.layout, index));
         }
     }
     reasons

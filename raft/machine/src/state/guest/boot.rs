@@ -137,7 +137,7 @@ fn end_start_orders(state: &mut State, host: &HostId) -> Vec<Event> {
     }
     let mut events = Vec::new();
     for (id, order) in orders {
-        events.extend(recovery::refused(state, id, &order, Refusal::WrongBoot, ""));
+        events.extend(recovery::record_refusal(state, id, &order, Refusal::WrongBoot, ""));
     }
     events
 }

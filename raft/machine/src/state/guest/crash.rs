@@ -201,6 +201,6 @@ fn recover_evicted(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Ev
     // The owner counts as having refused the guest, so that every other host is tried first.
     guest.tracking.refused_by = [guest.owner.clone()].into();
     let event = guest.event(GuestEvent::ProvenStopped);
-    recovery::wait(state, id, proof);
+    recovery::wait_for_target(state, id, proof);
     Some(event)
 }

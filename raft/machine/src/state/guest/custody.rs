@@ -70,7 +70,7 @@ impl State {
                 return true;
             }
         }
-        recovery::may_have_died(self, id)
+        recovery::has_open_claim(self, id)
     }
 }
 

@@ -205,12 +205,12 @@ fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: 
         guest.state = InstanceState::Crashed;
         guest.recovery = None;
         guest.tracking.refused_by.clear();
-        recovery::wait(state, id, fence);
+        recovery::wait_for_target(state, id, fence);
     } else if is_to_stay_down && guest.recovery.is_some() {
         guest.state = InstanceState::Stopped;
         guest.recovery = None;
         guest.token = Token(at);
-        events.extend(recovery::finished(state, fence));
+        events.extend(recovery::finished_event(state, fence));
     }
     Ok((Reply::Done, events))
 }
@@ -245,7 +245,7 @@ pub(in crate::state) fn end_cancelled_start(state: &mut State, id: InstanceId) -
     guest.state = InstanceState::Stopped;
     guest.token = stop.token;
     let mut events = vec![guest.event(GuestEvent::Done(stop.action))];
-    events.extend(recovery::finished(state, fence));
+    events.extend(recovery::finished_event(state, fence));
     Some(events)
 }
 
@@ -340,7 +340,7 @@ pub(in crate::state) fn forget(state: &mut State, at: LogIndex, id: InstanceId) 
     let removed = state.remove_instance(id);
     if let Some(recovery) = removed.and_then(|guest| guest.recovery) {
         // This may have been the last guest that the fence's recovery waited for.
-        events.extend(recovery::finished(state, recovery.fence));
+        events.extend(recovery::finished_event(state, recovery.fence));
     }
     Ok((Reply::Done, events))
 }

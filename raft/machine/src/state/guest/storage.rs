@@ -119,7 +119,7 @@ impl State {
         // A former host may have booted again, and hosts behind a NAT share one address.
         for host in self.hosts() {
             let Some(agent) = &host.agent else { continue };
-            if !recovery::is_over(self, host, agent.boot) {
+            if !recovery::is_boot_over(self, host, agent.boot) {
                 for address in host.ceph_addresses() {
                     addresses.remove(address);
                 }

@@ -224,7 +224,7 @@ pub(in crate::state) fn plan(
             let mut events = vec![Event::EvacuationPlanned { host: row.host.clone(), token, instances }];
             events.extend(row.evacuees.values().filter_map(|evacuee| Some(stays(row, evacuee, evacuee.stays()?))));
             down::planned(state, token);
-            events.extend(recovery::finished(state, token));
+            events.extend(recovery::finished_event(state, token));
             return Ok((Reply::Done, events));
         }
         // A refusal needs an operator, and repeated logins may lock the account.
@@ -354,7 +354,7 @@ fn record_result(state: &mut State, token: Token, told: CallResult<'_>) -> Effec
 }
 
 fn and_finished(state: &State, token: Token, event: Event) -> Vec<Event> {
-    [event].into_iter().chain(recovery::finished(state, token)).collect()
+    [event].into_iter().chain(recovery::finished_event(state, token)).collect()
 }
 
 impl State {

@@ -138,7 +138,7 @@ pub(in crate::state) fn replace(state: &mut State, at: LogIndex, dead: &HostId) 
                 (evacuee.stage, evacuee.told) = (EvacuationStage::Stays(why), Some(why));
                 events.push(Event::InstanceStays { instance: evacuee.instance.id, host: dead.clone(), token, why });
             }
-            events.extend(recovery::finished(state, token));
+            events.extend(recovery::finished_event(state, token));
             events
         }
     }
