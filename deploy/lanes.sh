@@ -72,7 +72,8 @@ lane_filter() {
         ;;
     processes)
         all_but chaos::processes most_scenarios_can_be_played
-        tests_of chaos world::processes::disk::tests:: world::processes::switch::tests:: world::processes::clock::
+        tests_of faulty-disk tests::
+        tests_of chaos world::processes::switch::tests:: world::processes::clock::
         ;;
     security)
         binaries node::security
@@ -110,7 +111,7 @@ gate_filter() {
 
 # These run with a fixed seed in the gate or in their lane, and once more with a fresh one in the soak lane.
 seeded_filter() {
-    tests_of chaos world::processes::disk::tests::replica::
+    tests_of faulty-disk tests::replica::
     tests_of machine state::tests::property:: state::indexed::
     tests_of storage::storage model::
     tests_of drivers fencing::ipmi:: hypervisor::definition::

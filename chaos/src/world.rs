@@ -4,4 +4,5 @@ mod crash;
 mod ear;
 pub mod hosts;
 pub mod processes;
-pub mod sim;
+
+pub use quorumfence_sim::world::sim;

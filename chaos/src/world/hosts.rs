@@ -9,13 +9,11 @@
 //! product is judged without a second barrier behind it. What takes too long is not judged but told: this machine's speed
 //! is no promise. Scenarios are told here, too, as far as [`unable`] finds nothing that this world lacks.
 
-mod account;
 mod clients;
 mod converge;
 mod facts;
 mod inflict;
 mod lacks;
-mod ledger;
 pub mod log;
 mod scenario;
 mod witness;
@@ -32,13 +30,14 @@ use quorumfence_node_server::config;
 use quorumfence_raft::{Clock, SystemClock};
 
 use self::clients::Clients;
-use self::facts::{Fact, Facts};
+use self::facts::Facts;
 use self::inflict::Waking;
 pub use self::lacks::{KINDS_LEFT_OUT, lacks, never, unable};
-use self::ledger::Ledger;
 pub use self::scenario::{Staged, tell};
 use self::witness::Witness;
 use crate::fault::Fault;
+use crate::history::account::{self, Fact};
+use crate::history::ledger::Ledger;
 use crate::linear;
 use crate::nemesis::{CHAOS_MIN, Nemesis, Sight};
 use crate::observation::{Observation, Seen};

@@ -31,9 +31,11 @@ const SERVER: &str = "quorumfence-node-server";
 const DEMO: &str = "quorumfence-node-demo";
 const SITE: &str = "quorumfence-node-site";
 const CHAOS: &str = "quorumfence-chaos";
+const SIM: &str = "quorumfence-sim";
+const DISK: &str = "quorumfence-faulty-disk";
 const FUZZ: &str = "quorumfence-fuzz";
 
-const WALLS: [Wall; 14] = [
+const WALLS: [Wall; 16] = [
     Wall { package: MACHINE, ours: &[], others: Others::Only(&["serde", "thiserror"]) },
     Wall { package: PROTO, ours: &[MACHINE], others: Others::Without(&["openraft", "rocksdb", "librocksdb"]) },
     Wall { package: STORAGE, ours: &[], others: Others::Without(&["tonic", "axum"]) },
@@ -79,8 +81,18 @@ const WALLS: [Wall; 14] = [
         others: Others::Without(&["rocksdb", "librocksdb"]),
     },
     Wall {
+        package: SIM,
+        ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS, CORE],
+        others: Others::Without(&["rocksdb", "librocksdb"]),
+    },
+    Wall {
+        package: DISK,
+        ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS],
+        others: Others::Without(&["rocksdb", "librocksdb"]),
+    },
+    Wall {
         package: CHAOS,
-        ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS, CORE, PKI, CLIENT, SERVER, DEMO],
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS, CORE, PKI, CLIENT, SERVER, DEMO, SIM, DISK],
         others: Others::Without(&["rocksdb", "librocksdb"]),
     },
     Wall {
@@ -91,10 +103,11 @@ const WALLS: [Wall; 14] = [
 ];
 
 /// Edges for tests alone: the client's use the core's sample data, and the node's the harness's disk.
-const TEST_EDGES: [(&str, &str); 2] = [(CLIENT, CORE), (NODE, CHAOS)];
+const TEST_EDGES: [(&str, &str); 2] = [(CLIENT, CORE), (NODE, DISK)];
 
 /// Folders whose files may not name these crates: the judge knows only public facts.
-const JUDGE: [&str; 4] = ["chaos/src/invariants", "chaos/src/liveness", "chaos/src/history", "chaos/src/observation"];
+const JUDGE: [&str; 4] =
+    ["chaos/sim/src/invariants", "chaos/sim/src/liveness", "chaos/sim/src/history", "chaos/sim/src/observation"];
 const HIDDEN_FROM_THE_JUDGE: [&str; 3] = ["quorumfence_node", "quorumfence_raft", "quorumfence_storage"];
 
 /// The witness may know the traits at the border, and none of the drivers that it testifies about.
@@ -251,11 +264,11 @@ mod tests {
     #[test]
     fn a_judge_that_looks_inside_is_found() {
         let text = "// quorumfence_node\nuse quorumfence_machine::State;\nuse quorumfence_raft::Handle;\n";
-        for path in ["chaos/src/liveness.rs", "chaos/src/invariants/one_home.rs"] {
+        for path in ["chaos/sim/src/liveness.rs", "chaos/sim/src/invariants/one_home.rs"] {
             let file = sample(path, text);
             assert_eq!(imports(&file), [file.finding(3, "quorumfence_raft may not be named here")]);
         }
-        assert_eq!(imports(&sample("chaos/src/world/sim.rs", text)), []);
+        assert_eq!(imports(&sample("chaos/sim/src/world/sim.rs", text)), []);
     }
 
     #[test]

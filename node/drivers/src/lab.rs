@@ -9,6 +9,7 @@ mod fallbacks;
 mod mode;
 mod monitors;
 pub mod remote;
+pub mod rng;
 mod storage;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumfence_chaos::world::processes::disk::{Disk, Trouble};
+use quorumfence_faulty_disk::{Disk, Trouble};
 
 use crate::site::{Site, guest, until};
 

@@ -40,13 +40,6 @@ exist! { quorumfence_drivers::monitor::services: SERVICES_MAX PRESETS group proc
 exist! { quorumfence_drivers::monitor::systemd: Systemd }
 exist! { quorumfence_drivers::order: DeviceNotes CallOutcome EvacuationStatus SendDeadline GuestControl MigrationPlan
 Operation StartPlan GuestProbe HeartbeatDirectory UnitControl UnitGroup UnitStatus }
-exist! { quorumfence_chaos::fault: GuestStep HostAction HostDeed PolicyDeed }
-exist! { quorumfence_chaos::invariants: NoNeedlessOutage NothingDestroyed }
-exist! { quorumfence_chaos::liveness: Visible }
-exist! { quorumfence_chaos::observation: HostFact GuestChange }
-exist! { quorumfence_chaos::story: Guests Deadline }
-exist! { quorumfence_chaos::story::cover: EVENTS }
-exist! { quorumfence_chaos::swarm: Lifecycle }
 exist! { quorumfence_node_core::agent: LEASE SaveControllers SaveRefusals ReadBmcAddress Setup Agent Status BACK_OFF_MAX
 MISSED_ACKS_MAX GuestChecks Monitors }
 exist! { quorumfence_node_core::controller: Setup Controller HostHealth Readiness DeviceCheck Shared AgentSession

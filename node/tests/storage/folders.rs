@@ -1,6 +1,6 @@
 //! Disks in folders and pools.
 
-use quorumfence_chaos::world::processes::disk::Disk;
+use quorumfence_faulty_disk::Disk;
 
 use crate::servers::IMAGES;
 use crate::site::{Site, has, until};

@@ -17,14 +17,8 @@ use quorumfence_machine::{HostId, InstanceId, WallMillis};
 use quorumfence_node_demo::cluster::Cluster;
 use quorumfence_node_demo::hosts::Host;
 
+use crate::history::account::Fact;
 use crate::observation::{Cause, Seen};
-
-/// Something that happened, on the wall clock of the machine that everything runs on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Fact {
-    pub(super) at: WallMillis,
-    pub(super) seen: Seen,
-}
 
 /// Watches QEMU and remembers what the world did to the power.
 #[derive(Debug, Default)]

@@ -11,8 +11,8 @@ use quorumfence_node_server::telemetry::apply_observer::{ObserverEvent, Observer
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
-use super::facts::Fact;
 use super::{TICK, pause};
+use crate::history::account::Fact;
 use crate::world::ear::{self, Ears};
 
 /// So many ticks pass at most until a line that was written is read.
