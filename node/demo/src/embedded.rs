@@ -3,7 +3,6 @@
 
 pub(super) mod bmc;
 mod cable;
-mod controller;
 mod guest;
 mod playground;
 mod runtime;
@@ -27,14 +26,13 @@ use quorumfence_node_pki::directory::AgentDirectory;
 use quorumfence_node_server::agent_protocol::client::TlsLink;
 use quorumfence_node_server::api::web::Backend;
 use quorumfence_node_server::config;
-use quorumfence_node_server::production::{Production, SealedDevices};
-use quorumfence_raft::{Peer, Replica, SystemClock};
+use quorumfence_node_server::daemon::controller::embedded::EmbeddedController;
+use quorumfence_raft::{Peer, SystemClock};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::bmc::Bmc;
 use self::cable::{Cable, SimulatedHost};
-use self::controller::{LaboratoryDevices, Simulated, launch};
 use self::guest::domain;
 use self::runtime::KillableRuntime;
 use super::console::Console;
@@ -58,8 +56,8 @@ pub(super) struct Embedded {
     controllers: BTreeMap<ControllerId, KillableRuntime>,
     /// Those that run, for the console.
     backends: BTreeMap<ControllerId, Arc<dyn Backend>>,
-    /// With laboratory BMCs only: used to enrol them directly, since the command line enrols only IPMI devices.
-    replicas: BTreeMap<ControllerId, Replica<Simulated>>,
+    /// Used to enrol simulated BMCs, which the command line cannot do.
+    handles: BTreeMap<ControllerId, EmbeddedController>,
     addresses: BTreeMap<ControllerId, String>,
     hosts: BTreeMap<HostId, Simulation>,
     guests: Vec<Guest>,
@@ -136,7 +134,7 @@ impl Embedded {
             laboratory,
             controllers: BTreeMap::new(),
             backends: BTreeMap::new(),
-            replicas: BTreeMap::new(),
+            handles: BTreeMap::new(),
             addresses: free_addresses()?,
             hosts,
             guests,
@@ -207,17 +205,14 @@ impl ControllerLauncher for Embedded {
             config.masakari_listen.clone_from(&self.masakari);
         }
         let killable = KillableRuntime::new(&id.to_string())?;
-        let backend = if bmc::is_installed() {
-            let drivers = config.driver_settings();
-            launch::<Production>(killable.runtime(), config, |key| SealedDevices::new(key, drivers)).await?.1
-        } else {
-            let laboratory = self.laboratory.clone();
-            let (replica, backend) =
-                launch::<Simulated>(killable.runtime(), config, |_| LaboratoryDevices(laboratory)).await?;
-            self.replicas.insert(id, replica);
-            backend
+        let started = EmbeddedController::start(killable.runtime(), config, self.laboratory.clone()).await;
+        let handle = match started {
+            Ok(Ok(handle)) => handle,
+            Ok(Err(error)) => return Err(failed(&error)),
+            Err(_) => return Err(Failure::new(Exit::Failed, "a controller ended at its start")),
         };
-        self.backends.insert(id, backend);
+        self.backends.insert(id, handle.backend());
+        self.handles.insert(id, handle);
         self.controllers.insert(id, killable);
         Ok(())
     }
@@ -267,12 +262,11 @@ impl Testbed for Embedded {
         let enrolment =
             Enrolment { segment: segment.clone(), ping: None, health: None, levels, more_probes: Default::default() };
         let change = Change::HostEnrol { host: host.clone(), enrolment };
-        let (id, replica) = self.replicas.first_key_value().expect("controllers run before hosts are enrolled");
+        let (id, handle) = self.handles.first_key_value().expect("controllers run before hosts are enrolled");
         let by = Actor::Operator("admin".into());
-        let (replica, killable) = (replica.clone(), &self.controllers[id]);
-        let proposed = killable.runtime().spawn(async move { replica.propose(by, None, change).await }).await;
+        let proposed = self.controllers[id].runtime().spawn(handle.propose(by, change)).await;
         match proposed {
-            Ok(Ok(_)) => Ok(()),
+            Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(failed(&error)),
             Err(error) => Err(failed(&error)),
         }
@@ -331,7 +325,7 @@ impl Testbed for Embedded {
     }
 
     async fn kill_controller(&mut self, id: ControllerId) -> Result<(), Failure> {
-        self.replicas.remove(&id);
+        self.handles.remove(&id);
         self.backends.remove(&id);
         let killed = self.controllers.remove(&id);
         assert!(killed.is_some(), "lessons kill controllers that run");

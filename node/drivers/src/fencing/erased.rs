@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorumfence_machine::{Doubt, Outcome, Power, SystemUuid};
+use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
 
 use super::{ConfigError, DeviceError, Discovery, Driver};
+use crate::lab::LaboratoryBmc;
 use crate::order::{DeviceNotes, FenceDevice, FenceSession, SendDeadline};
 
 /// A configured fencing device of any driver.
@@ -129,6 +130,31 @@ impl<D: Driver> AnyDriver for D {
 
     fn vary_login(&self) {
         FenceDevice::vary_login(self);
+    }
+}
+
+impl From<LaboratoryBmc> for Device {
+    fn from(bmc: LaboratoryBmc) -> Self {
+        Self(Arc::new(bmc))
+    }
+}
+
+#[async_trait]
+impl AnyDriver for LaboratoryBmc {
+    async fn open(&self, deadline: Duration) -> Outcome<Session> {
+        FenceDevice::open(self, deadline).await.map(|session| Session(Box::new(session)))
+    }
+
+    async fn discover(&self, _: Duration, _: Duration) -> Result<Discovery, DeviceError> {
+        Err(DeviceError::refused(Refusal::Unsupported, "a simulated BMC is enrolled without discovery"))
+    }
+
+    fn notes(&self) -> DeviceNotes {
+        FenceDevice::notes(self)
+    }
+
+    fn off_can_mean_unknown(&self) -> bool {
+        FenceDevice::off_can_mean_unknown(self)
     }
 }
 

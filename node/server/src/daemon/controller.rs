@@ -1,5 +1,7 @@
 //! Controller daemon: connects the data directory, the store and the ports to the controller's loops.
 
+#[doc(hidden)]
+pub mod embedded;
 mod error;
 mod ports;
 
@@ -13,6 +15,7 @@ use tokio::net::UdpSocket;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use quorumfence_drivers::hypervisor::nova::Nova;
+use quorumfence_drivers::lab::Laboratory;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{Actor, BootId, Change, Rejected, RequestId, Version};
 use quorumfence_node_core::controller;
@@ -113,7 +116,24 @@ pub async fn start(config: &config::Controller) -> Result<Running, Error> {
 ///
 /// Boxed, or every calling crate would compile the whole controller again.
 pub fn start_release(config: &config::Controller, speaks: Version) -> LocalBoxFuture<'_, Result<Running, Error>> {
-    Box::pin(start_with(config, speaks, |key| SealedDevices::new(key, config.driver_settings())))
+    Box::pin(start_production(config, speaks, None))
+}
+
+/// Starts a controller and runs it until it is stopped. On SIGHUP it reads `file` again.
+///
+/// Boxed, or the caller would compile the HTTP services again.
+pub fn run<'a>(config: &'a config::Controller, file: &'a Path) -> LocalBoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move { start(config).await?.until_stopped(|| config::Controller::load(file)).await })
+}
+
+/// This is the program's only call of [`start_with`], so the controller and openraft are compiled into it once.
+async fn start_production(
+    config: &config::Controller,
+    speaks: Version,
+    laboratory: Option<Laboratory>,
+) -> Result<Running, Error> {
+    let devices = |key| SealedDevices::new(key, config.driver_settings()).with_laboratory(laboratory);
+    start_with(config, speaks, devices).await
 }
 
 fn enable_laboratory(config: &config::Controller) {

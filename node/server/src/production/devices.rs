@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorumfence_drivers::fencing::ipmi::SUITE_OPTION;
 use quorumfence_drivers::fencing::{self, DeviceConfig, LocalSettings, Registration};
+use quorumfence_drivers::lab::Laboratory;
 use quorumfence_drivers::order::Blocklists;
 use quorumfence_drivers::secret::{self, ClusterKey, Purpose, SealedSecret, SecretPart};
 use quorumfence_drivers::store::ceph::CephBlocklists;
@@ -15,12 +16,18 @@ use quorumfence_node_core::environment::Devices;
 pub struct SealedDevices {
     key: Arc<ClusterKey>,
     local: Arc<LocalSettings>,
+    /// The simulated BMCs of the embedded demo. A daemon never has any.
+    laboratory: Option<Laboratory>,
 }
 
 impl SealedDevices {
     /// Takes the key that opens the passwords.
     pub fn new(key: ClusterKey, local: LocalSettings) -> Self {
-        Self { key: Arc::new(key), local: Arc::new(local) }
+        Self { key: Arc::new(key), local: Arc::new(local), laboratory: None }
+    }
+
+    pub(crate) fn with_laboratory(self, laboratory: Option<Laboratory>) -> Self {
+        Self { laboratory, ..self }
     }
 }
 
@@ -29,7 +36,10 @@ impl Devices for SealedDevices {
 
     fn device(&self, host: &HostId, device: &Device) -> Outcome<fencing::Device> {
         if device.driver == Driver::Laboratory {
-            return Outcome::Refused(Refusal::Unsupported);
+            return match &self.laboratory {
+                Some(laboratory) => Outcome::Observed(laboratory.bmc(host).into()),
+                None => Outcome::Refused(Refusal::Unsupported),
+            };
         }
         let mut config = match unsealed(&self.key, host, device) {
             Ok(config) => config,

@@ -18,9 +18,6 @@ pub struct Args {
 pub(super) async fn run(args: Args, _globals: &Globals) -> Result<(), Failure> {
     quorumfence_node_server::daemon::process::raise_file_limit();
     let config = config::Controller::load(&args.config).map_err(|error| Failure::of(Exit::Usage, &error))?;
-    let running = quorumfence_node_server::daemon::controller::start(&config)
-        .await
-        .map_err(|error| Failure::of(Exit::Failed, &error))?;
-    let ended = running.until_stopped(|| config::Controller::load(&args.config)).await;
+    let ended = quorumfence_node_server::daemon::controller::run(&config, &args.config).await;
     ended.map_err(|error| Failure::of(Exit::Failed, &error))
 }
