@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use quorumfence_drivers::hypervisor::guard::{GuardFiles, REFUSAL};
 use quorumfence_drivers::secret::Secret;
@@ -372,6 +372,10 @@ impl Testbed for Real {
         let last_run = self.rig.guests().runs(guest.instance).pop();
         let last_line = self.rig.guests().lines(guest.instance).pop();
         last_run.zip(last_line).is_some_and(|(run, line)| line.run == run.run && line.counter > 0)
+    }
+
+    fn first_write(&self, instance: InstanceId, run: &GuestRun) -> Option<Instant> {
+        self.rig.guests().first_write(instance, run)
     }
 
     fn off_at(&self, host: &HostId) -> Result<Option<WallMillis>, Failure> {

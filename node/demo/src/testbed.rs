@@ -113,6 +113,10 @@ pub(super) trait Testbed: ControllerLauncher {
     fn has_tried_its_disk(&self, _guest: &Guest) -> bool {
         true
     }
+    /// Returns when a run first wrote to its disk. Simulated guests have none.
+    fn first_write(&self, _instance: InstanceId, _run: &GuestRun) -> Option<Instant> {
+        None
+    }
     /// Returns when a host's power went off; `None` while it is on.
     fn off_at(&self, host: &HostId) -> Result<Option<WallMillis>, Failure>;
 

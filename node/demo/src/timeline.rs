@@ -49,6 +49,7 @@ pub(super) enum Step {
     QemuStarted,
     StartConfirmed,
     FirstLine,
+    FirstWrite,
     Finished,
 }
 
@@ -127,8 +128,9 @@ pub(super) fn of<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<Ve
         entries.push(Entry { who: "chassis".into(), ..Entry::note(off, Step::ChassisOff, &what) });
     }
     for (instance, runs) in demo.testbed.runs() {
-        let elsewhere = runs.iter().filter(|run| run.host != demo.victim || record.guest.is_some());
-        entries.extend(elsewhere.flat_map(|run| names.run_entries(instance, run, demo.testbed.first_line())));
+        // The first run is the one that failed.
+        let restarts = runs.iter().skip(1).filter(|run| run.host != demo.victim || record.guest.is_some());
+        entries.extend(restarts.flat_map(|run| names.run_entries(instance, run, &demo.testbed)));
     }
     causes_come_first(&mut entries);
     for entry in &mut entries {
@@ -279,7 +281,7 @@ impl Names<'_> {
         (log, event.to_string(), None)
     }
 
-    fn run_entries(&self, instance: InstanceId, run: &GuestRun, first_line: &str) -> Vec<Entry> {
+    fn run_entries(&self, instance: InstanceId, run: &GuestRun, testbed: &impl Testbed) -> Vec<Entry> {
         let Some(guest) = self.guests.get(&instance).filter(|guest| guest.home == *self.victim) else {
             return Vec::new();
         };
@@ -288,10 +290,16 @@ impl Names<'_> {
             guest: Some(guest.name.clone()),
             ..Entry::note(wall_at(at), step, &what)
         };
-        let started =
-            run.qemu_at.map(|at| entry(at, Step::QemuStarted, format!("the machine of {} starts", guest.name)));
-        let first = entry(run.first_at, Step::FirstLine, format!("{first_line} {}", guest.name));
-        started.into_iter().chain([first]).collect()
+        let name = &guest.name;
+        let mut entries = Vec::new();
+        if let Some(at) = run.qemu_at {
+            entries.push(entry(at, Step::QemuStarted, format!("the machine of {name} starts")));
+        }
+        entries.push(entry(run.first_at, Step::FirstLine, format!("{} {name}", testbed.first_line())));
+        if let Some(at) = testbed.first_write(instance, run) {
+            entries.push(entry(at, Step::FirstWrite, format!("first write of {name} to its disk")));
+        }
+        entries
     }
 }
 
@@ -303,6 +311,8 @@ pub(super) struct Figures {
     pub(super) fault_to_start_ms: Option<i64>,
     /// From the fault to the last guest's first console line.
     pub(super) fault_to_first_line_ms: Option<i64>,
+    /// From the fault to the last guest's first write to its disk.
+    pub(super) fault_to_first_write_ms: Option<i64>,
     /// From the deciding vote to off on the wire; absent where the host was found off or off was ordered after a wait.
     pub(super) vote_to_order_ms: Option<u64>,
     /// From the deciding vote to the permit.
@@ -347,6 +357,7 @@ impl Figures {
         Self {
             fault_to_start_ms: last(Step::QemuStarted),
             fault_to_first_line_ms: last(Step::FirstLine),
+            fault_to_first_write_ms: last(Step::FirstWrite),
             vote_to_order_ms: if is_disturbed { None } else { vote_to_order },
             vote_to_permit_ms: vote_to_permit,
             proof_to_start_ms: proof_to_start,
@@ -360,6 +371,7 @@ impl Figures {
         let figures = [
             ("fault -> the guest's machine starts again", self.fault_to_start_ms),
             ("fault -> the guest runs again, by its console", self.fault_to_first_line_ms),
+            ("fault -> the guest's first write to its disk", self.fault_to_first_write_ms),
         ];
         figures.into_iter().filter_map(|(name, time)| Some(format!("  {name:<52} {:>7} ms", time?))).collect()
     }
@@ -373,6 +385,9 @@ impl Figures {
         }
         let first_line = self.fault_to_first_line_ms.map(|time| time.to_string());
         lines.push(("fault -> last guest runs elsewhere, by its console", ms(first_line)));
+        if let Some(time) = self.fault_to_first_write_ms {
+            lines.push(("fault -> last guest's first write to its disk", format!("{time} ms")));
+        }
         match self.vote_to_order_ms {
             Some(time) => lines.push(("added: deciding vote -> off on the wire", format!("{time} ms"))),
             None => lines.push((

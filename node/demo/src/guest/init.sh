@@ -42,6 +42,7 @@ log() {
     printf '%-511s\n' "quorumfence-log $instance $run $record" |
         dd of="$disk" bs=512 seek="$place" count=1 oflag=direct conv=notrunc 2>/dev/null || return
     place=$((place + 1))
+    [ "$record" -gt 0 ] || echo "quorumfence-guest $instance $run wrote" >&3
     record=$((record + 1))
 }
 

@@ -103,6 +103,8 @@ pub struct Guests {
 struct GuestOutput {
     lines: Vec<GuestLine>,
     runs: Vec<GuestRun>,
+    /// When each run, by its nonce, reported that its first write to its disk had succeeded.
+    first_writes: BTreeMap<String, Instant>,
 }
 
 impl Guests {
@@ -129,6 +131,11 @@ impl Guests {
     /// Returns the runs of an instance, in the order of their first lines.
     pub fn runs(&self, instance: InstanceId) -> Vec<GuestRun> {
         lock(&self.seen).get(&instance).map(|seen| seen.runs.clone()).unwrap_or_default()
+    }
+
+    /// Returns when a run first wrote to its disk.
+    pub(crate) fn first_write(&self, instance: InstanceId, run: &GuestRun) -> Option<Instant> {
+        lock(&self.seen).get(&instance)?.first_writes.get(&run.run).copied()
     }
 
     /// Returns the instances that ever wrote a line.
@@ -224,7 +231,8 @@ impl Tail {
     }
 }
 
-/// Adds one line, if it is a guest's: `quorumfence-guest INSTANCE RUN` on the console, with a counter on the data port.
+/// Adds one line, if it is a guest's: `quorumfence-guest INSTANCE RUN` on the console. On the data port a counter
+/// follows, or once the word `wrote`.
 fn record(seen: &Mutex<BTreeMap<InstanceId, GuestOutput>>, tail: &Tail, line: &str, at: Instant) {
     let words: Vec<&str> = line.split_whitespace().collect();
     let ["quorumfence-guest", instance, run, rest @ ..] = words.as_slice() else { return };
@@ -240,6 +248,9 @@ fn record(seen: &Mutex<BTreeMap<InstanceId, GuestOutput>>, tail: &Tail, line: &s
             first_at: at,
             last_at: at,
         }),
+    }
+    if rest == ["wrote"] {
+        seen.first_writes.insert((*run).into(), at);
     }
     let Some(Ok(counter)) = rest.first().map(|counter| counter.parse()) else { return };
     if seen.lines.len() == LINES_MAX {
