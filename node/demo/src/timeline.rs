@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    ControllerId, Destination, Event, GuestEvent, HostId, InstanceId, Millis, Outcome, Power, WallMillis,
+    ControllerId, Destination, Event, GuestEvent, HostEvent, HostId, InstanceId, Millis, Outcome, Power, WallMillis,
 };
 use quorumfence_node_client::Failure;
 use quorumfence_node_core::controller::{TimelineEvent, TimelineKind};
@@ -32,6 +32,7 @@ pub(super) enum Step {
     BmcRead,
     Vote,
     HostLost,
+    Withdrawn,
     Decision,
     LeaderKilled,
     Permit,
@@ -232,6 +233,7 @@ impl Names<'_> {
             Event::VoteCast { host, verdict, .. } if verdict.is_dead() => (host, Step::Vote),
             Event::HostLost { host, .. } => (host, Step::HostLost),
             Event::FenceDecided { host, .. } => (host, Step::Decision),
+            Event::HostChanged { host, what: HostEvent::FenceWithdrawn { .. } } => (host, Step::Withdrawn),
             Event::PermitGranted { host, .. } => (host, Step::Permit),
             Event::FenceAttemptFailed { host, .. } => (host, Step::AttemptFailed),
             Event::FenceNeedsHuman { host, .. } => (host, Step::NeedsHuman),

@@ -1,13 +1,15 @@
 //! Verdict: checks the promises against guest output and chassis records, independently of the product.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
-use quorumfence_machine::{Event, HostId, WallMillis};
+use quorumfence_machine::{Event, HostEvent, HostId, WallMillis};
 use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
 use super::hosts::GuestRun;
 use super::lessons::{Demo, LessonRecord};
+use super::remote::Committed;
 use super::testbed::{Guest, Testbed, wall_at};
 use super::timeline::seconds;
 use crate::hosts::overlap::two_at_once;
@@ -90,8 +92,8 @@ pub(super) fn judge<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result
     let runs_of = |guest: &Guest| all.get(&guest.instance).map(Vec::as_slice).unwrap_or_default();
     let guests: Vec<GuestHistory<'_>> =
         demo.testbed.guests().iter().map(|guest| GuestHistory { guest, runs: runs_of(guest) }).collect();
-    let mut decisions = demo.remote.committed(record.fault);
-    decisions.retain(|entry| matches!(entry.event, Event::FenceDecided { .. }));
+    let committed = demo.remote.committed(record.fault);
+    let decisions = standing_decisions(&committed);
     let fences = decisions.len();
     let (victim, off) = (&demo.victim, demo.testbed.off_at(&demo.victim)?);
     let mut checks = Vec::new();
@@ -112,6 +114,20 @@ pub(super) fn judge<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result
     checks.extend(of_disks(&demo.testbed, &guests)?);
     let rows = guests.iter().flat_map(|history| history.runs.iter().map(|run| history.row(run, record.fault)));
     Ok(Judgement { checks, runs: rows.collect() })
+}
+
+/// Returns the decisions of the fences that were not withdrawn. A withdrawn fence proves nothing and moves no guest,
+/// and the cluster may decide another in its place (rule 42 in deploy/docs/safety.md).
+fn standing_decisions(committed: &[Committed]) -> Vec<&Committed> {
+    let mut decisions = BTreeMap::new();
+    for entry in committed {
+        if let Event::FenceDecided { token, .. } = &entry.event {
+            decisions.insert(token, entry);
+        } else if let Event::HostChanged { what: HostEvent::FenceWithdrawn { token, .. }, .. } = &entry.event {
+            decisions.remove(token);
+        }
+    }
+    decisions.into_values().collect()
 }
 
 fn of_disks(testbed: &impl Testbed, guests: &[GuestHistory<'_>]) -> Result<Option<Check>, Failure> {
@@ -140,7 +156,7 @@ fn of_restart(guests: &[GuestHistory<'_>], failed: &Guest, fences: usize) -> Vec
     let (lost, others): (Vec<_>, Vec<_>) = guests.iter().partition(|history| history.guest == failed);
     let hosts = Vec::from_iter(lost.iter().flat_map(|history| history.runs).map(|run| run.host.as_str()));
     let wrong = (hosts != [failed.home.as_str(); 2]).then(|| format!("it ran on {}", hosts.join(", then on ")));
-    let fenced = (fences > 0).then(|| format!("{fences} fences were decided"));
+    let fenced = (fences > 0).then(|| format!("{fences} fences were decided and not withdrawn"));
     vec![
         check("once", &format!("{} was restarted once, on its own host", failed.name), wrong.into_iter()),
         check(
@@ -184,7 +200,7 @@ fn of_recovery(guests: &[GuestHistory<'_>], victim: &HostId, record: &LessonReco
             "one fence, and one start of each guest",
             lost.iter()
                 .filter_map(|history| history.restarted(victim))
-                .chain((fences != 1).then(|| format!("{fences} fences were decided"))),
+                .chain((fences != 1).then(|| format!("{fences} fences were decided and not withdrawn"))),
         ),
         check(
             "rest",
@@ -268,7 +284,7 @@ fn began(run: &GuestRun) -> WallMillis {
 mod tests {
     use std::time::Duration;
 
-    use quorumfence_machine::InstanceId;
+    use quorumfence_machine::{Hold, InstanceId, LogIndex, Reason, Token};
 
     use super::*;
 
@@ -297,6 +313,17 @@ mod tests {
             .collect();
         let guest = Guest { instance: InstanceId([1; 16]), name: "db".into(), home: host("host2") };
         assert_eq!(checker(&GuestHistory { guest: &guest, runs: &runs }, began), expected, "{spans:?}");
+    }
+
+    #[test]
+    fn a_second_fence_counts_unless_the_first_was_withdrawn() {
+        let entry = |at, event| Committed { at: LogIndex(at), wall: WallMillis(at), event };
+        let decided = |at| entry(at, Event::FenceDecided { host: host("host2"), token: Token(LogIndex(at)) });
+        let what = HostEvent::FenceWithdrawn { token: Token(LogIndex(1)), why: Reason::Host(Hold::NotOff) };
+        let withdrawn = entry(2, Event::HostChanged { host: host("host2"), what });
+        let standing = |log: &[Committed]| Vec::from_iter(standing_decisions(log).iter().map(|entry| entry.at.0));
+        assert_eq!(standing(&[decided(1), decided(3)]), [1, 3]);
+        assert_eq!(standing(&[decided(1), withdrawn, decided(3)]), [3]);
     }
 
     #[test]
