@@ -65,7 +65,7 @@ pub use play::{Ended, Run, play, play_guilty};
 use record::Record;
 #[doc(hidden)]
 pub use record::told;
-use runtime::{Rate, mix};
+use runtime::{Rate, Schedule, mix};
 
 #[doc(hidden)]
 pub use self::scenario as story;
@@ -148,12 +148,7 @@ pub fn run<T, F>(seed: u64, play: impl FnOnce(Sim) -> F) -> anyhow::Result<T>
 where
     F: Future<Output = anyhow::Result<T>>,
 {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()))
-        .build()?;
-    runtime.block_on(async { play(Sim::new(seed)).await })
+    Schedule::Shuffled.run(seed, async { play(Sim::new(seed)).await })?
 }
 
 impl Sim {

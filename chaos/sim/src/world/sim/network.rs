@@ -4,6 +4,7 @@
 
 mod bmc;
 mod ceph;
+mod dice;
 mod link;
 mod nova;
 mod overload;
@@ -20,6 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use bmc::SimBmc;
+use dice::Dice;
 pub use link::SimLink;
 pub use nova::SimNova;
 use openraft_rt::AsyncRuntime;
@@ -110,9 +112,9 @@ pub(super) struct Station {
 pub struct SimNetwork {
     pub(super) laboratory: Laboratory,
     opened: Instant,
-    delays: Arc<Node>,
-    losses: Arc<Node>,
-    duplicates: Arc<Node>,
+    delays: Dice,
+    losses: Dice,
+    duplicates: Dice,
     inner: Mutex<Inner>,
 }
 
@@ -154,9 +156,9 @@ impl SimNetwork {
         Arc::new(Self {
             laboratory,
             opened: Instant::now(),
-            delays: Node::new(seed),
-            losses: Node::new(mix(seed ^ 1)),
-            duplicates: Node::new(mix(seed ^ 2)),
+            delays: Dice::new(seed),
+            losses: Dice::new(mix(seed ^ 1)),
+            duplicates: Dice::new(mix(seed ^ 2)),
             inner: Mutex::new(inner),
         })
     }
@@ -293,8 +295,9 @@ impl SimNetwork {
     fn depart(&self, from: &Place, to: &Place) -> Option<Passage> {
         let impairment = self.lock().impairment;
         let longest = u64::try_from(impairment.delay_max.as_millis()).unwrap_or(u64::MAX).max(1);
-        let delay = Duration::from_millis(1 + self.delays.draw() % longest);
-        let is_lost = self.losses.draw() % 100 < u64::from(impairment.loss_percent);
+        let now = self.opened.elapsed();
+        let delay = Duration::from_millis(1 + self.delays.roll(from, to, now) % longest);
+        let is_lost = self.losses.roll(from, to, now) % 100 < u64::from(impairment.loss_percent);
         let can_leave = !self.is_dark(from) && !self.is_cut(from, to);
         can_leave.then_some(Passage { delay, is_lost })
     }
@@ -331,7 +334,10 @@ impl SimNetwork {
     {
         let is_doubled = match errand.arrives {
             Arrives::Once => false,
-            Arrives::PerhapsTwice => self.duplicates.draw() % 100 < u64::from(self.lock().impairment.duplicate_percent),
+            Arrives::PerhapsTwice => {
+                let rolled = self.duplicates.roll(&errand.from, &errand.to, self.opened.elapsed());
+                rolled % 100 < u64::from(self.lock().impairment.duplicate_percent)
+            }
         };
         let (answer, answers) = mpsc::channel(2);
         for _ in 0..=u8::from(is_doubled) {

@@ -3,6 +3,7 @@
 //! Every task belongs to a node, and lives by that node's clock. Killing the node drops its tasks where they stand, as a power cut does. Chance comes
 //! from the node's own generator, so that what one node draws does not depend on what another does.
 
+mod schedule;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -22,10 +23,13 @@ use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, Tokio
 use quorumfence_raft::Failpoint;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
+pub(super) use schedule::Schedule;
 pub use time::{Rate, SimInstant};
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
+
+pub(super) use crate::rng::mix;
 
 /// A group of tasks that live and die together: one controller or one host.
 #[derive(Debug)]
@@ -114,6 +118,11 @@ impl Node {
     pub fn resume(&self) {
         self.paused.store(false, Ordering::SeqCst);
         let mut held = std::mem::take(&mut *self.held.lock().unwrap_or_else(PoisonError::into_inner));
+        if Schedule::current() == Schedule::Stable {
+            // A draw for each task would make the node's later draws depend on the number of its tasks.
+            held.into_iter().for_each(Waker::wake);
+            return;
+        }
         while !held.is_empty() {
             let count = u64::try_from(held.len()).unwrap_or(u64::MAX);
             let next = usize::try_from(self.draw() % count).unwrap_or_default();
@@ -199,14 +208,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    tokio::spawn(task)
-}
-
-/// SplitMix64's finalizer.
-pub(super) fn mix(mut number: u64) -> u64 {
-    number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ (number >> 31)
+    tokio::spawn(schedule::scheduled(Box::pin(task)))
 }
 
 /// Lets a task run only while its node lives, and tells it which node that is.

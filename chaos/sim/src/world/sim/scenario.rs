@@ -10,9 +10,9 @@ use tokio::time::sleep;
 
 use super::asides::Aside;
 use super::play::{TICK, due};
-use super::runtime::Rate;
+use super::runtime::{Rate, Schedule};
 use super::workload::Clients;
-use super::{Person, Sim, run};
+use super::{Person, Sim};
 use crate::cluster::{Machine, Scene};
 use crate::journal::Journal;
 use crate::observation::{Observation, Seen};
@@ -48,29 +48,30 @@ pub struct Told {
 ///
 /// The cluster could not even be founded.
 pub fn tell(scene: &Scene, script: &Script, ending: Ending) -> anyhow::Result<Told> {
-    let (scene, script) = (scene.clone(), script.clone());
-    run(scene.seed, |mut sim| async move {
-        sim.operator = Person { name: "operator", reason: "by hand" };
-        sim.set(&scene).await.context("the scenario's cluster cannot be created")?;
-        sleep(Duration::from_secs(2)).await;
-        let over = Millis(sim.laboratory().now().0 % ROUND.0);
-        sleep((ROUND - over).into()).await;
-        let began = sim.laboratory().now();
-        let clients = if scene.clients { sim.open_for_clients(Workload::default()) } else { Clients::none() };
-        sim.perform(script, began + ending.at()).await;
-        clients.send_home();
-        if sim.record.broken().is_none() {
-            match ending {
-                Ending::Heal(_) => sim.converge(&clients, None, LastBlow::None).await,
-                Ending::End(_) => {}
-            }
+    Schedule::Stable.run(scene.seed, async { play(Sim::new(scene.seed), scene, script, ending).await })?
+}
+
+async fn play(mut sim: Sim, scene: &Scene, script: &Script, ending: Ending) -> anyhow::Result<Told> {
+    sim.operator = Person { name: "operator", reason: "by hand" };
+    sim.set(scene).await.context("the scenario's cluster cannot be created")?;
+    sleep(Duration::from_secs(2)).await;
+    let over = Millis(sim.laboratory().now().0 % ROUND.0);
+    sleep((ROUND - over).into()).await;
+    let began = sim.laboratory().now();
+    let clients = if scene.clients { sim.open_for_clients(Workload::default()) } else { Clients::none() };
+    sim.perform(script.clone(), began + ending.at()).await;
+    clients.send_home();
+    if sim.record.broken().is_none() {
+        match ending {
+            Ending::Heal(_) => sim.converge(&clients, None, LastBlow::None).await,
+            Ending::End(_) => {}
         }
-        let ended = sim.laboratory().now();
-        sim.record_status();
-        let (history, judged) = sim.record.close();
-        let (asides, broken, journal) = (sim.asides.close(), sim.record.broken(), sim.record.journal());
-        Ok(Told { history, asides, began, ended, broken, judged, journal })
-    })
+    }
+    let ended = sim.laboratory().now();
+    sim.record_status();
+    let (history, judged) = sim.record.close();
+    let (asides, broken, journal) = (sim.asides.close(), sim.record.broken(), sim.record.journal());
+    Ok(Told { history, asides, began, ended, broken, judged, journal })
 }
 
 impl Sim {
@@ -138,5 +139,58 @@ impl Sim {
             }
             sleep(TICK).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use quorumfence_machine::ControllerId;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::scenario::Scenario;
+    use crate::world::sim::network::SimNetwork;
+    use crate::world::sim::runtime::in_the_world;
+
+    /// Keeps a task on a controller that wakes for its events and on a timer, and does nothing.
+    async fn idle(network: Arc<SimNetwork>, id: ControllerId) {
+        loop {
+            sleep(Duration::from_millis(7)).await;
+            let Some(station) = network.station(id) else { continue };
+            let mut events = station.replica.events();
+            events.mark_unchanged();
+            let task = station.node.spawn(async move { timeout(Duration::from_millis(90), events.changed()).await });
+            drop(station);
+            drop(task.await);
+        }
+    }
+
+    /// Returns a scenario's log, with its times and indexes.
+    fn log(name: &str, schedule: Schedule, idle_controllers: &[u64]) -> String {
+        let scenario = Scenario::read(&Path::new("../scenarios").join(name)).unwrap();
+        let told = schedule.run(scenario.scene.seed, async {
+            let sim = Sim::new(scenario.scene.seed);
+            for id in idle_controllers {
+                in_the_world(idle(Arc::clone(&sim.network), ControllerId(*id)));
+            }
+            play(sim, &scenario.scene, &scenario.script, scenario.ending).await
+        });
+        scenario.log(&told.unwrap().unwrap(), None)
+    }
+
+    #[test]
+    fn idle_tasks_change_no_line_of_a_log() {
+        for name in ["fencing/power-cut-needs-no-order", "partitions/leader-paused-past-its-permit"] {
+            assert_eq!(log(name, Schedule::Stable, &[1, 2, 3]), log(name, Schedule::Stable, &[]), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_same_idle_tasks_do_change_a_shuffled_run() {
+        let name = "fencing/power-cut-needs-no-order";
+        assert_ne!(log(name, Schedule::Shuffled, &[1, 2, 3]), log(name, Schedule::Shuffled, &[]));
     }
 }
