@@ -1,5 +1,6 @@
 //! Every scenario is told as it is written; together they show every event, every reason and every rule.
 //!
+//! `QUORUMFENCE_TEST_SCENARIO=WORD` plays only those whose name has that word.
 //! `QUORUMFENCE_BLESS=1` rewrites the logs that differ. Read them as if a customer had written them.
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
@@ -49,6 +50,11 @@ fn every_scenario_is_told_as_it_is_written_and_together_they_show_every_event_an
     let mut scenarios = scenario::all(&topics()).unwrap();
     scenarios.extend(scenarios.iter().filter_map(Scenario::upgraded).collect::<Vec<_>>());
     assert!(scenarios.len() >= SCENARIOS_MIN, "{} stories", scenarios.len());
+    let only = std::env::var("QUORUMFENCE_TEST_SCENARIO").ok();
+    if let Some(word) = &only {
+        scenarios.retain(|scenario| scenario.name.contains(word));
+        assert!(!scenarios.is_empty(), "no scenario has '{word}' in its name");
+    }
     let next = AtomicUsize::new(0);
     let results = Mutex::new((Shown::default(), Vec::new()));
     std::thread::scope(|scope| {
@@ -68,6 +74,10 @@ fn every_scenario_is_told_as_it_is_written_and_together_they_show_every_event_an
     });
     let (shown, differences) = results.into_inner().unwrap();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+    if only.is_some() {
+        // Only all scenarios together show every event.
+        return;
+    }
     let missing = |all: &[&'static str], shown: &BTreeSet<&'static str>| -> Vec<&'static str> {
         all.iter().copied().filter(|kind| !shown.contains(kind)).collect()
     };
