@@ -1,14 +1,20 @@
-//! Device access of a fence: whether the present evidence allows a power-off, only a reading, or nothing (S10).
+//! Device access of a fence: the present evidence allows a power-off, only a reading, or nothing (S10).
 //!
-//! A decision can be carried out long after it was made, so this is asked at the decision, for each permit, and by the
-//! executor right before each order.
+//! | the votes on the host | access |
+//! | --- | --- |
+//! | A majority finds it silent. | [`Access::Order`] |
+//! | It takes the voters that read it Off to make a majority. | [`Access::Read`] |
+//! | No majority finds it dead. | None: the fence is held. |
+//!
+//! Disarming, maintenance, operators' orders and planned stops come before the votes. A decision can be carried out long
+//! after it was made, so access is checked at the decision, for each permit, and right before each power-off.
 
 use std::collections::BTreeMap;
 
 use super::quorum::boot_of;
 use crate::{
-    BootId, CastVote, Cluster, ClusterTime, Fence, Hold, Host, ORDER_LIFE, ProofClass, Reason, Stage, State, Token,
-    Uncertainty, Verdict,
+    BootId, CastVote, ClusterTime, Fence, Hold, Host, ORDER_LIFE, ProofClass, Reason, Stage, State, Token, Uncertainty,
+    Verdict,
 };
 
 /// What an executor may do at a host's fencing devices.
@@ -24,8 +30,9 @@ pub(crate) enum Access {
 #[derive(Debug, Default)]
 pub(crate) struct VoteCount {
     majority: usize,
+    /// The boot that the votes are about.
     boot: Option<BootId>,
-    /// Voters that have no sign of life.
+    /// Voters that have no sign of life, and have not read the host Off.
     silent: usize,
     /// Voters that read it Off.
     off: usize,
@@ -37,46 +44,48 @@ pub(crate) struct VoteCount {
 
 impl VoteCount {
     pub(crate) fn of(state: &State, host: &Host, clock: ClusterTime) -> Self {
-        let mut votes = Self {
-            majority: state.cluster().map_or(usize::MAX, Cluster::majority),
-            boot: boot_of(state, host),
-            ..Self::default()
+        let majority = match state.cluster() {
+            Some(cluster) => cluster.majority(),
+            None => usize::MAX,
         };
-        // Where the settings do not take a new boot for a proof, only a power-off lets the guests of a crashed host
-        // move.
-        let needs_off = host.announced_stop().is_none()
-            && state.lost_at(host).is_some()
-            && state.cluster().is_some_and(|cluster| !cluster.settings.proofs.contains(&ProofClass::NewBootId));
-        // An unclear vote may have replaced an objection, so it must not complete a majority for a power-off (rules 21 and
-        // 24 in deploy/docs/safety.md).
-        let unclear_objects = state.protects_hosts() && state.lost_at(host).is_some();
+        let mut votes = Self { majority, boot: boot_of(state, host), ..Self::default() };
         for vote in host.votes.values() {
-            let objection = match vote.verdict {
-                Verdict::Alive { boot } if needs_off && Some(boot) != votes.boot => None,
-                Verdict::Alive { .. } => Some(Hold::Heard),
-                Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing) => {
-                    Some(Hold::Answers)
-                }
-                Verdict::CannotTell(Uncertainty::Dumping) => Some(Hold::Dumping),
-                Verdict::CannotTell(Uncertainty::Waiting) => Some(Hold::Waiting),
-                Verdict::CannotTell(Uncertainty::Stopping) => Some(Hold::PlannedStop),
-                Verdict::CannotTell(Uncertainty::ProbeFailed) => Some(Hold::ProbeFailed),
-                Verdict::CannotTell(Uncertainty::Booting) => {
-                    (clock.since(vote.clock) < state.stop_grace(host)).then_some(Hold::Booting)
-                }
-                Verdict::CannotTell(Uncertainty::CutOff | Uncertainty::NeverSeen) => {
-                    votes.unclear += 1;
-                    unclear_objects.then_some(Hold::Waiting)
-                }
-                Verdict::Unreachable | Verdict::PoweredOff => None,
-            };
-            match objection {
+            if matches!(vote.verdict, Verdict::CannotTell(Uncertainty::CutOff | Uncertainty::NeverSeen)) {
+                votes.unclear += 1;
+            }
+            match votes.objection_of(state, host, vote, clock) {
                 Some(hold) => *votes.objections.entry(hold).or_default() += 1,
                 None if vote.verdict == Verdict::PoweredOff => votes.off += 1,
                 None => votes.silent += 1,
             }
         }
         votes
+    }
+
+    /// Returns what one vote holds against a power-off.
+    fn objection_of(&self, state: &State, host: &Host, vote: &CastVote, clock: ClusterTime) -> Option<Hold> {
+        let uncertainty = match vote.verdict {
+            Verdict::Unreachable | Verdict::PoweredOff => return None,
+            Verdict::Alive { boot } if Some(boot) != self.boot && new_boot_is_powered_off(state, host) => return None,
+            Verdict::Alive { .. } => return Some(Hold::Heard),
+            Verdict::CannotTell(uncertainty) => uncertainty,
+        };
+        match uncertainty {
+            Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing => Some(Hold::Answers),
+            Uncertainty::Dumping => Some(Hold::Dumping),
+            Uncertainty::Waiting => Some(Hold::Waiting),
+            Uncertainty::Stopping => Some(Hold::PlannedStop),
+            Uncertainty::ProbeFailed => Some(Hold::ProbeFailed),
+            Uncertainty::Booting if clock.since(vote.clock) < state.stop_grace(host) => Some(Hold::Booting),
+            // The host has had its time to boot.
+            Uncertainty::Booting => None,
+            // An unclear vote may have replaced an objection, so it must not complete a majority for a power-off (rules
+            // 21 and 24 in deploy/docs/safety.md).
+            Uncertainty::CutOff | Uncertainty::NeverSeen if state.protects_hosts() && state.lost_at(host).is_some() => {
+                Some(Hold::Waiting)
+            }
+            Uncertainty::CutOff | Uncertainty::NeverSeen => None,
+        }
     }
 
     /// Returns whether a majority receives the host's heartbeats, of whichever boot.
@@ -89,32 +98,52 @@ impl VoteCount {
         self.silent < self.majority && self.silent + self.off >= self.majority
     }
 
-    /// Returns what speaks against a power-off. One voter that saw the power return is enough: the others may have
-    /// missed it.
+    /// Returns what the votes together hold against a fence.
     pub(crate) fn objection(&self) -> Option<Hold> {
         if self.reads_off() {
             return None;
         }
+        // One voter that saw the power return is enough: the others may have missed it.
         if self.objections.contains_key(&Hold::Booting) && !self.is_heard() {
             return Some(Hold::Booting);
         }
-        let commonest =
-            self.objections.iter().max_by_key(|(_, voters)| **voters).map_or(Hold::Waiting, |(hold, _)| *hold);
-        (self.silent < self.majority).then_some(commonest)
+        if self.silent >= self.majority {
+            return None;
+        }
+        match self.objections.iter().max_by_key(|(_, voters)| **voters) {
+            Some((commonest, _)) => Some(*commonest),
+            // Too few controllers have voted.
+            None => Some(Hold::Waiting),
+        }
     }
 
     /// Returns since when a majority has had no heartbeat of the admitted boot.
     pub(crate) fn missed_since(&self, host: &Host) -> Option<ClusterTime> {
-        let is_alive = |vote: &CastVote| matches!(vote.verdict, Verdict::Alive { boot } if self.boot.is_none_or(|own| own == boot));
-        let last_heard = |vote: &CastVote| {
-            ClusterTime(vote.clock.0.saturating_sub(vote.evidence.heartbeat_age.unwrap_or_default().0))
-        };
-        let mut since: Vec<ClusterTime> = host.votes.values().filter(|vote| !is_alive(vote)).map(last_heard).collect();
-        since.sort_unstable();
-        since.get(self.majority - 1).copied()
+        let mut last_heartbeats = Vec::new();
+        for vote in host.votes.values() {
+            if let Verdict::Alive { boot } = vote.verdict
+                && (self.boot.is_none() || self.boot == Some(boot))
+            {
+                continue;
+            }
+            let age = vote.evidence.heartbeat_age.unwrap_or_default();
+            last_heartbeats.push(ClusterTime(vote.clock.0.saturating_sub(age.0)));
+        }
+        last_heartbeats.sort_unstable();
+        last_heartbeats.get(self.majority - 1).copied()
     }
 }
 
+/// Returns whether a host that has rebooted unannounced must be powered off although its new boot is heard. Where the
+/// settings do not take a new boot for a proof, nothing else lets its guests move.
+fn new_boot_is_powered_off(state: &State, host: &Host) -> bool {
+    let Some(cluster) = state.cluster() else { return false };
+    host.announced_stop().is_none()
+        && state.lost_at(host).is_some()
+        && !cluster.settings.proofs.contains(&ProofClass::NewBootId)
+}
+
+/// Refuses if the cluster is disarmed, or HA is switched off for the host's segment.
 pub(crate) fn check_armed(state: &State, host: &Host) -> Result<(), Reason> {
     if state.cluster().is_none_or(|cluster| !cluster.armed) {
         return Err(Reason::Disarmed);
@@ -124,6 +153,7 @@ pub(crate) fn check_armed(state: &State, host: &Host) -> Result<(), Reason> {
 
 /// Returns what may be done to a host that is lost or being fenced, leaving the limits aside.
 pub(crate) fn to_host(state: &State, host: &Host, clock: ClusterTime) -> Result<Access, Reason> {
+    // Before cluster version 4, a fence that is decided is carried out whatever happens later.
     if !state.protects_hosts() {
         return Ok(Access::Order);
     }
@@ -131,23 +161,39 @@ pub(crate) fn to_host(state: &State, host: &Host, clock: ClusterTime) -> Result<
     if host.life.cancelled {
         return Err(Reason::Host(Hold::Cancelled));
     }
-    let ordered_at = host.life.order.map(|order| order.at);
-    if host.maintenance.as_ref().is_some_and(|maintenance| Some(maintenance.since) > ordered_at) {
+    if is_held_by_maintenance(host) {
         return Err(Reason::Maintenance);
     }
     let votes = VoteCount::of(state, host, clock);
+    // An operator's order needs no dead votes. Only heartbeats hold it back, and only without `--force`.
     if let Some(order) = host.life.order {
         let is_forced = order.force && clock.since(order.given) < ORDER_LIFE;
-        return if votes.is_heard() && !is_forced { Err(Reason::Host(Hold::Heard)) } else { Ok(Access::Order) };
+        if votes.is_heard() && !is_forced {
+            return Err(Reason::Host(Hold::Heard));
+        }
+        return Ok(Access::Order);
     }
-    match state.planned_stop(host, clock) {
-        stop if votes.reads_off() && !state.waits_although_off(host, stop) => Ok(Access::Read),
-        Some(_) => Err(Reason::Host(Hold::PlannedStop)),
-        None => match votes.objection() {
-            None => Ok(Access::Order),
-            Some(Hold::Waiting) if votes.unclear > 0 => Err(Reason::NobodyCanTell { host: host.id.clone() }),
-            Some(hold) => Err(Reason::Host(hold)),
-        },
+    let stop = state.planned_stop(host, clock);
+    // A host that reads Off may be booting by now, so it gets no order (rule 28 in deploy/docs/safety.md).
+    if votes.reads_off() && !state.waits_although_off(host, stop) {
+        return Ok(Access::Read);
+    }
+    if stop.is_some() {
+        return Err(Reason::Host(Hold::PlannedStop));
+    }
+    match votes.objection() {
+        None => Ok(Access::Order),
+        Some(Hold::Waiting) if votes.unclear > 0 => Err(Reason::NobodyCanTell { host: host.id.clone() }),
+        Some(hold) => Err(Reason::Host(hold)),
+    }
+}
+
+fn is_held_by_maintenance(host: &Host) -> bool {
+    match (&host.maintenance, host.life.order) {
+        (None, _) => false,
+        (Some(_), None) => true,
+        // Of an operator's two commands, the later one counts.
+        (Some(maintenance), Some(order)) => maintenance.since > order.at,
     }
 }
 
@@ -156,7 +202,8 @@ pub(crate) fn of_fence(state: &State, fence: &Fence) -> Result<Access, Reason> {
     let host = state.host(&fence.host).ok_or(Reason::NotEnrolled)?;
     let may_have_ordered = fence.permits.iter().any(|permit| !*permit.read_only);
     match to_host(state, host, state.clock()) {
-        // It was decided past the limits on power-offs. It is withdrawn, and the next one is decided under them.
+        // A read-only fence was decided past the limits on power-offs, so it must never send one. It is withdrawn, and
+        // the next fence is decided under them.
         Ok(Access::Order) if fence.control.read_only => Err(Reason::Host(Hold::NotOff)),
         // An order that was sent before the pause has taken effect, and the guests must not stay down for it.
         Err(_) if may_have_ordered && VoteCount::of(state, host, state.clock()).reads_off() => Ok(Access::Read),
@@ -167,11 +214,18 @@ pub(crate) fn of_fence(state: &State, fence: &Fence) -> Result<Access, Reason> {
 impl State {
     /// Returns why an open fence is paused. It is withdrawn once no order can arrive any more.
     pub fn fence_hold(&self, fence: &Fence) -> Option<Reason> {
-        if matches!(fence.stage, Stage::Proven { .. }) { None } else { of_fence(self, fence).err() }
+        match fence.stage {
+            Stage::Working | Stage::NeedsHuman => of_fence(self, fence).err(),
+            Stage::Proven { .. } => None,
+        }
     }
 
     /// Returns whether an executor that holds a permit may still send a power-off for this fence.
     pub fn may_power_off(&self, token: Token) -> bool {
-        !self.protects_hosts() || self.fence(&token).is_some_and(|fence| of_fence(self, fence) == Ok(Access::Order))
+        if !self.protects_hosts() {
+            return true;
+        }
+        let Some(fence) = self.fence(&token) else { return false };
+        of_fence(self, fence) == Ok(Access::Order)
     }
 }
