@@ -1,5 +1,7 @@
 //! Segments, their recovery methods, and the labels that Masakari clients keep on segments and hosts.
 
+mod patch;
+
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
