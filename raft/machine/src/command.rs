@@ -38,10 +38,11 @@ pub struct Command {
     pub change: Change,
 }
 
-/// A member as its certificate names it: who asked for a change, say. Taken from the peer's certificate, never from the message.
+/// A member of the cluster, such as the one that asked for a change. Its name is taken from the peer's certificate, and
+/// never from the message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Actor {
-    /// A controller, by its own loops.
+    /// A controller that acts by itself.
     Controller(ControllerId),
     /// A host's agent.
     Agent(HostId),
@@ -93,7 +94,8 @@ pub enum Change {
         /// Why, in the operator's words.
         reason: String,
     },
-    /// Stops new fences for a while. Refused where the cluster is disarmed for longer: nobody asked to arm it.
+    /// Stops new fences for a while. It is refused if the cluster is already disarmed for longer, because it would
+    /// then arm the cluster earlier than anybody asked for.
     DisarmFor {
         /// Why, in the operator's words.
         reason: String,
@@ -124,9 +126,9 @@ pub enum Change {
     },
     /// Revokes the certificates that a member has so far, or asks for their renewal.
     CertificatesEnd {
-        /// Whose.
+        /// The member that holds them.
         of: Actor,
-        /// How.
+        /// Whether they are revoked or renewed.
         end: CertificatesEnd,
     },
     /// Replaces the certificate authority, step by step.
@@ -175,7 +177,7 @@ pub enum Change {
         segment: SegmentId,
         /// Its label.
         label: Label,
-        /// Whether it has to be there: one that left meanwhile does not come back.
+        /// Whether the host must be in the segment already. A new label then cannot bring back a host that has left.
         #[serde(default)]
         is_there: bool,
     },
@@ -231,14 +233,14 @@ pub enum Change {
         #[serde(default)]
         boot: Option<BootId>,
     },
-    /// An agent's facts and instances, when they differ from what the state holds.
+    /// Records an agent's facts and guests, when they differ from what the state holds.
     AgentReport {
         /// The host.
         host: HostId,
         /// What its agent says.
         report: AgentReport,
     },
-    /// One controller's changed verdicts.
+    /// Records one controller's changed verdicts.
     Votes {
         /// The voter.
         controller: ControllerId,
@@ -270,7 +272,7 @@ pub enum Change {
         /// How long, on the executor's own monotonic clock, from before it asked.
         life: Millis,
     },
-    /// What the executor saw at every device of the level. Ends its permit.
+    /// Records what the executor saw at every device of the level, and ends its permit.
     FenceResult {
         /// The fence.
         token: Token,
@@ -286,14 +288,14 @@ pub enum Change {
         /// The new boot.
         boot: BootId,
     },
-    /// Where the instances of a fenced host go: the intent, committed before the order.
+    /// Records where the guests of a fenced host go. This intent is committed before any order to start (rule 30).
     RecoveryPlan {
         /// The fence that the moves rest on.
         token: Token,
         /// One per instance.
         moves: Vec<Move>,
     },
-    /// The result of one start order.
+    /// Records the result of one order to start.
     RecoveryResult {
         /// The instance.
         instance: InstanceId,
@@ -305,7 +307,7 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Added::is_unset")]
         reason: Added<String>,
     },
-    /// What Nova has on a fenced host, once its compute service is forced down: the plan of its evacuation.
+    /// Plans an evacuation: it records the guests that Nova has on a fenced host whose compute service is forced down.
     EvacuationPlan {
         /// The fence that it rests on.
         token: Token,
@@ -314,7 +316,7 @@ pub enum Change {
         /// The force-down intent whose call Nova answered, so that it cannot arrive late.
         settled: Option<LogIndex>,
     },
-    /// Lets the proposer ask Nova once for a change: the intent, committed before the call.
+    /// Lets the proposer ask Nova once for a change. This intent is committed before the call (rule 30).
     EvacuationIntent {
         /// The fence that it rests on.
         token: Token,
@@ -336,7 +338,7 @@ pub enum Change {
         /// Whether no call can arrive any more under this intent: Nova answered the one call, or it was never sent.
         is_settled: bool,
     },
-    /// What the tags of an instance say that could not be read for the plan.
+    /// Records what a guest's tags say, if they could not be read when the evacuation was planned.
     EvacuationTags {
         /// The fence that it rests on.
         token: Token,

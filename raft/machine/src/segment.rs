@@ -17,12 +17,12 @@ use crate::{
 pub struct Segment {
     /// Its name.
     pub id: SegmentId,
-    /// Checks in a row that must fail before a controller votes a host unreachable; it misses three heartbeats at
-    /// least.
+    /// Checks in a row that must fail before a controller votes a host unreachable. However short they are, the
+    /// host must also have missed three heartbeats.
     pub failure_threshold: u32,
     /// Time between two checks.
     pub check_interval: Millis,
-    /// Whether instances are moved after a fence.
+    /// Whether guests are moved after a fence.
     pub evacuation_enabled: bool,
     /// How targets are chosen.
     pub method: RecoveryMethod,
@@ -31,10 +31,10 @@ pub struct Segment {
     /// What Masakari's clients keep with it.
     #[serde(default)]
     pub label: Label,
-    /// Who starts and stops the instances of its hosts.
+    /// Who starts and stops the guests of its hosts.
     #[serde(default)]
     pub platform: Platform,
-    /// The recovery rules, if the instances belong to Nova.
+    /// The recovery rules, if the guests belong to Nova.
     #[serde(default)]
     pub rules: Rules,
     /// How libvirt guests are placed.
@@ -45,21 +45,21 @@ pub struct Segment {
     pub policy: Added<SegmentPolicy>,
 }
 
-/// Who starts and stops the instances of a segment's hosts.
+/// Who starts and stops the guests of a segment's hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Platform {
     /// The hosts' agents, by way of libvirt.
     #[default]
     Libvirt,
-    /// OpenStack Nova. Agents send heartbeats, and leave the instances alone.
+    /// OpenStack Nova. Agents send heartbeats, and leave the guests alone.
     Nova,
-    /// The same, and every disk is on storage that all hosts of the segment reach: what was made from an image is moved
-    /// too.
+    /// OpenStack Nova, with every disk on storage that all hosts of the segment reach. Guests that were booted from an
+    /// image are therefore moved too.
     NovaSharedDisks,
 }
 
 impl Platform {
-    /// Returns whether the instances are Nova's.
+    /// Returns whether the guests are Nova's.
     pub fn is_nova(self) -> bool {
         match self {
             Self::Libvirt => false,
@@ -82,13 +82,13 @@ impl Hash for Platform {
 /// How targets are chosen (Masakari's recovery method).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RecoveryMethod {
-    /// Any healthy host of the segment with room, but for reserved ones.
+    /// Any healthy host of the segment that has room and is not reserved.
     Auto,
     /// Reserved hosts only.
     ReservedHost,
-    /// As `Auto`, and reserved hosts for what finds no place so.
+    /// Ordinary hosts first, and reserved hosts for the guests that do not fit there.
     AutoPriority,
-    /// Reserved hosts, and as `Auto` what finds no place there.
+    /// Reserved hosts first, and ordinary hosts for the guests that do not fit there.
     RhPriority,
 }
 
@@ -106,7 +106,7 @@ impl RecoveryMethod {
         }
     }
 
-    /// Returns the method that Masakari calls so.
+    /// Returns the method that has this name in Masakari.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|method| method.name() == name)
     }
@@ -158,7 +158,7 @@ impl Segment {
         self.label.alias.name.as_deref().unwrap_or(self.id.as_str())
     }
 
-    /// Returns Masakari's `enabled`: whether its hosts are fenced and their instances moved.
+    /// Returns Masakari's `enabled`: whether its hosts are fenced and their guests moved.
     pub fn is_enabled(&self) -> bool {
         self.evacuation_enabled && self.policy.enabled
     }
@@ -178,12 +178,15 @@ impl SegmentId {
         const STEM_BYTES_MAX: usize = 48;
         let lower = name.to_ascii_lowercase();
         let words = lower.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-        let stem: String = Vec::from_iter(words).join("-").chars().take(STEM_BYTES_MAX).collect();
-        let stem = if stem.is_empty() { "segment".into() } else { stem };
+        let mut stem: String = Vec::from_iter(words).join("-").chars().take(STEM_BYTES_MAX).collect();
+        if stem.is_empty() {
+            stem = "segment".into();
+        }
+        // For "Rack A" the candidates are "rack a", which is no valid id, then "rack-a", "rack-a-2", and so on.
         let numbered = (2..u32::MAX).map(|number| format!("{stem}-{number}"));
-        let mut candidates =
-            [lower.clone(), stem.clone()].into_iter().chain(numbered).filter_map(|text| text.parse().ok());
-        candidates.find(|id| !is_taken(id)).expect("there are fewer segments than numbers")
+        let candidates = [lower, stem.clone()].into_iter().chain(numbered);
+        let mut valid_ids = candidates.filter_map(|text| text.parse().ok());
+        valid_ids.find(|id| !is_taken(id)).expect("there are fewer segments than numbers")
     }
 }
 

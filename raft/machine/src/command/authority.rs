@@ -35,7 +35,7 @@ pub enum AuthorityStep {
     Shown {
         /// The entry that began the rotation.
         begun: LogIndex,
-        /// Who did.
+        /// The members that presented one.
         members: Vec<Actor>,
     },
     /// The old authority is trusted no more.
@@ -45,9 +45,9 @@ pub enum AuthorityStep {
 /// The stage of a CA rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum AuthorityStage {
-    /// The old one is trusted beside it.
+    /// The new authority signs, and the old one is still trusted.
     Beside,
-    /// No other one is trusted.
+    /// Only the new authority is trusted.
     Alone,
 }
 

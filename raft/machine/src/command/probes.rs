@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Enrolment;
 
-/// Ping addresses of one host, and health endpoints: more than it has networks.
+/// The limit for a host's ping addresses, and for its health endpoints. It is more than a host has networks.
 pub const PROBES_MAX: usize = 8;
 
-/// The probes after the first of each kind, which stays where release 0.1.0 reads it.
+/// A host's further probes. The first of each kind is a field of [`Enrolment`], where release 0.1.0 reads it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MoreProbes {
     /// Addresses to ping.
@@ -29,8 +29,10 @@ impl Enrolment {
 
     /// Replaces all probes.
     pub fn set_probes(&mut self, pings: Vec<String>, health: Vec<String>) {
-        let (mut pings, mut health) = (pings.into_iter(), health.into_iter());
-        (self.ping, self.health) = (pings.next(), health.next());
+        let mut pings = pings.into_iter();
+        let mut health = health.into_iter();
+        self.ping = pings.next();
+        self.health = health.next();
         *self.more_probes = MoreProbes { pings: pings.collect(), health: health.collect() };
     }
 }

@@ -50,7 +50,7 @@ pub enum Uncertainty {
     Booting,
     /// The agent is silent, and a probe could not be sent.
     ProbeFailed,
-    /// The agent is silent, and the host wrote storage heartbeats since and is not known to have stopped.
+    /// The agent is silent, and the host has written storage heartbeats since. They are not known to have stopped.
     Writing,
     /// The host sends kdump messages.
     Dumping,

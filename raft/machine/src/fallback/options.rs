@@ -77,14 +77,21 @@ impl FencingOptions {
         resets, although it is healthy. If one failure takes both from all hosts, all of them reset.";
 
     /// Returns the risks of what is switched on.
-    fn risks(&self) -> impl Iterator<Item = &'static str> + use<> {
-        let ceph = self.ceph.0.as_ref().map(|_| Self::CEPH_RISK);
-        ceph.into_iter().chain(self.watchdog.0.as_ref().map(|_| Self::WATCHDOG_RISK))
+    fn risks(&self) -> Vec<&'static str> {
+        let mut risks = Vec::new();
+        if self.ceph.0.is_some() {
+            risks.push(Self::CEPH_RISK);
+        }
+        if self.watchdog.0.is_some() {
+            risks.push(Self::WATCHDOG_RISK);
+        }
+        risks
     }
 
     /// Returns the risks that come with a change from other options to these.
     pub fn risks_beyond(&self, before: &Self) -> Vec<&'static str> {
-        self.risks().filter(|risk| before.risks().all(|accepted| accepted != *risk)).collect()
+        let accepted = before.risks();
+        self.risks().into_iter().filter(|risk| !accepted.contains(risk)).collect()
     }
 
     /// Returns these options after a change.
@@ -106,9 +113,12 @@ impl FencingOptions {
         if let Err(why) = self.watchdog.to_string().parse::<WatchdogFencing>() {
             return Some(("watchdogFencing", why));
         }
-        let why =
-            "the watchdog's lease must be from 20 s to 30 min; choose one that outlasts a reboot of your switches";
-        (!LEASES.contains(&self.lease)).then(|| ("watchdogLeaseMs", why.into()))
+        if !LEASES.contains(&self.lease) {
+            let why =
+                "the watchdog's lease must be from 20 s to 30 min; choose one that outlasts a reboot of your switches";
+            return Some(("watchdogLeaseMs", why.into()));
+        }
+        None
     }
 }
 
