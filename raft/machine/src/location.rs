@@ -206,10 +206,14 @@ impl fmt::Display for PolicyEvent {
                 }
                 policy.planning.fmt(f)?;
                 policy.fencing.fmt(f)?;
-                policy.location.iter().try_for_each(|location| write!(f, ", location {location}"))
+                if let Some(location) = &policy.location {
+                    write!(f, ", location {location}")?;
+                }
+                Ok(())
             }
             Self::Location(LocationPolicy { id, enabled, failure_threshold, evacuation_enabled }) => {
-                let (ha, evacuation) = (switch(*enabled), switch(*evacuation_enabled));
+                let ha = switch(*enabled);
+                let evacuation = switch(*evacuation_enabled);
                 write!(f, "location {id} has HA {ha}, failure threshold {failure_threshold}, evacuation {evacuation}")
             }
             Self::LocationDeleted(location) => write!(f, "location {location} deleted"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumfence_machine::{
     Added, Change, FencingOptions, HeartbeatSetting, HostId, Inheritable, Placement, Planning, PolicyChange,
     PolicyField, RecoveryMethod, Rejected, Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch,
-    SegmentPolicy, ServiceStep, Settings, Version,
+    ServiceStep, Settings, Version,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -30,32 +30,13 @@ pub fn fields(values: Inheritable) -> BTreeSet<PolicyField> {
 
 /// Returns a segment with the given values, and the defaults for the rest.
 pub fn new_segment(id: SegmentId, given: SegmentPatch, placement: Placement) -> Segment {
-    patched(Segment { id, placement: Added(placement), ..Segment::default() }, given)
+    let default = Segment { id, placement: Added(placement), ..Segment::default() };
+    default.patched(&for_new_segment(given)).expect("only a patch that names values to inherit can be refused")
 }
 
-/// Puts the given values in place. It does not look up what the segment inherits.
-fn patched(usual: Segment, given: SegmentPatch) -> Segment {
-    let policy = SegmentPolicy {
-        enabled: given.own.enabled.unwrap_or(usual.policy.enabled),
-        own: given.location.as_ref().map(|_| fields(given.own)).unwrap_or_default(),
-        location: given.location,
-        power_on: given.power_on.unwrap_or(usual.policy.power_on),
-        stop_grace: given.stop_grace.unwrap_or(usual.policy.stop_grace),
-        storage_heartbeat: Added(given.storage_heartbeat.unwrap_or_default()),
-        recover_after_shutdown: Added(given.recover_after_shutdown.unwrap_or(*usual.policy.recover_after_shutdown)),
-        fencing: Added(usual.policy.fencing.patched(&given.fencing)),
-        planning: Added(usual.policy.planning.patched(&given.planning)),
-        guest_checks: Added(usual.policy.guest_checks.patched(given.guest_check_interval, given.guest_check_threshold)),
-    };
-    Segment {
-        failure_threshold: given.own.failure_threshold.unwrap_or(usual.failure_threshold),
-        check_interval: given.check_interval.unwrap_or(usual.check_interval),
-        evacuation_enabled: given.own.evacuation_enabled.unwrap_or(usual.evacuation_enabled),
-        minimum_healthy_percent: given.minimum_healthy_percent.unwrap_or(usual.minimum_healthy_percent),
-        platform: given.platform.unwrap_or(usual.platform),
-        policy: Added(policy),
-        ..usual
-    }
+/// A new segment inherits every value that is not given, and has no location to leave.
+fn for_new_segment(given: SegmentPatch) -> SegmentPatch {
+    SegmentPatch { inherit: BTreeSet::new(), leave_location: false, ..given }
 }
 
 /// An operation that has made its change does not wait longer than this to describe the result.
@@ -104,15 +85,21 @@ pub fn plain_paths(paths: &[String]) -> BTreeSet<String> {
 }
 
 impl SegmentValues {
-    /// Returns the segment that results, if it is valid as a whole.
-    async fn checked(&self, context: &mut Context, base: Segment) -> Result<Segment, Failure> {
-        let mut segment = patched(base, self.policy.clone());
+    /// Returns the segment with these values in place. It does not look up what the segment inherits.
+    fn over(&self, base: Segment) -> Result<Segment, Failure> {
+        let mut segment = base.patched(&self.policy)?;
         segment.method = self.method.unwrap_or(segment.method);
         segment.rules = self.rules.over(&segment.rules)?;
         segment.placement.overcommit_percent = self.overcommit_percent.unwrap_or(segment.placement.overcommit_percent);
         if let Some(paths) = &self.shared_storage {
             segment.placement.shared_storage = plain_paths(paths);
         }
+        Ok(segment)
+    }
+
+    /// Returns the segment that results, if it is valid as a whole.
+    async fn checked(&self, context: &mut Context, base: Segment) -> Result<Segment, Failure> {
+        let segment = self.over(base)?;
         if let Some((field, why)) = segment.invalid_value() {
             let mut failure = Failure::from(Rejected::Invalid(why)).at(field);
             if field == "overcommitPercent" {
@@ -180,10 +167,11 @@ impl SegmentOperation {
     }
 }
 
-async fn create(context: &mut Context, id: &SegmentId, values: SegmentValues) -> Result<Outcome, Failure> {
+async fn create(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -> Result<Outcome, Failure> {
     if values.reserved_hosts.as_ref().is_some_and(|hosts| !hosts.is_empty()) {
         return Err(Failure::new(Exit::Usage, "a new segment has no hosts to reserve").at("reservedHosts"));
     }
+    values.policy = for_new_segment(values.policy);
     let segment = values.checked(context, Segment { id: id.clone(), ..Segment::default() }).await?;
     let risks = risks(&Segment::default(), &segment);
     let change = Change::SegmentCreate { segment };
@@ -359,4 +347,48 @@ async fn in_force(mut client: Client, id: &SegmentId) -> String {
         Some(format!("; {}{evacuation}", wait(&segment, &settings)))
     };
     read.await.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn values(policy: SegmentPatch) -> SegmentValues {
+        SegmentValues { policy, ..SegmentValues::default() }
+    }
+
+    fn in_a_location_with_ha_off() -> Segment {
+        let mut segment = Segment::default();
+        segment.policy.enabled = false;
+        segment.policy.location = Some("dc".parse().unwrap());
+        segment.policy.own = [PolicyField::Enabled].into();
+        segment
+    }
+
+    #[test]
+    fn a_change_keeps_the_heartbeats_the_location_and_the_own_values_that_it_does_not_name() {
+        let mut before = in_a_location_with_ha_off();
+        *before.policy.storage_heartbeat = "/srv/heartbeats".parse().unwrap();
+        let mut after = before.clone();
+        after.policy.power_on = true;
+        let change = values(SegmentPatch { power_on: Some(true), ..SegmentPatch::default() });
+        assert_eq!(change.over(before).unwrap(), after);
+    }
+
+    #[test]
+    fn a_segment_that_joins_a_location_keeps_what_was_set_before() {
+        let mut before = Segment::default();
+        before.policy.enabled = false;
+        let join = values(SegmentPatch { location: Some("dc".parse().unwrap()), ..SegmentPatch::default() });
+        assert_eq!(join.over(before).unwrap(), in_a_location_with_ha_off());
+    }
+
+    #[test]
+    fn inheriting_needs_a_location_unless_the_segment_is_new() {
+        let inherit = values(SegmentPatch { inherit: [PolicyField::Enabled].into(), ..SegmentPatch::default() });
+        assert_eq!(inherit.over(in_a_location_with_ha_off()).unwrap().policy.own, BTreeSet::new());
+        let refusal = inherit.over(Segment::default()).unwrap_err();
+        assert_eq!(refusal.message, "segment default has no location to inherit from");
+        assert_eq!(new_segment(Segment::default().id, inherit.policy, Placement::default()), Segment::default());
+    }
 }

@@ -3,8 +3,8 @@
 use super::apply::Effect;
 use super::{State, segment};
 use crate::{
-    Event, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyEvent, PolicyField, Rejected, Reply, Segment,
-    SegmentId, SegmentPatch,
+    Event, LocationId, LocationPolicy, PolicyChange, PolicyEvent, PolicyField, Rejected, Reply, Segment, SegmentId,
+    SegmentPatch,
 };
 
 impl State {
@@ -53,10 +53,12 @@ fn find<'a>(state: &'a State, id: &LocationId) -> Result<&'a LocationPolicy, Rej
     state.locations.get(id).ok_or_else(|| Rejected::Invalid(unknown()))
 }
 
+/// Returns the segments of a location.
 fn members<'a>(state: &'a State, id: &'a LocationId) -> impl Iterator<Item = &'a Segment> {
     state.segments().filter(move |segment| segment.policy.location.as_ref() == Some(id))
 }
 
+/// Stores a location, and copies its values into the segments that inherit them.
 fn store(state: &mut State, location: LocationPolicy) -> Result<Vec<PolicyEvent>, Rejected> {
     if location.failure_threshold == 0 {
         return Err(Rejected::Invalid("a location needs a failure threshold of at least 1".into()));
@@ -90,67 +92,15 @@ pub(super) fn inherited(state: &State, mut segment: Segment) -> Result<Segment, 
 }
 
 fn change_segment(state: &mut State, id: &SegmentId, patch: &SegmentPatch) -> Result<PolicyEvent, Rejected> {
-    let mut segment = state.segment(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?.clone();
+    let segment = state.segment(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?.clone();
     let changes_platform = patch.platform.is_some_and(|platform| platform.is_nova() != segment.platform.is_nova());
     if changes_platform && state.hosts().any(|host| host.segment() == Some(id)) {
         return Err(Rejected::Conflict(format!(
             "segment {id} has hosts, so it cannot change between libvirt and Nova; move them to a new segment instead"
         )));
     }
-    relocate(&mut segment, patch)?;
-    segment.policy.enabled = patch.own.enabled.unwrap_or(segment.policy.enabled);
-    segment.failure_threshold = patch.own.failure_threshold.unwrap_or(segment.failure_threshold);
-    segment.evacuation_enabled = patch.own.evacuation_enabled.unwrap_or(segment.evacuation_enabled);
-    segment.check_interval = patch.check_interval.unwrap_or(segment.check_interval);
-    segment.minimum_healthy_percent = patch.minimum_healthy_percent.unwrap_or(segment.minimum_healthy_percent);
-    segment.policy.power_on = patch.power_on.unwrap_or(segment.policy.power_on);
-    segment.policy.stop_grace = patch.stop_grace.unwrap_or(segment.policy.stop_grace);
-    if let Some(setting) = &patch.storage_heartbeat {
-        *segment.policy.storage_heartbeat = setting.clone();
-    }
-    if let Some(is_on) = patch.recover_after_shutdown {
-        *segment.policy.recover_after_shutdown = is_on;
-    }
-    *segment.policy.planning = segment.policy.planning.patched(&patch.planning);
-    *segment.policy.fencing = segment.policy.fencing.patched(&patch.fencing);
-    *segment.policy.guest_checks =
-        segment.policy.guest_checks.patched(patch.guest_check_interval, patch.guest_check_threshold);
-    segment.platform = patch.platform.unwrap_or(segment.platform);
-    let segment = inherited(state, segment)?;
+    let segment = inherited(state, segment.patched(patch)?)?;
     segment::check(&segment)?;
     state.segments.insert(id.clone(), segment.clone());
     Ok(PolicyEvent::Segment(Box::new(segment)))
-}
-
-/// Updates a segment's location, and which of its values are its own.
-fn relocate(segment: &mut Segment, patch: &SegmentPatch) -> Result<(), Rejected> {
-    let joins = segment.policy.location.is_none();
-    let location = patch.location.clone().or(segment.policy.location.take()).filter(|_| !patch.leave_location);
-    if location.is_none() {
-        if !patch.inherit.is_empty() {
-            return Err(Rejected::Invalid(format!("segment {} has no location to inherit from", segment.id)));
-        }
-        segment.policy.own.clear();
-        return Ok(());
-    }
-    let (usual, Inheritable { enabled, failure_threshold, evacuation_enabled }) = (Segment::default(), patch.own);
-    for (field, is_given, is_unusual) in [
-        (PolicyField::Enabled, enabled.is_some(), !segment.policy.enabled),
-        (
-            PolicyField::FailureThreshold,
-            failure_threshold.is_some(),
-            segment.failure_threshold != usual.failure_threshold,
-        ),
-        (PolicyField::Evacuation, evacuation_enabled.is_some(), !segment.evacuation_enabled),
-    ] {
-        if is_given && patch.inherit.contains(&field) {
-            return Err(Rejected::Invalid("a value is either set or inherited; ask for one of the two".into()));
-        } else if patch.inherit.contains(&field) {
-            segment.policy.own.remove(&field);
-        } else if is_given || (joins && is_unusual) {
-            segment.policy.own.insert(field);
-        }
-    }
-    segment.policy.location = location;
-    Ok(())
 }
