@@ -70,6 +70,7 @@ async fn keep_deliveries<E: Environment>(node: &Arc<Node<E>>, unlogged: &Unlogge
             is_wanted
         });
         node.delivery_failures.send_modify(|failures| failures.retain(|id, _| running.contains_key(id)));
+        node.assessor.deliveries_failing_since.send_modify(|began| began.retain(|id, _| running.contains_key(id)));
         while tasks.try_join_next().is_some() {}
         for target in wanted {
             running.entry(target.id.clone()).or_insert_with(|| {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::channel::{Channel, Failure, FailureKind};
 use super::message::{self, Message};
 use super::{INTERVAL, commit};
-use crate::service::{DeliveryFailure, Node};
+use crate::service::Node;
 
 /// The pause after a failure doubles up to this.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
@@ -74,10 +74,15 @@ fn show_failure<E: Environment>(node: &Node<E>, target: &NotifyTarget, why: Opti
     node.delivery_failures.send_modify(|failures| {
         let earlier = failures.remove(id);
         let Some(why) = why else { return };
-        if earlier.as_ref().is_none_or(|earlier| earlier.why != why) {
+        if earlier.is_none() {
+            node.assessor.deliveries_failing_since.send_modify(|began| {
+                began.insert(id.clone(), now);
+            });
+        }
+        if earlier.as_ref() != Some(&why) {
             tracing::warn!(%id, why, "notifications are not delivered; they are kept and tried again");
         }
-        failures.insert(id.clone(), DeliveryFailure { since: earlier.map_or(now, |earlier| earlier.since), why });
+        failures.insert(id.clone(), why);
     });
 }
 

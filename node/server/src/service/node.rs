@@ -18,7 +18,7 @@ use quorumfence_node_pki::directory::ControllerDescription;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_pki::revocation::RevocationCache;
 use quorumfence_node_pki::signer::Signer;
-use quorumfence_raft::ReadError;
+use quorumfence_raft::{Clock, ReadError};
 
 use super::Error;
 use super::cloud_access::CloudAccess;
@@ -63,8 +63,8 @@ pub struct Node<E: Environment> {
     pub read_batcher: ReadBatcher,
     /// The logins of the console, while one is served.
     pub console: tokio::sync::watch::Sender<Option<Arc<Logins>>>,
-    /// The notification targets to which this controller's deliveries fail.
-    pub delivery_failures: tokio::sync::watch::Sender<BTreeMap<IntegrationId, DeliveryFailure>>,
+    /// Why this controller's last delivery to a notification target failed.
+    pub delivery_failures: tokio::sync::watch::Sender<BTreeMap<IntegrationId, String>>,
     /// The problems that only this controller knows of.
     pub warnings: super::warnings::Warnings,
 }
@@ -79,6 +79,19 @@ pub struct DeliveryFailure {
 }
 
 impl<E: Environment> Node<E> {
+    /// Returns the entries of [`Self::delivery_failures`], each with the time at which its failures began.
+    pub fn failing_deliveries(&self) -> BTreeMap<IntegrationId, DeliveryFailure> {
+        let now = self.clock.now();
+        let failures = self.delivery_failures.borrow();
+        let began = self.assessor.deliveries_failing_since.borrow();
+        let mut failing = BTreeMap::new();
+        for (target, why) in failures.iter() {
+            let since = began.get(target).copied().unwrap_or(now);
+            failing.insert(target.clone(), DeliveryFailure { since, why: why.clone() });
+        }
+        failing
+    }
+
     /// Returns this controller's certificate with the members' addresses, for calls to them.
     pub(crate) fn context(&self) -> Context {
         let raft = self.controller.replica().status();
@@ -129,5 +142,17 @@ pub struct AgentNode<E: AgentEnvironment> {
 impl<E: Environment> fmt::Debug for Node<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("description", &self.description).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[expect(dead_code, reason = "compiling it is the test")]
+    fn delivery_failures_have_the_type_of_release_0_2_0<E: Environment>(
+        node: &Node<E>,
+    ) -> &tokio::sync::watch::Sender<BTreeMap<IntegrationId, String>> {
+        &node.delivery_failures
     }
 }

@@ -102,8 +102,7 @@ pub async fn list<E: Environment>(
     let mut targets = node.controller.replica().read(reports);
     for row in &mut targets {
         let id = row.target.as_ref().map(|target| target.id.as_str());
-        row.failure =
-            failures.iter().find(|(name, _)| Some(name.as_str()) == id).map(|(_, failure)| failure.why.clone());
+        row.failure = failures.iter().find(|(name, _)| Some(name.as_str()) == id).map(|(_, why)| why.clone());
     }
     Ok(pb::NotifyListReply { targets })
 }
@@ -153,10 +152,7 @@ pub async fn test<E: Environment>(
     let mut failures = Vec::from_iter(join_all(sent).await.into_iter().flatten());
     // A receiver may take a test, and yet fail on what waits for it.
     let stuck = node.delivery_failures.borrow().get(&id).cloned().filter(|_| failures.is_empty());
-    failures.extend(
-        stuck.map(|failure| {
-            format!("{id} accepted the test, but its last real message is still waiting: {}", failure.why)
-        }),
-    );
+    failures
+        .extend(stuck.map(|why| format!("{id} accepted the test, but its last real message is still waiting: {why}")));
     if failures.is_empty() { Ok(pb::Unit {}) } else { Err(Error::FailedPrecondition(failures.join("; "))) }
 }

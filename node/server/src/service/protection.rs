@@ -16,7 +16,7 @@ use futures_util::stream::{self, BoxStream};
 use quorumfence_machine::protection::{
     Assessment, Code, Finding, FindingChange, HostFailure, Observations, Scope, assess,
 };
-use quorumfence_machine::{Change, GuestProblem, HostId, InstanceId, LogIndex, Millis, State};
+use quorumfence_machine::{Change, GuestProblem, HostId, InstanceId, IntegrationId, LogIndex, Millis, State};
 use quorumfence_node_client::view::finding::grouped;
 use quorumfence_node_core::controller::HostHealth;
 use quorumfence_node_core::environment::Environment;
@@ -66,6 +66,8 @@ pub struct Assessor {
     turn: Mutex<()>,
     plans: plans::Planner,
     pub(crate) observer: observe::Observer,
+    /// When the failures of each target in [`Node::delivery_failures`] began. Only lasting ones become a finding.
+    pub(crate) deliveries_failing_since: watch::Sender<BTreeMap<IntegrationId, Millis>>,
 }
 
 impl Assessor {

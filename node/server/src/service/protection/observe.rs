@@ -111,7 +111,7 @@ impl Observer {
 
 fn own<E: Environment>(node: &Node<E>) -> ControllerObservation {
     let now = node.clock.now();
-    let failures = node.delivery_failures.borrow().clone().into_iter();
+    let failures = node.failing_deliveries().into_iter();
     let lasting = failures.filter(|(_, failure)| now - failure.since >= DELIVERY_GRACE);
     let unconfigured = || node.nova.is_none().then(|| "its configuration has no [openstack] section".into());
     let has_nova = node.controller.replica().read(servers::has_nova);
