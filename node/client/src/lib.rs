@@ -10,6 +10,7 @@ pub mod operation;
 pub mod output;
 pub mod renewal;
 mod scalar;
+mod segment_options;
 pub mod view;
 
 pub use self::failure::{Exit, Failure};

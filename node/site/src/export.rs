@@ -12,8 +12,7 @@ use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 
 use crate::file::{
-    CephCluster, Device, Driver, HeartbeatPlace, Host, List, Location, MailboxDirectory, Name, Ratio, Rule, Rules,
-    Scalar, SecretRef, Segment, Settings, Site, Target, Time, TimeOrOff, VcpuRatio,
+    Device, Driver, Host, List, Location, Name, Rule, Scalar, SecretRef, Segment, Settings, Site, Target, Time,
 };
 
 /// What the cluster has of the things that a site file describes.
@@ -76,37 +75,21 @@ pub(crate) fn location(location: &LocationPolicy) -> Location {
 
 /// Leaves out the values that the segment inherits.
 pub(crate) fn segment(segment: &machine::Segment) -> Segment {
-    let policy = &segment.policy;
-    let is_own = |field| policy.location.is_none() || policy.own.contains(&field);
-    Segment {
-        name: Name::of(&segment.id),
-        instances: Some(segment.platform.into()),
-        location: policy.location.as_ref().map(Name::of),
-        ha: is_own(PolicyField::Enabled).then_some(policy.enabled),
-        failure_threshold: is_own(PolicyField::FailureThreshold).then_some(segment.failure_threshold),
-        check_interval: Some(Time(segment.check_interval)),
-        evacuation: is_own(PolicyField::Evacuation).then_some(segment.evacuation_enabled),
-        minimum_healthy: Some(segment.minimum_healthy_percent),
-        power_on: Some(policy.power_on),
-        stop_grace: Some(Time(policy.stop_grace)),
-        recover_after_shutdown: Some(*policy.recover_after_shutdown),
-        storage_heartbeat: Some(HeartbeatPlace(policy.storage_heartbeat.0.clone())),
-        ceph_fencing: Some(CephCluster(policy.fencing.ceph.clone())),
-        watchdog_fencing: Some(MailboxDirectory(policy.fencing.watchdog.clone())),
-        watchdog_lease: Some(Time(policy.fencing.lease)),
-        bmc_heartbeat: Some(policy.fencing.bmc_heartbeat),
-        guest_check_interval: Some(TimeOrOff(policy.guest_checks.interval)),
-        guest_check_threshold: Some(policy.guest_checks.threshold),
-        overcommit: Some(Ratio(segment.placement.overcommit_percent)),
-        shared_storage: Some(List(Vec::from_iter(segment.placement.shared_storage.clone()))),
-        vcpu_ratio: Some(VcpuRatio(policy.planning.vcpu_percent)),
-        tolerate: Some(policy.planning.losses_wanted),
-        restore_after: Some(TimeOrOff(policy.planning.restore_after)),
-        restore_uri: Some(policy.planning.restore_options().uri),
-        restore_tls: Some(policy.planning.restore_tls),
-        method: Some(segment.method.into()),
-        rules: Some(Rules::of(segment.rules.clone())),
+    let mut exported = Segment::of(segment);
+    if segment.policy.location.is_none() {
+        return exported;
     }
+    let own = &segment.policy.own;
+    if !own.contains(&PolicyField::Enabled) {
+        exported.ha = None;
+    }
+    if !own.contains(&PolicyField::FailureThreshold) {
+        exported.failure_threshold = None;
+    }
+    if !own.contains(&PolicyField::Evacuation) {
+        exported.evacuation = None;
+    }
+    exported
 }
 
 /// Placement is for libvirt, and the rules are for Nova. How restores migrate is left out while they are off.

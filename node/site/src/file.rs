@@ -1,5 +1,6 @@
 //! The format of a site file. Doc comments on its fields become the descriptions of the JSON Schema.
 
+mod segment;
 mod values;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use quorumfence_node_client::{Failure, output};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::segment::Segment;
 pub use self::values::{
     CephCluster, Driver, HeartbeatPlace, List, MailboxDirectory, Method, Name, Platform, Protocol, Ratio, Scalar,
     SecretRef, TimeOrOff, VcpuRatio,
@@ -30,6 +32,8 @@ macro_rules! mapping {
         }
     };
 }
+
+use mapping;
 
 /// Defines a mapping with the fields of one of the state machine's types. A field that is missing here does not compile.
 macro_rules! overlay {
@@ -67,62 +71,6 @@ mapping! {
         ha: bool,
         failure_threshold: u32,
         evacuation: bool,
-    }
-}
-
-mapping! {
-    /// A group of hosts within which guests are recovered.
-    Segment(name) {
-        /// The platform that manages its instances.
-        instances: Platform,
-        /// The location from which it inherits ha, failure_threshold and evacuation, unless it sets them.
-        location: Name,
-        /// While this is false, its hosts are treated as in a disarmed cluster.
-        ha: bool,
-        /// Checks in a row that a silent host must fail before it is fenced.
-        failure_threshold: u32,
-        check_interval: Time,
-        /// Whether instances are moved after a fence.
-        evacuation: bool,
-        /// The percentage of its hosts that must stay healthy.
-        minimum_healthy: u8,
-        /// Whether a fenced host is powered on again.
-        power_on: bool,
-        /// How long a host may take to come back after it announced a stop.
-        stop_grace: Time,
-        /// Whether the guests of a host that was shut down are recovered as soon as it reads Off.
-        recover_after_shutdown: bool,
-        /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or off.
-        storage_heartbeat: HeartbeatPlace,
-        /// The Ceph cluster in which a host is blocklisted when no level works: FSID, USER@FSID, or off. Its guests may then
-        /// still run and use the network.
-        ceph_fencing: CephCluster,
-        /// A directory that all hosts share, or off. With it, watchdogs reset hosts that no level can switch off; and also
-        /// healthy ones that reach neither a quorum nor that directory for a whole lease.
-        watchdog_fencing: MailboxDirectory,
-        watchdog_lease: Time,
-        /// Whether hosts restart a timer of their BMC, so that one that hangs is fenced within seconds.
-        bmc_heartbeat: bool,
-        /// Time between two checks of a guest for a hang. With 0, each agent's own value applies.
-        guest_check_interval: TimeOrOff,
-        /// Such intervals after which a guest hangs. With 0, each agent's own value applies.
-        guest_check_threshold: u32,
-        /// Guests may be given this multiple of a host's memory.
-        overcommit: Ratio,
-        /// Paths below which all of its hosts see the same storage.
-        shared_storage: List,
-        /// Guests may be given this multiple of a host's logical CPUs, or off.
-        vcpu_ratio: VcpuRatio,
-        /// How many hosts it should be able to lose.
-        tolerate: u8,
-        /// How long a host must be stable before it gets its guests back by itself, or off.
-        restore_after: TimeOrOff,
-        /// The URI for those migrations, with {host} for the target's name.
-        restore_uri: String,
-        restore_tls: bool,
-        /// Whether reserved hosts take recovered instances.
-        method: Method,
-        rules: Rules,
     }
 }
 

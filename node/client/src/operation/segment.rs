@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Added, Change, FencingOptions, HeartbeatSetting, HostId, Inheritable, Placement, Planning, PolicyChange,
-    PolicyField, RecoveryMethod, Rejected, Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch,
-    ServiceStep, Settings, Version,
+    Added, Change, FencingOptions, HostId, Inheritable, Placement, PolicyChange, PolicyField, RecoveryMethod, Rejected,
+    Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch, ServiceStep, Settings, Version,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -86,7 +85,7 @@ pub fn plain_paths(paths: &[String]) -> BTreeSet<String> {
 
 impl SegmentValues {
     /// Returns the segment with these values in place. It does not look up what the segment inherits.
-    fn over(&self, base: Segment) -> Result<Segment, Failure> {
+    pub(crate) fn over(&self, base: Segment) -> Result<Segment, Failure> {
         let mut segment = base.patched(&self.policy)?;
         segment.method = self.method.unwrap_or(segment.method);
         segment.rules = self.rules.over(&segment.rules)?;
@@ -181,29 +180,34 @@ async fn create(context: &mut Context, id: &SegmentId, mut values: SegmentValues
     context.done(format!("segment {id} created{in_force}{risks}"))
 }
 
-/// Repeating that a setting is off must work at every cluster version, also at one that does not have the setting.
-async fn drop_newer_defaults(client: &mut Client, patch: &mut SegmentPatch) -> Result<(), Failure> {
-    let has_switches = patch.storage_heartbeat.is_some() || patch.recover_after_shutdown.is_some();
-    if !has_switches && !has_guest_checks(patch) && patch.planning.is_unset() && patch.fencing.is_unset() {
-        return Ok(());
-    }
-    let version = read::cluster(client).await?.version;
-    patch
-        .storage_heartbeat
-        .take_if(|place| *place == HeartbeatSetting::default() && version < Version::IDENTIFIES_STORAGE);
-    patch.recover_after_shutdown.take_if(|is_on| !*is_on && version < Version::RECORDS_GUESTS);
-    patch.guest_check_interval.take_if(|time| time.0 == 0 && version < Version::TUNES_MONITORS);
-    patch.guest_check_threshold.take_if(|count| *count == 0 && version < Version::TUNES_MONITORS);
-    if version < Version::PLANS_PLACEMENT && Planning::default().patched(&patch.planning) == Planning::default() {
-        patch.planning = Added::default();
-    }
-    if version < Version::HAS_FALLBACKS
-        && FencingOptions::default().patched(&patch.fencing) == FencingOptions::default()
-    {
-        patch.fencing = Added::default();
-    }
-    Ok(())
+/// Returns the cluster version that a patch needs.
+fn version_of(patch: &SegmentPatch) -> Version {
+    Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch: patch.clone() }).since()
 }
+
+/// Returns whether a patch only gives their defaults to options that a cluster version does not have.
+fn is_newer_default(patch: &SegmentPatch, version: Version) -> bool {
+    // Every patch needs version 4, also one of values that an older cluster has and that may not be the defaults there.
+    let is_newer = version_of(patch) > version.max(Version::PROTECTS_HOSTS);
+    is_newer && Segment::default().patched(patch) == Ok(Segment::default())
+}
+
+macro_rules! newer_defaults {
+    ($($section:ident { $($name:ident { stored $stored:tt given { $($given:tt)+ } $($others:tt)* })* })*) => {
+        /// Repeating that an option is off must work at every cluster version, also at one that does not have it.
+        fn drop_newer_defaults(values: &mut SegmentValues, version: Version) {
+            $($(
+                let mut alone = SegmentValues::default();
+                alone.$($given)+.clone_from(&values.$($given)+);
+                if is_newer_default(&alone.policy, version) {
+                    values.$($given)+ = None;
+                }
+            )*)*
+        }
+    };
+}
+
+crate::segment_options!(newer_defaults);
 
 /// Returns the risks of what a change newly switches on, as the end of a message.
 fn risks(before: &Segment, after: &Segment) -> String {
@@ -221,7 +225,9 @@ async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -
         context.commit_all(vec![Change::SegmentRecovery { segment: id.clone(), method: None, rules: None }]).await?;
         return context.done(format!("segment {id} was changed by the first request with this key"));
     }
-    drop_newer_defaults(&mut context.client, &mut values.policy).await?;
+    if version_of(&values.policy) > Version::PROTECTS_HOSTS {
+        drop_newer_defaults(&mut values, read::cluster(&mut context.client).await?.version);
+    }
     // A repeated request is refused as such, whatever has become of the segment since.
     if matches!(context.ids, RequestIds::Once(_)) {
         match &values.clone().changes(&Segment { id: id.clone(), ..Segment::default() })[..] {
@@ -363,6 +369,19 @@ mod tests {
         segment.policy.location = Some("dc".parse().unwrap());
         segment.policy.own = [PolicyField::Enabled].into();
         segment
+    }
+
+    #[test]
+    fn only_the_defaults_of_options_that_the_cluster_lacks_are_dropped() {
+        let kept = SegmentPatch { power_on: Some(false), guest_check_threshold: Some(5), ..SegmentPatch::default() };
+        let mut all = SegmentPatch { recover_after_shutdown: Some(false), ..kept.clone() };
+        all.fencing.lease = Some(FencingOptions::default().lease);
+        all.planning.restore_uri = Some(quorumfence_machine::DEFAULT_URI.into());
+        for (version, expected) in [(3, &kept), (4, &kept), (5, &all)] {
+            let mut given = values(all.clone());
+            drop_newer_defaults(&mut given, Version(version));
+            assert_eq!(given.policy, *expected, "version {version}");
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The scalar values of a site file, each with its parser and its schema.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -74,6 +75,23 @@ pub struct Scalar(pub String);
 
 schema!(Scalar, { "type": ["string", "number", "boolean"] });
 
+/// Converts between a type of this file and the value in it, as the table of segment options needs.
+macro_rules! wraps {
+    ($name:ident($inner:ty)) => {
+        impl From<$inner> for $name {
+            fn from(inner: $inner) -> Self {
+                Self(inner)
+            }
+        }
+
+        impl From<$name> for $inner {
+            fn from(outer: $name) -> Self {
+                outer.0
+            }
+        }
+    };
+}
+
 /// Declares a setting that is `off` or a text which the machine parses.
 macro_rules! text_or_off {
     ($(#[$doc:meta])* $name:ident($inner:ty), $pattern:literal) => {
@@ -83,6 +101,7 @@ macro_rules! text_or_off {
 
         schema!($name, { "type": "string", "pattern": $pattern });
         from_text!($name);
+        wraps!($name($inner));
 
         impl FromStr for $name {
             type Err = String;
@@ -121,6 +140,13 @@ text_or_off! {
 pub struct List(pub Vec<String>);
 
 schema!(List, { "type": ["array", "string"], "items": { "type": "string" } });
+wraps!(List(Vec<String>));
+
+impl From<BTreeSet<String>> for List {
+    fn from(items: BTreeSet<String>) -> Self {
+        Self(Vec::from_iter(items))
+    }
+}
 
 impl<'de> Deserialize<'de> for List {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -147,6 +173,7 @@ pub struct Ratio(pub u32);
 
 schema!(Ratio, { "type": "number", "minimum": 0.1, "maximum": 10 });
 from_text!(Ratio);
+wraps!(Ratio(u32));
 
 impl FromStr for Ratio {
     type Err = &'static str;
@@ -169,6 +196,7 @@ pub struct VcpuRatio(pub u32);
 
 schema!(VcpuRatio, { "anyOf": [{ "type": "number", "minimum": 0.1, "maximum": 64 }, { "enum": ["off", false] }] });
 from_text!(VcpuRatio);
+wraps!(VcpuRatio(u32));
 
 /// Tools that read YAML 1.1, such as Ansible, turn a bare `off` into `false`.
 fn is_off(text: &str) -> bool {
@@ -194,6 +222,7 @@ pub struct TimeOrOff(pub machine::Millis);
 
 schema!(TimeOrOff, { "anyOf": [{ "type": "string" }, { "const": false }] });
 from_text!(TimeOrOff);
+wraps!(TimeOrOff(machine::Millis));
 
 impl FromStr for TimeOrOff {
     type Err = String;

@@ -9,9 +9,9 @@ pub(super) enum Switch {
     Off,
 }
 
-impl Switch {
-    pub(super) fn is_on(self) -> bool {
-        self == Self::On
+impl From<Switch> for bool {
+    fn from(switch: Switch) -> Self {
+        switch == Switch::On
     }
 }
 
@@ -36,9 +36,9 @@ impl InheritableArgs {
     /// Returns the values that were given.
     pub(super) fn given(&self) -> Inheritable {
         Inheritable {
-            enabled: self.ha.map(Switch::is_on),
+            enabled: self.ha.map(bool::from),
             failure_threshold: self.failure_threshold,
-            evacuation_enabled: self.evacuation.map(Switch::is_on).or(self.no_evacuation.then_some(false)),
+            evacuation_enabled: self.evacuation.map(bool::from).or(self.no_evacuation.then_some(false)),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 mod create;
 mod delete;
-mod placement;
 mod recovery;
 mod set;
 mod values;

@@ -4,8 +4,7 @@ use quorumfence_machine::SegmentId;
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::segment::SegmentOperation;
 
-use super::placement::PlacementArgs;
-use super::values::ValueArgs;
+use super::values::{self, PlacementArgs, ValueArgs};
 use crate::cli::{ChangeArgs, Globals};
 
 /// Arguments of `segment create`.
@@ -27,7 +26,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let values = args.placement.with(args.values.given());
+    let values = values::given(args.values, args.placement);
     let mut context = args.change.context(globals, "")?;
     SegmentOperation::Create(values).run(&mut context, &args.segment).await?.print(globals.output)
 }

@@ -1,14 +1,13 @@
 //! `quorumfence segment set`
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use quorumfence_machine::{PolicyField, SegmentId, SegmentPatch};
+use quorumfence_machine::{PolicyField, SegmentId};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::segment::{SegmentOperation, SegmentValues};
 use quorumfence_node_client::view::segment::INHERITABLE;
 
 use super::super::policy;
-use super::placement::PlacementArgs;
-use super::values::ValueArgs;
+use super::values::{self, PlacementArgs, ValueArgs};
 use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 /// Arguments of `segment set`.
@@ -45,8 +44,9 @@ fn inheritable() -> impl TypedValueParser<Value = PolicyField> {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let inherit = args.inherit.into_iter().collect();
-    let values = args.placement.with(SegmentPatch { inherit, leave_location: args.no_location, ..args.values.given() });
+    let mut values = values::given(args.values, args.placement);
+    values.policy.inherit = args.inherit.into_iter().collect();
+    values.policy.leave_location = args.no_location;
     if values == SegmentValues::default() {
         return Err(policy::nothing_to_set("segment"));
     }

@@ -1,8 +1,10 @@
 //! Forms for segments.
 
-use quorumfence_machine::{FencingOptions, GuestCheckTiming, LOSSES_MAX, RecoveryMethod, Reserve, Segment, State};
-use quorumfence_node_client::Failure;
+use std::ops::RangeInclusive;
+
+use quorumfence_machine::{self as machine, Millis, RecoveryMethod, Reserve, Segment, State};
 use quorumfence_node_client::view::segment::{INHERITABLE, SegmentView};
+use quorumfence_node_client::{Failure, segment_options};
 
 use super::locations;
 use crate::api::console::form::{Field, Form, Kind, reason};
@@ -42,77 +44,71 @@ fn location(state: &State, segment: &Segment) -> Vec<Field> {
     fields
 }
 
-fn policy(segment: &Segment) -> [Field; 7] {
-    [
-        Field::duration("checkIntervalMs", "Check interval", segment.check_interval.0)
-            .help("Keep threshold times interval longer than a reboot of your switches."),
-        Field::duration("stopGraceMs", "Stop grace", segment.policy.stop_grace.0)
-            .help("How long a host may take to come back after it announced a stop."),
-        Field::choice("method", "Recovery method", RecoveryMethod::ALL.map(RecoveryMethod::name))
-            .value(segment.method.name())
-            .help("auto uses ordinary hosts, reserved_host reserved ones; the other two try one kind first."),
-        Field::new("minimumHealthyPercent", "Minimum healthy", Kind::Number(0, 100))
-            .value(segment.minimum_healthy_percent)
-            .help("In percent of its hosts. Below it, fences wait for a person."),
-        Field::switch("powerOn", "Power on after a fence", segment.policy.power_on),
-        Field::switch("recoverAfterShutdown", "Recover after a shutdown", *segment.policy.recover_after_shutdown).help(
-            "The guests of a host that was shut down start elsewhere once it reads Off, and not after the grace.",
-        ),
-        Field::new("storageHeartbeat", "Storage heartbeats", Kind::Text)
-            .value(&*segment.policy.storage_heartbeat)
-            .help(
-                "off, rados:POOL or a shared directory. With the default wait, a silent host that stops writing \
-                 there is fenced after 15 s.",
-            ),
-    ]
+fn method(segment: &Segment) -> Field {
+    Field::choice("method", "Recovery method", RecoveryMethod::ALL.map(RecoveryMethod::name))
+        .value(segment.method.name())
+        .help("auto uses ordinary hosts, reserved_host reserved ones; the other two try one kind first.")
 }
 
-fn fencing(options: &FencingOptions) -> [Field; 4] {
-    [
-        Field::new("cephFencing", "Ceph fencing: off, or the cluster's fsid", Kind::Text)
-            .value(&options.ceph)
-            .help(FencingOptions::CEPH_RISK),
-        Field::new("watchdogFencing", "Self-fencing: off, or a shared directory", Kind::Text)
-            .value(&options.watchdog)
-            .help(FencingOptions::WATCHDOG_RISK),
-        Field::duration("watchdogLeaseMs", "Watchdog lease", options.lease.0)
-            .help("Keep it longer than a reboot of your switches."),
-        Field::switch("bmcHeartbeat", "BMC heartbeat", options.bmc_heartbeat)
-            .help("A silent host that has also stopped restarting its BMC's timer is fenced within seconds."),
-    ]
+/// Defines the fields of each section of the table of segment options.
+macro_rules! fields {
+    ($($section:ident { $($name:ident {
+        stored { $($stored:tt)+ }
+        given $given:tt flag $flag:tt site $site:tt
+        rest { $(#[$description:meta])* key $key:tt: $type:ty }
+        form { $($kind:ident($($argument:expr),+) $(, $help:expr)?)? }
+        $($others:tt)*
+    })* })*) => {
+        enum Section {
+            $($section,)*
+        }
+
+        impl Section {
+            fn fields(self, segment: &Segment) -> Vec<Field> {
+                let mut fields = Vec::new();
+                match self {
+                    $(Self::$section => {$(
+                        // It stays unused in a row that has no field.
+                        let _value = &segment.$($stored)+;
+                        $(fields.push($kind($key, _value, $($argument),+)$(.help($help))?);)?
+                    )*})*
+                }
+                fields
+            }
+        }
+    };
 }
 
-fn guest_checks(timing: GuestCheckTiming) -> [Field; 2] {
-    [
-        Field::duration("guestCheckIntervalMs", "Guest check interval", timing.interval.0)
-            .help("How often guests are checked for a hang. With 0 each agent's own value applies, by default 30 s."),
-        Field::new("guestCheckThreshold", "Guest check threshold", Kind::Number(0, GuestCheckTiming::THRESHOLD_MAX.into()))
-            .value(timing.threshold)
-            .help("Intervals without an answer and without I/O after which a guest hangs. With 0 each agent's own value applies, by default 3."),
-    ]
+segment_options!(fields);
+
+// These are the kinds of field that a row can name.
+
+fn switch(key: &'static str, is_on: &bool, label: &str) -> Field {
+    Field::switch(key, label, *is_on)
 }
 
-/// Nova places its own servers.
-fn planning(segment: &Segment) -> Vec<Field> {
-    let planning = &segment.policy.planning;
-    let fields = [
-        Field::new("tolerate", "Host losses to tolerate", Kind::Number(0, LOSSES_MAX as u64))
-            .value(planning.losses_wanted)
-            .help("A person is called when the segment could not lose so many hosts."),
-        Field::list("sharedStorage", "Shared storage", &segment.placement.shared_storage)
-            .help("Paths below which all of its hosts see the same storage."),
-        Field::new("overcommitPercent", "Memory limit", Kind::Number(10, 1000))
-            .value(segment.placement.overcommit_percent)
-            .help("In percent of a host's memory."),
-        Field::new("vcpuPercent", "vCPU limit", Kind::Number(0, 6400))
-            .value(planning.vcpu_percent)
-            .help("In percent of a host's logical CPUs. 0 is no limit."),
-        Field::duration("restoreAfterMs", "Restore hosts after", planning.restore_after.0)
-            .help("A host that is back gets its guests again once it has been stable for this long. 0 is never."),
-        Field::new("restoreUri", "Migration URI for that", Kind::Text).value(planning.restore_options().uri),
-        Field::switch("restoreTls", "TLS for that", planning.restore_tls),
-    ];
-    if segment.platform.is_nova() { Vec::new() } else { fields.into() }
+fn duration(key: &'static str, time: &Millis, label: &str) -> Field {
+    Field::duration(key, label, time.0)
+}
+
+fn number(key: &'static str, value: impl ToString, label: &str, range: RangeInclusive<u64>) -> Field {
+    Field::new(key, label, Kind::Number(*range.start(), *range.end())).value(value)
+}
+
+fn text(key: &'static str, value: impl ToString, label: &str) -> Field {
+    Field::new(key, label, Kind::Text).value(value)
+}
+
+fn list(key: &'static str, items: impl IntoIterator<Item = impl ToString>, label: &str) -> Field {
+    Field::list(key, label, items)
+}
+
+fn placement(segment: &Segment) -> Vec<Field> {
+    if segment.platform.is_nova() {
+        // Nova places its own servers.
+        return Vec::new();
+    }
+    [Section::Placement.fields(segment), Section::Planning.fields(segment)].concat()
 }
 
 pub(super) fn create() -> Form {
@@ -120,7 +116,8 @@ pub(super) fn create() -> Form {
     Form::new("Create segment", BACK, segments::create)
         .fields([Field::new("name", "Name", Kind::Text).required(), platform])
         .fields(inheritable(&Segment::default()))
-        .fields(policy(&Segment::default()))
+        .fields(Section::Basic.fields(&Segment::default()))
+        .fields([method(&Segment::default())])
 }
 
 pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure> {
@@ -135,10 +132,10 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
         "edit" => Form::new(format!("Edit segment {}", segment.id), BACK, segments::set)
             .edits(location(state, segment))
             .fields(inheritable(segment))
-            .fields(policy(segment))
-            .fields(fencing(&segment.policy.fencing))
-            .fields(guest_checks(*segment.policy.guest_checks))
-            .fields(planning(segment))
+            .fields(Section::Basic.fields(segment))
+            .fields([method(segment)])
+            .fields(Section::OptIn.fields(segment))
+            .fields(placement(segment))
             .fields([reserved, reason()]),
         "delete" => Form::new(format!("Delete segment {}", segment.id), BACK, segments::delete).dangerous(&segment.id),
         _ => return Err(not_found("action")),

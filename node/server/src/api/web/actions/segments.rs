@@ -1,15 +1,15 @@
 //! Actions on segments and locations.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::str::FromStr;
 
-use quorumfence_machine::{
-    Added, FencingPatch, Inheritable, Millis, PlanningPatch, Platform, RecoveryMethod, SegmentPatch,
-};
-use quorumfence_node_client::Failure;
+use quorumfence_machine::{Inheritable, Millis, Platform, RecoveryMethod};
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::location::LocationOperation;
 use quorumfence_node_client::operation::segment::{RulesPatch, SegmentOperation, SegmentValues};
 use quorumfence_node_client::view::segment::INHERITABLE;
+use quorumfence_node_client::{Failure, segment_options};
 use serde::Deserialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -20,61 +20,94 @@ use crate::api::web::call::{Call, invalid, parse};
 pub(crate) const PLATFORMS: [(&str, Platform); 3] =
     [("libvirt", Platform::Libvirt), ("nova", Platform::Nova), ("nova-shared-disks", Platform::NovaSharedDisks)];
 
-/// A new segment, or a change of one, in which what is left out stays.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct SegmentRequest {
-    /// Only for a new segment.
-    name: Option<String>,
-    ha_enabled: Option<bool>,
-    failure_threshold: Option<u32>,
-    check_interval_ms: Option<u64>,
-    evacuation_enabled: Option<bool>,
-    minimum_healthy_percent: Option<u8>,
-    power_on: Option<bool>,
-    stop_grace_ms: Option<u64>,
-    /// Whether the guests of a host that was shut down are recovered as soon as it reads Off.
-    recover_after_shutdown: Option<bool>,
-    /// rados:POOL, rados:USER@POOL, a shared directory, or off.
-    storage_heartbeat: Option<String>,
-    /// The Ceph cluster in which hosts are blocklisted: FSID, USER@FSID, or off.
-    ceph_fencing: Option<String>,
-    /// The shared directory for self-fencing, or off.
-    watchdog_fencing: Option<String>,
-    watchdog_lease_ms: Option<u64>,
-    bmc_heartbeat: Option<bool>,
-    /// Time between two checks of a guest for a hang; 0 leaves it to each agent's configuration.
-    guest_check_interval_ms: Option<u64>,
-    /// Such intervals after which a guest hangs; 0 leaves it to each agent's configuration.
-    guest_check_threshold: Option<u32>,
-    /// libvirt, nova or nova-shared-disks.
-    instances: Option<String>,
-    /// auto, reserved_host, auto_priority or rh_priority.
-    method: Option<String>,
-    /// Rules of a Nova segment, by the names that its recovery shows.
-    rules: Option<BTreeMap<String, Value>>,
-    /// All its reserved hosts.
-    reserved_hosts: Option<Vec<String>>,
-    /// The overcommit ratio times 100: 10 to 1000.
-    overcommit_percent: Option<u32>,
-    shared_storage: Option<Vec<String>>,
-    /// The vCPU ratio times 100: 10 to 6400, or 0 for no limit.
-    vcpu_percent: Option<u32>,
-    /// How many hosts it should be able to lose: 0 to 8.
-    tolerate: Option<u8>,
-    /// How long a host must be stable before it gets its guests back by itself; 0 for never.
-    restore_after_ms: Option<u64>,
-    /// How the sources of those migrations reach the host.
-    restore_uri: Option<String>,
-    restore_tls: Option<bool>,
-    /// An empty name leaves the location.
-    location: Option<String>,
-    /// The values to take from the location again: ha, failure-threshold and evacuation.
-    #[serde(default)]
-    inherit: Vec<String>,
-    /// For the audit trail.
-    #[serde(default)]
-    reason: String,
+/// Defines the body of a request, with a key for each row of the table of segment options.
+macro_rules! request {
+    ($($section:ident { $($name:ident {
+        stored $stored:tt
+        given { $($given:tt)+ }
+        flag $flag:tt site $site:tt
+        rest { $(#[$description:meta])* key $key:tt: $type:ty }
+        $($others:tt)*
+    })* })*) => {
+        /// A new segment, or a change of one, in which what is left out stays.
+        #[derive(Debug, Deserialize, ToSchema)]
+        #[serde(rename_all = "camelCase", deny_unknown_fields)]
+        pub(crate) struct SegmentRequest {
+            /// Only for a new segment.
+            name: Option<String>,
+            $($($(#[$description])* #[serde(rename = $key)] $name: Option<$type>,)*)*
+            /// libvirt, nova or nova-shared-disks.
+            instances: Option<String>,
+            /// auto, reserved_host, auto_priority or rh_priority.
+            method: Option<String>,
+            /// Rules of a Nova segment, by the names that its recovery shows.
+            rules: Option<BTreeMap<String, Value>>,
+            /// All its reserved hosts.
+            reserved_hosts: Option<Vec<String>>,
+            /// An empty name leaves the location.
+            location: Option<String>,
+            /// The values to take from the location again: ha, failure-threshold and evacuation.
+            #[serde(default)]
+            inherit: Vec<String>,
+            /// For the audit trail.
+            #[serde(default)]
+            reason: String,
+        }
+
+        impl SegmentRequest {
+            /// Returns the values that it gives to the options of the table.
+            fn options(&self) -> Result<SegmentValues, Failure> {
+                let mut values = SegmentValues::default();
+                $($(if let Some(value) = &self.$name {
+                    values.$($given)+ = Some(value.convert($key)?);
+                })*)*
+                Ok(values)
+            }
+        }
+    };
+}
+
+segment_options!(request);
+
+/// A value in JSON that stands for a `T`.
+trait Convert<T> {
+    /// Returns the `T`, or a failure that names the value's key.
+    fn convert(&self, key: &str) -> Result<T, Failure>;
+}
+
+/// A type that JSON has as it is stored.
+trait Plain: Copy {}
+
+impl Plain for bool {}
+impl Plain for u8 {}
+impl Plain for u32 {}
+
+impl<T: Plain> Convert<T> for T {
+    fn convert(&self, _key: &str) -> Result<T, Failure> {
+        Ok(*self)
+    }
+}
+
+impl Convert<Millis> for u64 {
+    fn convert(&self, _key: &str) -> Result<Millis, Failure> {
+        Ok(Millis(*self))
+    }
+}
+
+impl<T: FromStr<Err: Display>> Convert<T> for String {
+    fn convert(&self, key: &str) -> Result<T, Failure> {
+        parse(key, self)
+    }
+}
+
+impl<T, List> Convert<List> for Vec<String>
+where
+    T: FromStr<Err: Display>,
+    List: IntoIterator<Item = T> + FromIterator<T>,
+{
+    fn convert(&self, key: &str) -> Result<List, Failure> {
+        self.iter().map(|item| parse(key, item)).collect()
+    }
 }
 
 fn named<T: Copy>(field: &str, choices: &[(&str, T)], name: &str) -> Result<T, Failure> {
@@ -85,54 +118,28 @@ fn named<T: Copy>(field: &str, choices: &[(&str, T)], name: &str) -> Result<T, F
 }
 
 impl SegmentRequest {
-    fn patch(&self) -> Result<SegmentPatch, Failure> {
-        let (enabled, failure_threshold) = (self.ha_enabled, self.failure_threshold);
-        Ok(SegmentPatch {
-            own: Inheritable { enabled, failure_threshold, evacuation_enabled: self.evacuation_enabled },
-            inherit: self.inherit.iter().map(|name| named("inherit", &INHERITABLE, name)).collect::<Result<_, _>>()?,
-            location: self.location.iter().find(|id| !id.is_empty()).map(|id| parse("location", id)).transpose()?,
-            leave_location: self.location.as_deref() == Some(""),
-            check_interval: self.check_interval_ms.map(Millis),
-            minimum_healthy_percent: self.minimum_healthy_percent,
-            power_on: self.power_on,
-            stop_grace: self.stop_grace_ms.map(Millis),
-            recover_after_shutdown: self.recover_after_shutdown,
-            storage_heartbeat: self
-                .storage_heartbeat
-                .as_ref()
-                .map(|place| parse("storageHeartbeat", place))
-                .transpose()?,
-            fencing: Added(FencingPatch {
-                ceph: self.ceph_fencing.as_ref().map(|cluster| parse("cephFencing", cluster)).transpose()?,
-                watchdog: self.watchdog_fencing.as_ref().map(|path| parse("watchdogFencing", path)).transpose()?,
-                lease: self.watchdog_lease_ms.map(Millis),
-                bmc_heartbeat: self.bmc_heartbeat,
-            }),
-            planning: Added(PlanningPatch {
-                vcpu_percent: self.vcpu_percent,
-                losses_wanted: self.tolerate,
-                restore_after: self.restore_after_ms.map(Millis),
-                restore_uri: self.restore_uri.clone(),
-                restore_tls: self.restore_tls,
-            }),
-            guest_check_interval: self.guest_check_interval_ms.map(Millis),
-            guest_check_threshold: self.guest_check_threshold,
-            platform: self.instances.as_ref().map(|name| named("instances", &PLATFORMS, name)).transpose()?,
-        })
-    }
-
     fn values(&self) -> Result<SegmentValues, Failure> {
-        let methods = RecoveryMethod::ALL.map(|method| (method.name(), method));
-        let reserved =
-            self.reserved_hosts.as_ref().map(|names| names.iter().map(|name| parse("reservedHosts", name)).collect());
-        Ok(SegmentValues {
-            policy: self.patch()?,
-            overcommit_percent: self.overcommit_percent,
-            shared_storage: self.shared_storage.clone(),
-            method: self.method.as_ref().map(|name| named("method", &methods, name)).transpose()?,
-            rules: RulesPatch(self.rules.clone().unwrap_or_default()),
-            reserved_hosts: reserved.transpose()?,
-        })
+        let mut values = self.options()?;
+        for name in &self.inherit {
+            values.policy.inherit.insert(named("inherit", &INHERITABLE, name)?);
+        }
+        match self.location.as_deref() {
+            Some("") => values.policy.leave_location = true,
+            Some(name) => values.policy.location = Some(parse("location", name)?),
+            None => {}
+        }
+        if let Some(name) = &self.instances {
+            values.policy.platform = Some(named("instances", &PLATFORMS, name)?);
+        }
+        if let Some(name) = &self.method {
+            let methods = RecoveryMethod::ALL.map(|method| (method.name(), method));
+            values.method = Some(named("method", &methods, name)?);
+        }
+        if let Some(names) = &self.reserved_hosts {
+            values.reserved_hosts = Some(names.convert("reservedHosts")?);
+        }
+        values.rules = RulesPatch(self.rules.clone().unwrap_or_default());
+        Ok(values)
     }
 }
 

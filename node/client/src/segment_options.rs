@@ -1,0 +1,510 @@
+//! The table of segment options, from which every front end is generated.
+//!
+//! A row is named by the option's key in site files. With dashes, that name is its flag. These are its parts:
+//!
+//! | part | content | read by |
+//! | --- | --- | --- |
+//! | `stored` | its place in the machine's `Segment` | the form and `site export` |
+//! | `given` | its place in [`SegmentValues`](crate::operation::segment::SegmentValues) | everything that changes it |
+//! | `flag` | help, type, and clap's settings | `node/src/cli/commands/segment/values.rs` |
+//! | `site` | description and type | `node/site/src/file/segment.rs` |
+//! | `rest` | description, key and type | `node/server/src/api/web/actions/segments.rs` |
+//! | `form` | kind of field with its label, and help | `node/server/src/api/console/forms/segments.rs` |
+//! | `view` | description, field, type, and its value unless it is off | `view/segment.rs` |
+//! | `column` | heading and cell in `segment list -o wide` | `view/segment.rs` |
+//!
+//! The types of `flag` and `site` become the stored type through `From`, and a text of `rest` through `FromStr`. Names
+//! in a row are looked up in the file that reads it, where `machine` is the state machine and `file` the site format.
+//!
+//! A new option usually goes at the end of `OptIn`. The location, the platform, the recovery method and Nova's rules
+//! have no row, because each front end presents them in a way of its own.
+
+/// Calls a macro with the whole table, in the form `Section { name { parts } ... } ...`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! segment_options {
+    ($front_end:ident) => { $front_end! {
+        // The console asks for these when a segment is created. Their places in the view and in the listing are fixed.
+        // The three that a location passes on share their flags and form fields with it.
+        Basic {
+            ha {
+                stored { policy.enabled }
+                given { policy.own.enabled }
+                flag {}
+                site {
+                    /// While this is false, its hosts are treated as in a disarmed cluster.
+                    bool
+                }
+                rest { key "haEnabled": bool }
+                form {}
+            }
+            failure_threshold {
+                stored { failure_threshold }
+                given { policy.own.failure_threshold }
+                flag {}
+                site {
+                    /// Checks in a row that a silent host must fail before it is fenced.
+                    u32
+                }
+                rest { key "failureThreshold": u32 }
+                form {}
+            }
+            check_interval {
+                stored { check_interval }
+                given { policy.check_interval }
+                flag {
+                    /// Time between checks. A silent host is fenced after --failure-threshold times this. Initially
+                    /// 30s.
+                    machine::Millis, value_name = "TIME", value_parser = duration::millis
+                }
+                site { file::Time }
+                rest { key "checkIntervalMs": u64 }
+                form {
+                    duration("Check interval"), "Keep threshold times interval longer than a reboot of your switches."
+                }
+            }
+            evacuation {
+                stored { evacuation_enabled }
+                given { policy.own.evacuation_enabled }
+                flag {}
+                site {
+                    /// Whether instances are moved after a fence.
+                    bool
+                }
+                rest { key "evacuationEnabled": bool }
+                form {}
+            }
+            minimum_healthy {
+                stored { minimum_healthy_percent }
+                given { policy.minimum_healthy_percent }
+                flag {
+                    /// A fence that would leave less than this share of the hosts healthy waits for a person. Initially
+                    /// 50.
+                    u8, value_name = "PERCENT"
+                }
+                site {
+                    /// The percentage of its hosts that must stay healthy.
+                    u8
+                }
+                rest { key "minimumHealthyPercent": u8 }
+                form {
+                    number("Minimum healthy", 0..=100), "In percent of its hosts. Below it, fences wait for a person."
+                }
+            }
+            power_on {
+                stored { policy.power_on }
+                given { policy.power_on }
+                flag {
+                    /// Whether a fenced host is powered on again after its instances are recovered. Initially off.
+                    Switch, value_enum, value_name = "SWITCH"
+                }
+                site {
+                    /// Whether a fenced host is powered on again.
+                    bool
+                }
+                rest { key "powerOn": bool }
+                form { switch("Power on after a fence") }
+            }
+            stop_grace {
+                stored { policy.stop_grace }
+                given { policy.stop_grace }
+                flag {
+                    /// How long a host may take to come back after it announced a stop or was powered on. Initially
+                    /// 15m.
+                    machine::Millis, value_name = "TIME", value_parser = duration::millis
+                }
+                site {
+                    /// How long a host may take to come back after it announced a stop.
+                    file::Time
+                }
+                rest { key "stopGraceMs": u64 }
+                form { duration("Stop grace"), "How long a host may take to come back after it announced a stop." }
+            }
+            recover_after_shutdown {
+                stored { policy.recover_after_shutdown.0 }
+                given { policy.recover_after_shutdown }
+                flag {
+                    /// Whether the guests of a host that was shut down are recovered as soon as it reads Off, and not
+                    /// after the grace. Initially off.
+                    Switch, value_enum, value_name = "SWITCH"
+                }
+                site {
+                    /// Whether the guests of a host that was shut down are recovered as soon as it reads Off.
+                    bool
+                }
+                rest {
+                    /// Whether the guests of a host that was shut down are recovered as soon as it reads Off.
+                    key "recoverAfterShutdown": bool
+                }
+                form {
+                    switch("Recover after a shutdown"),
+                    "The guests of a host that was shut down start elsewhere once it reads Off, and not after the \
+                     grace."
+                }
+            }
+            storage_heartbeat {
+                stored { policy.storage_heartbeat.0 }
+                given { policy.storage_heartbeat }
+                flag {
+                    /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or
+                    /// off. A silent host that stops writing them is fenced after 15s, unless you have changed the
+                    /// wait. Initially off.
+                    machine::HeartbeatSetting, value_name = "PLACE"
+                }
+                site {
+                    /// Where its hosts write storage heartbeats: rados:POOL, rados:USER@POOL, a shared directory, or off.
+                    file::HeartbeatPlace
+                }
+                rest {
+                    /// rados:POOL, rados:USER@POOL, a shared directory, or off.
+                    key "storageHeartbeat": String
+                }
+                form {
+                    text("Storage heartbeats"),
+                    "off, rados:POOL or a shared directory. With the default wait, a silent host that stops writing \
+                     there is fenced after 15 s."
+                }
+            }
+        }
+
+        // These are off until an operator sets them, and the view leaves them out until then.
+        OptIn {
+            ceph_fencing {
+                stored { policy.fencing.ceph }
+                given { policy.fencing.ceph }
+                flag {
+                    /// The Ceph cluster in which a host is blocklisted when no fencing level works: FSID, USER@FSID, or
+                    /// off. Its guests may then still run and use the network. Initially off.
+                    machine::CephFencing, value_name = "CLUSTER"
+                }
+                site {
+                    /// The Ceph cluster in which a host is blocklisted when no level works: FSID, USER@FSID, or off. Its guests may then
+                    /// still run and use the network.
+                    file::CephCluster
+                }
+                rest {
+                    /// The Ceph cluster in which hosts are blocklisted: FSID, USER@FSID, or off.
+                    key "cephFencing": String
+                }
+                form { text("Ceph fencing: off, or the cluster's fsid"), machine::FencingOptions::CEPH_RISK }
+                view {
+                    /// The Ceph cluster in which its hosts are blocklisted.
+                    ceph_fencing: String, |policy| policy.fencing.ceph.0.as_ref().map(ToString::to_string)
+                }
+                column { "CEPH FENCING", |view| dash(view.ceph_fencing.as_ref()) }
+            }
+            watchdog_fencing {
+                stored { policy.fencing.watchdog }
+                given { policy.fencing.watchdog }
+                flag {
+                    /// A directory that all hosts share, or off. With it, watchdogs reset hosts that no fencing level
+                    /// can switch off; and also healthy ones that reach neither a quorum nor that directory for a whole
+                    /// lease. Initially off.
+                    machine::WatchdogFencing, value_name = "DIR"
+                }
+                site {
+                    /// A directory that all hosts share, or off. With it, watchdogs reset hosts that no level can switch off; and also
+                    /// healthy ones that reach neither a quorum nor that directory for a whole lease.
+                    file::MailboxDirectory
+                }
+                rest {
+                    /// The shared directory for self-fencing, or off.
+                    key "watchdogFencing": String
+                }
+                form { text("Self-fencing: off, or a shared directory"), machine::FencingOptions::WATCHDOG_RISK }
+                view {
+                    /// The directory of its watchdogs' mailboxes.
+                    watchdog_fencing: String, |policy| policy.fencing.watchdog.0.clone()
+                }
+                column { "WATCHDOG FENCING", |view| dash(view.watchdog_fencing.as_ref()) }
+            }
+            watchdog_lease {
+                stored { policy.fencing.lease }
+                given { policy.fencing.lease }
+                flag {
+                    /// That lease. Keep it longer than a reboot of your switches. Initially 100s.
+                    machine::Millis, value_name = "TIME", value_parser = duration::millis
+                }
+                site { file::Time }
+                rest { key "watchdogLeaseMs": u64 }
+                form { duration("Watchdog lease"), "Keep it longer than a reboot of your switches." }
+                view { watchdog_lease_ms: u64, |policy| if_self_fencing(policy, policy.fencing.lease.0) }
+                column { "LEASE", |view| dash(view.watchdog_lease_ms.map(threshold)) }
+            }
+            bmc_heartbeat {
+                stored { policy.fencing.bmc_heartbeat }
+                given { policy.fencing.bmc_heartbeat }
+                flag {
+                    /// Whether hosts restart a timer of their BMC, so that one that hangs is fenced within seconds.
+                    /// Initially off.
+                    Switch, value_enum, value_name = "SWITCH"
+                }
+                site {
+                    /// Whether hosts restart a timer of their BMC, so that one that hangs is fenced within seconds.
+                    bool
+                }
+                rest { key "bmcHeartbeat": bool }
+                form {
+                    switch("BMC heartbeat"),
+                    "A silent host that has also stopped restarting its BMC's timer is fenced within seconds."
+                }
+                view { bmc_heartbeat: bool, |policy| unless_off(policy.fencing.bmc_heartbeat) }
+                column { "BMC HEARTBEAT", |view| switch(view.bmc_heartbeat.is_some()) }
+            }
+            guest_check_interval {
+                stored { policy.guest_checks.interval }
+                given { policy.guest_check_interval }
+                flag {
+                    /// Time between two checks of a guest for a hang: 1s to 1h. Initially 0, with which each agent's
+                    /// own value applies.
+                    machine::Millis, value_name = "TIME", value_parser = duration::millis_or_zero
+                }
+                site {
+                    /// Time between two checks of a guest for a hang. With 0, each agent's own value applies.
+                    file::TimeOrOff
+                }
+                rest {
+                    /// Time between two checks of a guest for a hang; 0 leaves it to each agent's configuration.
+                    key "guestCheckIntervalMs": u64
+                }
+                form {
+                    duration("Guest check interval"),
+                    "How often guests are checked for a hang. With 0 each agent's own value applies, by default 30 s."
+                }
+                view {
+                    /// Time between two checks of a guest. This and the next are left out while the agents' own values apply.
+                    guest_check_interval_ms: u64, |policy| unless_off(policy.guest_checks.interval.0)
+                }
+                column { "GUEST INTERVAL", |view| dash(view.guest_check_interval_ms.map(threshold)) }
+            }
+            guest_check_threshold {
+                stored { policy.guest_checks.threshold }
+                given { policy.guest_check_threshold }
+                flag {
+                    /// Such intervals without an answer and without I/O after which a guest hangs: 1 to 100. Initially
+                    /// 0, as above.
+                    u32, value_name = "COUNT"
+                }
+                site {
+                    /// Such intervals after which a guest hangs. With 0, each agent's own value applies.
+                    u32
+                }
+                rest {
+                    /// Such intervals after which a guest hangs; 0 leaves it to each agent's configuration.
+                    key "guestCheckThreshold": u32
+                }
+                form {
+                    number("Guest check threshold", 0..=machine::GuestCheckTiming::THRESHOLD_MAX.into()),
+                    "Intervals without an answer and without I/O after which a guest hangs. With 0 each agent's own \
+                     value applies, by default 3."
+                }
+                view { guest_check_threshold: u32, |policy| unless_off(policy.guest_checks.threshold) }
+                column { "GUEST THRESHOLD", |view| dash(view.guest_check_threshold) }
+            }
+        }
+
+        // These are for libvirt only. Their places in the view and in the listing are fixed.
+        Placement {
+            overcommit {
+                stored { placement.overcommit_percent }
+                given { overcommit_percent }
+                flag {
+                    /// Memory overcommit: guests may be given this multiple of a host's available memory, 0.1 to 10.
+                    /// Initially 1.
+                    file::Ratio, value_name = "RATIO"
+                }
+                site {
+                    /// Guests may be given this multiple of a host's memory.
+                    file::Ratio
+                }
+                rest {
+                    /// The overcommit ratio times 100: 10 to 1000.
+                    key "overcommitPercent": u32
+                }
+                form { number("Memory limit", 10..=1000), "In percent of a host's memory." }
+            }
+            shared_storage {
+                stored { placement.shared_storage }
+                given { shared_storage }
+                flag {
+                    /// A path below which all hosts of the segment see the same storage. Repeat it or use commas; the
+                    /// list replaces the earlier one.
+                    Vec<String>, value_name = "PATH", value_delimiter = ','
+                }
+                site {
+                    /// Paths below which all of its hosts see the same storage.
+                    file::List
+                }
+                rest { key "sharedStorage": Vec<String> }
+                form { list("Shared storage"), "Paths below which all of its hosts see the same storage." }
+            }
+        }
+
+        // These are for libvirt only, and off until an operator sets them.
+        Planning {
+            vcpu_ratio {
+                stored { policy.planning.vcpu_percent }
+                given { policy.planning.vcpu_percent }
+                flag {
+                    /// Guests may be given this multiple of a host's logical CPUs: 0.1 to 64, or off. Initially off.
+                    file::VcpuRatio, value_name = "RATIO"
+                }
+                site {
+                    /// Guests may be given this multiple of a host's logical CPUs, or off.
+                    file::VcpuRatio
+                }
+                rest {
+                    /// The vCPU ratio times 100: 10 to 6400, or 0 for no limit.
+                    key "vcpuPercent": u32
+                }
+                form { number("vCPU limit", 0..=6400), "In percent of a host's logical CPUs. 0 is no limit." }
+                view {
+                    /// The vCPU ratio times 100. This and the following values are left out while they are off.
+                    vcpu_percent: u32, |policy| unless_off(policy.planning.vcpu_percent)
+                }
+                column { "VCPU RATIO", |view| dash(view.vcpu_percent.map(|percent| f64::from(percent) / 100.0)) }
+            }
+            tolerate {
+                stored { policy.planning.losses_wanted }
+                given { policy.planning.losses_wanted }
+                flag {
+                    /// How many hosts it should be able to lose, up to 8. Below that, 'status --check' fails. Initially
+                    /// 0.
+                    u8, value_name = "COUNT"
+                }
+                site {
+                    /// How many hosts it should be able to lose.
+                    u8
+                }
+                rest {
+                    /// How many hosts it should be able to lose: 0 to 8.
+                    key "tolerate": u8
+                }
+                form {
+                    number("Host losses to tolerate", 0..=machine::LOSSES_MAX as u64),
+                    "A person is called when the segment could not lose so many hosts."
+                }
+                view {
+                    /// How many hosts it should be able to lose.
+                    tolerate: u8, |policy| unless_off(policy.planning.losses_wanted)
+                }
+                column { "TOLERATE", |view| dash(view.tolerate) }
+            }
+            restore_after {
+                stored { policy.planning.restore_after }
+                given { policy.planning.restore_after }
+                flag {
+                    /// A host that is back gets its guests again once it has been stable for this long: 10s to 24h, or
+                    /// off. Initially off.
+                    file::TimeOrOff, value_name = "TIME"
+                }
+                site {
+                    /// How long a host must be stable before it gets its guests back by itself, or off.
+                    file::TimeOrOff
+                }
+                rest {
+                    /// How long a host must be stable before it gets its guests back by itself; 0 for never.
+                    key "restoreAfterMs": u64
+                }
+                form {
+                    duration("Restore hosts after"),
+                    "A host that is back gets its guests again once it has been stable for this long. 0 is never."
+                }
+                view {
+                    /// How long a host must be stable before it gets its guests back by itself.
+                    restore_after_ms: u64, |policy| unless_off(policy.planning.restore_after.0)
+                }
+                column { "RESTORE AFTER", |view| dash(view.restore_after_ms.map(threshold)) }
+            }
+            restore_uri {
+                stored { policy.planning.restore_options().uri }
+                given { policy.planning.restore_uri }
+                flag {
+                    /// The URI for those migrations, as for 'host restore'. Initially qemu+ssh://{host}/system.
+                    String, value_name = "TEMPLATE"
+                }
+                site {
+                    /// The URI for those migrations, with {host} for the target's name.
+                    String
+                }
+                rest {
+                    /// How the sources of those migrations reach the host.
+                    key "restoreUri": String
+                }
+                form { text("Migration URI for that") }
+                view { restore_uri: String, |policy| if_restoring(policy, policy.planning.restore_options().uri) }
+            }
+            restore_tls {
+                stored { policy.planning.restore_tls }
+                given { policy.planning.restore_tls }
+                flag {
+                    /// Whether those migrations use TLS. Initially off.
+                    Switch, value_enum, value_name = "SWITCH"
+                }
+                site { bool }
+                rest { key "restoreTls": bool }
+                form { switch("TLS for that") }
+                view { restore_tls: bool, |policy| if_restoring(policy, policy.planning.restore_tls) }
+            }
+        }
+    } };
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::{GuestCheckTiming, Millis, Placement, Planning, Segment};
+    use serde_json::json;
+
+    use crate::operation::segment::SegmentValues;
+
+    /// Returns a segment in which no option has its default.
+    fn unusual() -> Segment {
+        let mut segment = Segment {
+            failure_threshold: 4,
+            check_interval: Millis(5000),
+            evacuation_enabled: false,
+            minimum_healthy_percent: 60,
+            ..Segment::default()
+        };
+        *segment.placement = Placement { overcommit_percent: 150, shared_storage: ["/srv/vm".into()].into() };
+        let policy = &mut segment.policy;
+        policy.enabled = false;
+        policy.power_on = true;
+        policy.stop_grace = Millis(60_000);
+        *policy.recover_after_shutdown = true;
+        *policy.storage_heartbeat = "/srv/heartbeats".parse().unwrap();
+        policy.fencing.ceph = "0a1b2c3d-0000-4000-8000-00000000abcd".parse().unwrap();
+        policy.fencing.watchdog = "/srv/mailboxes".parse().unwrap();
+        policy.fencing.lease = Millis(70_000);
+        policy.fencing.bmc_heartbeat = true;
+        *policy.guest_checks = GuestCheckTiming { interval: Millis(8000), threshold: 9 };
+        *policy.planning = Planning {
+            vcpu_percent: 400,
+            losses_wanted: 2,
+            restore_after: Millis(80_000),
+            restore_uri: "qemu+tls://{host}/system".into(),
+            restore_tls: true,
+        };
+        segment
+    }
+
+    #[test]
+    fn each_row_changes_the_value_that_it_shows() {
+        let wanted = unusual();
+        let mut segment = Segment::default();
+        macro_rules! set_each {
+            ($($section:ident { $($name:ident {
+                stored { $($stored:tt)+ } given { $($given:tt)+ } $($others:tt)*
+            })* })*) => {$($(
+                assert_ne!(segment.$($stored)+, wanted.$($stored)+, stringify!($name));
+                let mut values = SegmentValues::default();
+                let given = &mut values.$($given)+;
+                *given = serde_json::from_value(json!(wanted.$($stored)+)).unwrap();
+                segment = values.over(segment).unwrap();
+                assert_eq!(segment.$($stored)+, wanted.$($stored)+, stringify!($name));
+            )*)*};
+        }
+        segment_options!(set_each);
+        assert_eq!(segment, wanted);
+    }
+}
