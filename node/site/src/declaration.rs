@@ -9,7 +9,6 @@ use quorumfence_drivers::fencing::Registration;
 use quorumfence_drivers::fencing::agent::{AGENT_OPTION, is_outlet};
 use quorumfence_machine as machine;
 use quorumfence_node_client::operation::access::heartbeat_interval;
-use quorumfence_node_client::view::enrolment::OUTLET_NEEDS_LEVEL;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::site_host::{Addresses, Levels};
 
@@ -55,27 +54,38 @@ pub(crate) fn host(
     })
 }
 
+/// A device as it is sent to the cluster, and the level that the file names for it.
+struct DeclaredDevice {
+    level: Option<u32>,
+    clear: pb::ClearDevice,
+}
+
+impl DeclaredDevice {
+    fn is_outlet(&self) -> bool {
+        is_outlet(&self.clear.options.iter().map(|option| (option.name.clone(), option.value.clone())).collect())
+    }
+}
+
 fn levels(
     devices: Vec<Device>,
     bmc: Option<&Device>,
     known: Option<&machine::Host>,
     secrets: &Secrets,
 ) -> Result<Vec<pb::ClearLevel>, Obstacle> {
-    let (mut levels, mut level) = (BTreeMap::<u32, pb::ClearLevel>::new(), 0_u32);
+    let mut declared = Vec::new();
     for device in devices {
-        level = device.level.unwrap_or(level.saturating_add(1));
         let device = with_defaults(device, bmc);
         let mut clear = clear(&device, secrets)?;
-        let options = clear.options.iter().map(|option| (option.name.clone(), option.value.clone())).collect();
-        if device.level.is_none() && is_outlet(&options) {
-            return Err(Obstacle::Invalid(OUTLET_NEEDS_LEVEL.into()));
-        }
         let address = match (&device.address, device.driver()) {
             (Some(address), _) => address.trim().into(),
             (None, Driver::Agent) => String::new(),
             (None, Driver::Ipmi | Driver::Redfish) => reported_address(&device, known)?,
         };
         clear.address = stored_address(device.driver(), &address)?;
+        declared.push(DeclaredDevice { level: device.level, clear });
+    }
+    let mut levels = BTreeMap::<u32, pb::ClearLevel>::new();
+    for (level, DeclaredDevice { clear, .. }) in level_numbers(&declared).into_iter().zip(declared) {
         let devices = &mut levels.entry(level).or_default().devices;
         if devices.iter().any(|other| switch(other) == switch(&clear)) {
             return Err(Obstacle::Invalid(format!("level {level} has device {} twice", switch(&clear))));
@@ -83,6 +93,24 @@ fn levels(
         devices.push(clear);
     }
     Ok(levels.into_values().collect())
+}
+
+/// Returns the level of each device. One that names none gets the level after the previous device's, but an outlet joins
+/// the other outlets: a host runs on any one of its power feeds, so all of them must be off (rule 4).
+fn level_numbers(devices: &[DeclaredDevice]) -> Vec<u32> {
+    let outlets = devices.iter().filter(|device| device.is_outlet());
+    let mut level_of_outlets = outlets.filter_map(|outlet| outlet.level).min();
+    let mut numbers = Vec::new();
+    let mut level = 0_u32;
+    for device in devices {
+        level = device.level.unwrap_or(level.saturating_add(1));
+        if device.level.is_none() && device.is_outlet() {
+            numbers.push(*level_of_outlets.get_or_insert(level));
+        } else {
+            numbers.push(level);
+        }
+    }
+    numbers
 }
 
 /// Returns an address in the one spelling that the cluster stores.
@@ -300,9 +328,21 @@ mod tests {
     }
 
     #[test]
-    fn an_outlet_without_a_level_is_refused() {
-        let found = hosts("hosts: [{name: a, fencing: [{agent: fence_apc, address: p, options: {plug: 1}}]}]");
-        assert!(matches!(&found[0], Err(Obstacle::Invalid(why)) if why.starts_with("an outlet needs a level")));
+    fn an_outlet_without_a_level_joins_the_other_outlets() {
+        let outlet = |keys: &str| format!("{{agent: fence_apc, options: {{plug: 1}}, address: {keys}}}");
+        let bmc = |address: &str| format!("{{agent: fence_ipmilan, address: {address}}}");
+        for (devices, expected) in [
+            ([bmc("a"), outlet("p"), outlet("q"), bmc("b")], "a, p + q, b"),
+            ([outlet("p"), bmc("a"), outlet("q"), bmc("b")], "p + q, a, b"),
+            ([outlet("p"), bmc("a"), outlet("q, level: 5"), outlet("r, level: 6")], "a, p + q, r"),
+        ] {
+            let host = hosts(&format!("hosts: [{{name: a, fencing: [{}]}}]", devices.join(", "))).remove(0).unwrap();
+            let mut levels = Vec::new();
+            for level in host.fencing.unwrap().levels {
+                levels.push(Vec::from_iter(level.devices.into_iter().map(|device| device.address)).join(" + "));
+            }
+            assert_eq!(levels.join(", "), expected);
+        }
     }
 
     #[test]

@@ -160,6 +160,7 @@ mapping! {
     /// A fencing device.
     Device {
         /// Levels are tried in order, and all devices of one must be off. Default: the one after the previous device's.
+        /// An outlet joins the host's other outlets instead.
         level: u32,
         /// Default: agent if 'agent' is given, otherwise ipmi.
         driver: Driver,

@@ -158,6 +158,43 @@ fn over_https_the_cookie_is_secure() {
     assert_eq!(session.get("/").status, 200);
 }
 
+/// A fence agent whose outlets all read On.
+const PDU: &str = r#"#!/bin/sh
+cat >/dev/null
+echo '<resource-agent><parameter name="plug"/><action name="status"/><action name="off"/></resource-agent>'
+"#;
+
+#[test]
+fn an_outlet_without_a_level_joins_the_other_outlets_in_every_front_end() {
+    let mut site = Site::start(1);
+    let agent = site.lab.path("fence_own");
+    write(&agent, PDU);
+    std::fs::set_permissions(&agent, std::fs::Permissions::from_mode(0o755)).expect("it is there");
+    site.kill_controller(1);
+    site.run_controller(1, &format!("fence_agents = ['{}']", agent.display()));
+    let session = Http::log_in(&site.link(1), None);
+    write(&site.lab.path("site.yaml"), "{segments: [{name: rack}], hosts: [{name: a, segment: rack}]}");
+    site.must("site apply site.yaml --yes");
+
+    let first = site.must("host device add a --agent fence_own --option plug=1");
+    assert!(first.contains("No level was given, so the outlet begins level 1"), "{first}");
+    site.must("fence vouch a --level 1 --reason traced --yes");
+    // Without a plug it is no outlet, and begins level 2.
+    site.must("host device add a --agent fence_own");
+
+    let body = r#"{"driver": "agent", "options": {"agent": "fence_own", "plug": "2"}}"#;
+    let second = site.api(1, "operator").send("POST", "/hosts/a/devices", &[], body).text;
+    assert!(second.contains("joins the others in level 1") && second.contains("no fence uses it yet"), "{second}");
+    let typed = [("driver", "agent"), ("options", "agent=fence_own\nplug=3")];
+    assert_eq!(Form::open(&session, "/hosts/a/add-device").send(&session, &typed).status, 303);
+
+    let listed = site.must("host device list --columns device,wiring");
+    assert_eq!(
+        Vec::from_iter(listed.split_whitespace().skip(2)).join(" "),
+        "1.1 unconfirmed 1.2 unconfirmed 1.3 unconfirmed 2.1 unconfirmed"
+    );
+}
+
 #[test]
 #[ignore = "needs fence_dummy"]
 fn outlets_are_put_into_one_level_and_vouched_for_in_the_console_and_over_rest() {
@@ -171,7 +208,6 @@ fn outlets_are_put_into_one_level_and_vouched_for_in_the_console_and_over_rest()
         let options = format!("agent=fence_dummy\n{option}");
         Form::open(&session, "/hosts/a/add-device").send(&session, &[("driver", "agent"), ("options", &options)])
     };
-    assert!(add("plug=3").text.contains("outlet needs a level"));
     for feed in ["left", "right"] {
         assert_eq!(add(&format!("status_file={}", site.lab.path(feed).display())).status, 303);
     }

@@ -1,7 +1,7 @@
 //! Operations on a host's enrolment. A controller tries each new probe and device before anything is stored.
 
 use quorumfence_drivers::fencing::agent::is_outlet;
-use quorumfence_machine::{Enrolment, HostId, Trust};
+use quorumfence_machine::{Device, Enrolment, HostId, Trust};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 pub use quorumfence_proto::pb::host_device_request::Change as DeviceEdit;
@@ -138,6 +138,7 @@ impl EditDevice {
         if let Some(consequences) = self.consequences(&mut context.client, host).await? {
             context.confirm(host, &consequences)?;
         }
+        let adds_without_level = matches!(&self.0, DeviceEdit::Add(add) if add.level.is_none());
         let mut request = pb::HostDeviceRequest { mutation: None, host: host.to_string(), change: Some(self.0) };
         if context.only_previews(Wish::HostDevice(request.clone())).await? {
             return context.done("");
@@ -147,7 +148,10 @@ impl EditDevice {
         context.at = rpc!(context.client.change, host_device, request)?.at;
         // The change is made, so a failed read only shortens the message.
         let after = current(&mut context.client, host).await.ok().flatten();
-        let message = before.zip(after).map(|(before, after)| summary(host, &before, &after));
+        let message = before.zip(after).map(|(before, after)| {
+            let choice = if adds_without_level { level_chosen_for_outlet(&before, &after) } else { None };
+            summary(host, &before, &after, choice)
+        });
         context.done(message.unwrap_or_else(|| format!("the devices of host {host} are changed")))
     }
 }
@@ -166,12 +170,25 @@ async fn current(client: &mut Client, host: &HostId) -> Result<Option<Enrolment>
     Ok(read::host_record(&read::host(client, host).await?)?.enrolment)
 }
 
+/// Says into which level the controller has put a new outlet.
+fn level_chosen_for_outlet(before: &Enrolment, after: &Enrolment) -> Option<String> {
+    let is_new_outlet =
+        |device: &Device| is_outlet(&device.details.options) && !before.devices().any(|old| old.is_same(device));
+    let index = after.levels.iter().position(|level| level.devices.iter().any(is_new_outlet))?;
+    let number = index + 1;
+    if after.levels[index].devices.len() == 1 {
+        return Some(format!("No level was given, so the outlet begins level {number}"));
+    }
+    Some(format!("No level was given, so the outlet joins the others in level {number}, which must all be off"))
+}
+
 /// Lists the levels as they are now, and what an operator should know about the device that was logged in to.
-fn summary(host: &HostId, before: &Enrolment, after: &Enrolment) -> String {
+fn summary(host: &HostId, before: &Enrolment, after: &Enrolment, chosen_level: Option<String>) -> String {
     let levels = (1..).zip(&after.levels).map(|(number, level): (u32, _)| format!("level {number} is {level}"));
     let levels = Vec::from_iter(levels).join("; ");
     let mut sentences =
         vec![format!("host {host}: {}", if levels.is_empty() { "no fencing device is left" } else { &levels })];
+    sentences.extend(chosen_level);
     for device in
         after.devices().filter(|device| before.devices().all(|old| old.sealed_password != device.sealed_password))
     {

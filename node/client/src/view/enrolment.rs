@@ -6,6 +6,8 @@ use quorumfence_machine::{Device, Enrolment};
 pub const PING: &str = "ping address";
 pub const HEALTH: &str = "health endpoint";
 
+/// The refusal with which a controller of release 0.3.0 answers an outlet that names no level.
+#[doc(hidden)]
 pub const OUTLET_NEEDS_LEVEL: &str = "an outlet needs a level; give all power feeds of the host the same one";
 
 /// Returns what messages call a device.

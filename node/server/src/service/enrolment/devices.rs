@@ -2,7 +2,7 @@
 
 use quorumfence_drivers::fencing::agent::is_outlet;
 use quorumfence_machine::{Change, Device, Enrolment, HostId, Level};
-use quorumfence_node_client::view::enrolment::{OUTLET_NEEDS_LEVEL, devices_named};
+use quorumfence_node_client::view::enrolment::devices_named;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::host_device_request::{self as request, Add, Set};
 use quorumfence_proto::{convert, pb};
@@ -56,9 +56,6 @@ async fn checked<E: Environment>(node: &Node<E>, request: pb::HostDeviceRequest)
         request::Change::Add(Add { device, level }) => {
             let draft = Draft::new(&host, device.ok_or_else(|| Error::missing_field("add.device"))?)?;
             draft.check(node)?;
-            if level.is_none() && is_outlet(&draft.config().options) {
-                return Err(Error::InvalidArgument(OUTLET_NEEDS_LEVEL.into()).at("level"));
-            }
             (None, Some(draft), level)
         }
         request::Change::Set(Set { device, patch, unset, level, trust }) => {
@@ -113,6 +110,15 @@ fn check_level(levels: &[Level], level: Option<u32>) -> Result<(), Error> {
     }
 }
 
+/// Chooses the level for an outlet that names none: the first one that has outlets, or else a new last one.
+///
+/// A host runs on any one of its power feeds, so an outlet in a level of its own could read Off while the guests run.
+/// Joining a level only adds to what must read Off (rule 4), and the level then needs a new drill or word (rule 50).
+fn index_for_outlet(levels: &[Level]) -> usize {
+    let has_outlets = |level: &Level| level.devices.iter().any(|device| is_outlet(&device.details.options));
+    levels.iter().position(has_outlets).unwrap_or(levels.len())
+}
+
 impl Edit {
     fn change<E: Environment>(self, node: &Node<E>) -> Result<Change, Error> {
         let mut enrolment = enrolment(node, &self.host)?;
@@ -149,8 +155,12 @@ impl Edit {
             }
             (_, new, level) => {
                 levels.iter_mut().for_each(|level| level.devices.retain(|device| !is_old(device)));
+                let index = match (level, new) {
+                    (Some(level), _) => level as usize - 1,
+                    (None, Some(new)) if is_outlet(&new.details.options) => index_for_outlet(levels),
+                    (None, _) => levels.len(),
+                };
                 levels.push(Level { devices: Vec::new() });
-                let index = level.map_or(levels.len(), |level| level as usize) - 1;
                 levels[index].devices.extend(new.clone());
                 levels.retain(|level| !level.devices.is_empty());
             }

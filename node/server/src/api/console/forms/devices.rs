@@ -26,7 +26,7 @@ pub(super) fn add(host: &Host, back: String) -> Form {
         Field::new("user", "User", Kind::Text),
         Field::new("password", "Password", Kind::Password),
         Field::new("level", "Level", Kind::Number(1, 255))
-            .help("Empty for a new last level. An outlet needs one: the same for every power feed of the host."),
+            .help("If it is empty, an outlet joins the host's other outlets, and any other device begins a new level."),
         Field::new("options", "Options", Kind::Pairs).help(OPTIONS),
         secret(),
         Field::new("loginTimeoutMs", "Login timeout", Kind::Duration).help("Only for a slow device, such as 10s."),

@@ -21,7 +21,7 @@ use crate::api::web::call::{Call, invalid};
 pub(crate) struct DeviceRequest {
     /// ipmi, redfish or agent; only for a new device.
     driver: Option<String>,
-    /// From 1; a new device without one gets a new last level. An outlet needs one.
+    /// From 1; a new device without one gets a new last level, but an outlet joins the host's other outlets.
     level: Option<u32>,
     #[serde(default)]
     address: String,

@@ -25,7 +25,7 @@ pub struct Args {
     /// ipmi, redfish or agent. --agent implies the last.
     #[arg(long, value_name = "DRIVER", required_unless_present = "agent")]
     driver: Option<String>,
-    /// The level that it joins, from 1. An outlet needs one [default: a new last level].
+    /// The level that it joins, from 1 [default: a new last level; an outlet joins the host's other outlets].
     #[arg(long, value_name = "LEVEL")]
     level: Option<u32>,
     #[command(flatten)]
