@@ -74,10 +74,6 @@ impl NotifyTarget {
     pub fn protocol(&self) -> &'static str {
         if self.heartbeat.is_some() { "heartbeat" } else { self.kind.name() }
     }
-
-    pub(crate) fn has_version_5_parts(&self) -> bool {
-        !self.heartbeat.is_unset() || !self.recipients.is_unset()
-    }
 }
 
 /// A change of an API token, a notification target or a login.

@@ -38,15 +38,18 @@
 //! | 5 | the ends of console logins; rotation of the cluster key |
 //! | 5 | a segment's timing of guest checks; a guest's limit of restarts can be unset |
 
+mod change;
+mod guest;
+mod host;
+mod segment;
+
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Ending, Event, Finding, GuestAction, GuestEvent, HostEvent, HostStep,
-    IntegrationChange, Joiner, Label, MonitorEvent, Move, Outcome, Parking, PolicyChange, PolicyEvent, Proof,
-    RecoveryMethod, Role, Segment, ServiceStep, Stay, Uncertainty, Verdict, Vote,
+    Change, Destination, Driver, Event, Finding, GuestEvent, HostEvent, MonitorEvent, Parking, PolicyEvent, Proof, Stay,
 };
 
 /// A cluster version.
@@ -112,6 +115,21 @@ impl Version {
     pub const TUNES_MONITORS: Self = Self(5);
 }
 
+/// Returns the newest of the versions that the parts of a value need.
+fn newest(versions: impl IntoIterator<Item = Version>) -> Version {
+    versions.into_iter().max().unwrap_or(Version::FIRST)
+}
+
+/// Returns the version that a field needs: the one that added it, unless the field is `None`, false, zero or empty.
+fn if_set<T: Default + PartialEq>(field: &T, added_in: Version) -> Version {
+    if_changed(field, &T::default(), added_in)
+}
+
+/// Returns the version that a field needs: the one that added it, unless the field has this default.
+fn if_changed<T: PartialEq>(field: &T, default: &T, added_in: Version) -> Version {
+    if field == default { Version::FIRST } else { added_in }
+}
+
 impl Default for Version {
     fn default() -> Self {
         Self::FIRST
@@ -136,230 +154,49 @@ impl Hash for Version {
 impl Event {
     /// Returns whether a released client that knows this cluster version can read the event. All of them know version 3.
     pub fn is_known_in(&self, version: Version) -> bool {
-        if let Self::HostChanged { what: HostEvent::Monitor(event), .. } = self
-            && matches!(
-                event,
-                MonitorEvent::StoreFailed { .. } | MonitorEvent::StoreRecovered(_) | MonitorEvent::IoErrors { .. }
-            )
-        {
-            return version >= Version::IDENTIFIES_STORAGE;
-        }
-        if let Self::HostChanged { what: HostEvent::Vouched { .. } | HostEvent::DrillSilenced { .. }, .. } = self {
-            return version >= Version::CONFIRMS_LEVELS;
-        }
-        if let Self::InstanceChanged { what: GuestEvent::ProtectionLost, .. } = self {
-            return version >= Version::RECORDS_GUESTS;
-        }
-        if let Self::InstanceChanged { what: GuestEvent::EvacuationFailed(_) | GuestEvent::MigrationAsked, .. }
-        | Self::InstanceStays { why: Stay::FailedTooOften, .. } = self
-        {
-            return version >= Version::FOLLOWS_SERVERS;
-        }
-        if let Self::PolicyChanged(PolicyEvent::Rule { .. } | PolicyEvent::RuleDeleted(_))
-        | Self::InstanceChanged { what: GuestEvent::WaitTimedOut(_), .. }
-        | Self::HostChanged {
-            what: HostEvent::Labelled(_) | HostEvent::RelocationBegan(_) | HostEvent::RelocationEnded { .. },
-            ..
-        } = self
-        {
-            return version >= Version::PLANS_PLACEMENT;
-        }
-        if let Self::FindingChanged(_) | Self::HostChanged { what: HostEvent::RecoveryDrill(_), .. } = self {
-            return version >= Version::RECORDS_FINDINGS;
-        }
-        if let Self::HostChanged { what: HostEvent::Fallback(_), .. }
-        | Self::HostFenced { proof: Proof::StorageBlocked { .. } | Proof::LeaseExpired { .. }, .. }
-        | Self::RecoveryPlanned { to: Destination::Parked(Parking::MayStillWrite), .. } = self
-        {
-            return version >= Version::HAS_FALLBACKS;
-        }
-        if let Self::KeyRotated { .. } = self {
-            return version >= Version::ROTATES_KEYS;
-        }
-        let is_new = matches!(
-            self,
-            Self::InstanceChanged { .. }
-                | Self::PlacementChanged { .. }
-                | Self::HostChanged { .. }
-                | Self::PolicyChanged(_)
-                | Self::IntegrationChanged(_)
-                | Self::NotificationSettled { finding: Finding::Resolved | Finding::Degraded, .. }
-        ) || matches!(self, Self::FenceAttemptFailed { why, .. } if why.is_of_general_devices())
-            || matches!(self, Self::HostEnrolled { levels, .. } if levels.concat().contains(&Driver::Named));
-        version >= Version::GUARDS_GUESTS || !is_new
+        version >= self.since()
     }
-}
 
-impl Verdict {
-    /// Returns the version from which on a log may hold this verdict.
-    pub(crate) fn since(self) -> Version {
-        let Self::CannotTell(why) = self else { return Version::FIRST };
-        match why {
-            Uncertainty::CutOff | Uncertainty::AgentSilent | Uncertainty::NeverSeen => Version::FIRST,
-            Uncertainty::RunsThere => Version::TELLS_WHERE,
-            Uncertainty::Waiting | Uncertainty::Stopping | Uncertainty::Booting | Uncertainty::ProbeFailed => {
-                Version::PROTECTS_HOSTS
-            }
-            Uncertainty::Writing | Uncertainty::Dumping => Version::HAS_MONITORS,
+    #[expect(clippy::wildcard_enum_match_arm, reason = "every released client reads the events that are not named")]
+    fn since(&self) -> Version {
+        match self {
+            Self::HostChanged { what, .. } => match what {
+                HostEvent::Monitor(
+                    MonitorEvent::StoreFailed { .. } | MonitorEvent::StoreRecovered(_) | MonitorEvent::IoErrors { .. },
+                ) => Version::IDENTIFIES_STORAGE,
+                HostEvent::Vouched { .. } | HostEvent::DrillSilenced { .. } => Version::CONFIRMS_LEVELS,
+                HostEvent::Labelled(_) | HostEvent::RelocationBegan(_) | HostEvent::RelocationEnded { .. } => {
+                    Version::PLANS_PLACEMENT
+                }
+                HostEvent::RecoveryDrill(_) => Version::RECORDS_FINDINGS,
+                HostEvent::Fallback(_) => Version::HAS_FALLBACKS,
+                _ => Version::PROTECTS_HOSTS,
+            },
+            Self::InstanceChanged { what, .. } => match what {
+                GuestEvent::ProtectionLost => Version::RECORDS_GUESTS,
+                GuestEvent::EvacuationFailed(_) | GuestEvent::MigrationAsked => Version::FOLLOWS_SERVERS,
+                GuestEvent::WaitTimedOut(_) => Version::PLANS_PLACEMENT,
+                _ => Version::GUARDS_GUESTS,
+            },
+            Self::InstanceStays { why: Stay::FailedTooOften, .. } => Version::FOLLOWS_SERVERS,
+            Self::PolicyChanged(PolicyEvent::Rule { .. } | PolicyEvent::RuleDeleted(_)) => Version::PLANS_PLACEMENT,
+            Self::PolicyChanged(_) => Version::PROTECTS_HOSTS,
+            Self::FindingChanged(_) => Version::RECORDS_FINDINGS,
+            Self::HostFenced { proof: Proof::StorageBlocked { .. } | Proof::LeaseExpired { .. }, .. }
+            | Self::RecoveryPlanned { to: Destination::Parked(Parking::MayStillWrite), .. } => Version::HAS_FALLBACKS,
+            Self::KeyRotated { .. } => Version::ROTATES_KEYS,
+            Self::PlacementChanged { .. } => Version::GUARDS_GUESTS,
+            Self::IntegrationChanged(_) => Version::HAS_INTEGRATIONS,
+            Self::NotificationSettled { finding: Finding::Resolved | Finding::Degraded, .. } => Version(4),
+            Self::FenceAttemptFailed { why, .. } if why.is_of_general_devices() => Version::GENERAL_DEVICES,
+            Self::HostEnrolled { levels, .. } if levels.concat().contains(&Driver::Named) => Version::GENERAL_DEVICES,
+            // This includes a client that names no version at all.
+            _ => Version(0),
         }
     }
 }
 
 impl Change {
-    /// Returns the version from which on a log may hold this change.
-    #[expect(clippy::too_many_lines, reason = "one arm per change reads best in one table")]
-    pub fn since(&self) -> Version {
-        let is_ineligible = |step: &Move| step.to == Destination::Parked(Parking::NoEligibleHost);
-        let may_still_write = |step: &Move| step.to == Destination::Parked(Parking::MayStillWrite);
-        let is_general = |device: &Device| device.driver == Driver::Named || !device.details.is_unset();
-        let of_vote = |vote: &Vote| {
-            if vote.evidence.announcement.is_some() { Version::PROTECTS_HOSTS } else { vote.verdict.since() }
-        };
-        match self {
-            Self::Host { step: HostStep::Fallback(_), .. } => Version::HAS_FALLBACKS,
-            Self::RecoveryPlan { moves, .. } if moves.iter().any(may_still_write) => Version::HAS_FALLBACKS,
-            Self::SegmentCreate { segment } if !segment.policy.fencing.is_unset() => Version::HAS_FALLBACKS,
-            Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.fencing.is_unset() => Version::HAS_FALLBACKS,
-            Self::AgentReport { report, .. } if report.details.iter().any(|details| details.feeder.is_some()) => {
-                Version::HAS_FALLBACKS
-            }
-            Self::Host { step: HostStep::Vouch { .. }, .. } => Version::CONFIRMS_LEVELS,
-            Self::HostEnrol { enrolment, .. }
-                if enrolment.devices().any(|one| !one.details.status.wiring.is_unset()) =>
-            {
-                Version::CONFIRMS_LEVELS
-            }
-            Self::EvacuationResult { outcome: Outcome::Observed(Ending::Stranded(_)), .. } => Version::FOLLOWS_SERVERS,
-            Self::HostService { step: ServiceStep::Migrate(_) | ServiceStep::Drained, .. } => Version::FOLLOWS_SERVERS,
-            Self::AgentReport { report, .. } if report.servers().is_some() => Version::FOLLOWS_SERVERS,
-            Self::Finding(_)
-            | Self::Integration(IntegrationChange::Progress { .. })
-            | Self::Host { step: HostStep::RecoveryDrill { .. } | HostStep::RecoveryDrillAdvance, .. } => {
-                Version::RECORDS_FINDINGS
-            }
-            Self::Integration(IntegrationChange::TargetSet(target)) if target.has_version_5_parts() => {
-                Version::RECORDS_FINDINGS
-            }
-            Self::AgentReport { report, .. } if report.details.iter().any(|details| !details.writing.is_unset()) => {
-                Version::RECORDS_FINDINGS
-            }
-            Self::Integration(IntegrationChange::LoginEnd(_)) => Version::SHARES_LOGINS,
-            Self::Key(_) => Version::ROTATES_KEYS,
-            Self::SegmentCreate { segment } if !segment.policy.guest_checks.is_unset() => Version::TUNES_MONITORS,
-            Self::Policy(PolicyChange::Segment { patch, .. })
-                if patch.guest_check_interval.is_some() || patch.guest_check_threshold.is_some() =>
-            {
-                Version::TUNES_MONITORS
-            }
-            Self::Placement(_) => Version::PLANS_PLACEMENT,
-            Self::SegmentCreate { segment } if !segment.policy.planning.is_unset() => Version::PLANS_PLACEMENT,
-            Self::Policy(PolicyChange::Segment { patch, .. }) if !patch.planning.is_unset() => Version::PLANS_PLACEMENT,
-            Self::StateCopy { .. } => Version::RECORDS_GUESTS,
-            Self::InstanceRequest { action: GuestAction::Tag(change), .. } if *change.unset_max_restarts => {
-                Version::TUNES_MONITORS
-            }
-            Self::AgentReport { report, .. } if report.has_guest_records() => Version::RECORDS_GUESTS,
-            Self::InstanceRequest { action: GuestAction::Tag(change), .. } if change.copy_state.is_some() => {
-                Version::RECORDS_GUESTS
-            }
-            Self::InstanceRequest { action, .. } if action.is_offline_migration() => Version::RECORDS_GUESTS,
-            Self::SegmentCreate { segment } if *segment.policy.recover_after_shutdown => Version::RECORDS_GUESTS,
-            Self::Policy(PolicyChange::Segment { patch, .. }) if patch.recover_after_shutdown.is_some() => {
-                Version::RECORDS_GUESTS
-            }
-            Self::AgentReport { report, .. } if report.has_storage() => Version::IDENTIFIES_STORAGE,
-            Self::SegmentCreate { segment } if !segment.policy.storage_heartbeat.is_unset() => {
-                Version::IDENTIFIES_STORAGE
-            }
-            Self::Policy(PolicyChange::Segment { patch, .. }) if patch.storage_heartbeat.is_some() => {
-                Version::IDENTIFIES_STORAGE
-            }
-            Self::InstanceRequest { .. } | Self::InstanceForget { .. } | Self::SegmentPlacement { .. } => {
-                Version::GUARDS_GUESTS
-            }
-            Self::AgentReport { report, .. } if report.has_details() => Version::GUARDS_GUESTS,
-            Self::RecoveryResult { reason, .. } if !reason.is_unset() => Version::GUARDS_GUESTS,
-            Self::SegmentCreate { segment } if !segment.placement.is_unset() => Version::GUARDS_GUESTS,
-            Self::RecoveryPlan { moves, .. } if moves.iter().any(is_ineligible) => Version::GUARDS_GUESTS,
-            Self::Host { .. } | Self::Policy(_) => Version::PROTECTS_HOSTS,
-            Self::Integration(_) => Version::HAS_INTEGRATIONS,
-            Self::SegmentCreate { segment } if !segment.policy.is_unset() => Version::PROTECTS_HOSTS,
-            Self::HostEnrol { enrolment, .. } if !enrolment.more_probes.is_unset() => Version::PROTECTS_HOSTS,
-            Self::HostEnrol { enrolment, .. } if enrolment.devices().any(is_general) => Version::GENERAL_DEVICES,
-            Self::FenceResult { outcomes, .. } if outcomes.iter().any(Outcome::is_of_general_devices) => {
-                Version::GENERAL_DEVICES
-            }
-            Self::SegmentCreate { segment: Segment { label, .. } }
-            | Self::SegmentSet { label, .. }
-            | Self::HostPlace { label, .. }
-                if !label.alias.is_unset() =>
-            {
-                Version::REPLACES_MASAKARI
-            }
-            Self::SegmentCreate { segment: Segment { rules, .. } }
-            | Self::SegmentRecovery { rules: Some(rules), .. }
-                if rules.has_newer_rules() =>
-            {
-                Version::REPLACES_MASAKARI
-            }
-            Self::EvacuationPlan { instances: Outcome::Observed(all), .. }
-                if all.iter().any(|one| one.restore.is_some()) =>
-            {
-                Version::REPLACES_MASAKARI
-            }
-            Self::Votes { votes, .. } => votes.iter().map(of_vote).max().unwrap_or_default(),
-            Self::EvacuationPlan { instances: Outcome::Observed(all), .. } if all.iter().any(|one| one.tags_unread) => {
-                Version::READS_TAGS_AGAIN
-            }
-            Self::EvacuationTags { .. } => Version::READS_TAGS_AGAIN,
-            Self::SegmentCreate { segment } if segment.label != Label::default() => Version(2),
-            Self::SegmentCreate { segment } if segment.platform.is_nova() => Version(2),
-            Self::SegmentCreate { segment } if segment.method != RecoveryMethod::Auto => Version(2),
-            Self::ControllerRetire { .. }
-            | Self::DeviceCredentials { .. }
-            | Self::CertificatesEnd { .. }
-            | Self::Authority(_)
-            | Self::SegmentSet { .. }
-            | Self::SegmentRecovery { .. }
-            | Self::HostService { .. }
-            | Self::InstanceRestart { .. }
-            | Self::SegmentDelete { .. }
-            | Self::ReasonGive { .. }
-            | Self::DisarmFor { .. }
-            | Self::Rearm
-            | Self::SegmentSwitch { .. }
-            | Self::HostPlace { .. }
-            | Self::HostRelease { .. }
-            | Self::NotificationCreate { .. }
-            | Self::NotificationSettle { .. }
-            | Self::EvacuationPlan { .. }
-            | Self::EvacuationIntent { .. }
-            | Self::EvacuationResult { .. }
-            | Self::JoinTokenCreate { role: Role::Operator | Role::ReadOnly, .. }
-            | Self::Join { joiner: Joiner::Operator { .. } | Joiner::Reader { .. }, .. } => Version(2),
-            Self::ClusterCreate { .. }
-            | Self::ClusterUpgrade { .. }
-            | Self::SettingsSet { .. }
-            | Self::Arm { .. }
-            | Self::Disarm { .. }
-            | Self::JoinTokenCreate { .. }
-            | Self::JoinTokenRevoke { .. }
-            | Self::Join { .. }
-            | Self::SegmentCreate { .. }
-            | Self::HostEnrol { .. }
-            | Self::HostMaintenance { .. }
-            | Self::HostConfirmDead { .. }
-            | Self::AgentReport { .. }
-            | Self::HostAdmit { .. }
-            | Self::FenceDecide { .. }
-            | Self::PermitGrant { .. }
-            | Self::FenceResult { .. }
-            | Self::FenceNewBoot { .. }
-            | Self::RecoveryPlan { .. }
-            | Self::RecoveryResult { .. } => Version::FIRST,
-        }
-    }
-
     /// Returns the version that is in force after this change.
     pub fn version_after(&self, before: Version) -> Version {
         if let Self::ClusterCreate { version, .. } | Self::ClusterUpgrade { to: version } = self {

@@ -75,11 +75,6 @@ impl Rules {
         }
     }
 
-    /// Returns whether release 0.1.0 lacks one of the rules that are on.
-    pub(crate) fn has_newer_rules(&self) -> bool {
-        self.restore_states || self.rebuild_local_disks
-    }
-
     /// Returns the name and value of every rule.
     pub fn named(&self) -> [(&'static str, String); 13] {
         [

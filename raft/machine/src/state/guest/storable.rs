@@ -38,7 +38,7 @@ impl AgentReport {
     }
 
     /// Returns whether the report needs [`Version::IDENTIFIES_STORAGE`].
-    pub(crate) fn has_storage(&self) -> bool {
+    fn has_storage(&self) -> bool {
         if let Some(host) = self.details.as_ref()
             && host.storage.is_some()
         {
@@ -48,7 +48,7 @@ impl AgentReport {
     }
 
     /// Returns whether the report needs [`Version::RECORDS_GUESTS`].
-    pub(crate) fn has_guest_records(&self) -> bool {
+    fn has_guest_records(&self) -> bool {
         if let Some(host) = self.details.as_ref()
             && (*host.restores_state || !host.hardware.is_unset())
         {
