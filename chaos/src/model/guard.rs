@@ -89,7 +89,7 @@ guards! {
     SuspicionEndsNothing, "suspicion-ends-nothing", "raft/machine/src/state/recovery.rs, open",
         "recovery/a-suspected-target-keeps-its-order", fenced(1, 3, 4, 1);
     /// A start names the boot that it is meant for, and the agent refuses it in another.
-    StartNamesItsBoot, "start-names-its-boot", "raft/machine/src/agent.rs, ordered",
+    StartNamesItsBoot, "start-names-its-boot", "raft/machine/src/agent.rs, on_order",
         "recovery/a-start-for-a-boot-that-is-over", fenced(1, 3, 7, 1);
     /// A refusal is final for its token, however often the order arrives.
     RefusalIsFinal, "refusal-is-final", "raft/machine/src/agent.rs, close",
@@ -104,7 +104,7 @@ guards! {
     TargetFenceEndsIt, "target-fence-ends-it", "raft/machine/src/state/recovery.rs, open",
         "recovery/the-target-dies-and-nobody-is-left", fenced(1, 2, 6, 1);
     /// When every host was lost, one may return although instances still belong to it.
-    TotalLossHasAPath, "total-loss-has-a-path", "raft/machine/src/state/host.rs, instances_left",
+    TotalLossHasAPath, "total-loss-has-a-path", "raft/machine/src/state/host.rs, guests_delaying_admission",
         "total-loss/all-hosts-at-once", Bounds { steps: 1, ..fenced(1, 2, 9, 1) };
     /// A host that is up in another boot than the admitted one has failed.
     RebootIsAFailure, "reboot-is-a-failure", "raft/machine/src/state/host.rs, report",

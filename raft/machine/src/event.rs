@@ -323,7 +323,12 @@ impl fmt::Display for Event {
                 )
             }
             Self::FenceAttemptFailed { host, token, level, why } => {
-                write!(f, "level {} did not prove {host} off, token {token}: {}", u16::from(*level) + 1, shortfall(why))
+                write!(
+                    f,
+                    "level {} did not prove {host} off, token {token}: {}",
+                    u16::from(*level) + 1,
+                    describe_failure(why)
+                )
             }
             Self::FenceNeedsHuman { host, token } => {
                 write!(
@@ -384,7 +389,7 @@ impl fmt::Display for Event {
 }
 
 /// Describes why a call to a fencing device did not prove what it was meant to.
-pub(crate) fn shortfall(why: &Outcome<()>) -> String {
+pub(crate) fn describe_failure(why: &Outcome<()>) -> String {
     match why {
         Outcome::Observed(()) => "off was not read twice".into(),
         Outcome::Refused(refusal) => format!("refused, {refusal}"),

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{Hold, HostEvent, HostStep, StopKind};
-use crate::event::shortfall;
+use crate::event::describe_failure;
 use crate::{HostLabel, RelocationKind};
 
 impl fmt::Display for HostStep {
@@ -48,7 +48,7 @@ impl fmt::Display for HostEvent {
             Self::FencedBootHeard => f.write_str("was declared fenced but is still running; its guests may run twice"),
             Self::PowerRequested(power) => write!(f, "is to be powered {power}"),
             Self::PowerChanged(power) => write!(f, "is powered {power}"),
-            Self::PowerFailed { power, why } => write!(f, "could not be powered {power}: {}", shortfall(why)),
+            Self::PowerFailed { power, why } => write!(f, "could not be powered {power}: {}", describe_failure(why)),
             Self::Quarantined => f.write_str("was lost three times in an hour, and is quarantined for two hours"),
             Self::QuarantineEnded => f.write_str("is out of quarantine"),
             Self::Monitor(what) => what.fmt(f),

@@ -11,7 +11,7 @@
 
 use std::cmp::Reverse;
 
-use super::eligibility::{Obstacle, obstacle_with};
+use super::eligibility::{Obstacle, obstacle_for_files};
 use super::offline::{offline_obstacle, offline_target_obstacle};
 use super::planner::{Goal, Layout, Planner, Request};
 use crate::state::may_run_on;
@@ -386,7 +386,7 @@ fn file_step(state: &State, segment: &Segment, guest: &Instance, details: &Guest
 pub(crate) fn target_obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<String> {
     let (shared, local): (Vec<_>, Vec<_>) = files(guest).partition(|file| segment.placement.is_shared(file));
     let goes_home = guest.tracking.home.as_ref() == Some(&host.id);
-    if let Some(why) = obstacle_with(state, segment, guest, host, shared.into_iter(), goes_home) {
+    if let Some(why) = obstacle_for_files(state, segment, guest, host, shared.into_iter(), goes_home) {
         return Some(why.to_string());
     }
     if !host.takes_guest_requests() {

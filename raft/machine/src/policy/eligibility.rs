@@ -177,7 +177,7 @@ fn unmet_need<'a>(
 pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
     let files = needed_files(guest, &segment.placement);
     let goes_home = false;
-    if let Some(obstacle) = obstacle_with(state, segment, guest, host, files, goes_home) {
+    if let Some(obstacle) = obstacle_for_files(state, segment, guest, host, files, goes_home) {
         return Some(obstacle);
     }
     restore_obstacle(guest, &segment.placement, host)
@@ -186,7 +186,7 @@ pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host)
 /// Returns why a host could not take a guest that needs the mounts of `files`. Copies of its state are not checked.
 ///
 /// `goes_home` says that the guest returns to the host from which a drain or a recovery took it.
-pub(super) fn obstacle_with<'a>(
+pub(super) fn obstacle_for_files<'a>(
     state: &State,
     segment: &Segment,
     guest: &'a Instance,

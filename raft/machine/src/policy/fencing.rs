@@ -28,7 +28,8 @@ pub(super) fn decide(
     match host.state {
         HostState::Lost { at, .. } => {
             // The quorum is checked last, because a host that passes that check is counted as powered off.
-            let hold = guard::holds(state, host, cache).or_else(|| survivors.reserve_power_off(state, host).err());
+            let hold = guard::reason_to_hold_fence(state, host, cache)
+                .or_else(|| survivors.reserve_power_off(state, host).err());
             let fence = Change::FenceDecide { host: host.id.clone(), lost_at: at };
             let Some(reason) = hold else {
                 decision.propose(fence);

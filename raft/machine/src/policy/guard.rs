@@ -78,7 +78,7 @@ impl LimitCache {
 }
 
 /// Returns the first reason that holds the fence of a lost host back, or `None` if the fence may be decided.
-pub(crate) fn holds(state: &State, host: &Host, cache: &mut LimitCache) -> Option<Reason> {
+pub(crate) fn reason_to_hold_fence(state: &State, host: &Host, cache: &mut LimitCache) -> Option<Reason> {
     if let Err(reason) = access::check_armed(state, host) {
         return Some(reason);
     }
@@ -107,7 +107,7 @@ pub(crate) fn holds(state: &State, host: &Host, cache: &mut LimitCache) -> Optio
 }
 
 /// Returns what would hold back the fence of a host that dies together with the others in `lost`, and reads Off.
-pub(super) fn holds_if_dead(state: &State, host: &Host, lost: &BTreeSet<HostId>) -> Option<Reason> {
+pub(super) fn reason_to_hold_if_dead(state: &State, host: &Host, lost: &BTreeSet<HostId>) -> Option<Reason> {
     let Some(enrolment) = &host.enrolment else { return Some(Reason::NotEnrolled) };
     if let Err(reason) = access::check_armed(state, host) {
         return Some(reason);

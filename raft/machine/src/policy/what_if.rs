@@ -37,7 +37,7 @@ pub fn what_if_without<'a>(
 }
 
 fn loss_of<'a>(state: &'a State, host: &'a Host, lost: &BTreeSet<HostId>, plans: &LossPlans) -> Loss<'a> {
-    let held = guard::holds_if_dead(state, host, lost);
+    let held = guard::reason_to_hold_if_dead(state, host, lost);
     let mut loss = Loss { host, held, guests: Vec::new(), lacks: BTreeMap::new() };
     // Nova places its own servers.
     if state.platform(&host.id).is_nova() {

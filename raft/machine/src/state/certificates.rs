@@ -123,7 +123,7 @@ fn check_allowed(state: &State, member: &Actor, end: CertificatesEnd) -> Result<
 }
 
 /// Records that a host is alive again.
-pub(super) fn heard(state: &mut State, host: &HostId) {
+pub(super) fn record_host_alive(state: &mut State, host: &HostId) {
     if let Some(record) = state.certificates.get_mut(&Actor::Agent(host.clone())) {
         record.is_silent = false;
     }

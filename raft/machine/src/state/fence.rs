@@ -56,7 +56,7 @@ pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: Lo
         | HostState::Fenced { .. } => return Err(Rejected::NoParent(lost_at)),
     };
     // The limits are checked again here, because two decisions that were each allowed alone may meet in the log.
-    if let Some(reason) = guard::holds(state, host, &mut LimitCache::at(state.clock())) {
+    if let Some(reason) = guard::reason_to_hold_fence(state, host, &mut LimitCache::at(state.clock())) {
         return Err(Rejected::Held(reason));
     }
     let needs_power = guard::needs_power(state, host);

@@ -10,7 +10,7 @@
 //! | `crash` | guests that fail on a healthy host |
 //! | `boot`, `outage`, `copies` | guests of a host that reboots or returns from a fence |
 //! | `storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
-//! | `intent`, `forgotten` | old definitions that turn up again |
+//! | `lost_settings`, `forgotten` | old definitions that turn up again |
 //! | `status` | the problems that operators are shown |
 //! | `storable` | reports under older cluster versions |
 
@@ -20,7 +20,7 @@ mod crash;
 mod custody;
 mod disks;
 mod forgotten;
-pub(super) mod intent;
+pub(super) mod lost_settings;
 mod migration;
 mod outage;
 pub(super) mod request;
@@ -33,9 +33,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) use self::boot::is_readmitted_in_place;
-pub(super) use self::boot::{admitted, ended_on_arrival, owner_died};
+pub(super) use self::boot::{request_starts_after_boot, resolve_requests_of_fenced_host, restart_arrived_guest};
 pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy, second_copies, stopped_copies};
-pub(super) use self::crash::{RESTART_WINDOW, failed, may_restart_on};
+pub(super) use self::crash::{RESTART_WINDOW, may_restart_on, record_failure};
 pub use self::forgotten::{FORGOTTEN_MAX, ForgottenGuest};
 pub(crate) use self::outage::waits_for_owner;
 pub(super) use self::request::{forget, request, request_by_operator};
@@ -102,7 +102,7 @@ impl Instance {
     }
 
     /// Stores the definition and the details that the guest's owner has listed.
-    pub(super) fn take_definition(&mut self, listing: &InstanceReport, version: Version) {
+    pub(super) fn store_definition(&mut self, listing: &InstanceReport, version: Version) {
         if listing.omits_definition() {
             let stored_digest = self.details.as_ref().map(|details| details.digest);
             let listed_digest = listing.details.as_ref().map(|details| details.digest);
@@ -155,7 +155,7 @@ impl Instance {
     }
 
     /// Clears the requests, failures and flags that apply only while the guest is down.
-    pub(super) fn runs_again(&mut self) {
+    pub(super) fn clear_downtime_records(&mut self) {
         let requests = &mut self.tracking.requests;
         requests.retain(|request| !request.action.wants_running() && !request.action.is_offline_migration());
         self.tracking.refused_by.clear();
@@ -201,7 +201,12 @@ pub(crate) fn definedness_changes(state: &State, host: &HostId, report: &AgentRe
 ///
 /// It compares the listing with the stored guest, so it must run before the listing is stored. `newly_running` means
 /// that the guest runs in this inventory and did not in the host's previous one.
-pub(super) fn listed(state: &mut State, at: LogIndex, listing: &InstanceReport, newly_running: bool) -> Option<Event> {
+pub(super) fn update_requests_from_listing(
+    state: &mut State,
+    at: LogIndex,
+    listing: &InstanceReport,
+    newly_running: bool,
+) -> Option<Event> {
     let details = listing.details.as_ref()?;
     let guest = state.instances.get_mut(&listing.id)?;
     let has_new_state = listing.state != guest.state;
@@ -215,7 +220,7 @@ pub(super) fn listed(state: &mut State, at: LogIndex, listing: &InstanceReport, 
             }
             Some(_) | None => None,
         };
-        guest.runs_again();
+        guest.clear_downtime_records();
         return done;
     }
 
@@ -237,7 +242,12 @@ pub(super) fn listed(state: &mut State, at: LogIndex, listing: &InstanceReport, 
 }
 
 /// Applies the rest of a report, after its listings: the guests that it lacks, and the results of requests.
-pub(super) fn reported(state: &mut State, at: LogIndex, host: &HostId, report: &AgentReport) -> Vec<Event> {
+pub(super) fn apply_absences_and_results(
+    state: &mut State,
+    at: LogIndex,
+    host: &HostId,
+    report: &AgentReport,
+) -> Vec<Event> {
     update_undefined_flags(state, host, report);
 
     let Some(details) = report.details.as_ref() else { return Vec::new() };

@@ -126,8 +126,8 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
         events.push(Event::HostBooted { host: name.clone(), boot: report.boot });
     }
     events.extend(instance::apply_inventory(state, at, name, report, before.as_ref()));
-    events.extend(monitor::reported(state, at, name, report, before.as_ref()));
-    events.extend(guest::storage::events(state, name, before.as_ref()));
+    events.extend(monitor::record_new_failures(state, at, name, report, before.as_ref()));
+    events.extend(guest::storage::change_events(state, name, before.as_ref()));
     events.extend(fallback::reported(state, name, before.as_ref()));
     if report.servers().is_some() {
         events.extend(servers::reported(state, name, before.as_ref()));
@@ -265,14 +265,14 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     }
     lifecycle::record_return(state, at, name);
     recovery::end_where_evacuation_is_off(state, at, name);
-    certificates::heard(state, name);
+    certificates::record_host_alive(state, name);
     let mut events = vec![Event::HostAdmitted { host: name.clone(), boot }];
     events.extend(service::admitted(state, at, name));
     events.extend(evacuation::close(state, name, Stay::HostIsBack));
     servers::admitted(state, name);
     events.extend(instance::reconcile_migrations(state, at, name));
     if has_rebooted {
-        events.extend(guest::admitted(state, at, name, is_unfenced));
+        events.extend(guest::request_starts_after_boot(state, at, name, is_unfenced));
     }
     Ok((Reply::Done, events))
 }
@@ -307,7 +307,7 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
             if fallback::blocklist::may_be_listed(host) {
                 reasons.push(Reason::Host(Hold::Blocklisted));
             }
-            reasons.extend(instances_left(state, host, fence, clock));
+            reasons.extend(guests_delaying_admission(state, host, fence, clock));
             if let Some(reason) = evacuation::awaited(state, &host.id, clock)
                 && !reasons.contains(&reason)
             {
@@ -323,7 +323,7 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
 }
 
 /// Counts the guests that delay a fenced host's admission: second copies on it, and its own that are being recovered.
-fn instances_left(state: &State, host: &Host, fence: &Fence, clock: ClusterTime) -> Option<Reason> {
+fn guests_delaying_admission(state: &State, host: &Host, fence: &Fence, clock: ClusterTime) -> Option<Reason> {
     let mut left = BTreeSet::new();
     // The inventory of the fenced boot is void: only that of a later boot can show second copies.
     if let Some(agent) = &host.agent

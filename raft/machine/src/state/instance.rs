@@ -249,7 +249,7 @@ impl Instance {
         self.left_at = None;
         self.may_have_died = None;
         self.drop_power_request();
-        self.runs_again();
+        self.clear_downtime_records();
     }
 }
 

@@ -1,6 +1,6 @@
 //! Monitor reports in the state: new failures, restarts of systemd units, and degraded hosts.
 //!
-//! A *degraded* host keeps its guests, but is given no others. [`reported`] records the failures that are new, and
+//! A *degraded* host keeps its guests, but is given no others. [`record_new_failures`] records the failures that are new, and
 //! passes those of libvirt guests on to `guest::crash`. The steps below depend on time or on brakes such as disarming.
 //! [`advance`] takes them, and the leader proposes it whenever [`is_due`] says so.
 //!
@@ -164,7 +164,7 @@ fn has_just_begun(fault: &GuestFault, reported_before: Option<&GuestFault>) -> b
 }
 
 /// Queues the notification of a failure, unless [`UNNOTIFIED_MAX`] are waiting already.
-pub(super) fn queue(state: &mut State, name: &HostId, failure: Failure) {
+pub(super) fn queue_notification(state: &mut State, name: &HostId, failure: Failure) {
     let clock = state.clock();
     let Some(host) = state.hosts.get_mut(name) else { return };
     let unnotified = &mut host.life.monitors.unnotified;
@@ -174,7 +174,7 @@ pub(super) fn queue(state: &mut State, name: &HostId, failure: Failure) {
 }
 
 /// Records the failures that are new in an enrolled host's report. `before` is from the host's previous report.
-pub(super) fn reported(
+pub(super) fn record_new_failures(
     state: &mut State,
     at: LogIndex,
     name: &HostId,
@@ -210,12 +210,12 @@ pub(super) fn reported(
             }
         } else if fault.kind != FaultKind::Crashed && state.instance(id).is_some_and(|guest| guest.owner == *name) {
             // Crashes are left to the inventory, which also shows those from before the agent started.
-            events.extend(guest::failed(state, at, *id, fault.kind));
+            events.extend(guest::record_failure(state, at, *id, fault.kind));
         }
     }
 
     for (what, reason) in new_failures {
-        queue(state, name, what.clone());
+        queue_notification(state, name, what.clone());
         if let Some(host) = state.host(name) {
             events.push(host.monitor_event(MonitorEvent::Failed { what, reason }));
         }

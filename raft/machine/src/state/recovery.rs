@@ -46,7 +46,7 @@ const PAUSE_DOUBLINGS_MAX: u32 = 10;
 pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, fence: Token) -> Vec<Event> {
     evacuation::open(state, host, fence);
     // Open requests come before the choice of guests: one that was to start is recovered, one that was to stop is not.
-    guest::owner_died(state, host);
+    guest::resolve_requests_of_fenced_host(state, host);
     let mut events = claim::resolution::resolve_claims_by_fence(state, at, host);
     events.extend(evacuation::retry_stranded(state));
 

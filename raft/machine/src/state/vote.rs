@@ -166,7 +166,7 @@ pub(super) fn regain(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Even
     let Some(facts) = host.agent.as_mut().filter(|agent| agent.boot == boot) else { return Vec::new() };
     facts.heard_again_at = at;
     host.state = HostState::Up { boot };
-    certificates::heard(state, name);
+    certificates::record_host_alive(state, name);
     lifecycle::record_return(state, at, name);
     let mut events = vec![Event::HostRegained { host: name.clone() }];
     // An inventory with `as_of` is stale now, and the next one reconciles. Old logs without it must replay unchanged.

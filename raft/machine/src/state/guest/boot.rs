@@ -41,7 +41,7 @@ fn is_any_evacuation_under_way(state: &State) -> bool {
 
 /// Resolves the open requests of a host that was just fenced: a guest that was to start is recovered, and one that was
 /// to stop is not. This must run before the recoveries are opened, because they go by the states that it sets.
-pub(in crate::state) fn owner_died(state: &mut State, host: &HostId) {
+pub(in crate::state) fn resolve_requests_of_fenced_host(state: &mut State, host: &HostId) {
     let mut resolved = Vec::new();
     for guest in state.instances_of(host) {
         if guest.is_start_cancelled() {
@@ -66,7 +66,12 @@ pub(in crate::state) fn owner_died(state: &mut State, host: &HostId) {
 
 /// Requests the starts that are due on a host that was admitted after a boot. `is_unfenced` means that its previous
 /// boot ended without a fence.
-pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, host: &HostId, is_unfenced: bool) -> Vec<Event> {
+pub(in crate::state) fn request_starts_after_boot(
+    state: &mut State,
+    at: LogIndex,
+    host: &HostId,
+    is_unfenced: bool,
+) -> Vec<Event> {
     let Some(agent) = state.host(host).and_then(|host| host.agent.as_ref()) else { return Vec::new() };
     if agent.details.is_none() {
         // This agent is too old to carry out requests.
@@ -93,7 +98,7 @@ pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, host: &HostId,
 }
 
 /// Restarts a guest that had just been migrated to its owner when that host rebooted without a fence.
-pub(in crate::state) fn ended_on_arrival(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
+pub(in crate::state) fn restart_arrived_guest(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
     let event = restart_after_reboot(state, at, id);
     // The migration may have left no definition there. If the next report set this flag, that would count as a deletion
     // and cancel the start. The report clears the flag if the guest is defined.

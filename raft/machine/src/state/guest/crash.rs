@@ -58,14 +58,14 @@ pub(in crate::state) fn may_restart_on(state: &State, host: &Host) -> bool {
 }
 
 /// Records the failure of a protected guest, and requests the remedy.
-pub(in crate::state) fn failed(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKind) -> Vec<Event> {
+pub(in crate::state) fn record_failure(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKind) -> Vec<Event> {
     let Some(guest) = state.instance(&id) else { return Vec::new() };
     if !guest.ha_enabled || guest.details.is_none() || guest.recovery.is_some() {
         return Vec::new();
     }
     let mut events = vec![guest.event(GuestEvent::Fault(kind))];
     let owner = guest.owner.clone();
-    monitor::queue(state, &owner, Failure::Guest(id, kind));
+    monitor::queue_notification(state, &owner, Failure::Guest(id, kind));
     events.extend(request_remedy(state, at, id, kind));
     events
 }
@@ -83,7 +83,7 @@ pub(super) fn continue_after_result(
     if !action.is_remedy() {
         if action.wants_running() && succeeded && guest.state == InstanceState::Crashed {
             // The guest crashed so soon after its start that no inventory has shown it running.
-            return failed(state, at, id, FaultKind::Crashed);
+            return record_failure(state, at, id, FaultKind::Crashed);
         }
         return Vec::new();
     }

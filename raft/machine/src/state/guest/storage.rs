@@ -173,7 +173,7 @@ fn current_identity<'a>(report: &'a StorageReport, store: &Store, recorded: Opti
 
 /// Returns an event for each store that has failed or recovered since a host's previous report, and for each guest that
 /// has begun to get I/O errors. The new report must be stored already.
-pub(in crate::state) fn events(state: &State, host: &HostId, before: Option<&AgentFacts>) -> Vec<Event> {
+pub(in crate::state) fn change_events(state: &State, host: &HostId, before: Option<&AgentFacts>) -> Vec<Event> {
     let Some(now) = state.host(host).and_then(Host::storage) else { return Vec::new() };
     let nothing = StorageReport::default();
     let before = before.and_then(AgentFacts::storage).unwrap_or(&nothing);

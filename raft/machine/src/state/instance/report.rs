@@ -74,7 +74,7 @@ pub(in crate::state) fn apply_inventory(
         events.extend(transfer_departed_guests(state, at, &sender, &running_before));
         mark_missing_guests_stopped(state, &sender, &running_before);
         guest::storage::record_identities(state, host, before);
-        events.extend(guest::reported(state, at, host, report));
+        events.extend(guest::apply_absences_and_results(state, at, host, report));
     }
     events
 }
@@ -140,13 +140,13 @@ fn apply_own_guest(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed:
     // These two steps compare the report with the old record, so they come before its update.
     let was_running = was_running_on_sender(state, sender, known)
         || monitor::crashed_in_unreported_run(state, &listed.id, sender.report, sender.previous);
-    let mut events = Vec::from_iter(guest::listed(state, at, listed, sender.newly_runs(listed)));
+    let mut events = Vec::from_iter(guest::update_requests_from_listing(state, at, listed, sender.newly_runs(listed)));
     events.extend(update_record(state, at, listed, as_of));
     record_sighting(state, at, listed, as_of);
 
     let is_crashed = state.instance(&listed.id).is_some_and(|guest| guest.state == InstanceState::Crashed);
     if was_running && is_crashed {
-        events.extend(guest::failed(state, at, listed.id, FaultKind::Crashed));
+        events.extend(guest::record_failure(state, at, listed.id, FaultKind::Crashed));
     }
     events
 }
@@ -231,13 +231,13 @@ fn register(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &Insta
 
 fn update_record(state: &mut State, at: LogIndex, listed: &InstanceReport, as_of: Option<LogIndex>) -> Vec<Event> {
     let version = state.version();
-    let events = guest::intent::compare(state, at, listed);
+    let events = guest::lost_settings::report_and_repair(state, at, listed);
     let Some(guest) = state.instances.get_mut(&listed.id) else { return events };
     guest.name.clone_from(&listed.name);
     guest.ha_enabled = listed.ha_enabled;
     guest.priority = listed.priority;
     guest.memory_mib = listed.memory_mib;
-    guest.take_definition(listed, version);
+    guest.store_definition(listed, version);
     guest.state = guest.state_after(listed.state, as_of);
     guest::state_copy::drop_unwanted(state, listed.id);
     events

@@ -49,7 +49,9 @@ impl State {
             Some(_) | None => ConditionKind::Silent,
         };
         let is_stuck = match host.state {
-            HostState::Lost { .. } => guard::holds(self, host, cache).is_some_and(|reason| !passes_by_itself(&reason)),
+            HostState::Lost { .. } => {
+                guard::reason_to_hold_fence(self, host, cache).is_some_and(|reason| !passes_by_itself(&reason))
+            }
             HostState::Fencing { token } => self.fence(&token).is_some_and(|fence| fence.stage == Stage::NeedsHuman),
             HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => {
                 kind == ConditionKind::Degraded && missed_for > SETTLE

@@ -173,7 +173,7 @@ pub(in crate::state) fn admitted(state: &mut State, name: &HostId) {
     host.service.servers.ran_before.clear();
     let waiting = host.service.servers.down.iter().filter(|(_, server)| server.why == Some(Stay::HostIsBack));
     for server in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
-        monitor::queue(state, name, Failure::Guest(server, FaultKind::Crashed));
+        monitor::queue_notification(state, name, Failure::Guest(server, FaultKind::Crashed));
     }
 }
 

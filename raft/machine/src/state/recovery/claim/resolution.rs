@@ -241,7 +241,7 @@ fn recover_from_dead_host(state: &mut State, at: LogIndex, id: InstanceId, death
         wait_for_target(state, id, later_fence);
     } else {
         // Without a fence the guest may not start elsewhere. The host has only rebooted, so the guest restarts there.
-        events.extend(guest::ended_on_arrival(state, at, id));
+        events.extend(guest::restart_arrived_guest(state, at, id));
     }
     events
 }

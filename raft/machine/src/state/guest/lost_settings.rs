@@ -9,7 +9,7 @@ use crate::{Event, GuestAction, GuestEvent, InstanceReport, LogIndex, TagChange}
 /// Reports a loss of protection and repairs a loss of autostart, unless an open request explains the change.
 ///
 /// It compares the listing with the stored guest, so it must run before the listing is stored.
-pub(in crate::state) fn compare(state: &mut State, at: LogIndex, listing: &InstanceReport) -> Vec<Event> {
+pub(in crate::state) fn report_and_repair(state: &mut State, at: LogIndex, listing: &InstanceReport) -> Vec<Event> {
     let Some(guest) = state.instance(&listing.id) else { return Vec::new() };
     let Some(listed) = listing.details.as_ref() else { return Vec::new() };
     // An unprotected guest has nothing to lose: its agent gives autostart back to libvirt when it opts out.
