@@ -17,7 +17,8 @@
 //! | token | The log index of a decision. Orders carry it, so that stale ones can be rejected. |
 //!
 //! `deploy/docs/glossary.md` has the other terms. Comments cite the promises (S1, L2) and the numbered rules of
-//! `deploy/docs/safety.md`. The central one is S2: a guest restarts elsewhere only after a committed proof.
+//! `deploy/docs/safety.md`. The central one is S2: a guest restarts elsewhere only after a proven fence, or after its
+//! host has stopped it and refuses to start it.
 //!
 //! # From a vote to a recovered guest
 //!

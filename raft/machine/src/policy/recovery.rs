@@ -7,12 +7,13 @@
 //! | Some host may still run the guest, but that is not certain. | None. The report names that host.         |
 //! | A host is known to run the guest, after a live migration.   | Assign the guest to that host.            |
 //! | The guest may not be recovered, or its old copy may write.  | Park the guest.                           |
-//! | Its owner has booted again, and is about to be admitted.    | None. The guest waits for its owner.      |
+//! | Several hosts died, and its owner is about to be admitted.    | None. The guest waits for its owner.      |
 //! | The planner finds no target ([`loss`]).                     | Park the guest.                           |
 //! | The guest has a target, but must wait its turn ([`pace`]).  | Queue the guest for that target.          |
 //! | The guest has a target.                                     | Assign the guest, which orders its start. |
 //!
-//! Parked guests are looked at again in every decision, so they start as soon as a host can take them.
+//! Parked guests are looked at again in every decision, and start once a host can take them. After a refused start a
+//! guest first waits out its pause, which is `human_retry_pause` once every target has refused.
 //!
 //! The invariant: no start is proposed while another is in flight, or while another host may run the guest. This module
 //! only proposes; `state/recovery.rs` checks both conditions again when it applies a proposal.

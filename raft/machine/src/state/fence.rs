@@ -11,7 +11,7 @@
 //!
 //! An executor is the controller that talks to the devices. A fence's token is the log index of its decision.
 //!
-//! Invariant: only [`prove`] opens the recovery of a host's guests, and neither a timeout nor an accepted order is a
+//! Invariant: no guest is recovered under a fence before [`prove`], and neither a timeout nor an accepted order is a
 //! proof (S2 and rules 1 to 4 in deploy/docs/safety.md).
 
 mod attempt;

@@ -14,7 +14,9 @@
 //! | Assigned                 | the guest has migrated on from there | done     | [`complete_elsewhere`] |
 //!
 //! A recovery also begins for a guest that died on a host which it had just migrated to ([`claim`]), and for one that
-//! kept crashing, once its owner has proven it stopped. An operator's stop ends a recovery.
+//! kept crashing, once its owner has proven it stopped. So does one for a guest that an operator starts while its owner
+//! is fenced. An operator's stop ends a recovery at once, unless a start is in flight: then it waits for the target's
+//! answer or the end of its boot.
 //!
 //! The invariant (S1, S2 and S9 in deploy/docs/safety.md): a guest has at most one assignment, and gets it only after
 //! a proof, and only while no other host may run it ([`locate`]). Silence and timeouts never end an assignment, because
@@ -39,7 +41,7 @@ use crate::{
     Parking, Refusal, Rejected, Reply, Token,
 };
 
-/// The pause after a refused start doubles with each refusal, and at most this often, so that it stays bounded.
+/// The pause after a refused start doubles at most this many times.
 const PAUSE_DOUBLINGS_MAX: u32 = 10;
 
 /// Opens the recovery of every guest that a host ran or was ordered to start, now that its fence is proven.
@@ -179,6 +181,7 @@ fn check_move(state: &State, fence: Token, step: &Move) -> Result<(), Rejected> 
 
 /// Assigns or parks one guest. If it is parked because its targets refused it, they are tried again at `next_round`.
 fn apply_move(state: &mut State, at: LogIndex, step: &Move, next_round: ClusterTime) -> Vec<Event> {
+    // This holds from cluster version 4 on.
     let tracks_orders = state.guards_guests();
     let Some(guest) = state.instances.get_mut(&step.instance) else { return Vec::new() };
     let Some(recovery) = &mut guest.recovery else { return Vec::new() };
@@ -295,7 +298,8 @@ fn count_start(state: &mut State, fence: Token) {
     }
 }
 
-/// Ends an assignment that its target has refused. After a pause, the leader may name the next target.
+/// Ends an assignment that its target has refused, or whose boot ended without a fence. After a pause, the leader may
+/// name the next target.
 pub(super) fn record_refusal(
     state: &mut State,
     id: InstanceId,
@@ -307,6 +311,7 @@ pub(super) fn record_refusal(
     if let Some(events) = guest::request::end_cancelled_start(state, id) {
         return events;
     }
+    // This holds from cluster version 4 on.
     let tries_every_target = state.guards_guests();
     let settings = state.settings();
     let clock = state.clock();

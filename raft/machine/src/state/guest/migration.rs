@@ -87,7 +87,8 @@ fn check_against_state(state: &State, guest: &Instance, target: &Host, asked: &M
     let Some(segment) = common_libvirt_segment(state, &guest.owner, target) else {
         return Err("that is not another libvirt host of its segment".into());
     };
-    // A live migration may be replaced until its target is ready, because its owner has not begun it before that.
+    // A live migration may be replaced until its target is ready, because its owner has not begun it before that. An
+    // offline migration never sets `target_ready`, so it may be replaced at either step.
     if let Some(open) = state.unexpired_migration(guest)
         && open.target_ready
     {

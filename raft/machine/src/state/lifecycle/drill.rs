@@ -128,7 +128,7 @@ pub(in crate::state) fn is_empty(host: &Host) -> bool {
     host.agent.as_ref().is_some_and(|agent| agent.is_current() && agent.running.is_empty() && agent.moving.is_empty())
 }
 
-/// Returns whether a drill may cut its host's power, leaving the quorum aside.
+/// Returns whether a drill may cut its host's power, leaving its boot and the quorum aside.
 pub(crate) fn may_power_off(state: &State, host: &Host) -> bool {
     state.is_armed_for(&host.id) && is_empty(host)
 }
@@ -189,7 +189,8 @@ pub(super) fn work(state: &State, host: &Host, drill: &Drill) -> Option<PowerWor
     })
 }
 
-/// Ends the phase that began at `after`, unless it has ended already.
+/// Ends the phase that began at `after`, unless it has ended already. The leader checks that a quorum remains before it
+/// proposes this.
 pub(super) fn advance(state: &mut State, at: LogIndex, wall: WallMillis, host: Host, after: LogIndex) -> Vec<Event> {
     let Some(drill) = host.life.drill.filter(|drill| drill.at == after) else { return Vec::new() };
     let is_wait_over = is_due(state, &host, &drill, state.clock());

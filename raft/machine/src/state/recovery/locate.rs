@@ -6,7 +6,7 @@
 //!
 //! | question                    | function           | inventories that count             | effect               |
 //! | --------------------------- | ------------------ | ---------------------------------- | -------------------- |
-//! | Where *may* the guest run?  | [`may_run_on`]     | any, until its boot is proven over | forbids other starts |
+//! | Where *may* the guest run?  | [`may_run_on`]     | each host's last, until its boot is proven over | forbids other starts |
 //! | Where is it *known* to run? | [`confirmed_host`] | only one that is provably the last | changes its owner    |
 //!
 //! The log orders inventories without a common clock. Each was taken after the entry `as_of`, which its agent knew of
@@ -78,6 +78,7 @@ fn is_confirmed_on(state: &State, guest: &Instance, host: &Host) -> bool {
     if host.up_boot() != Some(facts.boot) || !facts.is_current() {
         return false;
     }
+    // Unlike `running`, which `may_run` reads, this leaves out a guest that is still migrating.
     if !facts.runs(&guest.id) {
         return false;
     }

@@ -5,7 +5,7 @@
 //!
 //! | evidence from after the proof of the host's death                            | resolution |
 //! | ---------------------------------------------------------------------------- | ---------- |
-//! | The report at hand shows the guest on its owner, or on a host that is up.    | Survived   |
+//! | The report shows it running on its owner or a host that is up, or crashed on its owner.    | Survived   |
 //! | The owner has not reported yet, and is not fenced.                           | stays open |
 //! | A stored inventory confirms that another host runs the guest.                | Moved      |
 //! | Some host may still run the guest.                                           | stays open |
