@@ -116,7 +116,7 @@ if runs storage; then
 fi
 if runs cloud; then
     ./deploy/packages.sh cloud
-    prepare cloud ./node/tests/cloud/install.sh node/tests/nova/constraints.txt node/tests/cloud/control_plane.py
+    prepare cloud ./node/tests/rig/cloud/install.sh node/tests/cli/nova/constraints.txt node/tests/rig/cloud/control_plane.py
 fi
 if runs fencing; then
     prepare pyghmi ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh
@@ -125,8 +125,8 @@ if runs fencing storage; then
     prepare devices ./node/drivers/fixtures/install-devices.sh node/drivers/fixtures/devices-constraints.txt
 fi
 if runs openstack; then
-    prepare openstack ./node/tests/masakari/install-clients.sh
-    prepare masakari ./node/tests/nova/install-masakari.sh node/tests/nova/masakari-constraints.txt
+    prepare openstack ./node/tests/cli/masakari/install-clients.sh
+    prepare masakari ./node/tests/cli/nova/install-masakari.sh node/tests/cli/nova/masakari-constraints.txt
 fi
 if runs gate web; then
     prepare web ./node/tests/web/install-browser.sh
@@ -142,7 +142,7 @@ if runs deploy; then
     prepare deploy ./node/tests/package/install-tools.sh
 fi
 if runs gate openstack deploy; then
-    prepare nova ./node/tests/nova/install-nova.sh node/tests/nova/constraints.txt node/tests/nova/start_keystone.py
+    prepare nova ./node/tests/cli/nova/install-nova.sh node/tests/cli/nova/constraints.txt node/tests/cli/nova/start_keystone.py
 fi
 
 if runs gate; then

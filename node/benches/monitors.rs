@@ -4,7 +4,7 @@
 #![expect(clippy::print_stdout, reason = "the figures are its output")]
 
 #[expect(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/guests/site.rs"]
+#[path = "../tests/rig/site.rs"]
 mod site;
 
 use std::thread::sleep;

@@ -5,7 +5,7 @@
 #![expect(clippy::print_stdout, reason = "the figures are its output")]
 
 #[expect(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/guests/site.rs"]
+#[path = "../tests/rig/site.rs"]
 mod site;
 
 use std::process::Command;
@@ -61,7 +61,7 @@ fn main() {
 
 /// Boots Linux once with OVMF and swtpm, and saves the files that they leave.
 fn boot_once(site: &Site) -> InstanceId {
-    let (_, definition) = printed(Command::new("tests/guests/firmware.sh").arg(site.shared("")));
+    let (_, definition) = printed(Command::new("tests/rig/guests/firmware.sh").arg(site.shared("")));
     site.start(1, "win", &definition);
     let console = || String::from_utf8_lossy(&std::fs::read(site.shared("console")).unwrap()).into_owned();
     until_within(LIMIT, console, |text| text.contains("in the TPM"));

@@ -7,15 +7,15 @@
 #![expect(clippy::print_stdout, reason = "the figures are its output")]
 #![expect(dead_code, reason = "the tests use the rest of their modules")]
 
-#[path = "../tests/storage/counting_bmc.rs"]
+#[path = "../tests/rig/storage/counting_bmc.rs"]
 mod counting_bmc;
-#[path = "../tests/storage/emulated_host.rs"]
+#[path = "../tests/rig/storage/emulated_host.rs"]
 mod emulated_host;
-#[path = "../tests/storage/servers.rs"]
+#[path = "../tests/rig/storage/servers.rs"]
 mod servers;
-#[path = "../tests/guests/site.rs"]
+#[path = "../tests/rig/site.rs"]
 mod site;
-#[path = "../tests/storage/writer.rs"]
+#[path = "../tests/rig/writer.rs"]
 mod writer;
 
 use std::any::Any;

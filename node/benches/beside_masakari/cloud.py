@@ -1,5 +1,5 @@
 """As much of Keystone and Nova as Masakari and Quorumfence ask for. It answers at once, and an evacuation is over when it is ordered:
-what is measured against it is the time that they add. What Nova really does is tested against a real one, in node/tests/nova.
+what is measured against it is the time that they add. What Nova really does is tested against a real one, in node/tests/cli/nova.
 """
 
 import http.server

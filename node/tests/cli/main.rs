@@ -1,4 +1,5 @@
-//! End-to-end CLI tests: the real binary, real controllers on loopback, exact output and exit codes.
+//! End-to-end tests of the program, with real controllers on loopback: its command line, with exact output and exit
+//! codes, its work with OpenStack, and its promises to the users of earlier releases.
 
 mod alerts;
 mod auditing;
@@ -22,19 +23,25 @@ mod limits;
 mod lines;
 mod logging;
 mod manual;
+mod masakari;
 mod measuring;
 mod members;
+mod mutation;
+mod nova;
 mod open_metrics;
 mod operating;
+mod paths;
 mod policy;
 mod powering;
 mod probing;
 mod reading;
+mod readme;
 mod recovering;
 mod released;
 mod reloading;
 mod repeating;
 mod roles;
+mod security;
 mod seen;
 mod service;
 mod site;

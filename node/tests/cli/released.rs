@@ -3,9 +3,6 @@
 //! `released/RELEASE/` holds what that release stored and printed. The tests in this file need only those files. The ones
 //! in `live.rs` run the release's own program, and one of them wrote the files.
 
-#[path = "../masakari/asking.rs"]
-#[expect(dead_code, reason = "the tests of Masakari's API need more of it")]
-mod asking;
 mod commands;
 mod compare;
 mod live;
@@ -16,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use super::lab::{self, BINARY, Lab};
+use super::lab::{BINARY, Lab};
 
 /// What a release stored: a controller's and two agents' directories, an operator's context, a backup, an audit file
 /// and a policy file. Their keys and passwords protect nothing else.

@@ -30,7 +30,7 @@ fn a_uefi_guest_with_a_tpm_on_ceph_writes_again_where_the_forecast_said() {
     assert_eq!(control.play(&fleet.machines, "deploy", &[]), ["host1", "host2", "host3"]);
 
     let third = fleet.host(3);
-    third.must(&format!("cat >/firmware.sh <<'FILE'\n{}FILE", include_str!("../guests/firmware.sh")));
+    third.must(&format!("cat >/firmware.sh <<'FILE'\n{}FILE", include_str!("../rig/guests/firmware.sh")));
     third.must(&format!("{CEPH}; rbd create --size 4M vms/web"));
     third.must(&format!(
         "sh /firmware.sh /shared \"{RBD_DISK}<target dev='vda'/></disk>\" | sed s/win/web/ >/shared/web.xml"

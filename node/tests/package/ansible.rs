@@ -144,7 +144,7 @@ fn the_kolla_example_registers_in_keystone_once() {
     let package = package(built.path());
     let mut fleet = Fleet::boot(&package);
     serve_ssh(&control, &fleet.machines);
-    let (nova, scripts) = (std::env::var("QUORUMFENCE_TEST_NOVA").expect("it names Nova"), absolute("tests/nova"));
+    let (nova, scripts) = (std::env::var("QUORUMFENCE_TEST_NOVA").expect("it names Nova"), absolute("tests/cli/nova"));
     let python = format!("{nova}/bin/python -W ignore {}", scripts.display());
     fleet.host(3).must(&format!(
         "cp -r {nova}/keystone /keystone && systemd-run --unit keystone {python}/start_keystone.py /keystone 192.0.2.3:5000 192.0.2.3:8774 192.0.2.9:15868 && \

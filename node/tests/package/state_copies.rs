@@ -30,7 +30,7 @@ fn a_guest_reads_its_uefi_variable_and_its_tpm_on_another_host() {
     fleet.machines.iter().for_each(|machine| drop(machine.must("dpkg --install /quorumfence.deb")));
     fleet.arm("--shared-storage /shared");
     let first = fleet.host(1);
-    first.must(&format!("cat >/firmware.sh <<'FILE'\n{}FILE", include_str!("../guests/firmware.sh")));
+    first.must(&format!("cat >/firmware.sh <<'FILE'\n{}FILE", include_str!("../rig/guests/firmware.sh")));
     first.must("sh /firmware.sh /shared | sed s/win/web/ | virsh define /dev/stdin && virsh start web");
     let owners = &format!("stat --format '%U %G %a' /var/lib/libvirt/swtpm/*/tpm2 {TPM_FILE} {UEFI_FILE}");
     fleet.machines[2].until_prints("cat /shared/console", "earlier boots: 0 in UEFI, 0 in the TPM");

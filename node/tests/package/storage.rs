@@ -40,7 +40,7 @@ fn fleet_on_ceph() -> Fleet {
     let mut fleet = Fleet::boot(&package(built.path()));
     start_ceph(&mut fleet);
     let third = fleet.host(3);
-    third.must(&format!("cat >/writer.s <<'FILE'\n{}FILE", include_str!("../storage/writer.s")));
+    third.must(&format!("cat >/writer.s <<'FILE'\n{}FILE", include_str!("../rig/writer.s")));
     third.must("as --32 /writer.s -o /web && objcopy -O binary -j .text /web && truncate -s 4M /web");
     third.must(&format!("{CEPH}; rbd import /web vms/web"));
     for machine in &fleet.machines {

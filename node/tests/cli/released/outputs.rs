@@ -4,10 +4,10 @@ use std::path::Path;
 
 use serde_json::{Map, Value, json};
 
-use super::asking::{Api, text};
 use super::site::{self, AGENT_METRICS, CONTROLLER_METRICS, MASAKARI, guest, wait_for, words};
 use crate::backup::lose;
 use crate::lab::{Lab, write};
+use crate::masakari::asking::{Api, text};
 use crate::watching::Port;
 
 const OFFLINE: [&str; 4] = [

@@ -6,9 +6,9 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::asking::{Api, join_host, stopped, text};
 use crate::bmc::Bmc;
 use crate::lab::{Lab, write};
+use crate::masakari::asking::{Api, join_host, stopped, text};
 
 /// The stored directories hold their addresses, so these are fixed. `free_address` never gives one of them.
 const CONTROLLER: &str = "127.200.0.1:24420";

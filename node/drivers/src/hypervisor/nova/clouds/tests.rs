@@ -1,4 +1,4 @@
-//! Tests of the configuration parser. `node/tests/nova/configuring.rs` compares it with openstacksdk.
+//! Tests of the configuration parser. `node/tests/cli/nova/configuring.rs` compares it with openstacksdk.
 
 use super::*;
 

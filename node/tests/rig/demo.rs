@@ -1,0 +1,5 @@
+//! The lessons of `quorumfence demo`.
+
+mod embedded;
+mod real;
+mod run;

@@ -1,0 +1,17 @@
+//! Defined guests on the demo's hosts: real libvirtd, QEMU, swtpm, OVMF, virt-install and libvirt-guests. Needs root.
+
+mod arrival;
+mod commands;
+mod crash;
+mod drain;
+mod guard;
+mod leftovers;
+mod lifecycle;
+mod moves;
+mod placement;
+mod stalls;
+mod state;
+mod state_copies;
+mod storage;
+mod targets;
+mod upgrade;

@@ -1,0 +1,50 @@
+//! A guest that arrives by live migration keeps its disks and its TPM, whatever definition its new host has.
+
+use super::crash::{is_restarted, kill};
+use crate::site::{Site, TPM, disk, guest, has, until};
+
+pub(crate) fn migrate(site: &Site, name: &str, from: u8, to: u8, options: &str) {
+    let uri = site.host(to).libvirt_uri();
+    let address = site.host(to).address();
+    site.sh(from, &format!("virsh migrate --live --unsafe {options} {name} '{uri}' tcp://{address}"));
+    site.runs_on(name, &[to]);
+    site.wait_for_table(to, name);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_returns_to_an_old_definition_restarts_on_the_disk_that_it_last_wrote() {
+    let site = Site::armed();
+    let image = site.shared("db.qcow2");
+    let overlay = site.shared("db.s1");
+    site.sh(1, &format!("qemu-img create -f qcow2 {image} 8M"));
+    site.start(1, "db", &guest("db", &disk(&image)));
+    migrate(&site, "db", 1, 2, "--persistent");
+    site.sh(2, "virsh snapshot-create-as db s1 --disk-only --no-metadata");
+    migrate(&site, "db", 2, 1, "");
+
+    is_restarted(&site, 1, "db", kill(&site, 1));
+    has(&site.sh(1, "virsh domblklist db"), &overlay);
+    has(&site.run("instance export db"), &overlay);
+    let kept = site.sh(1, &format!("cat {}/agent/replaced/*.xml", site.host(1).directory().display()));
+    assert!(kept.contains(&image) && !kept.contains(&overlay), "{kept}");
+
+    // Its owner's own change for the next start stays.
+    migrate(&site, "db", 1, 2, "--persistent");
+    site.sh(2, "virsh detach-disk db vda --config");
+    until(|| site.run("instance export db"), |definition| !definition.contains(&overlay));
+    assert!(!site.sh(2, "virsh domblklist db --inactive").contains(&overlay));
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_arrives_without_a_definition_keeps_its_tpm_through_a_crash() {
+    let site = Site::armed();
+    site.start(1, "win", &guest("win", TPM));
+    migrate(&site, "win", 1, 2, "");
+    // libvirt deletes the whole directory when it deletes the state.
+    let mark = "/var/lib/libvirt/swtpm/$(virsh domuuid win)/tpm2/mark";
+    site.sh(2, &format!("echo kept >{mark}"));
+    is_restarted(&site, 2, "win", kill(&site, 2));
+    assert_eq!(site.sh(2, &format!("cat {mark}")), "kept\n");
+}

@@ -1,0 +1,16 @@
+//! Recoveries on real storage: Ceph, CephFS, the kernel's NFS and iSCSI. Each is judged by what its guest writes.
+//!
+//! Needs root and what `deploy/packages.sh storage` installs.
+
+mod agent;
+mod blocklist;
+mod ceph;
+mod counting_bmc;
+mod devices;
+mod emulated_host;
+mod feeds;
+mod folders;
+mod heartbeats;
+mod nfs;
+mod servers;
+mod watchdog;

@@ -1,0 +1,34 @@
+//! Guests on the kernel's NFS. The whole site runs inside the emulated machine.
+
+use std::time::Duration;
+
+use super::servers::{IMAGES, emulate_this_test, is_emulated};
+use crate::site::{Site, until_within};
+use crate::writer::{file_disk, sh};
+
+#[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
+fn a_guest_says_that_it_waits_for_a_dead_hosts_nfs_lock_and_starts_when_that_ends() {
+    if !is_emulated() {
+        return emulate_this_test(&[]);
+    }
+    let site = Site::armed();
+    site.nfs("4.2");
+    site.start_writer("db", &file_disk(&format!("{IMAGES}/vms/db")));
+    site.says("instance show db", "host1, host3");
+    site.kill(2);
+    site.says("status", "db is down: it waits for a lock on its disk");
+    // The remedy in the manual.
+    sh(&format!("echo expire >$(dirname $(grep -l {}: /proc/fs/nfsd/clients/*/info))/ctl", site.host(2).address()));
+    until_within(Duration::from_secs(180), || site.output(1, "db"), |output| output.ends_with('2'));
+    assert_eq!(site.events("refused"), 0);
+
+    site.run(&format!("segment set demo --watchdog-fencing {IMAGES}/beats"));
+    site.doctor_says(&format!("host1 reaches both the controllers and its mailbox in {IMAGES}/beats"));
+
+    sh(&format!("exportfs -i -o rw,root_squash,no_subtree_check,fsid=0 {}:/srv; exportfs -f", site.host(3).address()));
+    site.run(&format!("segment set demo --storage-heartbeat {IMAGES}/beats"));
+    site.doctor_says(&format!("On host3, storage heartbeat directory {IMAGES}/beats: permission denied"));
+    site.block(3, "2049", false);
+    site.doctor_says(&format!("host3 cannot use the folder {IMAGES}: it does not answer"));
+}

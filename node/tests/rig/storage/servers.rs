@@ -1,0 +1,134 @@
+//! Storage servers for a site, and the emulated machine that has the kernel's NFS.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use quorumfence_node_demo::hosts::ceph::Ceph;
+
+use crate::site::{Site, has};
+use crate::writer::{raw_disk, sh};
+
+/// Where hosts mount their shared file system.
+pub(crate) const IMAGES: &str = "/var/lib/libvirt/images";
+
+pub(crate) const TARGET: &str = "iqn.2026-01.example:disks";
+
+/// Set inside the emulated machine.
+const EMULATED: &str = "QUORUMFENCE_TEST_EMULATED";
+
+/// The options of `unshare` with which everything that a script starts ends with it.
+const ENCLOSED: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount-proc"];
+
+impl Site {
+    /// Starts Ceph, and gives each host the usual key.
+    pub(crate) fn ceph(&self) -> Ceph {
+        let ceph = Ceph::start(self.0.rig()).unwrap();
+        (1..=3).for_each(|host| ceph.give_key(self.host(host), "libvirt").unwrap());
+        ceph
+    }
+
+    pub(crate) fn rbd_disk(&self, ceph: &Ceph, image: &str) -> String {
+        ceph.import(Path::new(&self.image("new")), image).unwrap()
+    }
+
+    /// Mounts CephFS on each host, with the disk `vms/db` and the folder `beats`.
+    pub(crate) fn cephfs(&self) -> Ceph {
+        let mut ceph = self.ceph();
+        ceph.add_file_system().unwrap();
+        let mount = format!("ceph-fuse --conf {} --admin-socket= {IMAGES} >/dev/null 2>&1", ceph.config().display());
+        for host in 1..=3 {
+            self.sh(host, &format!("mkdir {IMAGES}; mknod /dev/fuse c 10 229; {mount}"));
+        }
+        self.declare(IMAGES);
+        self.fill_file_system();
+        ceph
+    }
+
+    /// The same with NFS of a version such as `4.2`. Only the emulated machine can do this.
+    pub(crate) fn nfs(&self, version: &str) {
+        assert!(is_emulated());
+        let address = self.0.rig().bridge_address();
+        sh(&format!(
+            "modprobe --all nfsd nfsv3 nfsv4; mount -t nfsd nfsd /proc/fs/nfsd; mount -t tmpfs export /srv
+             rpcbind; rpc.statd --no-notify; exportfs -i -o rw,no_root_squash,no_subtree_check,fsid=0 {address}/24:/srv
+             rpc.mountd; echo 10 >/proc/sys/fs/nfs/nlm_grace_period; rpc.nfsd --grace-time 10 4"
+        ));
+        let export = if version == "3" { "/srv" } else { "/" };
+        for host in 1..=3 {
+            // The server tells its clients apart by their host names.
+            let script = format!(
+                "hostname host{host}; mount -t tmpfs state /var/lib/nfs; mkdir /var/lib/nfs/sm /var/lib/nfs/sm.bak {IMAGES}
+                 rpcbind; rpc.statd --no-notify; mount -t nfs -o vers={version} {address}:{export} {IMAGES}"
+            );
+            self.sh(host, &format!("unshare --uts sh -ec '{script}'"));
+        }
+        self.fill_file_system();
+    }
+
+    fn fill_file_system(&self) {
+        self.sh(
+            1,
+            &format!(
+                "mkdir {IMAGES}/vms {IMAGES}/beats; cp {} {IMAGES}/vms/db; sync {IMAGES}/vms/db",
+                self.image("new")
+            ),
+        );
+    }
+
+    /// Starts an iSCSI target, and returns it with a disk that QEMU reaches by itself.
+    pub(crate) fn iscsi(&self) -> (Target, String) {
+        let address = self.0.rig().bridge_address();
+        let target = Target::start(&format!("{address}:3260"), &[&self.image("lun")]);
+        (target, raw_disk("network", &format!("protocol='iscsi' name='{TARGET}/1'><host name='{address}'/>")))
+    }
+}
+
+/// `tgt`, with one LUN for each file.
+pub(crate) struct Target(Child);
+
+impl Target {
+    pub(crate) fn start(portal: &str, files: &[&str]) -> Self {
+        let script = format!(
+            "export TGT_IPC_SOCKET=$1.socket; tgtd --foreground --iscsi portal={portal} >$1.log 2>&1 &
+             admin='tgtadm --lld iscsi --tid 1 --op'
+             timeout 30 sh -c \"until $admin new --mode target --targetname {TARGET} 2>/dev/null; do sleep 0.1; done\"
+             for file; do $admin new --mode logicalunit --lun $((lun += 1)) --backing-store $file; done
+             $admin bind --mode target --initiator-address ALL; echo ready; cat"
+        );
+        let mut command = Command::new("unshare");
+        command.args(ENCLOSED).args(["sh", "-ec", &script, "tgt"]).args(files);
+        let mut target = Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+        assert_eq!(BufReader::new(target.0.stdout.take().unwrap()).lines().next().unwrap().unwrap(), "ready");
+        target
+    }
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        // Waiting closes the script's input, which ends it.
+        self.0.wait().unwrap();
+    }
+}
+
+pub(crate) fn is_emulated() -> bool {
+    std::env::var_os(EMULATED).is_some()
+}
+
+/// Runs this program again in the emulated machine, and returns what it printed there.
+pub(crate) fn emulate(arguments: &str, qemu: &[String]) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let program = std::env::current_exe().unwrap();
+    let mut command = Command::new("unshare");
+    command.args(ENCLOSED).args(["sh", "tests/rig/storage/machine.sh"]).arg(directory.path());
+    command.arg(format!("{EMULATED}=1 '{}' {arguments}", program.display())).args(qemu);
+    let (_, said) = crate::site::printed(&mut command);
+    has(&said, "\nstatus 0");
+    said
+}
+
+/// Runs the calling test in the emulated machine.
+pub(crate) fn emulate_this_test(qemu: &[String]) {
+    let arguments = format!("--ignored --exact {} --nocapture", std::thread::current().name().unwrap());
+    has(&emulate(&arguments, qemu), " 1 passed");
+}
