@@ -78,39 +78,44 @@ fn a_changed_trail_is_found_out_and_never_written_to() {
     assert_eq!(findings(&lab, &["audit", "verify", "--offline", "trail.jsonl"]), [whole]);
 }
 
-#[test]
-fn the_reason_for_taking_something_away_is_in_the_trail_once_whatever_comes_of_it() {
-    let (mut lab, known) = Lab::with_one_controller();
-    super::watching::join(&mut lab, &known, "c2");
-    lab.must(&["member", "add", "2", "--promote", "--wait"]);
-    super::watching::join(&mut lab, &known, "c3");
-    lab.must(&["segment", "create", "rack"]);
-    // The first one leads, hands over, and its successor is asked again.
-    let wishes = [
-        ("member replace 1 3", 0, "replace controller-1 by controller-3"),
-        ("member demote 3", 0, "take the vote of controller-3"),
-        ("member remove 3", 0, "remove controller-3"),
-        ("segment delete rack", 0, "delete segment rack"),
-        ("token revoke nosuch", 3, "revoke join token nosuch"),
-        ("host release nosuch", 3, "take host nosuch out of its segment"),
-    ];
-    lab.must(&["status"]);
-    for (verb, code, _) in wishes {
-        let ran = lab.run(&verb.split(' ').chain(["--yes", "--reason", "it was sold"]).collect::<Vec<_>>());
-        assert_eq!(ran.code, code, "{verb}: {ran:?}");
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_reason_for_taking_something_away_is_in_the_trail_once_whatever_comes_of_it() {
+        let (mut lab, known) = Lab::with_one_controller();
+        crate::watching::join(&mut lab, &known, "c2");
+        lab.must(&["member", "add", "2", "--promote", "--wait"]);
+        crate::watching::join(&mut lab, &known, "c3");
+        lab.must(&["segment", "create", "rack"]);
+        // The first one leads, hands over, and its successor is asked again.
+        let wishes = [
+            ("member replace 1 3", 0, "replace controller-1 by controller-3"),
+            ("member demote 3", 0, "take the vote of controller-3"),
+            ("member remove 3", 0, "remove controller-3"),
+            ("segment delete rack", 0, "delete segment rack"),
+            ("token revoke nosuch", 3, "revoke join token nosuch"),
+            ("host release nosuch", 3, "take host nosuch out of its segment"),
+        ];
+        lab.must(&["status"]);
+        for (verb, code, _) in wishes {
+            let ran = lab.run(&verb.split(' ').chain(["--yes", "--reason", "it was sold"]).collect::<Vec<_>>());
+            assert_eq!(ran.code, code, "{verb}: {ran:?}");
+        }
+        let trail = lab.must(&["audit", "export"]);
+        let lines = trail.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+        let asked = lines.filter_map(|line| line["event"].get("ReasonGiven").cloned());
+        let (given, receipts): (Vec<_>, Vec<_>) = asked.partition(|asked| asked["reason"] == "it was sold");
+        let done = [
+            "make controller-2 a member",
+            "give controller-2 a vote",
+            "make controller-3 a member",
+            wishes[0].2,
+            wishes[1].2,
+        ];
+        let receipts: Vec<_> = receipts.iter().map(|receipt| receipt["wish"].clone()).collect();
+        assert_eq!(receipts, done.map(|wish| json!(format!("{wish}, which is so now"))));
+        assert_eq!(given, wishes.map(|(_, _, wish)| serde_json::json!({ "wish": wish, "reason": "it was sold" })));
     }
-    let trail = lab.must(&["audit", "export"]);
-    let lines = trail.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    let asked = lines.filter_map(|line| line["event"].get("ReasonGiven").cloned());
-    let (given, receipts): (Vec<_>, Vec<_>) = asked.partition(|asked| asked["reason"] == "it was sold");
-    let done = [
-        "make controller-2 a member",
-        "give controller-2 a vote",
-        "make controller-3 a member",
-        wishes[0].2,
-        wishes[1].2,
-    ];
-    let receipts: Vec<_> = receipts.iter().map(|receipt| receipt["wish"].clone()).collect();
-    assert_eq!(receipts, done.map(|wish| json!(format!("{wish}, which is so now"))));
-    assert_eq!(given, wishes.map(|(_, _, wish)| serde_json::json!({ "wish": wish, "reason": "it was sold" })));
 }

@@ -54,54 +54,6 @@ fn opened(lab: &Lab, key: &ClusterKey) -> Vec<&'static str> {
 }
 
 #[test]
-#[ignore = "needs ipmi_sim"]
-fn the_key_is_replaced_through_crashes_and_the_old_one_opens_nothing_afterwards() {
-    const ALL: [&str; 4] = ["password", "definition", "target", "authority"];
-    let mut lab = Lab::empty();
-    let known = lab.found();
-    let first = start(&mut lab);
-    join(&mut lab, &known, "c2");
-    let (third, _) = join(&mut lab, &known, "c3");
-    lab.must(&words("member add 2 --promote --wait"));
-    lab.must(&words("member add 3 --promote --wait"));
-    let _host = fenceable_host(&mut lab, &known);
-    lab.eventually(&words("instance list"), |ran| ran.out.contains("host1"));
-    lab.must(&words("notify set chat --protocol slack --url http://127.0.0.1:9/hook --topic instance.double_run"));
-    lab.must(&words("authority rotate"));
-    lab.must(&words("token create --role controller"));
-    let old = present_key(&lab, "c1");
-
-    lab.kill(third);
-    lab.eventually(&["status"], |ran| ran.code == 0);
-    lab.must(&words("cluster-key rotate --yes"));
-    let waiting = json!({"key": old.id().to_string(), "rotation": "distributing", "waitsFor": ["controller-3"]});
-    eventually("only the dead controller lacks the key", || (shown(&lab) == waiting).then_some(()));
-    assert_eq!(opened(&lab, &old), ALL, "a key that one controller lacks must seal nothing");
-    lab.eventually(&["doctor"], |ran| ran.out.contains("it waits for controller-3, which must run or be removed"));
-
-    // The controller that made the key dies, and the next quorum needs the one that has missed it.
-    lab.kill(first);
-    lab.start_controller("c3");
-    lab.eventually(&words("cluster-key show"), |ran| ran.out.contains("encrypting") && !ran.out.contains("-3"));
-    start(&mut lab);
-    wait_for_the_end(&lab);
-
-    let new = present_key(&lab, "c1");
-    assert_eq!(shown(&lab), json!({"key": new.id().to_string(), "rotation": "finished", "waitsFor": []}));
-    assert_eq!((opened(&lab, &old), opened(&lab, &new)), (Vec::new(), ALL.into()));
-    lab.must(&words("fence test host1"));
-    never_lost(&lab);
-    let tokens = lab.must(&words("token list"));
-    assert!(tokens.contains("revoked") && !tokens.contains("valid"), "{tokens}");
-    join(&mut lab, &known, "c4");
-    for place in ["c2", "c3", "c4"] {
-        assert_eq!((keys(&lab, place).id(), keys(&lab, place).earlier()), (new.id(), vec![old.id()]), "{place}");
-    }
-    let backup = String::from_utf8_lossy(&std::fs::read(lab.path("lab.backup")).expect("a backup")).into_owned();
-    assert!(!backup.contains(read(&lab, "c1/cluster.key").trim()));
-}
-
-#[test]
 fn an_older_backup_opens_with_either_directory_and_a_newer_one_names_the_key_that_it_needs() {
     let restore = |backup| ["cluster", "restore", backup, "--data-dir", "c1", "--reason", "a fire", "--yes"];
     let mut lab = Lab::empty();
@@ -247,4 +199,57 @@ fn a_backup_whose_rotated_key_is_lost_is_restored_without_its_secrets() {
     lab.must(&words(TARGET));
     rotate(&lab);
     assert_eq!(target_url(&lab), "http://127.0.0.1:9/hook");
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs ipmi_sim"]
+    fn the_key_is_replaced_through_crashes_and_the_old_one_opens_nothing_afterwards() {
+        const ALL: [&str; 4] = ["password", "definition", "target", "authority"];
+        let mut lab = Lab::empty();
+        let known = lab.found();
+        let first = start(&mut lab);
+        join(&mut lab, &known, "c2");
+        let (third, _) = join(&mut lab, &known, "c3");
+        lab.must(&words("member add 2 --promote --wait"));
+        lab.must(&words("member add 3 --promote --wait"));
+        let _host = fenceable_host(&mut lab, &known);
+        lab.eventually(&words("instance list"), |ran| ran.out.contains("host1"));
+        lab.must(&words("notify set chat --protocol slack --url http://127.0.0.1:9/hook --topic instance.double_run"));
+        lab.must(&words("authority rotate"));
+        lab.must(&words("token create --role controller"));
+        let old = present_key(&lab, "c1");
+
+        lab.kill(third);
+        lab.eventually(&["status"], |ran| ran.code == 0);
+        lab.must(&words("cluster-key rotate --yes"));
+        let waiting = json!({"key": old.id().to_string(), "rotation": "distributing", "waitsFor": ["controller-3"]});
+        eventually("only the dead controller lacks the key", || (shown(&lab) == waiting).then_some(()));
+        assert_eq!(opened(&lab, &old), ALL, "a key that one controller lacks must seal nothing");
+        lab.eventually(&["doctor"], |ran| ran.out.contains("it waits for controller-3, which must run or be removed"));
+
+        // The controller that made the key dies, and the next quorum needs the one that has missed it.
+        lab.kill(first);
+        lab.start_controller("c3");
+        lab.eventually(&words("cluster-key show"), |ran| ran.out.contains("encrypting") && !ran.out.contains("-3"));
+        start(&mut lab);
+        wait_for_the_end(&lab);
+
+        let new = present_key(&lab, "c1");
+        assert_eq!(shown(&lab), json!({"key": new.id().to_string(), "rotation": "finished", "waitsFor": []}));
+        assert_eq!((opened(&lab, &old), opened(&lab, &new)), (Vec::new(), ALL.into()));
+        lab.must(&words("fence test host1"));
+        never_lost(&lab);
+        let tokens = lab.must(&words("token list"));
+        assert!(tokens.contains("revoked") && !tokens.contains("valid"), "{tokens}");
+        join(&mut lab, &known, "c4");
+        for place in ["c2", "c3", "c4"] {
+            assert_eq!((keys(&lab, place).id(), keys(&lab, place).earlier()), (new.id(), vec![old.id()]), "{place}");
+        }
+        let backup = String::from_utf8_lossy(&std::fs::read(lab.path("lab.backup")).expect("a backup")).into_owned();
+        assert!(!backup.contains(read(&lab, "c1/cluster.key").trim()));
+    }
 }

@@ -272,39 +272,6 @@ fn a_cluster_that_nobody_serves_is_unreachable() {
 }
 
 #[test]
-fn a_minority_changes_nothing_and_says_so() {
-    let (mut lab, known) = Lab::with_one_controller();
-    let token = lab.must(&["token", "create", "--role", "controller"]);
-    let address = super::lab::free_address();
-    lab.must(&[
-        "controller",
-        "join",
-        "--token",
-        token.trim(),
-        "--controller",
-        &known,
-        "--listen",
-        &address,
-        "--advertise",
-        &address,
-        "--data-dir",
-        "c2",
-        "--profile",
-        "fast",
-    ]);
-    let second = lab.start_controller("c2");
-    lab.must(&["member", "add", "2", "--promote", "--wait"]);
-    lab.kill(second);
-    let ran = lab.run(&["status", "--timeout", "2s"]);
-    assert_eq!((ran.code, ran.out.as_str()), (5, ""), "{ran:?}");
-    let beginning = "error: cluster lab has no leader that a quorum confirms, so nothing was done; a majority of its \
-                     controllers must run and reach each other. 'quorumfence status --local' shows what one of them has\n";
-    assert!(ran.err.starts_with(beginning), "{ran:?}");
-    assert_eq!(lab.items(&["status", "--local"])[0]["cluster"], "lab");
-    assert_eq!(lab.run(&["segment", "create", "rack-1", "--timeout", "2s"]).code, 5);
-}
-
-#[test]
 fn an_operator_without_a_context_is_told_where_one_comes_from() {
     let lab = Lab::empty();
     let context = lab.path("operator.toml").display().to_string();
@@ -313,4 +280,42 @@ fn an_operator_without_a_context_is_told_where_one_comes_from() {
          QUORUMFENCE_CONTEXT\n  because: cannot open {context}\n  because: No such file or directory (os error 2)\n"
     );
     assert_eq!(lab.run(&["status"]), failed(1, &expected));
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_minority_changes_nothing_and_says_so() {
+        let (mut lab, known) = Lab::with_one_controller();
+        let token = lab.must(&["token", "create", "--role", "controller"]);
+        let address = crate::lab::free_address();
+        lab.must(&[
+            "controller",
+            "join",
+            "--token",
+            token.trim(),
+            "--controller",
+            &known,
+            "--listen",
+            &address,
+            "--advertise",
+            &address,
+            "--data-dir",
+            "c2",
+            "--profile",
+            "fast",
+        ]);
+        let second = lab.start_controller("c2");
+        lab.must(&["member", "add", "2", "--promote", "--wait"]);
+        lab.kill(second);
+        let ran = lab.run(&["status", "--timeout", "2s"]);
+        assert_eq!((ran.code, ran.out.as_str()), (5, ""), "{ran:?}");
+        let beginning = "error: cluster lab has no leader that a quorum confirms, so nothing was done; a majority of its \
+                         controllers must run and reach each other. 'quorumfence status --local' shows what one of them has\n";
+        assert!(ran.err.starts_with(beginning), "{ran:?}");
+        assert_eq!(lab.items(&["status", "--local"])[0]["cluster"], "lab");
+        assert_eq!(lab.run(&["segment", "create", "rack-1", "--timeout", "2s"]).code, 5);
+    }
 }

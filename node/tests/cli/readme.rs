@@ -12,22 +12,6 @@ use quorumfence_drivers::hypervisor::definition::{self, Tag};
 use rehearsal::Rehearsal;
 
 #[test]
-#[ignore = "needs root, libvirt and QEMU"]
-fn every_command_of_the_readme_succeeds_in_its_order() {
-    let commands = page::commands(PAGES, &verbs());
-    assert_eq!(
-        without_a_way(&commands),
-        Vec::<&String>::new(),
-        "add them to WAYS in node/tests/cli/readme/rehearsal.rs"
-    );
-    let mut rehearsal = Rehearsal::new();
-    for command in &commands {
-        rehearsal.run(command);
-    }
-    rehearsal.end();
-}
-
-#[test]
 fn a_command_that_nobody_knows_how_to_run_is_found() {
     let page = "Run `quorumfence statuses` or `token revoke 1`, see `State::check` and `token`.\n\
                 ```\n./deploy/undo.sh\nquorumfence 0.1.0 demo\nquorumfence status\nvirsh list\n```\n\
@@ -124,4 +108,25 @@ fn root() -> PathBuf {
         .parent()
         .expect("the package lies in the repository")
         .into()
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root, libvirt and QEMU"]
+    fn every_command_of_the_readme_succeeds_in_its_order() {
+        let commands = page::commands(PAGES, &verbs());
+        assert_eq!(
+            without_a_way(&commands),
+            Vec::<&String>::new(),
+            "add them to WAYS in node/tests/cli/readme/rehearsal.rs"
+        );
+        let mut rehearsal = Rehearsal::new();
+        for command in &commands {
+            rehearsal.run(command);
+        }
+        rehearsal.end();
+    }
 }

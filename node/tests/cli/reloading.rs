@@ -146,36 +146,6 @@ fn masakaris_files_are_read_again_and_a_request_under_way_is_answered() {
 }
 
 #[test]
-fn a_connection_is_used_again_and_not_with_a_token_that_was_taken_out() {
-    let (mut lab, controller) = founded();
-    let (address, [old, new]) = (free_address(), ["a", "b"].map(|letter| letter.repeat(32)));
-    let keys = format!("masakari_listen = '{address}'\nmasakari_tokens = 'tokens'\n");
-    write_private(&lab, "tokens", &format!("ada {old}"));
-    controller.reload(&mut lab, &keys);
-    // Returns the head of the answer, which is all of it; nothing when the connection has ended.
-    let ask = |mut stream: &TcpStream| -> Vec<String> {
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
-        let request = format!("HEAD /v1/extensions HTTP/1.1\r\nHost: {address}\r\nX-Auth-Token: {old}\r\n\r\n");
-        let lines = stream.write_all(request.as_bytes()).map(|()| BufReader::new(stream).lines());
-        lines.into_iter().flatten().map_while(Result::ok).take_while(|line| !line.is_empty()).collect()
-    };
-    let (stream, answered) = (TcpStream::connect(&address).expect("it listens"), Cell::new(0));
-    eventually("an answer says that it is the last", || {
-        let head = ask(&stream);
-        assert_eq!(head.first().map(String::as_str), Some("HTTP/1.1 200 OK"), "after {answered:?}");
-        answered.set(answered.get() + 1);
-        head.contains(&"connection: close".into()).then_some(())
-    });
-    assert!(answered.get() > 1 && ask(&stream).is_empty(), "{answered:?}");
-
-    let stream = TcpStream::connect(&address).expect("it listens");
-    assert_eq!(ask(&stream)[0], "HTTP/1.1 200 OK");
-    write_private(&lab, "tokens", &format!("ada {new}"));
-    controller.reload(&mut lab, &keys);
-    assert_eq!(ask(&stream), Vec::<String>::new());
-}
-
-#[test]
 fn the_last_token_opens_nothing_once_it_is_taken_out() {
     let (mut lab, controller) = founded();
     let (address, token) = (free_address(), "a".repeat(32));
@@ -234,4 +204,39 @@ fn the_collector_that_was_named_last_hears_of_the_next_fence() {
     stream.read_exact(&mut request).expect("it says something");
     assert_eq!(&request, b"POST /v1/traces");
     assert!(former.accept().is_err(), "the other one hears nothing");
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_connection_is_used_again_and_not_with_a_token_that_was_taken_out() {
+        let (mut lab, controller) = founded();
+        let (address, [old, new]) = (free_address(), ["a", "b"].map(|letter| letter.repeat(32)));
+        let keys = format!("masakari_listen = '{address}'\nmasakari_tokens = 'tokens'\n");
+        write_private(&lab, "tokens", &format!("ada {old}"));
+        controller.reload(&mut lab, &keys);
+        // Returns the head of the answer, which is all of it; nothing when the connection has ended.
+        let ask = |mut stream: &TcpStream| -> Vec<String> {
+            stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
+            let request = format!("HEAD /v1/extensions HTTP/1.1\r\nHost: {address}\r\nX-Auth-Token: {old}\r\n\r\n");
+            let lines = stream.write_all(request.as_bytes()).map(|()| BufReader::new(stream).lines());
+            lines.into_iter().flatten().map_while(Result::ok).take_while(|line| !line.is_empty()).collect()
+        };
+        let (stream, answered) = (TcpStream::connect(&address).expect("it listens"), Cell::new(0));
+        eventually("an answer says that it is the last", || {
+            let head = ask(&stream);
+            assert_eq!(head.first().map(String::as_str), Some("HTTP/1.1 200 OK"), "after {answered:?}");
+            answered.set(answered.get() + 1);
+            head.contains(&"connection: close".into()).then_some(())
+        });
+        assert!(answered.get() > 1 && ask(&stream).is_empty(), "{answered:?}");
+
+        let stream = TcpStream::connect(&address).expect("it listens");
+        assert_eq!(ask(&stream)[0], "HTTP/1.1 200 OK");
+        write_private(&lab, "tokens", &format!("ada {new}"));
+        controller.reload(&mut lab, &keys);
+        assert_eq!(ask(&stream), Vec::<String>::new());
+    }
 }

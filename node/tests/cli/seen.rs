@@ -95,47 +95,6 @@ fn path(page: &str) -> PathBuf {
     std::env::current_dir().expect("tests run in their package").join(page)
 }
 
-#[test]
-#[ignore = "needs ipmi_sim"]
-fn a_person_sees_what_the_page_shows() {
-    let (mut lab, controller) = Lab::with_one_controller();
-    let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
-    let spare = Bmc::start(&lab.path("spare"), MACHINE);
-    let mut names =
-        BTreeMap::from([("CONTROLLER", controller.clone()), ("BMC", bmc.address.clone()), ("MEMORY", memory_mib())]);
-    names.insert("SPARE", spare.address.clone());
-    names.insert("HERE/", lab.path("").display().to_string());
-    let token = lab.must(&["token", "create", "--role", "agent"]);
-    let join = ["--controller", &controller, "--host", "host1", "--data-dir", "a1", "--hypervisor", "test:///default"];
-    lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
-    write(&lab.path("uuid"), MACHINE);
-    // A controller never votes to fence a host with its own boot id.
-    write(&lab.path("boot"), "11111111-1111-1111-1111-111111111111");
-    write(&lab.path("password"), "s3cret\n");
-    write(&lab.path("hasty.toml"), "late_delivery = \"2s\"\n");
-    write(&lab.path("hosts.csv"), "Host;BMC;User;Password;Rack\nhost7;;fence;0815;A1\n");
-    write(
-        &lab.path("rack.yaml"),
-        "segments: [{name: rack-2, check_interval: 1m}]\nhosts: [{name: host8, segment: rack-2}]\n",
-    );
-    let config = std::fs::read_to_string(lab.path("a1/agent.toml")).expect("join wrote it");
-    let stays = |line: &&str| !line.starts_with("system_uuid_file") && !line.starts_with("boot_id_file");
-    let config: String = config.lines().filter(stays).map(|line| format!("{line}\n")).collect();
-    write(&lab.path("a1/agent.toml"), &format!("system_uuid_file = \"uuid\"\nboot_id_file = \"boot\"\n{config}"));
-    let agent = lab.start(&["agent", "run", "--config", "a1/agent.toml"], "a1");
-    lab.eventually(&["status"], |ran| ran.out.contains("\ninstances   1,"));
-
-    check(PAGE, &mut lab, names, vec![agent]);
-}
-
-#[test]
-fn a_person_sees_a_cluster_from_its_founding_to_its_restoration() {
-    let mut lab = Lab::empty();
-    let mut names = BTreeMap::from(["FIRST", "SECOND", "THIRD"].map(|name| (name, free_address())));
-    names.insert("HERE/", lab.path("").display().to_string());
-    check(LIFE, &mut lab, names, Vec::new());
-}
-
 fn check(page: &str, lab: &mut Lab, mut names: BTreeMap<&str, String>, started: Vec<u32>) {
     let known = std::fs::read_to_string(path(page)).expect("the page is there");
     let seen = replay(&known, lab, &mut names, started);
@@ -305,4 +264,54 @@ fn what_differs_from_run_to_run_is_put_aside() {
     let names = BTreeMap::from([("BMC", "127.0.0.1:41".to_string())]);
     let text = "host1    up   0.123 s  (log #41)\n         at 127.0.0.1:41, 2026-12-19T08:00:00.000Z\n";
     assert_eq!(plain(text, &names), "host1  up  TIME s  (log #N)\n         at BMC, DATE\n");
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs ipmi_sim"]
+    fn a_person_sees_what_the_page_shows() {
+        let (mut lab, controller) = Lab::with_one_controller();
+        let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
+        let spare = Bmc::start(&lab.path("spare"), MACHINE);
+        let mut names = BTreeMap::from([
+            ("CONTROLLER", controller.clone()),
+            ("BMC", bmc.address.clone()),
+            ("MEMORY", memory_mib()),
+        ]);
+        names.insert("SPARE", spare.address.clone());
+        names.insert("HERE/", lab.path("").display().to_string());
+        let token = lab.must(&["token", "create", "--role", "agent"]);
+        let join =
+            ["--controller", &controller, "--host", "host1", "--data-dir", "a1", "--hypervisor", "test:///default"];
+        lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
+        write(&lab.path("uuid"), MACHINE);
+        // A controller never votes to fence a host with its own boot id.
+        write(&lab.path("boot"), "11111111-1111-1111-1111-111111111111");
+        write(&lab.path("password"), "s3cret\n");
+        write(&lab.path("hasty.toml"), "late_delivery = \"2s\"\n");
+        write(&lab.path("hosts.csv"), "Host;BMC;User;Password;Rack\nhost7;;fence;0815;A1\n");
+        write(
+            &lab.path("rack.yaml"),
+            "segments: [{name: rack-2, check_interval: 1m}]\nhosts: [{name: host8, segment: rack-2}]\n",
+        );
+        let config = std::fs::read_to_string(lab.path("a1/agent.toml")).expect("join wrote it");
+        let stays = |line: &&str| !line.starts_with("system_uuid_file") && !line.starts_with("boot_id_file");
+        let config: String = config.lines().filter(stays).map(|line| format!("{line}\n")).collect();
+        write(&lab.path("a1/agent.toml"), &format!("system_uuid_file = \"uuid\"\nboot_id_file = \"boot\"\n{config}"));
+        let agent = lab.start(&["agent", "run", "--config", "a1/agent.toml"], "a1");
+        lab.eventually(&["status"], |ran| ran.out.contains("\ninstances   1,"));
+
+        check(PAGE, &mut lab, names, vec![agent]);
+    }
+
+    #[test]
+    fn a_person_sees_a_cluster_from_its_founding_to_its_restoration() {
+        let mut lab = Lab::empty();
+        let mut names = BTreeMap::from(["FIRST", "SECOND", "THIRD"].map(|name| (name, free_address())));
+        names.insert("HERE/", lab.path("").display().to_string());
+        check(LIFE, &mut lab, names, Vec::new());
+    }
 }

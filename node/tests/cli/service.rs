@@ -65,42 +65,6 @@ fn a_service_manager_hears_that_a_controller_is_ready_lives_and_stops() {
 }
 
 #[test]
-fn a_service_manager_hears_no_sign_of_life_from_a_controller_that_applies_nothing_any_more() {
-    let mut lab = Lab::empty();
-    lab.found();
-    lab.allow_stalls("c1");
-    let place = lab.path("manager");
-    let manager = UnixDatagram::bind(&place).expect("a socket");
-    manager.set_read_timeout(Some(TIMEOUT)).expect("a time");
-    let variables = [("NOTIFY_SOCKET", place.to_str().expect("text")), ("WATCHDOG_USEC", "900000")];
-    lab.start_with(&["controller", "run", "--config", "c1/controller.toml"], "c1", &variables);
-    until(&manager, "WATCHDOG=1");
-
-    write(&lab.path("c1/stalls/apply-before-persist"), "600000");
-    lab.start(&["segment", "create", "default"], "segment");
-    manager.set_nonblocking(true).expect("a socket");
-    let hear = || manager.recv(&mut [0; 256]).map_err(|error| error.kind());
-    let signs_missed = || {
-        let log = std::fs::read_to_string(lab.path("c1.log")).expect("a log");
-        let (_, stalled) = log.split_once("pausing at a failpoint").unwrap_or_default();
-        stalled.matches("the service manager may restart this node").count()
-    };
-    // A watchdog ping that was in flight when the loop stopped arrives before the first missed one.
-    eventually("a sign is missed", || {
-        let missed = signs_missed();
-        while hear().is_ok() {}
-        (missed > 0).then_some(())
-    });
-    // Twice as many as the service manager would wait for.
-    let enough = signs_missed() + 6;
-    eventually("more signs are missed", || {
-        let missed = signs_missed();
-        assert_eq!(hear(), Err(ErrorKind::WouldBlock));
-        (missed >= enough).then_some(())
-    });
-}
-
-#[test]
 #[ignore = "needs root"]
 fn a_credential_serves_for_the_cluster_key_unless_there_is_a_doubt() {
     let mut lab = Lab::empty();
@@ -169,5 +133,46 @@ fn units_leave_little_open() {
             .output()
             .expect("systemd-analyze comes with Debian");
         assert!(analysed.status.success(), "{}", String::from_utf8_lossy(&analysed.stdout));
+    }
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_service_manager_hears_no_sign_of_life_from_a_controller_that_applies_nothing_any_more() {
+        let mut lab = Lab::empty();
+        lab.found();
+        lab.allow_stalls("c1");
+        let place = lab.path("manager");
+        let manager = UnixDatagram::bind(&place).expect("a socket");
+        manager.set_read_timeout(Some(TIMEOUT)).expect("a time");
+        let variables = [("NOTIFY_SOCKET", place.to_str().expect("text")), ("WATCHDOG_USEC", "900000")];
+        lab.start_with(&["controller", "run", "--config", "c1/controller.toml"], "c1", &variables);
+        until(&manager, "WATCHDOG=1");
+
+        write(&lab.path("c1/stalls/apply-before-persist"), "600000");
+        lab.start(&["segment", "create", "default"], "segment");
+        manager.set_nonblocking(true).expect("a socket");
+        let hear = || manager.recv(&mut [0; 256]).map_err(|error| error.kind());
+        let signs_missed = || {
+            let log = std::fs::read_to_string(lab.path("c1.log")).expect("a log");
+            let (_, stalled) = log.split_once("pausing at a failpoint").unwrap_or_default();
+            stalled.matches("the service manager may restart this node").count()
+        };
+        // A watchdog ping that was in flight when the loop stopped arrives before the first missed one.
+        eventually("a sign is missed", || {
+            let missed = signs_missed();
+            while hear().is_ok() {}
+            (missed > 0).then_some(())
+        });
+        // Twice as many as the service manager would wait for.
+        let enough = signs_missed() + 6;
+        eventually("more signs are missed", || {
+            let missed = signs_missed();
+            assert_eq!(hear(), Err(ErrorKind::WouldBlock));
+            (missed >= enough).then_some(())
+        });
     }
 }

@@ -154,54 +154,6 @@ pub(crate) fn join(lab: &mut Lab, known: &str, place: &str) -> (u32, Port) {
 }
 
 #[test]
-fn a_controller_is_ready_while_a_quorum_answers_and_lives_without_one() {
-    let mut lab = Lab::empty();
-    let known = lab.found();
-    let first_port = watched(&lab, "c1/controller.toml");
-    let first = lab.start_controller("c1");
-    lab.eventually(&["status"], |ran| ran.code == 0);
-    let (_, second_port) = join(&mut lab, &known, "c2");
-    let (third, third_port) = join(&mut lab, &known, "c3");
-
-    let alone = second_port.eventually("/readyz", |status, _| status == 503);
-    assert!(alone.starts_with("[+]replica runs\n[-]leader known: "), "it belongs to no group yet: {alone}");
-    assert_eq!(second_port.ask("/livez?verbose"), Some((200, LIVE.into())));
-
-    lab.must(&["member", "add", "2", "--promote", "--wait"]);
-    lab.must(&["member", "add", "3", "--promote", "--wait"]);
-    for port in [&first_port, &second_port] {
-        port.eventually("/readyz", |status, body| (status, body) == (200, "ok\n"));
-        port.eventually("/readyz?verbose", |status, body| (status, body) == (200, READY));
-        assert_eq!(port.scrape().names, CONTROLLER);
-    }
-    // The leader exports metrics about its followers.
-    let leads = |body: &str| {
-        let lag = body.lines().filter(|line| line.starts_with("quorumfence_raft_follower_lag_entries{"));
-        let caught_up = lag.filter(|line| line.ends_with(" 0")).count() == 2;
-        let told = ["quorumfence_raft_is_leader 1", "quorumfence_raft_voters 3", "quorumfence_raft_voters_answering 3"];
-        caught_up && told.iter().all(|told| body.lines().any(|line| line == *told))
-    };
-    let ports = [&first_port, &second_port, &third_port];
-    let somebody_leads = || ports.iter().any(|port| port.ask("/metrics").is_some_and(|(_, body)| leads(&body)));
-    eventually("somebody leads three that have caught up", || somebody_leads().then_some(()));
-    let scrape = second_port.scrape();
-    let told = ["quorumfence_armed", "quorumfence_laboratory", "quorumfence_instances_parked"];
-    assert_eq!(told.map(|name| scrape.samples[name]), [0.0; 3]);
-    let changes = || second_port.scrape().samples["quorumfence_raft_leader_changes_total"];
-    let before = changes();
-    lab.must(&["leader", "transfer"]);
-    eventually("the next leader is counted", || (changes() > before).then_some(()));
-
-    lab.kill(first);
-    lab.kill(third);
-    let alone = second_port.eventually("/readyz", |status, _| status == 503);
-    assert!(alone.contains("\n[-]leader known: ") && alone.contains("\n[+]log applied\n"), "{alone}");
-    assert_eq!(second_port.ask("/livez"), Some((200, "ok\n".into())));
-    assert_eq!(second_port.scrape().samples["quorumfence_raft_is_leader"], 0.0);
-    assert_eq!(second_port.ask("/").map(|(status, _)| status), Some(404));
-}
-
-#[test]
 fn a_controller_that_applies_nothing_any_more_is_not_alive() {
     let mut lab = Lab::empty();
     lab.found();
@@ -245,25 +197,6 @@ fn as_many_snapshots_stay_as_are_wanted_and_the_last_one_is_timed() {
 }
 
 #[test]
-fn connections_that_say_nothing_keep_nobody_from_an_answer() {
-    let mut lab = Lab::empty();
-    lab.found();
-    let port = watched(&lab, "c1/controller.toml");
-    lab.start_controller("c1");
-    port.eventually("/livez", |status, _| status == 200);
-    let silent = (0..200).map(|_| TcpStream::connect(&port.0).expect("it listens"));
-    let silent: Vec<TcpStream> = silent.collect();
-    let mut stream = TcpStream::connect(&port.0).expect("it listens");
-    // Each of the silent ones may stay for ten seconds.
-    stream.set_read_timeout(Some(Duration::from_secs(8))).expect("a time");
-    write!(stream, "GET /livez HTTP/1.1\r\nHost: c1\r\n\r\n").expect("it listens");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer before the others are cut off for their age");
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-    drop(silent);
-}
-
-#[test]
 fn an_agent_is_ready_while_its_controllers_and_its_hypervisor_answer() {
     let mut lab = Lab::empty();
     let known = lab.found();
@@ -287,4 +220,77 @@ fn an_agent_is_ready_while_its_controllers_and_its_hypervisor_answer() {
     let alone = port.eventually("/readyz", |status, _| status == 503);
     assert_eq!(alone, "[-]most controllers answer: 0 of 1 answer\n[+]hypervisor answers\n[+]certificate valid\n");
     assert_eq!(port.ask("/livez"), Some((200, "ok\n".into())));
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_controller_is_ready_while_a_quorum_answers_and_lives_without_one() {
+        let mut lab = Lab::empty();
+        let known = lab.found();
+        let first_port = watched(&lab, "c1/controller.toml");
+        let first = lab.start_controller("c1");
+        lab.eventually(&["status"], |ran| ran.code == 0);
+        let (_, second_port) = join(&mut lab, &known, "c2");
+        let (third, third_port) = join(&mut lab, &known, "c3");
+
+        let alone = second_port.eventually("/readyz", |status, _| status == 503);
+        assert!(alone.starts_with("[+]replica runs\n[-]leader known: "), "it belongs to no group yet: {alone}");
+        assert_eq!(second_port.ask("/livez?verbose"), Some((200, LIVE.into())));
+
+        lab.must(&["member", "add", "2", "--promote", "--wait"]);
+        lab.must(&["member", "add", "3", "--promote", "--wait"]);
+        for port in [&first_port, &second_port] {
+            port.eventually("/readyz", |status, body| (status, body) == (200, "ok\n"));
+            port.eventually("/readyz?verbose", |status, body| (status, body) == (200, READY));
+            assert_eq!(port.scrape().names, CONTROLLER);
+        }
+        // The leader exports metrics about its followers.
+        let leads = |body: &str| {
+            let lag = body.lines().filter(|line| line.starts_with("quorumfence_raft_follower_lag_entries{"));
+            let caught_up = lag.filter(|line| line.ends_with(" 0")).count() == 2;
+            let told =
+                ["quorumfence_raft_is_leader 1", "quorumfence_raft_voters 3", "quorumfence_raft_voters_answering 3"];
+            caught_up && told.iter().all(|told| body.lines().any(|line| line == *told))
+        };
+        let ports = [&first_port, &second_port, &third_port];
+        let somebody_leads = || ports.iter().any(|port| port.ask("/metrics").is_some_and(|(_, body)| leads(&body)));
+        eventually("somebody leads three that have caught up", || somebody_leads().then_some(()));
+        let scrape = second_port.scrape();
+        let told = ["quorumfence_armed", "quorumfence_laboratory", "quorumfence_instances_parked"];
+        assert_eq!(told.map(|name| scrape.samples[name]), [0.0; 3]);
+        let changes = || second_port.scrape().samples["quorumfence_raft_leader_changes_total"];
+        let before = changes();
+        lab.must(&["leader", "transfer"]);
+        eventually("the next leader is counted", || (changes() > before).then_some(()));
+
+        lab.kill(first);
+        lab.kill(third);
+        let alone = second_port.eventually("/readyz", |status, _| status == 503);
+        assert!(alone.contains("\n[-]leader known: ") && alone.contains("\n[+]log applied\n"), "{alone}");
+        assert_eq!(second_port.ask("/livez"), Some((200, "ok\n".into())));
+        assert_eq!(second_port.scrape().samples["quorumfence_raft_is_leader"], 0.0);
+        assert_eq!(second_port.ask("/").map(|(status, _)| status), Some(404));
+    }
+
+    #[test]
+    fn connections_that_say_nothing_keep_nobody_from_an_answer() {
+        let mut lab = Lab::empty();
+        lab.found();
+        let port = watched(&lab, "c1/controller.toml");
+        lab.start_controller("c1");
+        port.eventually("/livez", |status, _| status == 200);
+        let silent = (0..200).map(|_| TcpStream::connect(&port.0).expect("it listens"));
+        let silent: Vec<TcpStream> = silent.collect();
+        let mut stream = TcpStream::connect(&port.0).expect("it listens");
+        // Each of the silent ones may stay for ten seconds.
+        stream.set_read_timeout(Some(Duration::from_secs(8))).expect("a time");
+        write!(stream, "GET /livez HTTP/1.1\r\nHost: c1\r\n\r\n").expect("it listens");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).expect("an answer before the others are cut off for their age");
+        assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
+        drop(silent);
+    }
 }

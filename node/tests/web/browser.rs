@@ -24,26 +24,6 @@ fn a_page_updates_by_itself() {
     play("update", &json!({"link": site.link(1), "program": BINARY, "context": site.lab.path("operator.toml")}));
 }
 
-#[test]
-#[ignore = "needs Chromium"]
-fn an_operator_enrols_a_host_arms_and_follows_its_death_and_a_reader_looks_on() {
-    let mut site = Site::start(3);
-    let follower = site.leader() % 3 + 1;
-    play("empty", &json!({"link": site.link(follower)}));
-    site.add_hosts();
-    site.enrol(&[1, 3]);
-    let (bmc, agent) = &site.hosts[&2];
-    let given = json!({
-        "link": site.link(follower),
-        "readersLink": site.readers_link(site.leader()),
-        "guest": GUEST,
-        "bmc": bmc.address,
-        "agent": agent,
-        "powerFile": site.lab.path("bmc2/off"),
-    });
-    play("incident", &given);
-}
-
 struct Demo(Child);
 
 impl Drop for Demo {
@@ -53,14 +33,39 @@ impl Drop for Demo {
     }
 }
 
-#[test]
-#[ignore = "needs Chromium"]
-fn the_demos_buttons_break_a_fleet_that_heals() {
-    let mut command = Command::new(BINARY);
-    let command = command.args(["demo", "--embedded", "--hold"]).stdin(Stdio::null()).stdout(Stdio::piped());
-    let mut demo = Demo(command.spawn().expect("it starts"));
-    let mut said = BufReader::new(demo.0.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
-    let link =
-        said.find(|line| line.contains("http://127.0.0.1:7422/login/") || line.contains("console is not served"));
-    play("demo", &json!({"link": link.expect("the demo prints its link").trim()}));
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs Chromium"]
+    fn an_operator_enrols_a_host_arms_and_follows_its_death_and_a_reader_looks_on() {
+        let mut site = Site::start(3);
+        let follower = site.leader() % 3 + 1;
+        play("empty", &json!({"link": site.link(follower)}));
+        site.add_hosts();
+        site.enrol(&[1, 3]);
+        let (bmc, agent) = &site.hosts[&2];
+        let given = json!({
+            "link": site.link(follower),
+            "readersLink": site.readers_link(site.leader()),
+            "guest": GUEST,
+            "bmc": bmc.address,
+            "agent": agent,
+            "powerFile": site.lab.path("bmc2/off"),
+        });
+        play("incident", &given);
+    }
+
+    #[test]
+    #[ignore = "needs Chromium"]
+    fn the_demos_buttons_break_a_fleet_that_heals() {
+        let mut command = Command::new(BINARY);
+        let command = command.args(["demo", "--embedded", "--hold"]).stdin(Stdio::null()).stdout(Stdio::piped());
+        let mut demo = Demo(command.spawn().expect("it starts"));
+        let mut said = BufReader::new(demo.0.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
+        let link =
+            said.find(|line| line.contains("http://127.0.0.1:7422/login/") || line.contains("console is not served"));
+        play("demo", &json!({"link": link.expect("the demo prints its link").trim()}));
+    }
 }

@@ -113,37 +113,6 @@ fn a_wrong_value_is_shown_at_its_field_and_an_edit_of_stale_data_is_refused() {
 }
 
 #[test]
-fn a_follower_takes_changes_and_stays_readable_and_marked_without_a_quorum() {
-    let mut site = Site::start(3);
-    let leader = site.leader();
-    let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let session = Http::log_in(&site.link(follower), None);
-    assert_eq!(Form::open(&session, "/cluster/new-segment").send(&session, &[("name", "rack")]).status, 303);
-    assert_eq!(Form::open(&session, "/cluster/settings").send(&session, &[("stormFencesMax", "9")]).status, 303);
-    assert!(!session.until("/", "3 of 3").text.contains("reaches no quorum"));
-
-    site.kill_controller(leader);
-    site.kill_controller(other);
-    let late = Http::log_in(&site.link(follower), None);
-    assert!(late.until("/segments", "reaches no quorum").text.contains(">rack<"));
-    for path in [
-        "/",
-        "/hosts",
-        "/instances",
-        "/incidents",
-        "/events",
-        "/notifications",
-        "/readiness",
-        "/controllers",
-        "/settings",
-        "/audit",
-    ] {
-        let page = late.get(path);
-        assert!(page.status == 200 && page.text.contains("reaches no quorum"), "{path}: {page:?}");
-    }
-}
-
-#[test]
 fn over_https_the_cookie_is_secure() {
     let mut site = Site::start(1);
     let own = rcgen::generate_simple_self_signed([own_ip()]).expect("a certificate");
@@ -232,28 +201,6 @@ fn outlets_are_put_into_one_level_and_vouched_for_in_the_console_and_over_rest()
 
 #[test]
 #[ignore = "needs ipmi_sim"]
-fn a_stopped_guest_is_moved_over_rest_and_in_the_console() {
-    let site = Site::armed(1);
-    let listed = site.lab.eventually(&words("instance list"), |ran| ran.out.contains("host2"));
-    let id = site.lab.items(&words("instance list"))[0]["id"].as_str().expect(&listed.out).to_string();
-    site.must(&format!("instance stop {id} --force"));
-    let arrives_on = |host: &str| site.lab.eventually(&words("instance list"), |ran| ran.out.contains(host));
-
-    let api = site.api(1, "operator");
-    let path = format!("/instances/{id}/move");
-    assert_eq!(api.send("POST", &path, &[], r#"{"to": "host1", "live": true}"#).status, 400);
-    let moved = api.send("POST", &path, &[], r#"{"to": "host1"}"#);
-    assert_eq!(moved.status, 200, "{moved:?}");
-    arrives_on("host1");
-
-    let session = Http::log_in(&site.link(1), None);
-    let moved = Form::open(&session, &path).send(&session, &[("to", "host3")]);
-    assert_eq!(moved.status, 303, "{moved:?}");
-    arrives_on("host3");
-}
-
-#[test]
-#[ignore = "needs ipmi_sim"]
 fn a_rule_is_made_edited_and_deleted_and_survives_an_export() {
     let site = Site::armed(1);
     let session = Http::log_in(&site.link(1), None);
@@ -312,4 +259,62 @@ fn a_guests_own_restart_attempts_are_dropped_by_emptying_the_field_or_by_a_word(
     has_own(true);
     site.must(&format!("instance set {id} --max-restart-attempts default"));
     has_own(false);
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_follower_takes_changes_and_stays_readable_and_marked_without_a_quorum() {
+        let mut site = Site::start(3);
+        let leader = site.leader();
+        let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        let session = Http::log_in(&site.link(follower), None);
+        assert_eq!(Form::open(&session, "/cluster/new-segment").send(&session, &[("name", "rack")]).status, 303);
+        assert_eq!(Form::open(&session, "/cluster/settings").send(&session, &[("stormFencesMax", "9")]).status, 303);
+        assert!(!session.until("/", "3 of 3").text.contains("reaches no quorum"));
+
+        site.kill_controller(leader);
+        site.kill_controller(other);
+        let late = Http::log_in(&site.link(follower), None);
+        assert!(late.until("/segments", "reaches no quorum").text.contains(">rack<"));
+        for path in [
+            "/",
+            "/hosts",
+            "/instances",
+            "/incidents",
+            "/events",
+            "/notifications",
+            "/readiness",
+            "/controllers",
+            "/settings",
+            "/audit",
+        ] {
+            let page = late.get(path);
+            assert!(page.status == 200 && page.text.contains("reaches no quorum"), "{path}: {page:?}");
+        }
+    }
+
+    #[test]
+    #[ignore = "needs ipmi_sim"]
+    fn a_stopped_guest_is_moved_over_rest_and_in_the_console() {
+        let site = Site::armed(1);
+        let listed = site.lab.eventually(&words("instance list"), |ran| ran.out.contains("host2"));
+        let id = site.lab.items(&words("instance list"))[0]["id"].as_str().expect(&listed.out).to_string();
+        site.must(&format!("instance stop {id} --force"));
+        let arrives_on = |host: &str| site.lab.eventually(&words("instance list"), |ran| ran.out.contains(host));
+
+        let api = site.api(1, "operator");
+        let path = format!("/instances/{id}/move");
+        assert_eq!(api.send("POST", &path, &[], r#"{"to": "host1", "live": true}"#).status, 400);
+        let moved = api.send("POST", &path, &[], r#"{"to": "host1"}"#);
+        assert_eq!(moved.status, 200, "{moved:?}");
+        arrives_on("host1");
+
+        let session = Http::log_in(&site.link(1), None);
+        let moved = Form::open(&session, &path).send(&session, &[("to", "host3")]);
+        assert_eq!(moved.status, 303, "{moved:?}");
+        arrives_on("host3");
+    }
 }

@@ -55,40 +55,48 @@ fn every_protocol_is_tested_and_no_secret_is_shown() {
     }
 }
 
-#[test]
-#[ignore = "needs ipmi_sim"]
-fn a_failure_reaches_every_receiver_across_an_outage_and_a_change_of_leader() {
-    let mut site = Site::armed(3);
-    let (hook, chat, smtp) = (Receiver::start(), Receiver::start(), start_smtp(&mut site));
-    let hung = TcpListener::bind("127.0.0.1:0").expect("a port");
-    write(&site.lab.path("key"), KEY);
-    site.must(&format!("notify set hook --protocol webhook --url {} --secret-file key", hook.url));
-    site.must(&format!("notify set chat --protocol slack --url {} --topic instance.evacuated,person.needed", chat.url));
-    site.must(&format!("notify set hung --protocol slack --url http://{}", hung.local_addr().expect("an address")));
-    let server = format!("--url smtp+starttls://{smtp} --ca-file smtp.pem");
-    site.must(&format!("notify set ops --protocol mail {server} --from ha@example.org --to ops@example.org"));
-    hook.answers(|_| (503, ""));
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
 
-    site.cut_power(2);
-    let said = chat.until("instance.evacuated").remove(0).body;
-    assert!(said.contains("&lt;script&gt;") && !said.contains("@here") && !said.contains("host.down"), "{said}");
-    eventually("the mail comes", || mails(&site).concat().contains("host.fenced: host host2 fenced").then_some(()));
-    let list = words("notify list --columns name,pending,failure");
-    let lines = site.lab.eventually(&list, |ran| ran.out.contains("503") && ran.out.contains("chat  0")).out;
-    assert!(!lines.contains("hook  0"), "{lines}");
+    #[test]
+    #[ignore = "needs ipmi_sim"]
+    fn a_failure_reaches_every_receiver_across_an_outage_and_a_change_of_leader() {
+        let mut site = Site::armed(3);
+        let (hook, chat, smtp) = (Receiver::start(), Receiver::start(), start_smtp(&mut site));
+        let hung = TcpListener::bind("127.0.0.1:0").expect("a port");
+        write(&site.lab.path("key"), KEY);
+        site.must(&format!("notify set hook --protocol webhook --url {} --secret-file key", hook.url));
+        site.must(&format!(
+            "notify set chat --protocol slack --url {} --topic instance.evacuated,person.needed",
+            chat.url
+        ));
+        site.must(&format!("notify set hung --protocol slack --url http://{}", hung.local_addr().expect("an address")));
+        let server = format!("--url smtp+starttls://{smtp} --ca-file smtp.pem");
+        site.must(&format!("notify set ops --protocol mail {server} --from ha@example.org --to ops@example.org"));
+        hook.answers(|_| (503, ""));
 
-    site.kill_controller(site.leader());
-    hook.answers(|_| (200, ""));
-    let events = Vec::from_iter(hook.until("instance.evacuated").iter().map(Request::json));
-    let types = Vec::from_iter(events.iter().map(|event| event["type"].as_str().expect("a type")));
-    assert_eq!(
-        types[..3],
-        ["dev.quorumfence.host.down", "dev.quorumfence.host.fenced", "dev.quorumfence.instance.evacuated"]
-    );
-    assert_eq!([&events[2]["specversion"], &events[2]["data"]["instanceName"]], [&json!("1.0"), &json!(GUEST)]);
+        site.cut_power(2);
+        let said = chat.until("instance.evacuated").remove(0).body;
+        assert!(said.contains("&lt;script&gt;") && !said.contains("@here") && !said.contains("host.down"), "{said}");
+        eventually("the mail comes", || mails(&site).concat().contains("host.fenced: host host2 fenced").then_some(()));
+        let list = words("notify list --columns name,pending,failure");
+        let lines = site.lab.eventually(&list, |ran| ran.out.contains("503") && ran.out.contains("chat  0")).out;
+        assert!(!lines.contains("hook  0"), "{lines}");
 
-    // No event says that this fence is held back.
-    site.must("disarm --reason test");
-    site.cut_power(1);
-    chat.until("person.needed: host1 has been off and not recovered");
+        site.kill_controller(site.leader());
+        hook.answers(|_| (200, ""));
+        let events = Vec::from_iter(hook.until("instance.evacuated").iter().map(Request::json));
+        let types = Vec::from_iter(events.iter().map(|event| event["type"].as_str().expect("a type")));
+        assert_eq!(
+            types[..3],
+            ["dev.quorumfence.host.down", "dev.quorumfence.host.fenced", "dev.quorumfence.instance.evacuated"]
+        );
+        assert_eq!([&events[2]["specversion"], &events[2]["data"]["instanceName"]], [&json!("1.0"), &json!(GUEST)]);
+
+        // No event says that this fence is held back.
+        site.must("disarm --reason test");
+        site.cut_power(1);
+        chat.until("person.needed: host1 has been off and not recovered");
+    }
 }

@@ -102,54 +102,59 @@ fn a_heading_sorts_all_pages_of_a_table() {
     assert!(last.contains(">h1<") && last.contains("aria-sort=\"descending\"") && !last.contains(">h2<"), "{last}");
 }
 
-#[test]
-#[ignore = "needs ipmi_sim"]
-fn several_guests_are_protected_at_once_and_their_recovery_is_found_by_its_topic() {
-    let mut site = Site::start(1);
-    let domain = |name| {
-        format!("<domain type='test'><name>{name}</name><memory>65536</memory><os><type>hvm</type></os></domain>")
-    };
-    site.add_hosts_with(&["db", "scratch", "web"].map(domain).concat());
-    site.enrol(&[1, 2, 3]);
-    site.must("arm --reason test --despite test-driver");
-    let session = Http::log_in(&site.link(1), None);
-    assert!(session.until("/hosts", "db, scratch, web").text.contains("value=\"256\" aria-hidden"));
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
 
-    let scratch = site.lab.items(&words("instance show scratch"))[0]["id"].as_str().expect("a UUID").to_string();
-    let mut form = Form::open(&session, "/cluster/protect?host=host2");
-    assert!(form.fields.remove(&format!("guests.{scratch}")).is_some(), "{:?}", form.fields);
-    assert_eq!(form.send(&session, &[]).status, 303);
-    site.lab.eventually(&words("status --check"), |ran| ran.out.contains("3 of 3 guests would be recovered"));
+    #[test]
+    #[ignore = "needs ipmi_sim"]
+    fn several_guests_are_protected_at_once_and_their_recovery_is_found_by_its_topic() {
+        let mut site = Site::start(1);
+        let domain = |name| {
+            format!("<domain type='test'><name>{name}</name><memory>65536</memory><os><type>hvm</type></os></domain>")
+        };
+        site.add_hosts_with(&["db", "scratch", "web"].map(domain).concat());
+        site.enrol(&[1, 2, 3]);
+        site.must("arm --reason test --despite test-driver");
+        let session = Http::log_in(&site.link(1), None);
+        assert!(session.until("/hosts", "db, scratch, web").text.contains("value=\"256\" aria-hidden"));
 
-    site.cut_power(2);
-    let overview = session.until("/", "recovery of host2 finished").text;
-    assert!(!overview.contains(" votes: ") && overview.contains("host host2 fenced"), "{overview}");
-    let api = site.api(1, "read-only");
-    for (topic, count) in [("host.up", 3), ("host.down", 1), ("host.fenced", 1), ("instance.evacuated", 3)] {
-        let listed = site.lab.items(&["event", "list", "--topic", topic]);
-        assert_eq!(listed.as_array().map(Vec::len), Some(count), "{listed}");
-        assert_eq!(api.get(&format!("/events?topic={topic}")).json()["items"], listed);
-        assert_eq!(session.get(&format!("/events?topic={topic}")).text.matches("<tr><td").count(), count);
+        let scratch = site.lab.items(&words("instance show scratch"))[0]["id"].as_str().expect("a UUID").to_string();
+        let mut form = Form::open(&session, "/cluster/protect?host=host2");
+        assert!(form.fields.remove(&format!("guests.{scratch}")).is_some(), "{:?}", form.fields);
+        assert_eq!(form.send(&session, &[]).status, 303);
+        site.lab.eventually(&words("status --check"), |ran| ran.out.contains("3 of 3 guests would be recovered"));
+
+        site.cut_power(2);
+        let overview = session.until("/", "recovery of host2 finished").text;
+        assert!(!overview.contains(" votes: ") && overview.contains("host host2 fenced"), "{overview}");
+        let api = site.api(1, "read-only");
+        for (topic, count) in [("host.up", 3), ("host.down", 1), ("host.fenced", 1), ("instance.evacuated", 3)] {
+            let listed = site.lab.items(&["event", "list", "--topic", topic]);
+            assert_eq!(listed.as_array().map(Vec::len), Some(count), "{listed}");
+            assert_eq!(api.get(&format!("/events?topic={topic}")).json()["items"], listed);
+            assert_eq!(session.get(&format!("/events?topic={topic}")).text.matches("<tr><td").count(), count);
+        }
+        let left = api.get("/instances?host=host2").json();
+        assert_eq!(json!([left["total"], left["items"][0]["name"]]), json!([1, "scratch"]));
+        assert_eq!(api.get("/segments/rack").json()["items"], site.lab.items(&words("segment list")));
+        let advice = session.get("/hosts/host2").text;
+        assert!(
+            advice.contains("class=\"advice\" href=\"/hosts/host2/power-on\"") && !advice.contains("quorumfence host"),
+            "{advice}"
+        );
     }
-    let left = api.get("/instances?host=host2").json();
-    assert_eq!(json!([left["total"], left["items"][0]["name"]]), json!([1, "scratch"]));
-    assert_eq!(api.get("/segments/rack").json()["items"], site.lab.items(&words("segment list")));
-    let advice = session.get("/hosts/host2").text;
-    assert!(
-        advice.contains("class=\"advice\" href=\"/hosts/host2/power-on\"") && !advice.contains("quorumfence host"),
-        "{advice}"
-    );
-}
 
-#[test]
-#[ignore = "needs ipmi_sim"]
-fn a_host_that_ceph_cannot_block_is_promised_no_fence() {
-    let mut site = Site::start(1);
-    site.add_hosts();
-    site.must("segment create rack");
-    site.must("segment set rack --ceph-fencing 0a1b2c3d-0000-4000-8000-00000000abcd --yes");
-    site.lab.eventually(&words("host enrol host2 --segment rack"), |ran| ran.code == 0);
-    site.lab.eventually(&words("finding list"), |ran| ran.out.contains("host2 cannot be blocklisted"));
-    let shown = site.must("host show host2");
-    assert!(shown.contains("never fenced by the cluster") && !shown.contains("fallback fences it"), "{shown}");
+    #[test]
+    #[ignore = "needs ipmi_sim"]
+    fn a_host_that_ceph_cannot_block_is_promised_no_fence() {
+        let mut site = Site::start(1);
+        site.add_hosts();
+        site.must("segment create rack");
+        site.must("segment set rack --ceph-fencing 0a1b2c3d-0000-4000-8000-00000000abcd --yes");
+        site.lab.eventually(&words("host enrol host2 --segment rack"), |ran| ran.code == 0);
+        site.lab.eventually(&words("finding list"), |ran| ran.out.contains("host2 cannot be blocklisted"));
+        let shown = site.must("host show host2");
+        assert!(shown.contains("never fenced by the cluster") && !shown.contains("fallback fences it"), "{shown}");
+    }
 }

@@ -29,36 +29,6 @@ fn assert_all_links_have_the_prefix(session: &Http, path: &str) {
 }
 
 #[test]
-#[ignore = "needs nginx"]
-fn nginx_serves_pages_forms_and_streams_below_a_path_whether_or_not_it_removes_it() {
-    for rewritten in ["", "/"] {
-        let address = free_address();
-        let mut site = with_configuration(&format!("console_url = 'http://{address}/ha'"));
-        let location = format!("location /ha/ {{ proxy_pass http://{}{rewritten}; }}", site.consoles[&1]);
-        nginx::start(&mut site, &address, &location);
-
-        let session = Http::log_in(&site.link(1), None);
-        let saved = Form::open(&session, "/cluster/new-segment").send(&session, &[("name", "rack")]);
-        assert_eq!(saved.header("location"), "/ha/segments");
-        for path in ["/", "/segments", "/segments/rack/edit", "/findings", "/events", "/settings", "/login/x", "/none"]
-        {
-            assert_all_links_have_the_prefix(&session, path);
-        }
-        assert_eq!(session.get("/assets/console.css").status, 200);
-
-        let api = site.api(1, "operator");
-        assert_eq!(api.get("/openapi.json").json()["servers"][0]["url"], "/ha/api/v1");
-        assert_eq!(api.get("/events?limit=1").json()["next"], "/ha/api/v1/events?limit=1&offset=1");
-        let mut stream = api.open("GET", "/events/stream?type=segment", &[], "");
-        site.must("segment create late");
-        let mut text = String::new();
-        while !text.contains("segment late created") {
-            text += &String::from_utf8_lossy(&RUNTIME.block_on(stream.chunk()).expect("a stream").expect("it goes on"));
-        }
-    }
-}
-
-#[test]
 fn only_a_configured_proxy_may_name_the_client() {
     let guess = |site: &Site, client: &str| {
         stranger(site, 1).send("POST", "/login/guess", &[("x-forwarded-for", client)], "").status
@@ -75,13 +45,50 @@ fn only_a_configured_proxy_may_name_the_client() {
     }
 }
 
-#[test]
-fn a_console_without_a_quorum_is_live_and_not_ready() {
-    let mut site = Site::start(3);
-    site.link(1);
-    let balancer = stranger(&site, 1);
-    balancer.until("/readyz", "ok");
-    site.kill_controller(2);
-    site.kill_controller(3);
-    assert_eq!([balancer.until("/readyz", "no quorum").status, balancer.get("/livez").status], [503, 200]);
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs nginx"]
+    fn nginx_serves_pages_forms_and_streams_below_a_path_whether_or_not_it_removes_it() {
+        for rewritten in ["", "/"] {
+            let address = free_address();
+            let mut site = with_configuration(&format!("console_url = 'http://{address}/ha'"));
+            let location = format!("location /ha/ {{ proxy_pass http://{}{rewritten}; }}", site.consoles[&1]);
+            nginx::start(&mut site, &address, &location);
+
+            let session = Http::log_in(&site.link(1), None);
+            let saved = Form::open(&session, "/cluster/new-segment").send(&session, &[("name", "rack")]);
+            assert_eq!(saved.header("location"), "/ha/segments");
+            for path in
+                ["/", "/segments", "/segments/rack/edit", "/findings", "/events", "/settings", "/login/x", "/none"]
+            {
+                assert_all_links_have_the_prefix(&session, path);
+            }
+            assert_eq!(session.get("/assets/console.css").status, 200);
+
+            let api = site.api(1, "operator");
+            assert_eq!(api.get("/openapi.json").json()["servers"][0]["url"], "/ha/api/v1");
+            assert_eq!(api.get("/events?limit=1").json()["next"], "/ha/api/v1/events?limit=1&offset=1");
+            let mut stream = api.open("GET", "/events/stream?type=segment", &[], "");
+            site.must("segment create late");
+            let mut text = String::new();
+            while !text.contains("segment late created") {
+                text +=
+                    &String::from_utf8_lossy(&RUNTIME.block_on(stream.chunk()).expect("a stream").expect("it goes on"));
+            }
+        }
+    }
+
+    #[test]
+    fn a_console_without_a_quorum_is_live_and_not_ready() {
+        let mut site = Site::start(3);
+        site.link(1);
+        let balancer = stranger(&site, 1);
+        balancer.until("/readyz", "ok");
+        site.kill_controller(2);
+        site.kill_controller(3);
+        assert_eq!([balancer.until("/readyz", "no quorum").status, balancer.get("/livez").status], [503, 200]);
+    }
 }

@@ -86,125 +86,6 @@ fn lists_come_in_pages_and_events_as_a_stream_that_resumes() {
 }
 
 #[test]
-#[ignore = "needs ipmi_sim"]
-fn a_follower_sets_a_site_up_and_answers_with_the_documents_of_the_command_line() {
-    let mut site = Site::start(3);
-    site.add_hosts();
-    let api = site.api(site.leader() % 3 + 1, "operator");
-    must(&api, "POST", "/segments", &json!({"name": "rack", "checkIntervalMs": 20_000}));
-    for (number, (bmc, _)) in &site.hosts {
-        api.until(&format!("/hosts/host{number}"), "a4b5c6d7e80");
-        must(&api, "PATCH", &format!("/hosts/host{number}"), &json!({"segment": "rack"}));
-        let device = json!({"driver": "ipmi", "address": bmc.address, "user": "admin", "password": "s3cret"});
-        must(&api, "POST", &format!("/hosts/host{number}/devices"), &device);
-        api.until(&format!("/hosts/host{number}"), r#""state":"up""#);
-    }
-    assert_eq!(must(&api, "POST", "/hosts/host2/fence-test", &json!({}))["items"][0]["answer"], "power is on");
-    assert!(api.get("/whatif?hosts=host2").json()["items"][0]["held"].to_string().contains("never been armed"));
-    must(&api, "POST", "/arm", &json!({"reason": "test", "despite": "the test driver has no start guard"}));
-    must(&api, "PATCH", "/segments/rack", &json!({"method": "rh_priority", "reservedHosts": ["host3"]}));
-    let guest = api.get("/instances").json()["items"][0]["id"].as_str().expect("an id").to_string();
-    must(&api, "PATCH", &format!("/instances/{guest}"), &json!({"priority": 900}));
-    api.until("/instances", r#""priority":900"#);
-    let refused = api.send("POST", "/hosts/host2/power-off", &[], r#"{"reason": "test"}"#);
-    assert!(refused.status == 409 && refused.text.contains("it runs 1 guest(s)"), "{refused:?}");
-
-    let foreseen = api.get("/whatif?hosts=host2").json()["items"][0]["guests"][0].clone();
-    assert_eq!([&foreseen["name"], &foreseen["target"]], [GUEST, "host3"]);
-    assert_eq!(site.lab.run(&words("whatif host1 host2 --check")).code, 4);
-    site.cut_power(2);
-    api.until("/events?type=instance", "recovery of host2 finished");
-    api.until("/instances", r#""owner":"host3""#);
-    for (path, command) in [
-        ("/segments", "segment list"),
-        ("/settings", "settings show"),
-        ("/fences", "fence status"),
-        ("/instances", "instance list"),
-        ("/events?host=host2&status=warning", "event list --host host2 --status warning"),
-        ("/whatif?hosts=host3", "whatif host3"),
-        ("/api-tokens", "api-token list"),
-    ] {
-        let (mut document, printed) = (api.get(path).json(), site.must(&format!("{command} -o json")));
-        assert!(
-            document.as_object_mut().and_then(|keys| keys.remove("total")).is_some_and(|total| total != 0),
-            "{path}"
-        );
-        assert_eq!(document, serde_json::from_str::<Value>(&printed).expect("a document"));
-    }
-    assert!(!api.get("/devices").text.contains("s3cret"));
-}
-
-/// Requests with generated addresses would make the controller connect to them, so those operations only get the
-/// requests of the other tests. So does revoking a token, with which the fuzzer would lock itself out.
-#[test]
-#[ignore = "needs schemathesis"]
-fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
-    let site = Site::armed(1);
-    let api = site.api(1, "operator");
-    let config = "[dictionaries]\nhost.values = ['host1', 'host2']\nsegment.values = ['rack']\n[parameters]\n\
-        'path.host' = { dictionary = 'host', probability = 0.8 }\n'path.segment' = { dictionary = 'segment', probability = 0.8 }\n";
-    write(&site.lab.path("schemathesis.toml"), config);
-    let place = std::env::var("QUORUMFENCE_TEST_WEB").expect("deploy/cargo.sh sets it");
-    let connects =
-        "^(enrol_a_host.*|(add|change)_a_fencing_device|set_a_notification_target|follow_events|revoke_an_api_token)$";
-    let checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
-    let ran = Command::new(format!("{place}/../schemathesis/bin/schemathesis"))
-        .args([
-            "run",
-            &format!("{}/openapi.json", api.base),
-            "--url",
-            &api.base,
-            "--exclude-operation-id-regex",
-            connects,
-        ])
-        .args(["--header", &format!("Authorization: {}", api.credential.1), "--checks", checks])
-        .args(words("--max-examples 10 --seed 7 --suppress-health-check all --phases coverage,fuzzing"))
-        .current_dir(site.lab.path(""))
-        .output()
-        .expect("'deploy/test.sh web' installs schemathesis");
-    let said = String::from_utf8_lossy(&ran.stdout);
-    assert!(ran.status.success() && said.contains("Tested: 76"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
-    assert_eq!(api.get("/settings").status, 200, "the token was valid to the end");
-}
-
-#[test]
-#[ignore = "needs openapi-python-client"]
-fn a_generated_client_has_no_warning_and_gets_named_types() {
-    let site = Site::start(1);
-    let api = site.api(1, "operator");
-    write(&site.lab.path("openapi.json"), &api.get("/openapi.json").text);
-    let programs = cached("openapi-client/bin");
-    let run = |program: &str, arguments: &[&str]| {
-        let mut command = Command::new(programs.join(program));
-        // The generator formats its output with ruff.
-        command.args(arguments).current_dir(site.lab.path("")).env("PATH", &programs).env("NO_PROXY", "*");
-        let ran = command.output().expect("'deploy/test.sh web' installs it");
-        let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
-        assert!(ran.status.success(), "{said}");
-        said.into_owned()
-    };
-    run(
-        "openapi-python-client",
-        &words("generate --path openapi.json --meta none --output-path generated --fail-on-warning"),
-    );
-    let models = std::fs::read_dir(site.lab.path("generated/models")).expect("a folder");
-    let names = Vec::from_iter(models.map(|entry| entry.expect("a file").file_name().to_string_lossy().into_owned()));
-    assert!(
-        names.contains(&"drain_step.py".into()) && !names.iter().any(|name| name.contains("response_")),
-        "{names:?}"
-    );
-
-    let script = "import sys, generated\n\
-        from generated.api.segments import create_a_segment, show_a_segment\n\
-        from generated.models import SegmentRequest\n\
-        client = generated.AuthenticatedClient(sys.argv[1], token=sys.argv[2])\n\
-        print(type(create_a_segment.sync(client=client, body=SegmentRequest(name='rack'))).__name__)\n\
-        print(type(show_a_segment.sync('rack', client=client).items[0]).__name__)";
-    let token = api.credential.1.trim_start_matches("Bearer ");
-    assert_eq!(run("python3", &["-c", script, &api.base, token]), "ChangeDocument\nSegmentView\n");
-}
-
-#[test]
 fn a_repeated_edit_of_rules_undoes_no_later_edit() {
     let site = Site::start(1);
     let api = site.api(1, "operator");
@@ -222,4 +103,128 @@ fn a_repeated_edit_of_rules_undoes_no_later_edit() {
     let later = api.get("/segments/cloud/recovery").text;
     assert_eq!(edit().status, 200);
     assert_eq!(api.get("/segments/cloud/recovery").text, later);
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs ipmi_sim"]
+    fn a_follower_sets_a_site_up_and_answers_with_the_documents_of_the_command_line() {
+        let mut site = Site::start(3);
+        site.add_hosts();
+        let api = site.api(site.leader() % 3 + 1, "operator");
+        must(&api, "POST", "/segments", &json!({"name": "rack", "checkIntervalMs": 20_000}));
+        for (number, (bmc, _)) in &site.hosts {
+            api.until(&format!("/hosts/host{number}"), "a4b5c6d7e80");
+            must(&api, "PATCH", &format!("/hosts/host{number}"), &json!({"segment": "rack"}));
+            let device = json!({"driver": "ipmi", "address": bmc.address, "user": "admin", "password": "s3cret"});
+            must(&api, "POST", &format!("/hosts/host{number}/devices"), &device);
+            api.until(&format!("/hosts/host{number}"), r#""state":"up""#);
+        }
+        assert_eq!(must(&api, "POST", "/hosts/host2/fence-test", &json!({}))["items"][0]["answer"], "power is on");
+        assert!(api.get("/whatif?hosts=host2").json()["items"][0]["held"].to_string().contains("never been armed"));
+        must(&api, "POST", "/arm", &json!({"reason": "test", "despite": "the test driver has no start guard"}));
+        must(&api, "PATCH", "/segments/rack", &json!({"method": "rh_priority", "reservedHosts": ["host3"]}));
+        let guest = api.get("/instances").json()["items"][0]["id"].as_str().expect("an id").to_string();
+        must(&api, "PATCH", &format!("/instances/{guest}"), &json!({"priority": 900}));
+        api.until("/instances", r#""priority":900"#);
+        let refused = api.send("POST", "/hosts/host2/power-off", &[], r#"{"reason": "test"}"#);
+        assert!(refused.status == 409 && refused.text.contains("it runs 1 guest(s)"), "{refused:?}");
+
+        let foreseen = api.get("/whatif?hosts=host2").json()["items"][0]["guests"][0].clone();
+        assert_eq!([&foreseen["name"], &foreseen["target"]], [GUEST, "host3"]);
+        assert_eq!(site.lab.run(&words("whatif host1 host2 --check")).code, 4);
+        site.cut_power(2);
+        api.until("/events?type=instance", "recovery of host2 finished");
+        api.until("/instances", r#""owner":"host3""#);
+        for (path, command) in [
+            ("/segments", "segment list"),
+            ("/settings", "settings show"),
+            ("/fences", "fence status"),
+            ("/instances", "instance list"),
+            ("/events?host=host2&status=warning", "event list --host host2 --status warning"),
+            ("/whatif?hosts=host3", "whatif host3"),
+            ("/api-tokens", "api-token list"),
+        ] {
+            let (mut document, printed) = (api.get(path).json(), site.must(&format!("{command} -o json")));
+            assert!(
+                document.as_object_mut().and_then(|keys| keys.remove("total")).is_some_and(|total| total != 0),
+                "{path}"
+            );
+            assert_eq!(document, serde_json::from_str::<Value>(&printed).expect("a document"));
+        }
+        assert!(!api.get("/devices").text.contains("s3cret"));
+    }
+
+    /// Requests with generated addresses would make the controller connect to them, so those operations only get the
+    /// requests of the other tests. So does revoking a token, with which the fuzzer would lock itself out.
+    #[test]
+    #[ignore = "needs schemathesis"]
+    fn schemathesis_finds_no_answer_that_the_document_does_not_describe() {
+        let site = Site::armed(1);
+        let api = site.api(1, "operator");
+        let config = "[dictionaries]\nhost.values = ['host1', 'host2']\nsegment.values = ['rack']\n[parameters]\n\
+            'path.host' = { dictionary = 'host', probability = 0.8 }\n'path.segment' = { dictionary = 'segment', probability = 0.8 }\n";
+        write(&site.lab.path("schemathesis.toml"), config);
+        let place = std::env::var("QUORUMFENCE_TEST_WEB").expect("deploy/cargo.sh sets it");
+        let connects = "^(enrol_a_host.*|(add|change)_a_fencing_device|set_a_notification_target|follow_events|revoke_an_api_token)$";
+        let checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
+        let ran = Command::new(format!("{place}/../schemathesis/bin/schemathesis"))
+            .args([
+                "run",
+                &format!("{}/openapi.json", api.base),
+                "--url",
+                &api.base,
+                "--exclude-operation-id-regex",
+                connects,
+            ])
+            .args(["--header", &format!("Authorization: {}", api.credential.1), "--checks", checks])
+            .args(words("--max-examples 10 --seed 7 --suppress-health-check all --phases coverage,fuzzing"))
+            .current_dir(site.lab.path(""))
+            .output()
+            .expect("'deploy/test.sh web' installs schemathesis");
+        let said = String::from_utf8_lossy(&ran.stdout);
+        assert!(ran.status.success() && said.contains("Tested: 76"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
+        assert_eq!(api.get("/settings").status, 200, "the token was valid to the end");
+    }
+
+    #[test]
+    #[ignore = "needs openapi-python-client"]
+    fn a_generated_client_has_no_warning_and_gets_named_types() {
+        let site = Site::start(1);
+        let api = site.api(1, "operator");
+        write(&site.lab.path("openapi.json"), &api.get("/openapi.json").text);
+        let programs = cached("openapi-client/bin");
+        let run = |program: &str, arguments: &[&str]| {
+            let mut command = Command::new(programs.join(program));
+            // The generator formats its output with ruff.
+            command.args(arguments).current_dir(site.lab.path("")).env("PATH", &programs).env("NO_PROXY", "*");
+            let ran = command.output().expect("'deploy/test.sh web' installs it");
+            let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
+            assert!(ran.status.success(), "{said}");
+            said.into_owned()
+        };
+        run(
+            "openapi-python-client",
+            &words("generate --path openapi.json --meta none --output-path generated --fail-on-warning"),
+        );
+        let models = std::fs::read_dir(site.lab.path("generated/models")).expect("a folder");
+        let names =
+            Vec::from_iter(models.map(|entry| entry.expect("a file").file_name().to_string_lossy().into_owned()));
+        assert!(
+            names.contains(&"drain_step.py".into()) && !names.iter().any(|name| name.contains("response_")),
+            "{names:?}"
+        );
+
+        let script = "import sys, generated\n\
+            from generated.api.segments import create_a_segment, show_a_segment\n\
+            from generated.models import SegmentRequest\n\
+            client = generated.AuthenticatedClient(sys.argv[1], token=sys.argv[2])\n\
+            print(type(create_a_segment.sync(client=client, body=SegmentRequest(name='rack'))).__name__)\n\
+            print(type(show_a_segment.sync('rack', client=client).items[0]).__name__)";
+        let token = api.credential.1.trim_start_matches("Bearer ");
+        assert_eq!(run("python3", &["-c", script, &api.base, token]), "ChangeDocument\nSegmentView\n");
+    }
 }

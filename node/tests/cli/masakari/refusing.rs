@@ -76,20 +76,6 @@ fn answers_and_refusals_have_a_request_id_of_their_own_and_vary_with_the_microve
 }
 
 #[test]
-fn whoever_sends_many_changes_at_once_is_told_to_ask_again() {
-    let (_lab, api, _) = cluster();
-    let refused = OnceLock::new();
-    let flood = || {
-        let answers = (0..1000).take_while(|_| refused.get().is_none()).map(|_| api.post("/v1/segments", &json!({})));
-        answers.filter(|answer| answer.status != 400).for_each(|answer| drop(refused.set(answer)));
-    };
-    std::thread::scope(|scope| (0..32).for_each(|_| drop(scope.spawn(flood))));
-    let refused = refused.get().expect("32 at once are more than may wait");
-    assert_eq!((&refused.body["overLimit"]["code"], refused.headers["retry-after"].as_str()), (&json!(429), "1"));
-    api.segment("rack-7");
-}
-
-#[test]
 fn whoever_has_no_token_learns_the_versions_and_nothing_else() {
     const TOKEN: &str = "0123456789abcdef0123456789abcdef";
     const MONITOR: &str = "fedcba9876543210fedcba9876543210";
@@ -138,4 +124,24 @@ fn an_api_that_anybody_could_use_is_not_opened() {
     assert_eq!(lab.run(&["controller", "run", "--config", "c.toml"]), failed(2, expected));
     write(&lab.path("c.toml"), &format!("masakari_listen = \"127.0.0.1:0\"\n{written}"));
     assert_eq!(lab.run(&["config", "validate", "c.toml"]).code, 2);
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn whoever_sends_many_changes_at_once_is_told_to_ask_again() {
+        let (_lab, api, _) = cluster();
+        let refused = OnceLock::new();
+        let flood = || {
+            let answers =
+                (0..1000).take_while(|_| refused.get().is_none()).map(|_| api.post("/v1/segments", &json!({})));
+            answers.filter(|answer| answer.status != 400).for_each(|answer| drop(refused.set(answer)));
+        };
+        std::thread::scope(|scope| (0..32).for_each(|_| drop(scope.spawn(flood))));
+        let refused = refused.get().expect("32 at once are more than may wait");
+        assert_eq!((&refused.body["overLimit"]["code"], refused.headers["retry-after"].as_str()), (&json!(429), "1"));
+        api.segment("rack-7");
+    }
 }

@@ -131,33 +131,6 @@ fn two_hosts_fail_while_nova_fails_hangs_and_loses_answers_and_no_call_is_repeat
 
 #[test]
 #[ignore = "needs Nova and Keystone"]
-fn what_was_made_from_an_image_stays_where_disks_are_not_shared_unless_its_owner_gives_them_up() {
-    let mut site = Site::open("nova", "password");
-    site.cloud.ask::<()>("unshare");
-    let [_, cache, spare, dear] = ["web", "cache", "spare", "dear"].map(|name| site.cloud.boot("cmp-1", name));
-    for server in [&cache, &spare, &dear] {
-        site.cloud.ask::<()>(&format!("tag/{server}/quorumfence:local-disk/rebuild"));
-    }
-    site.cloud.ask::<()>(&format!("stop/{spare}"));
-    site.cloud.ask::<()>(&format!("regret/{dear}"));
-    // Each further try would first listen for the dead host, for half a minute.
-    let policy = site.lab.must(&["settings", "export"]).replace("max_restart_attempts = 3", "max_restart_attempts = 1");
-    write(&site.lab.path("policy.toml"), &policy);
-    site.lab.must(&["settings", "apply", "policy.toml", "--yes"]);
-    let fate = site.lab.must(&["instance", "explain", &cache, "--config", "c1/controller.toml"]);
-    assert!(fate.contains("its data is lost, by metadata quorumfence:local-disk=rebuild"), "{fate}");
-    site.fail_first_host();
-    let guests = site.recovered();
-    assert_eq!((in_state(&guests, "running"), in_state(&guests, "stopped")), ([&*cache].into(), [&*spare].into()));
-    check_each_was_asked_for_once(&site, [cache, spare]);
-    assert_eq!(site.log().matches("also without its disks").count(), 2, "{}", site.log());
-    let explained = site.lab.must(&["explain", "host", "cmp-1"]);
-    assert!(explained.contains("1 instance(s) of Nova stay: its owner no longer gives up"), "{explained}");
-    assert!(explained.contains("1 instance(s) of Nova stay: a disk of it is on the dead host"), "{explained}");
-}
-
-#[test]
-#[ignore = "needs Nova and Keystone"]
 fn a_disk_that_was_said_to_be_shared_and_is_not_is_never_begun_anew() {
     let mut site = Site::open("nova-shared-disks", "password");
     site.cloud.ask::<()>("unshare");
@@ -196,4 +169,37 @@ fn another_leader_ends_what_a_dead_one_began_and_clients_are_told_all_of_it() {
     let told: Vec<String> = moves.lines().map(|id| words(&["vmove", "show", &taken, id, "-c", "status"])).collect();
     assert_eq!(told, ["succeeded"; 3]);
     assert_eq!(words(&["show", &taken, "-c", "status"]), "finished");
+}
+
+/// The gate runs this part of the file, and a lane the rest.
+mod gate {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs Nova and Keystone"]
+    fn what_was_made_from_an_image_stays_where_disks_are_not_shared_unless_its_owner_gives_them_up() {
+        let mut site = Site::open("nova", "password");
+        site.cloud.ask::<()>("unshare");
+        let [_, cache, spare, dear] = ["web", "cache", "spare", "dear"].map(|name| site.cloud.boot("cmp-1", name));
+        for server in [&cache, &spare, &dear] {
+            site.cloud.ask::<()>(&format!("tag/{server}/quorumfence:local-disk/rebuild"));
+        }
+        site.cloud.ask::<()>(&format!("stop/{spare}"));
+        site.cloud.ask::<()>(&format!("regret/{dear}"));
+        // Each further try would first listen for the dead host, for half a minute.
+        let policy =
+            site.lab.must(&["settings", "export"]).replace("max_restart_attempts = 3", "max_restart_attempts = 1");
+        write(&site.lab.path("policy.toml"), &policy);
+        site.lab.must(&["settings", "apply", "policy.toml", "--yes"]);
+        let fate = site.lab.must(&["instance", "explain", &cache, "--config", "c1/controller.toml"]);
+        assert!(fate.contains("its data is lost, by metadata quorumfence:local-disk=rebuild"), "{fate}");
+        site.fail_first_host();
+        let guests = site.recovered();
+        assert_eq!((in_state(&guests, "running"), in_state(&guests, "stopped")), ([&*cache].into(), [&*spare].into()));
+        check_each_was_asked_for_once(&site, [cache, spare]);
+        assert_eq!(site.log().matches("also without its disks").count(), 2, "{}", site.log());
+        let explained = site.lab.must(&["explain", "host", "cmp-1"]);
+        assert!(explained.contains("1 instance(s) of Nova stay: its owner no longer gives up"), "{explained}");
+        assert!(explained.contains("1 instance(s) of Nova stay: a disk of it is on the dead host"), "{explained}");
+    }
 }

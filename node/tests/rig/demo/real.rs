@@ -18,20 +18,6 @@ fn a_host_that_is_cut_off_is_off_before_its_guests_run_elsewhere() {
     run::partition("real", "fast", GUESTS);
 }
 
-/// The gate's run. With the default timing a busy machine does not pass for a dead host.
-#[test]
-#[ignore = "needs root, libvirt and QEMU"]
-fn with_the_default_timing_a_host_that_is_cut_off_is_fenced_and_recovered() {
-    run::partition("real", "default", GUESTS);
-}
-
-/// In the gate too.
-#[test]
-#[ignore = "needs root, libvirt and QEMU"]
-fn with_the_default_timing_guests_on_ceph_write_again_after_a_power_cut() {
-    run::Run::on_storage("ceph", "real", "default", "power-cut").assert_one_start_each(GUESTS);
-}
-
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn ceph_refuses_a_host_that_is_cut_off_with_its_bmc_before_its_guests_write_elsewhere() {
@@ -75,4 +61,22 @@ fn a_guest_that_crashes_is_restarted_on_its_host() {
 #[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_that_hangs_is_restarted_on_its_host() {
     run::guest_restart("real", "guest-hang");
+}
+
+/// The gate runs this part of the file, and a lane the rest.
+mod gate {
+    use super::*;
+
+    /// With the default timing a busy machine does not pass for a dead host.
+    #[test]
+    #[ignore = "needs root, libvirt and QEMU"]
+    fn with_the_default_timing_a_host_that_is_cut_off_is_fenced_and_recovered() {
+        run::partition("real", "default", GUESTS);
+    }
+
+    #[test]
+    #[ignore = "needs root, libvirt and QEMU"]
+    fn with_the_default_timing_guests_on_ceph_write_again_after_a_power_cut() {
+        run::Run::on_storage("ceph", "real", "default", "power-cut").assert_one_start_each(GUESTS);
+    }
 }
