@@ -1,4 +1,4 @@
-//! What the console's pages list, and what their forms change.
+//! The console's lists, and the changes that its forms make.
 
 use serde_json::json;
 

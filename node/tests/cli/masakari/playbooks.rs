@@ -1,4 +1,4 @@
-//! What playbooks and scripts that were written for Masakari rely on.
+//! The behaviour that playbooks and scripts written for Masakari rely on.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Which of the doctor's findings the playbook excuses while a voter is silent.
+//! The doctor's findings that the playbook excuses while a voter is silent.
 
 use std::process::Command;
 

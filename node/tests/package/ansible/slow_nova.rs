@@ -1,4 +1,4 @@
-//! Which failures of `site apply` the role retries.
+//! The role's retries of `site apply`.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
