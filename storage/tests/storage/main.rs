@@ -9,6 +9,7 @@ mod damage;
 mod durability;
 mod model;
 mod opening;
+mod paths;
 mod records;
 mod room;
 mod snapshots;
