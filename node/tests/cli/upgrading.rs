@@ -1,7 +1,7 @@
 //! Rolling upgrade of the controllers under load.
 //!
 //! The older release here is `examples/older-release.rs`, which speaks cluster version 1 only and so shows what a lower
-//! version refuses. `released/live.rs` upgrades from the real 0.1.0.
+//! version refuses. `released/live.rs` upgrades from the real releases.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,6 +14,8 @@ use serde_json::{Value, json};
 use super::bmc::Bmc;
 use super::enrolling::MACHINE;
 use super::lab::{BINARY, Lab, failed, free_address, write};
+
+const NEWEST: u32 = quorumfence_machine::Version::NEWEST.0;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Release {
@@ -179,12 +181,13 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     start(&mut lab, "c3", Release::Newest);
     let foreseen = lab.eventually(&dry_run, |ran| ran.code == 0).out;
     assert!(
-        foreseen.starts_with("Nothing was changed. It would do this:\n") && foreseen.contains("version 5"),
+        foreseen.starts_with("Nothing was changed. It would do this:\n")
+            && foreseen.contains(&format!("version {NEWEST}")),
         "{foreseen}"
     );
     let told = lab.eventually(&upgrade, |ran| ran.code == 0).out;
-    assert!(told.starts_with("cluster version 5 is in force (log #"), "{told}");
-    assert_eq!(lab.must(&upgrade), "cluster version 5 is in force, as before\n");
+    assert!(told.starts_with(&format!("cluster version {NEWEST} is in force (log #")), "{told}");
+    assert_eq!(lab.must(&upgrade), format!("cluster version {NEWEST} is in force, as before\n"));
     assert_eq!(
         lab.items(&["status"])[0]["hosts"]["fencing"],
         json!(1),
@@ -200,22 +203,28 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
 #[ignore = "needs the programs of earlier releases"]
 fn an_older_release_does_not_come_back_behind_an_upgrade() {
     let (mut lab, known) = Lab::with_one_controller();
-    assert_eq!(lab.items(&["status"])[0]["clusterVersion"], json!(5), "a cluster begins with what its founder speaks");
+    assert_eq!(
+        lab.items(&["status"])[0]["clusterVersion"],
+        json!(NEWEST),
+        "a cluster begins with what its founder speaks"
+    );
     let second = enter(&mut lab, &known, "2", Release::Older);
-    lab.eventually(&["member", "add", "2"], |ran| {
-        ran.err
-            == "error: controller-2 runs an older release, which speaks cluster version 1 at most, and version 5 is in force; \
-                install the release there that the others run\n"
-    });
+    let refusal = format!(
+        "error: controller-2 runs an older release, which speaks cluster version 1 at most, and version {NEWEST} is in force; \
+         install the release there that the others run\n"
+    );
+    lab.eventually(&["member", "add", "2"], |ran| ran.err == refusal);
     lab.stop(second);
     let second = start(&mut lab, "c2", Release::Newest);
     lab.must(&["member", "add", "2", "--promote", "--wait"]);
     lab.stop(second);
     let second = start(&mut lab, "c2", Release::Older);
     assert_eq!(lab.ended(second), Some(1));
-    let why = "this controller did not start: the state in the database needs cluster version 5, and this release speaks 1 at most, \
-               so nothing was changed; install the release that the other controllers run, since an upgraded cluster does not go \
-               back\n";
+    let why = format!(
+        "this controller did not start: the state in the database needs cluster version {NEWEST}, and this release speaks 1 at most, \
+         so nothing was changed; install the release that the other controllers run, since an upgraded cluster does not go \
+         back\n"
+    );
     let log = std::fs::read_to_string(lab.path("c2-Older.log")).expect("it said why");
-    assert!(log.ends_with(why), "{log}");
+    assert!(log.ends_with(&why), "{log}");
 }

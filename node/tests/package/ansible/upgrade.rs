@@ -10,7 +10,8 @@ use crate::package;
 
 fn assert_upgraded_without_a_fence(fleet: &Fleet) {
     let status = fleet.host(3).must("quorumfence status --output json");
-    assert!(status.contains("\"clusterVersion\": 5") && status.contains("\"armed\": true"), "{status}");
+    let newest = format!("\"clusterVersion\": {}", quorumfence_machine::Version::NEWEST.0);
+    assert!(status.contains(&newest) && status.contains("\"armed\": true"), "{status}");
     for (number, node) in [(1, "agent"), (2, "agent"), (1, "controller"), (2, "controller"), (3, "controller")] {
         let version = fleet
             .host(number)
