@@ -85,7 +85,8 @@ run_lanes() {
 build_releases() {
     QUORUMFENCE_TEST_RELEASE_0_1_0=$(./deploy/released.sh 0.1.0 "$1") &&
         QUORUMFENCE_TEST_RELEASE_0_2_0=$(./deploy/released.sh 0.2.0 "$1") &&
-        export QUORUMFENCE_TEST_RELEASE_0_1_0 QUORUMFENCE_TEST_RELEASE_0_2_0
+        QUORUMFENCE_TEST_RELEASE_0_3_0=$(./deploy/released.sh 0.3.0 "$1") &&
+        export QUORUMFENCE_TEST_RELEASE_0_1_0 QUORUMFENCE_TEST_RELEASE_0_2_0 QUORUMFENCE_TEST_RELEASE_0_3_0
 }
 
 # As README says it, so it installs the last commit and not what is uncommitted.

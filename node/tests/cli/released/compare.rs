@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use serde_json::{Value, json};
 
 /// Keys whose values may change: wording, the build's version, time bounds, and what depends on the moment. They keep their shape.
-const VOLATILE: [&str; 15] = [
+const VOLATILE: [&str; 19] = [
     "deadFencedWithinMs",
     "silentFencedWithinMs",
     "message",
@@ -21,6 +21,11 @@ const VOLATILE: [&str; 15] = [
     "heartbeatAgeMs",
     "connected",
     "ends",
+    // The assessment judges what the controller has observed since it started.
+    "protection",
+    "forecast",
+    "findings",
+    "moreFindings",
 ];
 
 /// The same for the outputs whose name begins so.

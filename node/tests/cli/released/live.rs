@@ -29,6 +29,12 @@ fn release_0_2_0_matches_its_recorded_files() {
 
 #[test]
 #[ignore = "needs the programs of earlier releases"]
+fn release_0_3_0_matches_its_recorded_files() {
+    check_recording("0.3.0");
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases"]
 fn controllers_of_0_1_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
     rolling_upgrade("0.1.0");
 }
@@ -39,15 +45,22 @@ fn controllers_of_0_2_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in
     rolling_upgrade("0.2.0");
 }
 
+#[test]
+#[ignore = "needs the programs of earlier releases"]
+fn controllers_of_0_3_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
+    rolling_upgrade("0.3.0");
+}
+
 fn write_json(path: &Path, value: &Value) {
     write(path, &format!("{value:#}\n"));
 }
 
-/// With `QUORUMFENCE_BLESS=1` this replaces the recorded files, which is needed only to record more of the release.
+/// With `QUORUMFENCE_BLESS=1` this replaces the recorded files, which is needed only to record a release, or more of it.
 fn check_recording(release: &str) {
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let blesses = std::env::var_os("QUORUMFENCE_BLESS").is_some_and(|value| value == "1");
     let place = if blesses { baseline(release) } else { scratch.path().into() };
+    std::fs::create_dir_all(&place).expect("a directory");
     site::store(&released(release), &place.join(STORED));
     write_json(&place.join(OUTPUTS), &outputs::of(&released(release), &place.join(STORED)));
     write_json(&place.join(COMMANDS), &json!(commands::of(&Lab::running(&released(release)))));
@@ -79,7 +92,7 @@ fn rolling_upgrade(release: &str) {
     let (known, mut controllers) = three_controllers(&mut lab);
     lab.must(&words("segment create rack --minimum-healthy 0 --check-interval 1s"));
     let [_host1, (_bmc2, agent2), _host3] = [1, 2, 3].map(|number| site::add_host(&mut lab, &known, number));
-    lab.must(&words("arm --reason tested"));
+    site::arm(&lab);
     // The BMC takes the off orders and carries out none yet.
     lab.kill(agent2);
     wait_for(&lab, "host show host2", |host| host["state"] == "fencing");
@@ -97,6 +110,7 @@ fn rolling_upgrade(release: &str) {
         let host2 = &lab.items(&words("host show host2"))[0];
         assert_eq!((&host2["state"], &host2["fence"]), (&json!("fencing"), &token));
     }
+    // This succeeds without a change if the release already has the newest cluster version.
     lab.eventually(&words("cluster upgrade --yes"), |ran| ran.code == 0);
     assert_eq!(lab.items(&["status"])[0]["clusterVersion"], json!(quorumfence_machine::Version::NEWEST));
 

@@ -84,6 +84,11 @@ pub(super) fn add_host(lab: &mut Lab, known: &str, number: u8) -> (Bmc, u32) {
     (bmc, agent)
 }
 
+/// Arms the cluster. From 0.3.0 on that is refused until the controllers have tested each fencing device.
+pub(super) fn arm(lab: &Lab) {
+    lab.eventually(&words("arm --reason tested"), |ran| ran.code == 0);
+}
+
 fn drop_in(directory: &Path, keys: &str) {
     std::fs::create_dir_all(directory).expect("a directory");
     write(&directory.join("test.toml"), keys);
@@ -111,7 +116,7 @@ pub(super) fn store(program: &Path, archive: &Path) {
     let api = Api::at(MASAKARI);
     join_host(&lab, CONTROLLER, "compute01");
     api.host(&api.segment("north"), "compute01");
-    lab.must(&words("arm --reason tested"));
+    arm(&lab);
     write(&lab.path("bmc2/obeys"), "");
     lab.kill(agent2);
     wait_for(&lab, &format!("instance show {}", guest(2)), |vm| vm["owner"] == "host1" && vm["recovery"].is_null());
