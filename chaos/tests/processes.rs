@@ -266,13 +266,13 @@ fn scenarios() -> PathBuf {
 #[test]
 fn most_scenarios_can_be_played_against_processes() {
     let scenarios = scenario::all(&scenarios()).unwrap();
-    // No process here is an OpenStack Nova; `node/tests/nova` has a real one. Those scenarios are refused for that and nothing else.
+    // No process here is an OpenStack Nova; `node/tests/cli/nova` has a real one. Those scenarios are refused for that and nothing else.
     let (novas, scenarios): (Vec<_>, Vec<_>) =
         scenarios.into_iter().partition(|scenario| scenario.scene.segment.platform.is_nova());
     for scenario in &novas {
         assert_eq!(unable(scenario).as_deref(), Some("the instances of this world are libvirt's"), "{}", scenario.name);
     }
-    // Nor is one a libvirtd with a start guard; `node/tests/guests` has real ones. Only these scenarios may need that.
+    // Nor is one a libvirtd with a start guard; `node/tests/rig/guests` has real ones. Only these scenarios may need that.
     let need_defined_guests = [
         "dark/",
         "devices/",

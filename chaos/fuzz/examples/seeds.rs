@@ -17,7 +17,7 @@ fn main() {
         fs::write(out.join(target).join(format!("seed-{number}")), pieces.join(SEAM)).expect("it can be written");
     };
     for reader in ["agent", "controller", "definition", "token"] {
-        for text in texts(&format!("node/tests/mutation/corpus/{reader}"), "") {
+        for text in texts(&format!("node/tests/cli/mutation/corpus/{reader}"), "") {
             write("configuration", &[(reader.as_bytes()[0], text.as_bytes())]);
         }
     }

@@ -1,6 +1,6 @@
 //! OpenStack Nova, as far as an evacuation needs it: compute services, servers, migrations, and a scheduler.
 //!
-//! It does what a real one was seen to do, which `node/tests/nova` asks: it moves nothing away from a host whose service it hears, it
+//! It does what a real one was seen to do, which `node/tests/cli/nova` asks: it moves nothing away from a host whose service it hears, it
 //! takes every order, also two for one server, and then it fails both.
 
 mod restart;
