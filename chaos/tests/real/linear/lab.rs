@@ -1,6 +1,6 @@
 //! Three real controllers on loopback, in a directory of their own, and what is done to their processes.
 
-#[path = "../../../node/tests/cli/port.rs"]
+#[path = "../../../../node/tests/cli/port.rs"]
 mod port;
 
 use std::fs::File;

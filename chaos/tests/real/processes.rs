@@ -4,9 +4,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
-#[path = "sweep/stalls.rs"]
-mod stalls;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,6 +15,8 @@ use quorumfence_chaos::script::Script;
 use quorumfence_chaos::world::processes::{never, supports, unable};
 use quorumfence_raft::Failpoint;
 use serde_json::Value;
+
+use crate::stalls;
 
 /// Every kind of fault of this world, once or more often, in an order in which they meddle with each other.
 const EVERYTHING: &str = "

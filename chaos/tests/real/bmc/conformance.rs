@@ -9,7 +9,7 @@ use quorumfence_drivers::order::{DeviceAccess, FenceDevice};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{Doubt, Millis, Outcome, Power, Refusal};
 
-use crate::bench::{BmcBench, TIMEOUT, device, machine};
+use super::bench::{BmcBench, TIMEOUT, device, machine};
 
 #[tokio::test]
 async fn the_driver_passes_in_both_suites() {

@@ -10,7 +10,7 @@ use quorumfence_drivers::lab::{BmcMode, FactKind};
 use quorumfence_machine::{Millis, Outcome, Power, Refusal};
 use tokio::task::JoinSet;
 
-use crate::bench::{BmcBench, TIMEOUT, host, machine, order, other_host};
+use super::bench::{BmcBench, TIMEOUT, host, machine, order, other_host};
 
 /// Storms that one test run plays, all at a time.
 const STORMS: u64 = 48;

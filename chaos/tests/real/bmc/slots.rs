@@ -7,7 +7,7 @@ use quorumfence_drivers::fencing::conformance::Bench;
 use quorumfence_drivers::order::{FenceDevice, FenceSession};
 use quorumfence_machine::{Doubt, Outcome, Power};
 
-use crate::bench::{BmcBench, TIMEOUT};
+use super::bench::{BmcBench, TIMEOUT};
 
 #[tokio::test]
 async fn a_bmc_without_a_free_slot_is_busy_until_one_is_given_back() {

@@ -9,7 +9,7 @@ use quorumfence_drivers::order::FenceSession;
 use quorumfence_machine::{Doubt, Outcome, Power, Refusal};
 use tokio::task::JoinSet;
 
-use crate::bench::{BmcBench, TIMEOUT, host, order};
+use super::bench::{BmcBench, TIMEOUT, host, order};
 
 /// Time for a sequence that may not succeed.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(1500);

@@ -2,9 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
-#[path = "sweep/stalls.rs"]
-mod stalls;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
@@ -15,6 +12,8 @@ use quorumfence_chaos::world::sim::Run;
 use quorumfence_machine::Millis;
 use quorumfence_raft::Failpoint;
 use serde_json::{Value, json};
+
+use crate::stalls;
 
 /// Seeds of the gate with transient guests, with persistent ones, and with monitors too. The lane `seeds` goes on from there.
 const TRANSIENT_SEEDS: u64 = 10;

@@ -10,7 +10,7 @@ use quorumfence_drivers::fencing::sequence::{ensure_off, read_off_twice};
 use quorumfence_drivers::lab::BmcMode;
 use quorumfence_machine::{Outcome, Power};
 
-use crate::bench::{BmcBench, PASSWORD, TIMEOUT, host, order};
+use super::bench::{BmcBench, PASSWORD, TIMEOUT, host, order};
 
 /// Runs ipmitool beside the BMC, which lives in this runtime.
 async fn run(bench: &BmcBench, password: &'static str, arguments: &str) -> Output {
