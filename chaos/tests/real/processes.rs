@@ -262,37 +262,6 @@ fn scenarios() -> PathBuf {
     std::env::current_dir().expect("tests run in their package").join("scenarios")
 }
 
-#[test]
-fn most_scenarios_can_be_played_against_processes() {
-    let scenarios = scenario::all(&scenarios()).unwrap();
-    // No process here is an OpenStack Nova; `node/tests/cli/nova` has a real one. Those scenarios are refused for that and nothing else.
-    let (novas, scenarios): (Vec<_>, Vec<_>) =
-        scenarios.into_iter().partition(|scenario| scenario.scene.segment.platform.is_nova());
-    for scenario in &novas {
-        assert_eq!(unable(scenario).as_deref(), Some("the instances of this world are libvirt's"), "{}", scenario.name);
-    }
-    // Nor is one a libvirtd with a start guard; `node/tests/rig/guests` has real ones. Only these scenarios may need that.
-    let need_defined_guests = [
-        "dark/",
-        "devices/",
-        "forecast/",
-        "guests/",
-        "hosts/",
-        "monitors/",
-        "placement/",
-        "total-loss/each-host-takes-its-own-guests",
-        "witness/",
-    ];
-    let is_listed = |name: &str| need_defined_guests.iter().any(|start| name.starts_with(start));
-    for scenario in &scenarios {
-        let has_defined_guests = unable(scenario).as_deref() == Some("its guests are defined");
-        assert_eq!(has_defined_guests, is_listed(&scenario.name), "{}", scenario.name);
-    }
-    let scenarios = Vec::from_iter(scenarios.into_iter().filter(|scenario| !is_listed(&scenario.name)));
-    let able = scenarios.iter().filter(|scenario| unable(scenario).is_none()).count();
-    assert!(10 * able >= 9 * scenarios.len(), "{able} of {}", scenarios.len());
-}
-
 /// All at once: they mostly wait.
 #[test]
 #[ignore = "needs root, FUSE and nft"]
@@ -311,4 +280,45 @@ fn short_scenarios_are_told_by_processes_in_their_order() {
         "recovery/room-for-one-of-two",
     ];
     std::thread::scope(|scope| scenarios.map(|name| scope.spawn(move || tell(name))).map(|told| told.join().unwrap()));
+}
+
+/// The gate runs this part of the file, and a lane the rest.
+mod gate {
+    use super::*;
+
+    #[test]
+    fn most_scenarios_can_be_played_against_processes() {
+        let scenarios = scenario::all(&scenarios()).unwrap();
+        // No process here is an OpenStack Nova; `node/tests/cli/nova` has a real one. Those scenarios are refused for that and nothing else.
+        let (novas, scenarios): (Vec<_>, Vec<_>) =
+            scenarios.into_iter().partition(|scenario| scenario.scene.segment.platform.is_nova());
+        for scenario in &novas {
+            assert_eq!(
+                unable(scenario).as_deref(),
+                Some("the instances of this world are libvirt's"),
+                "{}",
+                scenario.name
+            );
+        }
+        // Nor is one a libvirtd with a start guard; `node/tests/rig/guests` has real ones. Only these scenarios may need that.
+        let need_defined_guests = [
+            "dark/",
+            "devices/",
+            "forecast/",
+            "guests/",
+            "hosts/",
+            "monitors/",
+            "placement/",
+            "total-loss/each-host-takes-its-own-guests",
+            "witness/",
+        ];
+        let is_listed = |name: &str| need_defined_guests.iter().any(|start| name.starts_with(start));
+        for scenario in &scenarios {
+            let has_defined_guests = unable(scenario).as_deref() == Some("its guests are defined");
+            assert_eq!(has_defined_guests, is_listed(&scenario.name), "{}", scenario.name);
+        }
+        let scenarios = Vec::from_iter(scenarios.into_iter().filter(|scenario| !is_listed(&scenario.name)));
+        let able = scenarios.iter().filter(|scenario| unable(scenario).is_none()).count();
+        assert!(10 * able >= 9 * scenarios.len(), "{able} of {}", scenarios.len());
+    }
 }

@@ -144,16 +144,24 @@ fn a_case_and_the_history_of_its_run_give_pages() {
     assert!(!Path::new(&path("x.html")).exists());
 }
 
-#[test]
-fn a_soak_ends_with_its_time_and_says_where_it_began() {
-    let place = tempfile::tempdir().unwrap();
-    let cases = place.path().to_str().unwrap();
-    let ran = chaos(&["soak", "--minutes", "0.02", "--from", "7", "--jobs", "1", "--cases", cases]);
-    let said = String::from_utf8(ran.stdout).unwrap();
-    assert_eq!(ran.status.code(), Some(0), "{said}");
-    assert!(said.starts_with("seeds from 7 on, for 0.0 minutes; again: quorumfence-chaos sim --from 7\n"), "{said}");
-    assert!(said.ends_with("; 0 broken\n") && !said.contains("\n0 seeds, "), "{said}");
-    assert_eq!(ran.stderr, b"", "nothing is drawn where there is no terminal");
-    let none = chaos(&["soak"]);
-    assert_eq!(none.status.code(), Some(2));
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_soak_ends_with_its_time_and_says_where_it_began() {
+        let place = tempfile::tempdir().unwrap();
+        let cases = place.path().to_str().unwrap();
+        let ran = chaos(&["soak", "--minutes", "0.02", "--from", "7", "--jobs", "1", "--cases", cases]);
+        let said = String::from_utf8(ran.stdout).unwrap();
+        assert_eq!(ran.status.code(), Some(0), "{said}");
+        assert!(
+            said.starts_with("seeds from 7 on, for 0.0 minutes; again: quorumfence-chaos sim --from 7\n"),
+            "{said}"
+        );
+        assert!(said.ends_with("; 0 broken\n") && !said.contains("\n0 seeds, "), "{said}");
+        assert_eq!(ran.stderr, b"", "nothing is drawn where there is no terminal");
+        let none = chaos(&["soak"]);
+        assert_eq!(none.status.code(), Some(2));
+    }
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::stalls;
 
-/// Seeds of the gate with transient guests, with persistent ones, and with monitors too. The lane `seeds` goes on from there.
+/// Seeds of the gate with transient guests, with persistent ones, and with monitors too. The lane `soak` goes on from there.
 const TRANSIENT_SEEDS: u64 = 10;
 const DEFINED_SEEDS: u64 = 10;
 const MONITORED_SEEDS: u64 = 50;
@@ -42,25 +42,6 @@ fn sweep(seeds: u64, which: &[&str]) -> String {
 fn every_promise_holds_under_a_fixed_range_of_seeds() {
     sweep(TRANSIENT_SEEDS, &["--from", "1"]);
     sweep(DEFINED_SEEDS, &["--defined"]);
-}
-
-#[test]
-#[ignore = "needs several minutes"]
-fn every_promise_holds_under_further_fixed_seeds() {
-    sweep(100 - TRANSIENT_SEEDS, &["--from", &(TRANSIENT_SEEDS + 1).to_string()]);
-    sweep(20, &["--nova"]);
-    sweep(60 - FALLBACK_SEEDS, &["--fallbacks", "--from", &(FALLBACK_SEEDS + 1).to_string()]);
-    sweep(60 - DEFINED_SEEDS, &["--defined", "--from", &(DEFINED_SEEDS + 1).to_string()]);
-    sweep(60 - SEEDS_AROUND, &["--around", "seeds", "--around", "mutants", "--from", &(SEEDS_AROUND + 1).to_string()]);
-}
-
-#[test]
-#[ignore = "needs several minutes"]
-fn every_promise_holds_under_seeds_that_are_fresh() {
-    sweep(SEEDS / 3, &["--fresh"]);
-    sweep(SEEDS / 3, &["--fresh", "--fallbacks"]);
-    let said = sweep(SEEDS, &["--fresh", "--monitors"]);
-    assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");
 }
 
 /// Seeds on which the instances are OpenStack Nova's, the same in each run. Fresh ones: `quorumfence-chaos sim --nova --fresh`.
@@ -305,4 +286,31 @@ fn a_trace_tells_the_run_from_its_beginning_to_its_end() {
     assert!(lines.iter().any(|line| line.contains("  fault: ")));
     assert!(lines.iter().any(|line| line.ends_with("everything is healed")));
     assert_eq!(lines.last(), Some(&"every promise held"));
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs several minutes"]
+    fn every_promise_holds_under_further_fixed_seeds() {
+        sweep(100 - TRANSIENT_SEEDS, &["--from", &(TRANSIENT_SEEDS + 1).to_string()]);
+        sweep(20, &["--nova"]);
+        sweep(60 - FALLBACK_SEEDS, &["--fallbacks", "--from", &(FALLBACK_SEEDS + 1).to_string()]);
+        sweep(60 - DEFINED_SEEDS, &["--defined", "--from", &(DEFINED_SEEDS + 1).to_string()]);
+        sweep(
+            60 - SEEDS_AROUND,
+            &["--around", "seeds", "--around", "mutants", "--from", &(SEEDS_AROUND + 1).to_string()],
+        );
+    }
+
+    #[test]
+    #[ignore = "needs several minutes"]
+    fn every_promise_holds_under_seeds_that_are_fresh() {
+        sweep(SEEDS / 3, &["--fresh"]);
+        sweep(SEEDS / 3, &["--fresh", "--fallbacks"]);
+        let said = sweep(SEEDS, &["--fresh", "--monitors"]);
+        assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");
+    }
 }

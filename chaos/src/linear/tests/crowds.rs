@@ -63,17 +63,22 @@ fn a_stale_read_in_a_large_crowd_is_detected() {
     }
 }
 
-#[test]
-#[expect(clippy::disallowed_methods, reason = "how long the judge takes is a matter of the machine")]
-fn ten_thousand_calls_of_ten_clients_are_decided_in_a_second() {
-    for kind in [Kind::Register, Kind::Latch] {
-        let shape = Shape { kind, clients: 10, calls: 10_000, unknown_percent: 5 };
-        let history = history(shape, &mut Rng::new(2, "many"));
-        let began = std::time::Instant::now();
-        let report = judge(&history, BUDGET);
-        let took = began.elapsed();
-        assert!(report.holds(), "{report}");
-        eprintln!("{kind:?}: {report} in {took:?}");
-        assert!(took < Duration::from_secs(5), "{took:?}, which leaves room for a machine with much else to do");
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "how long the judge takes is a matter of the machine")]
+    fn ten_thousand_calls_of_ten_clients_are_decided_in_a_second() {
+        for kind in [Kind::Register, Kind::Latch] {
+            let shape = Shape { kind, clients: 10, calls: 10_000, unknown_percent: 5 };
+            let history = history(shape, &mut Rng::new(2, "many"));
+            let began = std::time::Instant::now();
+            let report = judge(&history, BUDGET);
+            let took = began.elapsed();
+            assert!(report.holds(), "{report}");
+            eprintln!("{kind:?}: {report} in {took:?}");
+            assert!(took < Duration::from_secs(5), "{took:?}, which leaves room for a machine with much else to do");
+        }
     }
 }
