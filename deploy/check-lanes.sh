@@ -1,41 +1,45 @@
 #!/bin/sh
-# Checks that every test, ignored or not, is run by the gate or a lane, and that the lanes name only tests that exist.
+# Checks that every test, ignored or not, is in exactly one of these profiles of .config/nextest.toml, and that the
+# filters there name only modules that have tests. deploy/test.sh calls it with the gate and all lanes.
+#
+#   deploy/check-lanes.sh PROFILE...
 set -eu
 
+if [ $# -eq 0 ]; then
+    echo "usage: $0 PROFILE..." >&2
+    exit 2
+fi
 cd "$(dirname -- "$0")/.."
-# shellcheck source=deploy/lanes.sh
-. ./deploy/lanes.sh
+export LC_ALL=C
+scratch=$(mktemp -d)
+trap 'rm -r "$scratch"' EXIT
+
+# With these two files nextest does not ask cargo again for each profile.
+./deploy/cargo.sh nextest list --locked --workspace --list-type binaries-only --message-format json >"$scratch/programs"
+cargo metadata --locked --no-deps --format-version 1 >"$scratch/packages"
 
 list() {
-    ./deploy/cargo.sh nextest list --locked --workspace --cargo-quiet --run-ignored all --message-format oneline --filterset "$1"
+    cargo nextest list --binaries-metadata "$scratch/programs" --cargo-metadata "$scratch/packages" \
+        --color never --run-ignored all --message-format oneline --profile "$1"
 }
 
-rest="all() - ($(gate_filter))"
-for lane in $unoptimised_lanes $optimised_lanes; do
-    rest="$rest - ($(lane_filter "$lane"))"
-done
-never_run=$(list "$rest")
-if [ -n "$never_run" ]; then
-    printf 'lanes: neither the gate nor a lane runs these tests:\n%s\n' "$never_run" >&2
-    exit 1
-fi
-
-# nextest refuses an unknown binary by itself, but not a name that matches no test.
-all=$(list 'all()')
-tests_of() {
-    binary=$1
-    shift
-    for start in "$@"; do
-        case $all in
-        *"quorumfence-$binary $start"*) ;;
-        *)
-            echo "lanes: no test of $binary begins with '$start'; correct deploy/lanes.sh" >&2
-            exit 1
-            ;;
-        esac
-    done
+status=0
+report() {
+    if [ -n "$2" ]; then
+        printf 'lanes: %s; correct .config/nextest.toml:\n%s\n' "$1" "$2" >&2
+        status=1
+    fi
 }
-for lane in $lanes; do
-    lane_filter "$lane" >/dev/null
-done
-seeded_filter >/dev/null
+
+list default >"$scratch/all"
+for profile in "$@"; do
+    list "$profile"
+done >"$scratch/chosen"
+report "neither the gate nor a lane runs these tests" "$(sort "$scratch/all" "$scratch/chosen" | uniq --unique)"
+report "these tests are in more than one profile" "$(sort "$scratch/chosen" | uniq --repeated)"
+
+# nextest refuses an unknown program, but not an unknown module. The tests of a renamed one would slip into the gate.
+grep -oE '\w+::' "$scratch/all" | tr -d : | sort -u >"$scratch/modules"
+grep -oE '\(/[^/]*/\)' .config/nextest.toml | grep -oE '\w+' | sort -u >"$scratch/named"
+report "no test is in a module of these names" "$(comm -13 "$scratch/modules" "$scratch/named")"
+exit "$status"

@@ -5,27 +5,35 @@
 #   ./deploy/test.sh LANE...       slower suites by name; `gate` may be one of them
 #   ./deploy/test.sh all           the gate and every lane
 #
-# deploy/lanes.sh defines the lanes. `cargo deny check` and `cargo audit` are in none, because they fetch advisories.
+# Each lane is a profile in .config/nextest.toml. CONTRIBUTING.md says when to run which.
 set -eu
 
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
 cd "$root"
 # shellcheck source=deploy/target.sh
 . ./deploy/target.sh
-# shellcheck source=deploy/lanes.sh
-. ./deploy/lanes.sh
 export CARGO_TERM_COLOR="${CARGO_TERM_COLOR:-never}"
+
+lanes="cluster guests storage openstack cloud soak release deploy"
 
 chosen=
 for lane in "${@:-gate}"; do
-    if [ "$lane" = all ]; then
-        chosen="$chosen gate $lanes"
-    elif echo "gate $lanes" | tr ' ' '\n' | grep -qxF -e "$lane"; then
-        chosen="$chosen $lane"
-    else
-        echo "test: there is no lane '$lane'; choose from: gate $lanes all" >&2
-        exit 2
-    fi
+    case $lane in
+    all) lane="gate $lanes" ;;
+    consensus | fencing | cli | web | processes | security) lane=cluster ;;
+    hosts) lane="cluster guests" ;;
+    seeds) lane=soak ;;
+    install | package) lane=release ;;
+    # The part of `release` that needs no optimised build.
+    upgrade) ;;
+    *)
+        if ! echo "gate $lanes" | tr ' ' '\n' | grep -qxF -e "$lane"; then
+            echo "test: there is no lane '$lane'; choose from: gate $lanes all" >&2
+            exit 2
+        fi
+        ;;
+    esac
+    chosen="$chosen $lane"
 done
 
 # Succeeds if one of these lanes was chosen.
@@ -61,24 +69,18 @@ step() {
     echo "test: $name took $(($(date +%s) - began)) s"
 }
 
+#   nextest PROFILE [ARGUMENT...]
 nextest() {
-    ./deploy/cargo.sh nextest run --locked --workspace --profile gate --run-ignored all \
-        --test-threads $(($(nproc) + 1)) --filterset "$1"
+    ./deploy/cargo.sh nextest run --locked --workspace --run-ignored all --test-threads $(($(nproc) + 1)) --profile "$@"
 }
 
-# Runs the tests of those of these lanes that were chosen, in one run, so that tests which mostly wait go on beside the others.
+# Runs the tests of those of these lanes that were chosen.
 run_lanes() {
-    filter=
-    names=
     for lane in "$@"; do
-        runs "$lane" || continue
-        names="$names $lane"
-        case $lane in
-        gate) filter="$filter | ($(gate_filter))" ;;
-        *) filter="$filter | ($(lane_filter "$lane"))" ;;
-        esac
+        if runs "$lane"; then
+            step "tests of $lane" nextest "$lane"
+        fi
     done
-    [ -z "$filter" ] || step "tests of$names" nextest "${filter# | }"
 }
 
 # The argument is for deploy/rocksdb.sh.
@@ -105,7 +107,7 @@ with_a_fresh_seed() (
     seed=$(date +%s)
     export PROPTEST_RNG_SEED="$seed" QUORUMFENCE_TEST_CALL_SEED="$seed"
     echo "test: PROPTEST_RNG_SEED=$seed QUORUMFENCE_TEST_CALL_SEED=$seed"
-    nextest "$(seeded_filter)"
+    nextest seeded
 )
 
 ./deploy/packages.sh test
@@ -119,21 +121,19 @@ if runs cloud; then
     ./deploy/packages.sh cloud
     prepare cloud ./node/tests/rig/cloud/install.sh node/tests/cli/nova/constraints.txt node/tests/rig/cloud/control_plane.py
 fi
-if runs fencing; then
-    prepare pyghmi ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh
-fi
-if runs fencing storage; then
+if runs cluster storage; then
     prepare devices ./node/drivers/fixtures/install-devices.sh node/drivers/fixtures/devices-constraints.txt
 fi
 if runs openstack; then
     prepare openstack ./node/tests/cli/masakari/install-clients.sh
     prepare masakari ./node/tests/cli/nova/install-masakari.sh node/tests/cli/nova/masakari-constraints.txt
 fi
-if runs gate web; then
+if runs gate cluster; then
     prepare web ./node/tests/web/install-browser.sh
 fi
-if runs web; then
+if runs cluster; then
     ./deploy/packages.sh web
+    prepare pyghmi ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh
     prepare schemathesis ./node/tests/web/install-schemathesis.sh
     prepare openapi-client ./node/tests/web/install-openapi-client.sh
     prepare webhooks ./node/tests/web/install-webhooks.sh
@@ -150,10 +150,10 @@ if runs gate; then
     step format cargo fmt --all --check
     step "script linters" ./deploy/lint.sh
     step clippy ./deploy/cargo.sh clippy --locked --workspace --all-targets -- -D warnings
-    step "lanes" ./deploy/check-lanes.sh
+    # shellcheck disable=SC2086
+    step "test programs and their lanes" ./deploy/check-lanes.sh gate $lanes
 fi
-# shellcheck disable=SC2086
-run_lanes gate $unoptimised_lanes
+run_lanes gate cluster guests storage openstack cloud soak
 if runs soak; then
     step "properties and disk faults with a fresh seed" with_a_fresh_seed
     step fuzzing ./deploy/fuzz.sh 15 "$cache/fuzz"
@@ -164,21 +164,23 @@ fi
 if runs deploy; then
     # A package needs RocksDB linked statically.
     step "earlier releases" build_releases static
-elif runs upgrade; then
+elif runs release upgrade; then
     step "earlier releases" build_releases any
 fi
-if runs install package deploy; then
+if runs release deploy; then
     export QUORUMFENCE_TEST_INSTALLED="$cache/installed/bin/quorumfence"
     step "cargo install" install_program
 fi
-if runs install; then
+if runs release; then
     step "demo of the installed program" installed_demo
 fi
-if runs package deploy; then
+if runs release deploy; then
     step "packaging tools" ./deploy/packages.sh package
 fi
-# shellcheck disable=SC2086
-run_lanes $optimised_lanes
+if runs upgrade && ! runs release; then
+    step "tests of upgrade" nextest release --filterset 'not binary(package)'
+fi
+run_lanes release deploy
 
 if [ -n "$failed" ]; then
     echo "test: FAILED: ${failed#, }" >&2

@@ -193,7 +193,7 @@ fn package(place: &Path) -> String {
     let script = std::env::current_dir().expect("tests run in their package").join("../deploy/package/build.sh");
     let program = std::env::var_os("QUORUMFENCE_TEST_INSTALLED");
     let program =
-        program.expect("'./deploy/test.sh package' installs a program and names it in QUORUMFENCE_TEST_INSTALLED");
+        program.expect("'./deploy/test.sh release' installs a program and names it in QUORUMFENCE_TEST_INSTALLED");
     let mut build = Command::new(script);
     build.arg(place).arg(program).args(PACK_QUICKLY);
     let built = build.output().expect("a shell");

@@ -122,6 +122,6 @@ pub(crate) fn mails(site: &Site) -> Vec<String> {
 pub(crate) fn cached(path: &str) -> PathBuf {
     let home = || Path::new(&std::env::var_os("HOME").expect("a home")).join(".cache");
     let program = std::env::var_os("XDG_CACHE_HOME").map_or_else(home, PathBuf::from).join("quorumfence").join(path);
-    assert!(program.exists(), "{} is missing; 'deploy/test.sh web' installs it", program.display());
+    assert!(program.exists(), "{} is missing; 'deploy/test.sh cluster' installs it", program.display());
     program
 }

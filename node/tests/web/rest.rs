@@ -184,7 +184,7 @@ mod slow {
             .args(words("--max-examples 10 --seed 7 --suppress-health-check all --phases coverage,fuzzing"))
             .current_dir(site.lab.path(""))
             .output()
-            .expect("'deploy/test.sh web' installs schemathesis");
+            .expect("'deploy/test.sh cluster' installs schemathesis");
         let said = String::from_utf8_lossy(&ran.stdout);
         assert!(ran.status.success() && said.contains("Tested: 76"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
         assert_eq!(api.get("/settings").status, 200, "the token was valid to the end");
@@ -201,7 +201,7 @@ mod slow {
             let mut command = Command::new(programs.join(program));
             // The generator formats its output with ruff.
             command.args(arguments).current_dir(site.lab.path("")).env("PATH", &programs).env("NO_PROXY", "*");
-            let ran = command.output().expect("'deploy/test.sh web' installs it");
+            let ran = command.output().expect("'deploy/test.sh cluster' installs it");
             let said = String::from_utf8_lossy(&ran.stdout) + String::from_utf8_lossy(&ran.stderr);
             assert!(ran.status.success(), "{said}");
             said.into_owned()

@@ -45,7 +45,7 @@ impl Maker {
             }
             errors = peer.read("errors");
         }
-        panic!("{self:?} did not answer in {STARTS_MAX} starts; './deploy/test.sh fencing' installs it: {errors}");
+        panic!("{self:?} did not answer in {STARTS_MAX} starts; './deploy/test.sh cluster' installs it: {errors}");
     }
 
     /// Returns an access that works.

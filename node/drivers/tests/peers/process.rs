@@ -66,7 +66,7 @@ impl Peer {
         let errors = File::create(directory.path().join("errors")).expect("a file of ours");
         let mut command = command(directory.path());
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors).spawn().unwrap_or_else(|error| {
-            panic!("{:?} did not start ({error}); './deploy/test.sh fencing' installs it", command.get_program())
+            panic!("{:?} did not start ({error}); './deploy/test.sh cluster' installs it", command.get_program())
         });
         Self { child, port, machine, _directory: directory }
     }
@@ -95,7 +95,7 @@ impl Peer {
             }
             sleep(Duration::from_millis(20)).await;
         }
-        panic!("{script} did not start; './deploy/test.sh fencing' installs what it needs: {}", peer.read("errors"));
+        panic!("{script} did not start; './deploy/test.sh cluster' installs what it needs: {}", peer.read("errors"));
     }
 }
 
