@@ -73,6 +73,13 @@ impl Run {
         assert_eq!(self.places("finished").len(), 1, "{self}");
         assert_eq!(self.places("decision").len(), 1, "{self}");
         assert_eq!(self.places("first-line").len(), guests, "{self}");
+        // Only real guests have a disk.
+        let first_write = self.document["figures"].get("faultToFirstWriteMs").unwrap();
+        if self.document["mode"] == "real" {
+            assert!(first_write.is_u64(), "{first_write}: {self}");
+        } else {
+            assert_eq!(first_write, &Value::Null);
+        }
     }
 
     /// Returns a figure in milliseconds, where there is one.
