@@ -11,4 +11,7 @@ for argument in "$@"; do
         exec "$@" -C opt-level=0
     fi
 done
+# Without optimisation across codegen units, an edit recompiles only the units that it touches. The simulator is a third
+# slower for it. A cargo profile could say this only for the dependencies too.
+case ${CARGO_PKG_NAME:-} in quorumfence-*) exec "$@" -C lto=off ;; esac
 exec "$@"
