@@ -37,6 +37,7 @@
 //! | 5 | a read-only fence passes to a voter that has read Off; cancelling the drill of a lost host also holds its fence |
 //! | 5 | the ends of console logins; rotation of the cluster key |
 //! | 5 | a segment's timing of guest checks; a guest's limit of restarts can be unset |
+//! | 6 | votes of silence do not interrupt the first attempt of a read-only fence |
 
 mod change;
 mod guest;
@@ -60,7 +61,7 @@ impl Version {
     /// The version of a log that names none.
     pub const FIRST: Self = Self(1);
     /// The newest one that this release supports.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
     /// From this one on definitions of instances are sealed in the log.
     pub const SEALS_DEFINITIONS: Self = Self(2);
     /// From this one on a vote says that its controller runs on the host.
@@ -113,6 +114,9 @@ impl Version {
     pub const ROTATES_KEYS: Self = Self(5);
     /// From this one on a segment can set the timing of guest checks, and a guest's own limit of restarts can be unset.
     pub const TUNES_MONITORS: Self = Self(5);
+
+    /// From this one on votes of silence do not interrupt the first attempt of a read-only fence.
+    pub(crate) const FINISHES_READING: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

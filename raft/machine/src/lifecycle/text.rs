@@ -104,7 +104,7 @@ impl fmt::Display for Hold {
             Self::MailboxOpen => "its watchdog's lease is revoked; another host must overwrite its mailbox before the wait begins",
             Self::LeaseRunsOut => "its lease can be renewed nowhere; it counts as fenced once its watchdog must have reset it",
             Self::Blocklisted => "it is in Ceph's blocklist; the entry is removed after its next boot, and admission waits for that",
-            Self::NotOff => "it does not read off any more, so its fence is decided again under the limits",
+            Self::NotOff => "most controllers have no reading that it is off, so a fence that may power it off is decided instead",
             Self::PeersReturning => "other hosts of its segment have just come back, and it is given time to follow",
         })
     }

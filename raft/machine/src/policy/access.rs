@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use super::quorum::boot_of;
 use crate::{
     BootId, CastVote, ClusterTime, Fence, Hold, Host, ORDER_LIFE, ProofClass, Reason, Stage, State, Token, Uncertainty,
-    Verdict,
+    Verdict, Version,
 };
 
 /// What an executor may do at a host's fencing devices.
@@ -202,6 +202,7 @@ pub(crate) fn of_fence(state: &State, fence: &Fence) -> Result<Access, Reason> {
     let host = state.host(&fence.host).ok_or(Reason::NotEnrolled)?;
     let may_have_ordered = fence.permits.iter().any(|permit| !*permit.read_only);
     match to_host(state, host, state.clock()) {
+        Ok(Access::Order) if is_confirming_off(state, host, fence) => Ok(Access::Read),
         // A read-only fence was decided past the limits on power-offs, so it must never send one. It is withdrawn, and
         // the next fence is decided under them.
         Ok(Access::Order) if fence.control.read_only => Err(Reason::Host(Hold::NotOff)),
@@ -209,6 +210,18 @@ pub(crate) fn of_fence(state: &State, fence: &Fence) -> Result<Access, Reason> {
         Err(_) if may_have_ordered && VoteCount::of(state, host, state.clock()).reads_off() => Ok(Access::Read),
         access => access,
     }
+}
+
+/// Returns whether a read-only fence goes on although a majority now finds its host merely silent. Those voters have
+/// only not read the device, so they do not contradict one that has read Off.
+///
+/// That holds for the first attempt only. The vote of Off may be a dead controller's, and must not keep a host that is
+/// on from being powered off.
+fn is_confirming_off(state: &State, host: &Host, fence: &Fence) -> bool {
+    state.version() >= Version::FINISHES_READING
+        && fence.control.read_only
+        && fence.attempt == 1
+        && host.votes.values().any(|vote| vote.verdict == Verdict::PoweredOff)
 }
 
 impl State {

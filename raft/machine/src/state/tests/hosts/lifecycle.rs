@@ -4,7 +4,7 @@ use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
 use crate::{
     Actor, Added, Announcement, Change, ClusterTime, ConditionKind, ControllerId, Doubt, Evidence, Hold, Host,
     HostState, HostStep, LogIndex, Millis, Outcome, PolicyChange, Power, Presence, Reason, Rejected, Reply, Segment,
-    SegmentPatch, Settings, StopKind, Token, Uncertainty, Verdict, View, Vote, Work, decide,
+    SegmentPatch, Settings, StopKind, Token, Uncertainty, Verdict, Version, View, Vote, Work, decide,
 };
 
 fn rig() -> Rig {
@@ -122,6 +122,38 @@ fn fence_of_a_host_that_reads_off_bypasses_the_limits_but_allows_no_power_order(
     assert_eq!(rig.refused(grant(token)), held(Hold::NotOff));
     lead(&mut rig, 1);
     assert_eq!(rig.refused(decision(&rig, 1)), Rejected::Held(Reason::FencesInFlight { in_flight: 1, max: 1 }));
+}
+
+fn rig_at(version: Version) -> Rig {
+    let mut rig = Rig::green();
+    rig.ok(Change::ClusterUpgrade { to: version });
+    rig
+}
+
+/// Decides a read-only fence by one vote of Off and one of silence. Then the third voter finds the host silent too.
+fn fence_before_the_third_vote(rig: &mut Rig) -> Token {
+    rig.vote(1, 1, Verdict::PoweredOff);
+    rig.vote(2, 1, Verdict::Unreachable);
+    let Reply::Fence(token) = rig.ok(decision(rig, 1)) else { panic!("no fence") };
+    rig.vote(3, 1, Verdict::Unreachable);
+    token
+}
+
+#[test]
+fn a_read_only_fence_outlasts_a_majority_of_silence_for_one_attempt() {
+    let mut rig = rig();
+    let token = fence_before_the_third_vote(&mut rig);
+    let Reply::ReadPermit(permit) = rig.ok(grant(token)) else { panic!("no permit to read") };
+    assert!(!rig.state.may_power_off(token));
+    rig.ok(Change::FenceResult { token, permit, outcomes: vec![Outcome::Unknown(Doubt::Timeout)] });
+    assert_eq!(rig.refused(grant(token)), held(Hold::NotOff));
+}
+
+#[test]
+fn at_version_5_a_majority_of_silence_pauses_a_read_only_fence_at_once() {
+    let mut rig = rig_at(Version(5));
+    let token = fence_before_the_third_vote(&mut rig);
+    assert_eq!(rig.refused(grant(token)), held(Hold::NotOff));
 }
 
 #[test]
