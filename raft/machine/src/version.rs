@@ -37,7 +37,7 @@
 //! | 5 | a read-only fence passes to a voter that has read Off; cancelling the drill of a lost host also holds its fence |
 //! | 5 | the ends of console logins; rotation of the cluster key |
 //! | 5 | a segment's timing of guest checks; a guest's limit of restarts can be unset |
-//! | 6 | votes of silence do not interrupt the first attempt of a read-only fence |
+//! | 6 | votes of silence do not interrupt the first attempt of a read-only fence; storage heartbeats refute `confirm-dead` |
 
 mod change;
 mod guest;
@@ -117,6 +117,8 @@ impl Version {
 
     /// From this one on votes of silence do not interrupt the first attempt of a read-only fence.
     pub(crate) const FINISHES_READING: Self = Self(6);
+    /// From this one on a lost host that writes storage heartbeats cannot be confirmed dead.
+    pub(crate) const WRITES_REFUTE_CONFIRMATION: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

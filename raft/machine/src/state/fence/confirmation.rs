@@ -17,7 +17,7 @@ use super::{open, prove};
 use crate::state::{CastVote, Host, HostState, State, lifecycle};
 use crate::{
     Actor, BootId, ClusterTime, ControllerId, Event, HostId, LogIndex, Millis, Proof, ProofClass, Rejected, Reply,
-    Token, Uncertainty, Verdict,
+    Token, Uncertainty, Verdict, Version,
 };
 
 /// A controller that sees a lost host alive repeats its vote within this time: it votes several times a second, and
@@ -118,7 +118,18 @@ fn check_no_sign_of_life(state: &State, host: &Host) -> Result<(), Rejected> {
             "host {name} answers probes or runs a controller, so its guests may be running; power it off by hand, then try again"
         )));
     }
+    if state.version() >= Version::WRITES_REFUTE_CONFIRMATION && state.lost_at(host).is_some() && writes(state, host) {
+        return Err(Rejected::Invalid(format!(
+            "host {name} still writes storage heartbeats, so its guests may be running; power it off by hand, then try again"
+        )));
+    }
     Ok(())
+}
+
+/// Returns whether some voter knows of recent storage heartbeats, and no majority finds the host silent.
+fn writes(state: &State, host: &Host) -> bool {
+    let writing = Verdict::CannotTell(Uncertainty::Writing);
+    host.votes.values().any(|vote| vote.verdict == writing) && silent_since(state, host).is_none()
 }
 
 /// Returns whether some voter gets answers to its probes or runs on the host, and no majority finds the host silent.

@@ -313,6 +313,29 @@ fn a_lost_host_is_not_confirmed_dead_while_it_answers_probes() {
 }
 
 #[test]
+fn a_lost_host_is_not_confirmed_dead_while_it_writes_storage_heartbeats() {
+    for is_decided in [false, true] {
+        let mut rig = rig();
+        rig.lose(1);
+        if is_decided {
+            rig.ok(decision(&rig, 1));
+        }
+        rig.vote_all(1, Verdict::CannotTell(Uncertainty::Writing));
+        assert!(rig.refused(confirmation()).to_string().contains("still writes storage heartbeats"));
+        rig.vote_all(1, Verdict::Unreachable);
+        assert!(matches!(rig.ok(confirmation()), Reply::Fence(_)));
+    }
+}
+
+#[test]
+fn a_log_of_version_5_still_replays_the_confirmation_of_a_writing_host() {
+    let mut rig = rig_at(Version(5));
+    rig.lose(1);
+    rig.vote_all(1, Verdict::CannotTell(Uncertainty::Writing));
+    assert!(matches!(rig.ok(confirmation()), Reply::Fence(_)));
+}
+
+#[test]
 fn the_grace_of_a_stop_begins_again_when_maintenance_ends() {
     let mut rig = rig();
     rig.ok(Change::HostMaintenance { host: host(1), reason: Some("new memory".into()) });
