@@ -44,7 +44,10 @@ fn a_cluster_goes_on_with_the_controller_that_is_left_and_without_those_that_com
     lab.start_controller("c3");
     lab.eventually(&["status"], |ran| ran.code == 0);
     let status = &lab.items(&["status"])[0];
-    assert_eq!((&status["armed"], &status["leader"], &status["clusterVersion"]), (&json!(false), &json!(3), &json!(5)));
+    assert_eq!(
+        (&status["armed"], &status["leader"], &status["clusterVersion"]),
+        (&json!(false), &json!(3), &json!(quorumfence_machine::Version::NEWEST))
+    );
     assert_eq!(lab.items(&["segment", "list"])[0]["name"], "rack-1");
     let events = lab.items(&["event", "list"]);
     let last = events.as_array().and_then(|events| events.last()).expect("it is told");
