@@ -84,33 +84,48 @@ fn levels(
         clear.address = stored_address(device.driver(), &address)?;
         declared.push(DeclaredDevice { level: device.level, clear });
     }
-    let mut levels = BTreeMap::<u32, pb::ClearLevel>::new();
-    for (level, DeclaredDevice { clear, .. }) in level_numbers(&declared).into_iter().zip(declared) {
+    let mut levels = BTreeMap::<LevelKey, pb::ClearLevel>::new();
+    for (level, DeclaredDevice { clear, .. }) in level_keys(&declared).into_iter().zip(declared) {
         let devices = &mut levels.entry(level).or_default().devices;
         if devices.iter().any(|other| switch(other) == switch(&clear)) {
-            return Err(Obstacle::Invalid(format!("level {level} has device {} twice", switch(&clear))));
+            return Err(Obstacle::Invalid(format!("level {} has device {} twice", level.number, switch(&clear))));
         }
         devices.push(clear);
     }
     Ok(levels.into_values().collect())
 }
 
+/// The place of a level among those of one host.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct LevelKey {
+    number: u32,
+    /// Whether outlets without a level began it. No other device joins them, even if it names the same number: a BMC
+    /// loses its power with the outlets, and could never confirm their Off.
+    only_outlets: bool,
+}
+
 /// Returns the level of each device. One that names none gets the level after the previous device's, but an outlet joins
 /// the other outlets: a host runs on any one of its power feeds, so all of them must be off (rule 4).
-fn level_numbers(devices: &[DeclaredDevice]) -> Vec<u32> {
+fn level_keys(devices: &[DeclaredDevice]) -> Vec<LevelKey> {
     let outlets = devices.iter().filter(|device| device.is_outlet());
-    let mut level_of_outlets = outlets.filter_map(|outlet| outlet.level).min();
-    let mut numbers = Vec::new();
-    let mut level = 0_u32;
+    let first_named = outlets.filter_map(|outlet| outlet.level).min();
+    let mut level_of_outlets = first_named.map(|number| LevelKey { number, only_outlets: false });
+    let mut keys = Vec::new();
+    let mut number = 0_u32;
     for device in devices {
-        level = device.level.unwrap_or(level.saturating_add(1));
-        if device.level.is_none() && device.is_outlet() {
-            numbers.push(*level_of_outlets.get_or_insert(level));
-        } else {
-            numbers.push(level);
+        let joins_outlets = device.level.is_none() && device.is_outlet();
+        if joins_outlets && let Some(key) = level_of_outlets {
+            keys.push(key);
+            continue;
         }
+        number = device.level.unwrap_or(number.saturating_add(1));
+        let key = LevelKey { number, only_outlets: joins_outlets };
+        if joins_outlets {
+            level_of_outlets = Some(key);
+        }
+        keys.push(key);
     }
-    numbers
+    keys
 }
 
 /// Returns an address in the one spelling that the cluster stores.
@@ -335,6 +350,8 @@ mod tests {
             ([bmc("a"), outlet("p"), outlet("q"), bmc("b")], "a, p + q, b"),
             ([outlet("p"), bmc("a"), outlet("q"), bmc("b")], "p + q, a, b"),
             ([outlet("p"), bmc("a"), outlet("q, level: 5"), outlet("r, level: 6")], "a, p + q, r"),
+            ([outlet("p"), bmc("a"), outlet("q, level: 2"), bmc("b")], "a, p + q, b"),
+            ([outlet("p"), outlet("q"), bmc("a, level: 1"), bmc("b")], "a, p + q, b"),
         ] {
             let host = hosts(&format!("hosts: [{{name: a, fencing: [{}]}}]", devices.join(", "))).remove(0).unwrap();
             let mut levels = Vec::new();
