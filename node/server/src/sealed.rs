@@ -31,6 +31,10 @@ pub fn sealed_values(state: &State) -> Vec<SealedValue> {
     for host in state.hosts() {
         for device in host.devices() {
             let options = device.details.sealed_secrets.iter().map(|(name, sealed)| (Some(name.clone()), sealed));
+            // The embedded demo's simulated BMCs have no password.
+            if device.driver == quorumfence_machine::Driver::Laboratory && device.sealed_password.is_empty() {
+                continue;
+            }
             for (option, sealed) in options.chain([(None, &device.sealed_password)]) {
                 let sealed = SealedSecret(sealed.clone());
                 values.push(SealedValue::Device {

@@ -44,3 +44,11 @@ fn a_guest_that_crashes_is_restarted_on_its_host() {
 fn a_guest_that_hangs_is_restarted_on_its_host() {
     run::guest_restart("embedded", "guest-hang");
 }
+
+#[test]
+fn without_ipmi_sim_the_bmcs_are_simulated_too() {
+    let mut demo = std::process::Command::new(env!("CARGO_BIN_EXE_quorumfence"));
+    let output = demo.args(["demo", "--embedded"]).env("PATH", "/nonexistent").output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && said.contains("ipmi_sim is not installed"), "{output:?}");
+}
