@@ -37,7 +37,7 @@
 //! | 5 | a read-only fence passes to a voter that has read Off; cancelling the drill of a lost host also holds its fence |
 //! | 5 | the ends of console logins; rotation of the cluster key |
 //! | 5 | a segment's timing of guest checks; a guest's limit of restarts can be unset |
-//! | 6 | votes of silence do not interrupt the first attempt of a read-only fence; storage heartbeats refute `confirm-dead` |
+//! | 6 | votes of silence do not interrupt the first attempts of a read-only fence; storage heartbeats refute `confirm-dead` |
 
 mod change;
 mod guest;
@@ -115,7 +115,7 @@ impl Version {
     /// From this one on a segment can set the timing of guest checks, and a guest's own limit of restarts can be unset.
     pub const TUNES_MONITORS: Self = Self(5);
 
-    /// From this one on votes of silence do not interrupt the first attempt of a read-only fence.
+    /// From this one on votes of silence do not interrupt the first attempts of a read-only fence.
     pub(crate) const FINISHES_READING: Self = Self(6);
     /// From this one on a lost host that writes storage heartbeats cannot be confirmed dead.
     pub(crate) const WRITES_REFUTE_CONFIRMATION: Self = Self(6);

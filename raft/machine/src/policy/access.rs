@@ -17,6 +17,10 @@ use crate::{
     Verdict, Version,
 };
 
+/// The attempts that a read-only fence gets against a majority of silence. The first is the leader's, which may not reach
+/// the device, and the second goes to a voter that has read Off.
+const CONFIRMING_ATTEMPTS: u32 = 2;
+
 /// What an executor may do at a host's fencing devices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
@@ -215,12 +219,14 @@ pub(crate) fn of_fence(state: &State, fence: &Fence) -> Result<Access, Reason> {
 /// Returns whether a read-only fence goes on although a majority now finds its host merely silent. Those voters have
 /// only not read the device, so they do not contradict one that has read Off.
 ///
-/// That holds for the first attempt only. The vote of Off may be a dead controller's, and must not keep a host that is
-/// on from being powered off.
+/// That ends after a few attempts, or when the levels have all failed. The vote of Off may be a dead controller's, and
+/// must not delay a power-off or a fallback for long.
 fn is_confirming_off(state: &State, host: &Host, fence: &Fence) -> bool {
     state.version() >= Version::FINISHES_READING
         && fence.control.read_only
-        && fence.attempt == 1
+        && fence.attempt <= CONFIRMING_ATTEMPTS
+        && fence.stage == Stage::Working
+        && !*fence.devices.is_exhausted
         && host.votes.values().any(|vote| vote.verdict == Verdict::PoweredOff)
 }
 

@@ -140,12 +140,14 @@ fn fence_before_the_third_vote(rig: &mut Rig) -> Token {
 }
 
 #[test]
-fn a_read_only_fence_outlasts_a_majority_of_silence_for_one_attempt() {
+fn a_read_only_fence_outlasts_a_majority_of_silence_for_two_attempts() {
     let mut rig = rig();
     let token = fence_before_the_third_vote(&mut rig);
-    let Reply::ReadPermit(permit) = rig.ok(grant(token)) else { panic!("no permit to read") };
-    assert!(!rig.state.may_power_off(token));
-    rig.ok(Change::FenceResult { token, permit, outcomes: vec![Outcome::Unknown(Doubt::Timeout)] });
+    for _ in 0..2 {
+        let Reply::ReadPermit(permit) = rig.ok(grant(token)) else { panic!("no permit to read") };
+        assert!(!rig.state.may_power_off(token));
+        rig.ok(Change::FenceResult { token, permit, outcomes: vec![Outcome::Unknown(Doubt::Timeout)] });
+    }
     assert_eq!(rig.refused(grant(token)), held(Hold::NotOff));
 }
 
