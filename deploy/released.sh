@@ -22,8 +22,11 @@ place=$cache/released-$commit-$kind
 # A program with RocksDB linked statically serves every purpose.
 [ ! -x "$cache/released-$commit-static/quorumfence" ] || place=$cache/released-$commit-static
 
-mkdir -p "$place"
-exec 9>"$place/lock"
+# The releases have most dependencies in common. Their own crates differ in version, so cargo keeps those apart.
+build=$cache/released-build
+
+mkdir -p "$place" "$build"
+exec 9>"$build/lock"
 flock 9
 if [ ! -x "$place/quorumfence" ]; then
     if ! git -C "$root" cat-file -e "$commit^{commit}" 2>/dev/null; then
@@ -41,9 +44,9 @@ if [ ! -x "$place/quorumfence" ]; then
         link_rocksdb "$library"
         # Optimisation would take most of the build, and changes nothing that the release stores or sends.
         CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_INCREMENTAL=0 \
-            cargo build --quiet --locked --release --package quorumfence-node --target-dir "$place/build" >&2
+            cargo build --quiet --locked --release --package quorumfence-node --target-dir "$build" >&2
     )
-    mv "$place/build/release/quorumfence" "$place/"
-    rm -rf "$place/source" "$place/build"
+    mv "$build/release/quorumfence" "$place/"
+    rm -rf "$place/source"
 fi
 echo "$place/quorumfence"
