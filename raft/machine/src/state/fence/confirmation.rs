@@ -118,16 +118,24 @@ fn check_no_sign_of_life(state: &State, host: &Host) -> Result<(), Rejected> {
             "host {name} answers probes or runs a controller, so its guests may be running; power it off by hand, then try again"
         )));
     }
-    if state.version() >= Version::WRITES_REFUTE_CONFIRMATION && state.lost_at(host).is_some() && writes(state, host) {
+    if is_refuted_by_writes(state, host) {
         return Err(Rejected::Invalid(format!(
-            "host {name} still writes storage heartbeats, so its guests may be running; power it off by hand, then try again"
+            "host {name} still writes storage heartbeats, so its guests may be running; power it off by hand, then try again. If it is off and no other host can read its heartbeats, run 'quorumfence host fence {name} --force --reason TEXT' first"
         )));
     }
     Ok(())
 }
 
-/// Returns whether some voter knows of recent storage heartbeats, and no majority finds the host silent.
-fn writes(state: &State, host: &Host) -> bool {
+/// Returns whether some voter knows of storage heartbeats of a lost host, and no majority finds the host silent.
+fn is_refuted_by_writes(state: &State, host: &Host) -> bool {
+    if state.version() < Version::WRITES_REFUTE_CONFIRMATION || state.lost_at(host).is_none() {
+        return false;
+    }
+    // The last write counts until another host reports that the writes have stopped. If the heartbeat storage has
+    // failed too, that report never comes, so the operator needs a way past it.
+    if host.life.order.is_some_and(|order| order.force) {
+        return false;
+    }
     let writing = Verdict::CannotTell(Uncertainty::Writing);
     host.votes.values().any(|vote| vote.verdict == writing) && silent_since(state, host).is_none()
 }

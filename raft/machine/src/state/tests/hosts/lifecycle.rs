@@ -330,6 +330,17 @@ fn a_lost_host_is_not_confirmed_dead_while_it_writes_storage_heartbeats() {
 }
 
 #[test]
+fn only_a_forced_fence_lets_a_host_be_confirmed_dead_whose_last_write_nobody_can_check() {
+    let mut rig = rig();
+    rig.vote_all(1, Verdict::CannotTell(Uncertainty::Writing));
+    rig.ok(order(false));
+    rig.ok(decision(&rig, 1));
+    assert!(rig.refused(confirmation()).to_string().contains("--force"));
+    rig.ok(order(true));
+    assert!(matches!(rig.ok(confirmation()), Reply::Fence(_)));
+}
+
+#[test]
 fn a_log_of_version_5_still_replays_the_confirmation_of_a_writing_host() {
     let mut rig = rig_at(Version(5));
     rig.lose(1);
