@@ -151,6 +151,9 @@ fn an_outlet_without_a_level_joins_the_other_outlets_in_every_front_end() {
     // Without a plug it is no outlet, and begins level 2.
     site.must("host device add a --agent fence_own");
 
+    let preview = site.must("host device add a --agent fence_own --option plug=2 --dry-run");
+    assert!(preview.contains("level 1 becomes") && preview.contains("needs a drill"), "{preview}");
+
     let body = r#"{"driver": "agent", "options": {"agent": "fence_own", "plug": "2"}}"#;
     let second = site.api(1, "operator").send("POST", "/hosts/a/devices", &[], body).text;
     assert!(second.contains("joins the others in level 1") && second.contains("no fence uses it yet"), "{second}");

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorumfence_drivers::fencing::agent::is_outlet;
 use quorumfence_drivers::fencing::identity::same_machine;
 use quorumfence_drivers::fencing::with_port;
 use quorumfence_machine::{
@@ -81,7 +82,16 @@ pub(super) async fn change<E: Environment>(node: &Node<E>, request: pb::HostEnro
 /// Describes what a change does to a host that is enrolled already, for a dry run. Its event names no addresses.
 pub(super) fn steps<E: Environment>(node: &Node<E>, change: &Change) -> Vec<String> {
     let Change::HostEnrol { host, enrolment } = change else { return Vec::new() };
-    current(node, host).map(|known| differences(&known, enrolment)).unwrap_or_default()
+    let Some(known) = current(node, host) else { return Vec::new() };
+    let mut steps = differences(&known, enrolment);
+    for (number, level) in (1..).zip(&enrolment.levels) {
+        let is_changed = known.levels.iter().all(|old| old.names() != level.names());
+        let has_outlets = level.devices.iter().any(|device| is_outlet(&device.details.options));
+        if is_changed && has_outlets {
+            steps.push(format!("level {number} becomes {level}, and needs a drill or an operator's word"));
+        }
+    }
+    steps
 }
 
 fn current<E: Environment>(node: &Node<E>, host: &HostId) -> Option<Enrolment> {
