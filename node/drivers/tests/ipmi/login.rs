@@ -53,6 +53,14 @@ async fn a_wrong_bmc_key_is_refused_and_tried_once() {
 
 #[tokio::test]
 #[ignore = "needs the device simulators"]
+async fn a_bmc_key_of_zeros_is_no_key() {
+    let bench = ProxiedBench::start(Maker::Pyghmi { suite: 3, kg: None }).await;
+    let access = DeviceAccess { kg: Some(Secret::new([0; 20])), ..bench.access() };
+    assert_eq!(log_in(&bench, access).await.0, Outcome::Observed(()));
+}
+
+#[tokio::test]
+#[ignore = "needs the device simulators"]
 async fn an_account_without_operator_privilege_is_refused() {
     let bench = ProxiedBench::start(Maker::Pyghmi { suite: 3, kg: None }).await;
     let access = DeviceAccess { user: "reader".into(), password: Secret::new("r3ader"), ..bench.access() };

@@ -136,7 +136,8 @@ impl SessionKeys {
             .ok()?;
         let padding = usize::from(*text.last()?);
         let length = text.len().checked_sub(1 + padding)?;
-        (padding < BLOCK_BYTES).then(|| text[..length].to_vec())
+        // OpenBMC pads with a whole block where no padding is needed.
+        (padding <= BLOCK_BYTES).then(|| text[..length].to_vec())
     }
 }
 
@@ -193,5 +194,28 @@ impl SessionKeys {
     /// Seals as the BMC does.
     pub(super) fn close_as_bmc(&self, sequence: u32, vector: [u8; BLOCK_BYTES], message: &[u8]) -> Vec<u8> {
         self.close_as(self.ours, sequence, vector, message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pad_may_be_a_whole_block_and_no_longer() {
+        let keys = SessionKeys {
+            suite: Suite::Three,
+            integrity_key: Vec::new().into(),
+            encryption_key: [1; 16].into(),
+            ours: 1,
+            theirs: 2,
+        };
+        for (pad, is_accepted) in [(15, true), (16, true), (17, false)] {
+            let message = vec![7; 31 - usize::from(pad)];
+            let padded = Vec::from_iter(message.iter().copied().chain(1..=pad).chain([pad]));
+            // The first two blocks do not depend on the third, which `encrypt` adds.
+            let encrypted = &keys.encrypt([0; BLOCK_BYTES], &padded)[..32];
+            assert_eq!(keys.decrypt([0; BLOCK_BYTES], encrypted), is_accepted.then_some(message));
+        }
     }
 }

@@ -179,10 +179,15 @@ impl Attempt {
         Ok(Some(self.seal(&session_key, bmc_challenge.theirs)))
     }
 
-    /// SIK: made with Kg, or with the password where no Kg is set.
+    /// SIK: made with Kg, or with the password where no Kg is set. A Kg of zeros is none (section 22.25).
     fn session_key(&self, bmc_challenge: &BmcChallenge, access: &DeviceAccess) -> Zeroizing<Vec<u8>> {
         self.suite.code(
-            access.kg.as_ref().unwrap_or(&access.password).expose(),
+            access
+                .kg
+                .as_ref()
+                .filter(|kg| kg.expose().iter().any(|byte| *byte != 0))
+                .unwrap_or(&access.password)
+                .expose(),
             &[
                 &self.challenge,
                 &bmc_challenge.challenge,
