@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use quorumfence_node_pki::current::CurrentIdentity;
@@ -96,9 +96,11 @@ async fn ready<W: Monitored>(State(state): State<Arc<HealthState<W>>>, RawQuery(
     answer(&state.ready.get_or_refresh(CACHE_TTL, state.process.ready()).await, query.as_deref())
 }
 
-async fn scrape<W: Monitored>(State(state): State<Arc<HealthState<W>>>) -> Response {
+async fn scrape<W: Monitored>(State(state): State<Arc<HealthState<W>>>, headers: HeaderMap) -> Response {
     let text = state.metrics.get_or_refresh(CACHE_TTL, async { state.process.metrics() }).await;
-    ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
+    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let (media_type, text) = metrics::negotiated(accept, text);
+    ([(header::CONTENT_TYPE, media_type), (header::VARY, "accept")], text).into_response()
 }
 
 type Answer = (StatusCode, String);

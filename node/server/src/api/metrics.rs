@@ -16,6 +16,9 @@ use quorumfence_node_pki::validity::Validity;
 /// The media type of a scrape.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
+/// The media type of Prometheus' older text format.
+const CLASSIC_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
 /// A metric computed from a snapshot of type `R`.
 struct Metric<R> {
     /// The name as queried, with its unit and any `_total` or `_info` suffix.
@@ -53,6 +56,33 @@ fn text<R>(metrics: &[Metric<R>], scrape: &R) -> String {
     }
     text.push_str("# EOF\n");
     text
+}
+
+/// Returns a scrape with its media type. It stays OpenMetrics unless the `Accept` header asks for plain text only.
+pub(crate) fn negotiated(accept: &str, scrape: String) -> (&'static str, String) {
+    let accept = accept.to_ascii_lowercase();
+    if accept.contains("application/openmetrics-text") || !accept.contains("text/plain") {
+        return (CONTENT_TYPE, scrape);
+    }
+    // The older format names a family with its suffix, and has no type `info`.
+    let mut text = String::with_capacity(scrape.len());
+    let mut suffix = "";
+    for line in scrape.lines().filter(|line| *line != "# EOF") {
+        if let Some((family, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' ')) {
+            suffix = match kind {
+                "counter" => "_total",
+                "info" => "_info",
+                _ => "",
+            };
+            let kind = if kind == "info" { "gauge" } else { kind };
+            put(&mut text, format_args!("# TYPE {family}{suffix} {kind}\n"));
+        } else if let Some((family, help)) = line.strip_prefix("# HELP ").and_then(|rest| rest.split_once(' ')) {
+            put(&mut text, format_args!("# HELP {family}{suffix} {help}\n"));
+        } else {
+            put(&mut text, format_args!("{line}\n"));
+        }
+    }
+    (CLASSIC_TYPE, text)
 }
 
 impl Samples<'_> {
@@ -119,5 +149,17 @@ mod tests {
                         # TYPE b counter\n# HELP b B.\nb_total{x=\"a\\\"\\\\\\n\",y=\"\"} 1.5\n\
                         # TYPE c info\n# HELP c C.\n# EOF\n";
         assert_eq!(text(&METRICS, &7), expected);
+    }
+
+    #[test]
+    fn only_a_scraper_that_asks_for_plain_text_alone_gets_the_older_format() {
+        let scrape = text(&METRICS, &7);
+        for accept in ["", "*/*", "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5"] {
+            assert_eq!(negotiated(accept, scrape.clone()), (CONTENT_TYPE, scrape.clone()));
+        }
+        let expected = "# TYPE a gauge\n# HELP a A.\na 7\n\
+                        # TYPE b_total counter\n# HELP b_total B.\nb_total{x=\"a\\\"\\\\\\n\",y=\"\"} 1.5\n\
+                        # TYPE c_info gauge\n# HELP c_info C.\n";
+        assert_eq!(negotiated("text/plain;version=0.0.4;q=1,*/*;q=0.1", scrape), (CLASSIC_TYPE, expected.into()));
     }
 }
