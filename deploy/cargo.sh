@@ -37,6 +37,7 @@ export QUORUMFENCE_TEST_OPENSTACK="$cache/openstack/bin"
 export QUORUMFENCE_TEST_NOVA="$cache/nova"
 export QUORUMFENCE_TEST_CLOUD="$cache/cloud"
 export QUORUMFENCE_TEST_MASAKARI="$cache/masakari"
+export QUORUMFENCE_TEST_MODULAR_LIBVIRT="$cache/modular-libvirt"
 export QUORUMFENCE_TEST_WEB="$cache/web"
 export QUORUMFENCE_TEST_DEPLOY="$cache/deploy"
 # Property tests draw the same cases in each run, unless the caller names another seed.

@@ -7,6 +7,7 @@
 #   deploy/packages.sh web          test its notifications with nginx, Prometheus and Alertmanager
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
 #   deploy/packages.sh ceph         run that demo on Ceph
+#   deploy/packages.sh guests       test it with libvirt's modular daemons
 #   deploy/packages.sh storage      test and measure it on Ceph, NFS and iSCSI
 #   deploy/packages.sh cloud        test it on OpenStack with real compute hosts
 #   deploy/packages.sh package      compile it and make its Debian package
@@ -21,6 +22,7 @@ host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-c
 test_packages="chromium dbus fence-agents fonts-dejavu-core openssl ovmf polkitd python3 python3-aiosmtpd python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
 ceph_packages="ceph-common ceph-mon ceph-osd qemu-block-extra"
 storage_packages="binutils ceph-fuse ceph-mds lvm2 nfs-kernel-server python3-pyghmi tgt valgrind"
+libvirt_build_packages="dpkg-dev gettext libglib2.0-dev libgnutls28-dev libnl-route-3-dev libtirpc-dev libxml2-dev libxml2-utils libyajl-dev meson python3-docutils rpcsvc-proto xsltproc"
 cloud_packages="binutils ceph-mgr curl mariadb-client-core mariadb-server-core python3-libvirt python3-rados python3-rbd rabbitmq-server"
 debian_13_packages="dbus iproute2 iputils-ping libvirt-clients libvirt-daemon-system openssh-server ovmf polkitd python3 python3-apt qemu-block-extra qemu-system-x86 qemu-utils sudo swtpm swtpm-tools systemd-sysv"
 lint_packages="git python3 python3-venv shellcheck"
@@ -28,7 +30,7 @@ image_packages="buildah mmdebstrap netavark"
 guest_kernel_package="linux-image-cloud-amd64"
 
 usage() {
-    echo "usage: $0 build|test|lint|web|demo|ceph|storage|cloud|package|image|deploy|etcd|masakari" >&2
+    echo "usage: $0 build|test|lint|web|demo|ceph|guests|storage|cloud|package|image|deploy|etcd|masakari" >&2
     exit 2
 }
 
@@ -205,6 +207,9 @@ demo)
     ;;
 ceph)
     install_packages $ceph_packages
+    ;;
+guests)
+    install_packages $libvirt_build_packages
     ;;
 storage)
     install_packages $ceph_packages $storage_packages

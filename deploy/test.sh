@@ -44,7 +44,7 @@ runs() {
     return 1
 }
 
-# Installs other people's Python programs into a virtual environment, again whenever the files that pin them change.
+# Installs other people's programs into the cache, again whenever the files that pin them change.
 #
 #   prepare NAME INSTALLER [FILE...]
 prepare() {
@@ -113,6 +113,10 @@ with_a_fresh_seed() (
 ./deploy/packages.sh test
 if runs gate; then
     ./deploy/packages.sh lint
+fi
+if runs guests; then
+    ./deploy/packages.sh guests
+    prepare modular-libvirt ./node/tests/rig/build-modular-libvirt.sh /usr/sbin/libvirtd
 fi
 if runs storage; then
     ./deploy/packages.sh storage

@@ -16,6 +16,7 @@ mod fence;
 mod finding;
 mod guest;
 mod guest_event;
+mod health;
 mod host;
 mod instance;
 mod integration;
@@ -205,7 +206,7 @@ fn decode<P: prost::Message + Default>(bytes: &[u8]) -> Result<P, Error> {
 
 /// Converts an enumeration without fields both ways. Number 0 is never valid.
 macro_rules! plain_enum {
-    ($type:ident { $($variant:ident),+ $(,)? }) => {
+    ($type:ident { $($variant:ident),+ $(,)? } $(, $finer:ident is $coarse:ident)*) => {
         impl From<quorumfence_machine::$type> for crate::pb::$type {
             fn from(value: quorumfence_machine::$type) -> Self {
                 match value {
@@ -222,6 +223,7 @@ macro_rules! plain_enum {
                         Err(crate::convert::Error { field: String::new(), problem: crate::convert::Problem::UnknownNumber(0) })
                     }
                     $(crate::pb::$type::$variant => Ok(Self::$variant),)+
+                    $(crate::pb::$type::$finer => Ok(Self::$coarse),)*
                 }
             }
         }

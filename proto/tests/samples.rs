@@ -12,6 +12,7 @@ mod evacuations;
 mod events;
 mod fallbacks;
 mod findings;
+mod guest_notes;
 mod guests;
 mod integrations;
 mod keys;

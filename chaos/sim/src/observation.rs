@@ -57,6 +57,8 @@ pub enum Seen {
     Shown { down: Vec<InstanceId>, twice: Vec<InstanceId> },
     /// What operators are told about a guest at the moment that its host fails.
     Forecast { instance: InstanceId, host: HostId, outlook: Foretold },
+    /// A finding has begun to need a person, although only routine work was done.
+    NeedlessAlarm { code: String, text: String },
     /// Nova was told that a host is down, and takes it for that.
     TakenDown { host: HostId },
     /// Nova took an order for an instance that was reported to have crashed.
@@ -252,6 +254,7 @@ impl fmt::Display for Seen {
                 write!(f, "status shows {} guest(s) down and {} running twice", down.len(), twice.len())
             }
             Self::Forecast { instance, host, outlook } => write!(f, "the forecast for {instance} on {host}: {outlook}"),
+            Self::NeedlessAlarm { code, text } => write!(f, "a needless alarm: {text} [{code}]"),
             Self::TakenDown { host } => write!(f, "Nova takes {host} for down"),
             Self::RemedyTaken { instance, remedy, .. } => write!(f, "Nova takes an order to {remedy} {instance}"),
             Self::EvacuationTaken { instance, host } => write!(f, "Nova takes an order to move {instance} off {host}"),

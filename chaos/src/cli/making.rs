@@ -23,7 +23,7 @@ pub(crate) struct Making {
     #[arg(long, conflicts_with = "around")]
     pub(crate) monitors: bool,
     /// Gives the fleet random defects, reads the forecast, fails a host and compares. Simulator only.
-    #[arg(long, conflicts_with_all = ["nova", "defined", "monitors", "around", "seconds"])]
+    #[arg(long, conflicts_with_all = ["defined", "monitors", "around", "seconds"])]
     pub(crate) forecast: bool,
     /// Switches on Ceph fencing, self-fencing or the BMC heartbeat, and adds dark and hung hosts. Simulator only.
     #[arg(long, conflicts_with_all = ["nova", "defined", "forecast", "around"])]
@@ -40,6 +40,7 @@ impl Making {
     /// Returns the run of a seed.
     pub(crate) fn run_of(&self, seed: u64) -> anyhow::Result<Run> {
         let run = match self.around.as_slice() {
+            [] if self.forecast && self.nova => Run::with_forecast_on_nova(seed),
             [] if self.forecast => Run::with_forecast(seed),
             [] if self.nova => Run::on_nova(seed),
             [] if self.has_defined_guests() => Run::with_defined_guests(seed),

@@ -73,6 +73,7 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::Shown { .. }
         | Seen::RunNotReported { .. }
         | Seen::Forecast { .. }
+        | Seen::NeedlessAlarm { .. }
         | Seen::Host { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }

@@ -273,8 +273,9 @@ impl Tally {
             };
             let (wrong, all) = (sum("false red"), sum("false red") + sum("true red"));
             say(&format!(
-                "guests by forecast and outcome\n{}{wrong} of {all} reds were false\n",
-                lines(&self.forecasts)
+                "guests by forecast and outcome\n{}{wrong} of {all} reds were false\n{} alarms were needless\n",
+                lines(&self.forecasts),
+                sum("NEEDLESS ALARM")
             ))?;
         }
         let mut promises: BTreeMap<String, u64> = BTreeMap::new();

@@ -114,6 +114,7 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
             | Seen::Forecast { .. }
+            | Seen::NeedlessAlarm { .. }
             | Seen::Host { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }

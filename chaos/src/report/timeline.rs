@@ -242,11 +242,9 @@ impl Desk {
                 self.mark_off(*controller, host, mark(Kind::Off));
                 self.orders.push(Order { at, from: controller.to_string(), to: host.clone() });
             }
-            Seen::Applied { index, events, .. } => {
-                if index.0 > self.told {
-                    self.told = index.0;
-                    events.iter().for_each(|event| self.tell(at, line, event));
-                }
+            Seen::Applied { index, events, .. } if index.0 > self.told => {
+                self.told = index.0;
+                events.iter().for_each(|event| self.tell(at, line, event));
             }
             Seen::Installed { controller, .. } => self.mark_controller(*controller, mark(Kind::Other)),
             Seen::Stopped { controller, why } => {
@@ -268,6 +266,7 @@ impl Desk {
                 self.cluster.marks.push(mark(Kind::Other));
             }
             Seen::Opened { .. }
+            | Seen::Applied { .. }
             | Seen::Memory { .. }
             | Seen::Called { .. }
             | Seen::Answered { .. }
@@ -275,6 +274,7 @@ impl Desk {
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
             | Seen::Forecast { .. }
+            | Seen::NeedlessAlarm { .. }
             | Seen::Convicted { .. } => {}
         }
     }

@@ -79,6 +79,18 @@ fn every_promise_holds_around_what_broke_once() {
     sweep(SEEDS_AROUND, &["--around", "seeds", "--around", "mutants"]);
 }
 
+fn forecasts_hold_without_a_needless_alarm(seeds: u64, which: &[&str]) {
+    for platform in [&["--forecast"][..], &["--forecast", "--nova"]] {
+        let said = sweep(seeds, &[platform, which].concat());
+        assert!(said.contains("true green") && said.contains("\n0 alarms were needless"), "{said}");
+    }
+}
+
+#[test]
+fn the_verdict_is_true_on_libvirt_and_on_nova() {
+    forecasts_hold_without_a_needless_alarm(5, &["--from", "1"]);
+}
+
 #[test]
 fn a_seed_is_one_run_in_every_process() {
     for seed in ["3", "7", "12"] {
@@ -309,6 +321,7 @@ mod slow {
     #[ignore = "needs several minutes"]
     fn every_promise_holds_under_seeds_that_are_fresh() {
         sweep(SEEDS / 3, &["--fresh"]);
+        forecasts_hold_without_a_needless_alarm(SEEDS / 6, &["--fresh"]);
         sweep(SEEDS / 3, &["--fresh", "--fallbacks"]);
         let said = sweep(SEEDS, &["--fresh", "--monitors"]);
         assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");

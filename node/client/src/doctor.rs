@@ -1,25 +1,15 @@
-//! The doctor: checks whether it is safe to let the cluster fence.
+//! The doctor: has the controllers repeat their checks, and shows the cluster's verdict with all its hints.
 //!
-//! [`collect`] gathers every controller's observations; the checks are pure. Nothing here switches power.
+//! It judges only what it has to measure from the operator's machine (`clocks` and `live`). Nothing here switches power.
 
-mod capacity;
 mod clocks;
-mod cloud;
 mod collect;
-mod controllers;
-mod devices;
-mod fencing;
 mod grouping;
-mod guests;
-mod hosts;
-mod probes;
-mod protection;
+mod live;
 #[cfg(test)]
 mod sample;
-mod storage;
-mod times;
-mod wiring;
-mod witness;
+mod summaries;
+mod verdict;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -30,7 +20,9 @@ use crate::output::{Format, Printed, table};
 use crate::view::age;
 use crate::view::problem::named;
 use crate::view::targets::TargetsView;
-use quorumfence_machine::{ControllerId, Host, HostId, Instance, Millis, Outcome, Power, Segment, Settings, Version};
+use quorumfence_machine::health::HostChecks;
+use quorumfence_machine::protection::Code;
+use quorumfence_machine::{ControllerId, Host, HostId, Millis, Outcome, Power, State};
 use quorumfence_proto::pb;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -51,20 +43,15 @@ pub enum Devices {
 
 /// The input of all checks.
 struct ClusterView {
-    settings: Settings,
-    version: Version,
+    /// The cluster's record, its segments, hosts, guests and rules.
+    state: State,
     is_armed: bool,
-    is_laboratory: bool,
-    is_changing_members: bool,
     members: Vec<Member>,
-    segments: Vec<Segment>,
-    hosts: Vec<Host>,
-    instances: Vec<Instance>,
-    /// What else the planner reads: the cluster's record and the rules.
-    other_records: Vec<quorumfence_machine::Record>,
     hypervisors_down: std::collections::BTreeSet<HostId>,
     /// The assessment's headline; `None` if the controller has none.
     protection: Option<String>,
+    /// Whether the controller that answered makes all checks itself. Those of release 0.3.0 left many to the doctor.
+    has_full_verdict: bool,
     /// Every protected guest would be recovered.
     is_all_recovered: bool,
     findings: Vec<pb::ProtectionFinding>,
@@ -79,7 +66,6 @@ struct ClusterView {
 /// A voter or learner.
 struct Member {
     id: ControllerId,
-    address: String,
     votes: bool,
     /// Whether it answers the leader.
     answers: bool,
@@ -88,14 +74,8 @@ struct Member {
 /// What one controller sees.
 struct ControllerObservation {
     clock: Clock,
-    /// Whether it could read its boot id; release 0.1.0 does not say.
-    knows_boot: Option<bool>,
-    /// The protected guest that it runs in.
-    inside_guest: Option<String>,
     /// The host that it runs on, directly or in a guest.
     runs_on: Option<String>,
-    /// The problems that only it knows of.
-    warnings: Vec<pb::ControllerWarning>,
     /// Whether it can use OpenStack, if a segment needs that.
     cloud: Option<pb::CloudContact>,
     /// How long each other member takes to answer it, or why it does not.
@@ -115,9 +95,6 @@ struct Clock {
 struct HostObservation {
     heartbeat_age: Option<Millis>,
     readings: Option<Readings>,
-    probes: Vec<pb::ProbeReading>,
-    /// Protected guests that libvirt starts when the host boots.
-    autostarts: u32,
 }
 
 /// Power readings from a host's fencing devices.
@@ -127,11 +104,8 @@ struct Readings {
     fenceable: bool,
     /// By name, level by level.
     devices: Vec<(String, Outcome<Power>)>,
-    /// The drivers' words about failures, by name.
-    errors: BTreeMap<String, String>,
     /// What the host does when mains power returns.
     restore_policy: Option<String>,
-    power_supplies: Option<u32>,
 }
 
 /// What a finding means for arming.
@@ -155,7 +129,7 @@ pub struct Finding {
     pub meaning: String,
     /// What to do.
     pub advice: String,
-    /// Present if it is one of `quorumfence finding list`.
+    /// Its code, which has a section in the manual's page of findings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
     /// The host, guest, segment or controller that a finding with a code is about.
@@ -236,20 +210,16 @@ pub async fn examine(client: &mut Client, devices: Devices) -> Result<Diagnosis,
 }
 
 impl Finding {
-    fn warning(what: impl Into<String>, meaning: impl Into<String>, advice: impl Into<String>) -> Self {
+    fn warning(code: Code, what: impl Into<String>, advice: impl Into<String>) -> Self {
         Self {
             grade: Severity::Warning,
             what: what.into(),
-            meaning: meaning.into(),
+            meaning: code.meaning().into(),
             advice: advice.into(),
-            code: None,
+            code: Some(code.name().into()),
             subject: None,
             group_key: None,
         }
-    }
-
-    fn stop(what: impl Into<String>, meaning: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { grade: Severity::Stop, ..Self::warning(what, meaning, advice) }
     }
 }
 
@@ -259,29 +229,16 @@ impl ClusterView {
         self.observations.iter().filter_map(|(id, observation)| Some((*id, observation.as_ref().ok()?)))
     }
 
-    fn address(&self, id: ControllerId) -> &str {
-        self.members.iter().find(|member| member.id == id).map_or("its address", |member| &member.address)
+    /// Returns a host's fresh readings, or else the best that any controller has.
+    fn readings(&self, host: &Host) -> Option<&Readings> {
+        let seen = self.seen().filter_map(|(_, observation)| observation.hosts.get(&host.id)?.readings.as_ref());
+        self.tests.get(&host.id).or_else(|| seen.max_by_key(|seen| seen.fenceable))
     }
 }
 
 impl Diagnosis {
     fn of(cluster: &ClusterView) -> Self {
-        let mut checks = vec![
-            clocks::check(cluster),
-            controllers::check(cluster),
-            hosts::check(cluster),
-            fencing::check(cluster),
-            devices::check(cluster),
-            times::check(cluster),
-            guests::check(cluster),
-            capacity::check(cluster),
-            probes::check(cluster),
-        ];
-        checks.extend(witness::check(cluster));
-        checks.extend(cloud::check(cluster));
-        checks.extend(storage::check(cluster));
-        let protection = protection::check(cluster, &mut checks);
-        checks.push(protection);
+        let checks = verdict::checks(cluster);
         let is_safe = checks.iter().flat_map(|check| &check.findings).all(|finding| finding.grade < Severity::Stop);
         let ids: Vec<ControllerId> = cluster.members.iter().map(|member| member.id).collect();
         let controllers = ids.iter().map(|from| {
@@ -295,7 +252,7 @@ impl Diagnosis {
             is_armed: cluster.is_armed,
             guests: cluster.targets.clone(),
             controllers: controllers.collect(),
-            hosts: cluster.hosts.iter().filter_map(|host| HostRow::of(cluster, host)).collect(),
+            hosts: cluster.state.hosts().filter_map(|host| HostRow::of(cluster, host)).collect(),
             checks,
         }
     }
@@ -349,7 +306,7 @@ impl Diagnosis {
             + &self.connectivity_table()
             + "\n"
             + &self.heartbeat_table(format)
-            + &guests::table(&self.guests, format)
+            + &targets_table(&self.guests, format)
     }
 
     /// Returns how long controllers take to answer each other.
@@ -402,10 +359,8 @@ impl HostRow {
             let heartbeat_age_ms = observed_host.and_then(|observed_host| observed_host.heartbeat_age).map(|age| age.0);
             let can_fence =
                 observed_host.and_then(|observed_host| observed_host.readings.as_ref()).map(|seen| seen.fenceable);
-            (
-                by,
-                HostReachability { heartbeat_age_ms, can_fence, is_heard: hosts::is_heard(cluster, observation, host) },
-            )
+            let is_heard = HostChecks::is_heard(&cluster.state.settings(), heartbeat_age_ms.map(Millis));
+            (by, HostReachability { heartbeat_age_ms, can_fence, is_heard })
         };
         Some(Self { host: host.id.clone(), seen_by: cluster.seen().map(seen).collect() })
     }
@@ -434,6 +389,18 @@ fn severity_label(grade: Option<Severity>) -> &'static str {
     }
 }
 
+/// Returns the table of where protected guests could be recovered; empty if there are none.
+fn targets_table(guests: &[TargetsView], format: Format) -> String {
+    if guests.is_empty() {
+        return String::new();
+    }
+    let all = format == Format::Wide || guests.len() <= HOSTS_SHOWN;
+    let shown = guests.iter().filter(|guest| all || guest.hosts.is_empty());
+    let rows = shown.map(|guest| vec![guest.name.clone(), guest.summary()]).collect();
+    let none = "Every protected guest could run on another host, each taken alone; '-o wide' lists them.";
+    format!("\n{}", short_table(&["GUEST", "COULD RUN ON"], rows, none, format))
+}
+
 /// Returns a table of the first rows, or of all if it is wide.
 fn short_table(columns: &[&str], mut rows: Vec<Vec<String>>, none: &str, format: Format) -> String {
     if format == Format::Wide || rows.len() <= HOSTS_SHOWN {
@@ -450,8 +417,9 @@ mod tests {
     #[test]
     fn an_armed_cluster_is_not_called_unsafe_to_arm() {
         let refusal = |is_armed| {
-            let mut cluster = ClusterView { is_armed, ..sample::cluster() };
-            cluster.members[1].answers = false;
+            let missing =
+                pb::ProtectionFinding { code: "voter_missing".into(), blocks_arming: true, ..Default::default() };
+            let cluster = ClusterView { is_armed, findings: vec![missing], ..sample::cluster() };
             Diagnosis::of(&cluster).refusal().expect("a voter is down")
         };
         assert_eq!(refusal(true), "the cluster is armed, and 1 finding(s) need attention now");

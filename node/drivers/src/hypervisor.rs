@@ -17,6 +17,7 @@ mod network_disk;
 pub mod nova;
 mod sizes;
 pub mod state_files;
+mod unknown_elements;
 
 #[doc(hidden)]
 pub use self::host_dependencies as ties;

@@ -37,7 +37,6 @@ mod node;
 pub mod notify_targets;
 mod own_guest;
 pub mod placement;
-pub(crate) mod problems;
 pub mod protection;
 pub(crate) mod read_batcher;
 pub mod renewal;

@@ -34,8 +34,7 @@ fn a_controller_that_is_away_keeps_a_new_cluster_from_being_armed() {
     assert_eq!((&ill["safeToArm"], &ill["controllers"][0]["reachesMs"]["3"]), (&json!(false), &Value::Null));
     assert_eq!(ill["controllers"][2]["reachesMs"], json!({}), "nobody can ask it");
 
-    let address = lab.items(&["member", "list"])[2]["address"].as_str().expect("an address").to_string();
-    let objection = format!("controller-3 at {address} does not answer the leader");
+    let objection = "controller-3 does not answer the leader";
     let refused = lab.run(&["arm", "--reason", "ready"]);
     assert_eq!((refused.code, refused.out.as_str()), (4, ""), "{refused:?}");
     assert!(refused.err.ends_with(&format!("\n  because: {objection}\n")), "{refused:?}");
@@ -49,7 +48,7 @@ fn a_controller_that_is_away_keeps_a_new_cluster_from_being_armed() {
     lab.must(&["disarm", "--reason", "a storm"]);
     let again = lab.run(&["arm", "--reason", "nobody is kept from it later on"]);
     assert!(again.code == 0 && again.err.starts_with(&format!("The doctor objects: {objection}.\n")), "{again:?}");
-    let checked = lab.run(&["status", "--check"]);
+    let checked = lab.eventually(&["status", "--check"], |ran| ran.code != 0);
     let cause = "error: the cluster needs a person\n  because: controller-3 does not answer the leader\n";
     assert_eq!((checked.code, checked.err.as_str()), (4, cause));
 }

@@ -6,13 +6,13 @@ use std::path::Path;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
+use quorumfence_machine::health::Operation;
 use quorumfence_node::cli::Cli;
 
-const SOURCES: [&str; 16] = [
+const SOURCES: [&str; 15] = [
     "client/src/operation/rule.rs",
     "server/src/service/placement.rs",
     "../deploy/monitoring/alerts.yaml",
-    "server/src/service/problems.rs",
     "server/src/api/console/pages",
     "client/src/doctor",
     "client/src/doctor.rs",
@@ -50,6 +50,8 @@ fn error(hint: &str) -> Option<String> {
         "LEVEL" | "COUNT" => "2",
         "PERCENT" => "30",
         "KINDS" => "tpm",
+        "PROTOCOL" => "webhook",
+        "URL" => "https://pager.example.org",
         "PATH" => "/srv",
         // It is a valid name of a host or a segment too.
         _ if word.starts_with('{') || word.chars().all(char::is_uppercase) => "controller-2",
@@ -59,9 +61,42 @@ fn error(hint: &str) -> Option<String> {
     error.map(|error| format!("'{hint}': {error}"))
 }
 
+/// Returns the arguments in a chain of calls such as `.with("--level").value(number)`.
+fn arguments(mut calls: &str) -> String {
+    let mut words = String::new();
+    while let Some((method, rest)) = calls.trim_start().strip_prefix('.').and_then(|call| call.split_once('(')) {
+        let (argument, rest) = rest.split_once(')').expect("the call ends");
+        words += match method {
+            "with" => argument.trim_matches('"'),
+            "with_reason" => "--reason TEXT",
+            "value" if argument == "kinds" => "KINDS",
+            "value" => "COUNT",
+            _ => "",
+        };
+        words += " ";
+        calls = rest;
+    }
+    words
+}
+
+/// Returns each remedy of the verdict as a command.
+fn remedies() -> Vec<String> {
+    let sources = ["health", "policy/assessment", "policy/assessment.rs"];
+    let text = sources.map(|source| read(&Path::new("../raft/machine/src").join(source))).concat();
+    let commands = text.split("Op::").skip(1).map(|rest| {
+        let (name, calls) = rest.split_at(rest.find(|letter: char| !letter.is_alphabetic()).expect("the name ends"));
+        let words = Operation::ALL.iter().find(|known| format!("{known:?}") == name).expect("an operation").words();
+        // Whether the finding's subject comes first is not in the source.
+        let [with, without] =
+            ["SUBJECT", ""].map(|subject| format!("quorumfence {words} {subject} {}", arguments(calls)));
+        if error(&without).is_none() { without } else { with }
+    });
+    commands.collect()
+}
+
 #[test]
 fn every_hinted_command_parses() {
-    let hints = hints(&SOURCES.map(|source| read(Path::new(source))).concat());
+    let hints = [hints(&SOURCES.map(|source| read(Path::new(source))).concat()), remedies()].concat();
     assert!(hints.len() > 70, "{hints:?}");
     assert_eq!(Vec::from_iter(hints.iter().filter_map(|hint| error(hint))), [""; 0]);
 }

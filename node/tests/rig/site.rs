@@ -119,6 +119,12 @@ impl Site {
         until(|| self.attempt(line).1, |said| said.contains(words));
     }
 
+    /// Waits until `status --check` passes.
+    #[track_caller]
+    pub(crate) fn turns_green(&self) {
+        until(|| self.attempt("status --check"), |(code, said)| *code == 0 && !said.contains("unknown"));
+    }
+
     /// Waits until `doctor` prints these words, however it wraps its lines.
     #[track_caller]
     pub(crate) fn doctor_says(&self, words: &str) {

@@ -20,9 +20,10 @@ fn every_query_finds_data_in_a_real_scrape() {
     site.must(&format!("notify set chat --protocol slack --url http://{}", receiver.local_addr().expect("an address")));
     site.cut_power(2);
     site.lab.eventually(&words("event list"), |ran| ran.out.contains("recovery of host2 finished"));
-    let scrape = Http::new(&format!("http://{address}"), ("accept", "*/*".into()), None)
-        .until("/metrics", "bmc_reachable{")
-        .text;
+    let http = Http::new(&format!("http://{address}"), ("accept", "*/*".into()), None);
+    // The problems of hosts come with the next verdict.
+    http.until("/metrics", "host_problem{");
+    let scrape = http.until("/metrics", "bmc_reachable{").text;
     let series = scrape.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
         let (series, value) = line.rsplit_once(' ')?;
         let (name, labels) = series.split_once('{').unwrap_or((series, "}"));

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Added, ClusterTime, Crashes, GuestAction, GuestDetails, GuestFile, GuestRequest, GuestSize, HostDetails,
-    InstanceId, LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind, StoreIdentities,
-    TagChange, Token, Tracking,
+    Added, ClusterTime, Crashes, GuestAction, GuestDetails, GuestFile, GuestNotes, GuestRequest, GuestSize,
+    HostDetails, InstanceId, LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind,
+    StoreIdentities, TagChange, Token, Tracking,
 };
 
 use super::instance::priority;
@@ -16,7 +16,7 @@ use crate::pb;
 
 plain_enum!(StateKind { Disk, Media, Tpm, Nvram, Device });
 plain_enum!(Resource { Mount, Pool, Network, Interface, Secret, Platform, CpuModel, CpuFeature });
-plain_enum!(Presence { AsReported, Down, Unknown });
+plain_enum!(Presence { AsReported, Down, Unknown }, Paused is AsReported, Stalled is AsReported);
 plain_enum!(ProblemKind { RunsTwice, Down, Misconfigured, Pinned });
 
 pub(super) fn unshared<M: Clone, P: From<M>>(value: Option<Arc<M>>) -> Option<P> {
@@ -133,6 +133,9 @@ impl From<GuestDetails> for pb::GuestDetails {
             vcpus: details.size.vcpus,
             huge_page_kib: details.size.huge_page_kib,
             answers: *details.answers,
+            is_paused: details.notes.0.is_paused,
+            is_undecided: details.notes.0.is_undecided,
+            unknown_element: details.notes.0.unknown_element,
         }
     }
 }
@@ -160,6 +163,11 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
             stall: Added(message.stall),
             size: Added(GuestSize { vcpus: message.vcpus, huge_page_kib: message.huge_page_kib }),
             answers: Added(message.answers),
+            notes: Added(GuestNotes {
+                is_paused: message.is_paused,
+                is_undecided: message.is_undecided,
+                unknown_element: message.unknown_element,
+            }),
         })
     }
 }
@@ -397,6 +405,7 @@ impl From<Tracking> for pb::Tracking {
             keeps_crashing: tracking.crashes.is_parked,
             home: tracking.home.0.map(Into::into),
             queued_for: tracking.queued_for.0.map(Into::into),
+            lost_protection: tracking.lost_protection.0,
             was_evicted: tracking.crashes.was_evicted,
             proven_stopped: tracking.crashes.stopped.map(|token| token.0.0),
         }
@@ -419,6 +428,7 @@ impl TryFrom<pb::Tracking> for Tracking {
             died_on_arrival: Added(message.died_on_arrival),
             home: Added(message.home.map(|host| name(host, "home")).transpose()?),
             queued_for: Added(message.queued_for.map(|host| name(host, "queued_for")).transpose()?),
+            lost_protection: Added(message.lost_protection),
             crashes: Crashes {
                 restarts: message.crash_restarts,
                 since: ClusterTime(message.crashes_since_ms),

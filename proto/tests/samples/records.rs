@@ -105,6 +105,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::masakari::records(&records));
     records.extend(super::crashes::records(&records));
     add_version_5(&mut records);
+    records.extend(super::guest_notes::records(&records));
     named(records, record_name)
 }
 

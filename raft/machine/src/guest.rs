@@ -82,6 +82,20 @@ pub struct GuestDetails {
     /// Its guest agent has answered in this run. Only guests that a start order waits for are asked.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub answers: Added<bool>,
+    /// What agents report from cluster version 6 on.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub notes: Added<GuestNotes>,
+}
+
+/// Facts about a guest that keep it from seeming better or worse off than it is. An older agent reports the defaults.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GuestNotes {
+    /// Somebody has suspended it.
+    pub is_paused: bool,
+    /// It is not protected, and has not opted out: it has no tag, or its tag cannot be followed.
+    pub is_undecided: bool,
+    /// An element of its definition that names storage or state, and that the agent does not know. Empty if it has none.
+    pub unknown_element: String,
 }
 
 /// A kind of state that may exist on one host only.
@@ -214,6 +228,9 @@ pub struct Tracking {
     /// The target that the plan of its recovery has for it, while it waits for its turn.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub queued_for: Added<Option<HostId>>,
+    /// It was protected and is not any more, although nobody has switched that off.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub lost_protection: Added<bool>,
 }
 
 /// How often a guest was restarted after a crash.

@@ -45,6 +45,7 @@
 //! 3. `agent.rs`: the checks that an [`Agent`] makes before it starts or stops a guest.
 //! 4. As needed, `state/guest.rs` for requests, crashes and migrations, and `state/lifecycle.rs` for planned stops,
 //!    power jobs and drills.
+//! 5. `health.rs`: the verdict that operators see.
 //!
 //! The tests in `state/tests/fencing/` and `state/tests/recovery.rs` play these steps one command at a time.
 
@@ -56,6 +57,7 @@ mod drill;
 mod event;
 mod fallback;
 mod guest;
+pub mod health;
 mod id;
 mod integration;
 pub mod inventory;

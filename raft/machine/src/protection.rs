@@ -1,7 +1,6 @@
-//! Protection: for each guest, what would follow if its host failed now, and the findings that stand in the way.
+//! The types of the forecast: for each guest, what would follow if its host failed now.
 //!
-//! [`assess`] is the only place that answers this (L5 and rule 55 in deploy/docs/safety.md). Commands, metrics, the
-//! console and the notifier render its result.
+//! `policy/assessment` makes the forecast, and [`crate::health`] judges it together with the present.
 
 mod code;
 mod observations;
@@ -41,7 +40,7 @@ impl HostFailure {
     }
 }
 
-/// Something that an operator should know.
+/// The words of a finding, as a forecast quotes them. [`crate::health::Finding`] has its cause and its urgency.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// Its kind.
@@ -58,7 +57,7 @@ pub struct Finding {
     pub advice: String,
     /// How long it has lasted, where that is known.
     pub lasted: Option<Millis>,
-    /// Whether it is neither planned nor about to pass. Acceptance does not change this.
+    /// Whether it needs a person if it lasts. Neither its age, its cause nor an acceptance changes this.
     pub needs_person: bool,
 }
 
@@ -129,6 +128,11 @@ impl Outlook {
 pub struct Forecast(pub [Outlook; 3]);
 
 impl Forecast {
+    /// Asks for the outlook of each failure.
+    pub(crate) fn by(outlook: impl FnMut(HostFailure) -> Outlook) -> Self {
+        Self(HostFailure::ALL.map(outlook))
+    }
+
     /// Returns the outlook for one failure.
     pub fn of(&self, failure: HostFailure) -> &Outlook {
         &self.0[failure as usize]
@@ -137,11 +141,11 @@ impl Forecast {
     /// Returns the worse of a power loss and a hang, which is what "protected" means. Many sites have no means against a
     /// dark host.
     pub fn overall(&self) -> &Outlook {
-        match &self.0 {
-            [worse @ Outlook::Blocked(_), ..]
-            | [_, worse @ Outlook::Blocked(_), _]
-            | [worse @ Outlook::Unknown(_), ..]
-            | [_, worse, _] => worse,
+        let power_loss = self.of(HostFailure::PowerLoss);
+        let hang = self.of(HostFailure::Hang);
+        match (power_loss, hang) {
+            (Outlook::After(_), _) | (Outlook::Unknown(_), Outlook::Blocked(_)) => hang,
+            (Outlook::Blocked(_) | Outlook::Unknown(_), _) => power_loss,
         }
     }
 }
@@ -179,7 +183,7 @@ pub struct Assessment {
     pub guests: BTreeMap<InstanceId, GuestForecast>,
     /// The running guests whose protection is off.
     pub not_opted_in: u32,
-    /// The obstacles, each once. What is the matter with a host or a guest right now is not among them.
+    /// The obstacles, each once. [`crate::health::Health`] has the whole list of findings.
     pub findings: Vec<Arc<Finding>>,
 }
 
@@ -188,7 +192,11 @@ impl Assessment {
     pub fn tally(&self, failure: Option<HostFailure>) -> Tally {
         let mut tally = Tally::default();
         for GuestForecast { forecast, .. } in self.guests.values() {
-            match failure.map_or(forecast.overall(), |failure| forecast.of(failure)) {
+            let outlook = match failure {
+                Some(failure) => forecast.of(failure),
+                None => forecast.overall(),
+            };
+            match outlook {
                 Outlook::After(_) => tally.recovered += 1,
                 Outlook::Blocked(_) => tally.blocked += 1,
                 Outlook::Unknown(_) => tally.unknown += 1,

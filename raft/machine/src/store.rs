@@ -143,6 +143,11 @@ impl StoreReading {
         Self { identity, ..Self::with_problem(StoreStatus::Reached, "") }
     }
 
+    /// Returns whether this check itself has found the identity. After a failure it may be that of an earlier check.
+    pub(crate) fn is_identified(&self) -> bool {
+        matches!(self.status, StoreStatus::Reached | StoreStatus::ReadOnly) && !self.identity.is_empty()
+    }
+
     /// Returns a reading without an identity.
     pub fn with_problem(status: StoreStatus, problem: impl Into<String>) -> Self {
         Self { status, identity: String::new(), problem: problem.into(), client_address: String::new() }

@@ -38,6 +38,7 @@
 //! | 5 | the ends of console logins; rotation of the cluster key |
 //! | 5 | a segment's timing of guest checks; a guest's limit of restarts can be unset |
 //! | 6 | votes of silence do not interrupt the first attempts of a read-only fence; storage heartbeats refute `confirm-dead` |
+//! | 6 | guests: pauses, unknown elements, protection that outlasts a lost tag; an event for a second start |
 
 mod change;
 mod guest;
@@ -119,6 +120,10 @@ impl Version {
     pub(crate) const FINISHES_READING: Self = Self(6);
     /// From this one on a lost host that writes storage heartbeats cannot be confirmed dead.
     pub(crate) const WRITES_REFUTE_CONFIRMATION: Self = Self(6);
+    /// From this one on the log has [`crate::GuestNotes`], and a guest that loses its tag gets it back.
+    pub(crate) const HAS_GUEST_NOTES: Self = Self(6);
+    /// From this one on a second start of a guest has an event of its own, which tells it from a live migration.
+    pub const NAMES_SECOND_STARTS: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.
@@ -181,6 +186,7 @@ impl Event {
             Self::InstanceChanged { what, .. } => match what {
                 GuestEvent::ProtectionLost => Version::RECORDS_GUESTS,
                 GuestEvent::EvacuationFailed(_) | GuestEvent::MigrationAsked => Version::FOLLOWS_SERVERS,
+                GuestEvent::StartedTwice => Version::NAMES_SECOND_STARTS,
                 GuestEvent::WaitTimedOut(_) => Version::PLANS_PLACEMENT,
                 _ => Version::GUARDS_GUESTS,
             },

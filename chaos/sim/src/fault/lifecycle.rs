@@ -39,6 +39,12 @@ pub enum HostAction {
     MountHangs,
     /// That mount answers again.
     MountWorks,
+    /// Its agent's checks of guests, state files, services and storage return errors, until everything is healed.
+    ChecksFail,
+    /// Those checks time out.
+    ChecksTimeOut,
+    /// Those checks answer with nonsense.
+    ChecksBabble,
     /// A kdump message from its address reaches every controller.
     Kdump,
     /// Its kernel stops until it is reset or loses its power.
@@ -75,6 +81,9 @@ impl HostAction {
             ["service-works"] => Some(Self::ServiceWorks),
             ["mount-hangs"] => Some(Self::MountHangs),
             ["mount-works"] => Some(Self::MountWorks),
+            ["checks-fail"] => Some(Self::ChecksFail),
+            ["checks-time-out"] => Some(Self::ChecksTimeOut),
+            ["checks-babble"] => Some(Self::ChecksBabble),
             ["kdump"] => Some(Self::Kdump),
             ["kernel-hangs"] => Some(Self::KernelHangs),
             ["kill-feeder"] => Some(Self::KillFeeder),
@@ -106,6 +115,9 @@ impl fmt::Display for HostAction {
             Self::ServiceWorks => f.write_str("service-works"),
             Self::MountHangs => f.write_str("mount-hangs"),
             Self::MountWorks => f.write_str("mount-works"),
+            Self::ChecksFail => f.write_str("checks-fail"),
+            Self::ChecksTimeOut => f.write_str("checks-time-out"),
+            Self::ChecksBabble => f.write_str("checks-babble"),
             Self::Kdump => f.write_str("kdump"),
             Self::KernelHangs => f.write_str("kernel-hangs"),
             Self::KillFeeder => f.write_str("kill-feeder"),

@@ -61,6 +61,7 @@ fn rank(seen: &Seen) -> u8 {
         | Seen::Shown { .. }
         | Seen::RunNotReported { .. }
         | Seen::Forecast { .. }
+        | Seen::NeedlessAlarm { .. }
         | Seen::Host { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }

@@ -228,6 +228,12 @@ impl HealthyHosts {
             self.change(host, at, |host| host.agent_may_stall = true);
         } else if let Fault::Lifecycle(host, action @ (HostAction::StorageDown | HostAction::StorageUp)) = fault {
             self.change(host, at, |host| host.storage_is_down = *action == HostAction::StorageDown);
+        } else if let Fault::Lifecycle(
+            host,
+            HostAction::ChecksFail | HostAction::ChecksTimeOut | HostAction::ChecksBabble,
+        ) = fault
+        {
+            self.change(host, at, |host| host.mount_hangs = true);
         } else if let Fault::Lifecycle(host, action @ (HostAction::MountHangs | HostAction::MountWorks)) = fault {
             self.change(host, at, |host| host.mount_hangs = *action == HostAction::MountHangs);
         } else if let Fault::Operator(Deed::Enrol(host, _) | Deed::Regroup(host)) = fault {

@@ -125,6 +125,7 @@ impl Hearing {
             | Seen::RemedyTaken { .. }
             | Seen::RunNotReported { .. }
             | Seen::Forecast { .. }
+            | Seen::NeedlessAlarm { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }

@@ -64,7 +64,8 @@ impl Promise for TrueForecast {
             self.judged += 1;
             self.guests
                 .insert(*instance, Watched { at: *at, host: host.clone(), outlook: outlook.clone(), started: None });
-        } else if let Seen::Started { instance, host, token: Some(_) } = seen
+        } else if let Seen::Started { instance, host, token: Some(_) }
+        | Seen::EvacuationEnded { instance, to: Some(host) } = seen
             && let Some(guest) = self.guests.get_mut(instance).filter(|guest| guest.host != *host)
         {
             guest.started.get_or_insert(host.clone());
@@ -77,14 +78,16 @@ impl Promise for TrueForecast {
     }
 }
 
-/// Counts the guests of a history by their forecast and their outcome.
+/// Counts the guests of a history by their forecast and their outcome, and its needless alarms by their code.
 pub fn forecast_tally(history: &[Observation]) -> BTreeMap<String, u64> {
     let mut judge = TrueForecast::default();
     drop(history.iter().try_for_each(|observation| judge.see(observation)));
     let mut tally = BTreeMap::new();
     for guest in judge.guests.values() {
         let name = match (&guest.outlook, &guest.started) {
-            (Foretold::Recovered { target, .. }, started @ Some(_)) if target == started => "true green".into(),
+            (Foretold::Recovered { target, .. }, started @ Some(_)) if target.is_none() || target == started => {
+                "true green".into()
+            }
             (Foretold::Recovered { .. }, Some(_)) => "true green, on another host".into(),
             (Foretold::Recovered { .. }, None) if guest.deadline() < Some(judge.now) => "FALSE GREEN".into(),
             (Foretold::Recovered { .. }, None) => "green, and the run ended first".into(),
@@ -94,6 +97,11 @@ pub fn forecast_tally(history: &[Observation]) -> BTreeMap<String, u64> {
             (Foretold::Unknown(code), Some(_)) => format!("unknown, recovered: {code}"),
         };
         *tally.entry(name).or_default() += 1;
+    }
+    for observation in history {
+        if let Seen::NeedlessAlarm { code, .. } = &observation.seen {
+            *tally.entry(format!("NEEDLESS ALARM: {code}")).or_default() += 1;
+        }
     }
     tally
 }

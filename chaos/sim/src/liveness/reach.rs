@@ -130,6 +130,7 @@ impl Reach {
             | Seen::RemedyTaken { .. }
             | Seen::RunNotReported { .. }
             | Seen::Forecast { .. }
+            | Seen::NeedlessAlarm { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }

@@ -66,6 +66,7 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
             | Seen::Forecast { .. }
+            | Seen::NeedlessAlarm { .. }
             | Seen::Host { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }

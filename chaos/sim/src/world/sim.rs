@@ -11,6 +11,7 @@ mod durable_stores;
 mod duties;
 pub mod environment;
 mod fallbacks;
+mod faulty_checks;
 mod forecast;
 mod guilt;
 mod hosts;
@@ -81,6 +82,9 @@ pub struct Sim {
     options: Options,
     network: Arc<SimNetwork>,
     record: Record,
+    /// Set for as long as every alarm is needless.
+    alarms: Option<forecast::Alarms>,
+    check_faults: faulty_checks::CheckFaults,
     nodes: BTreeMap<ControllerId, ControllerNode>,
     hosts: BTreeMap<HostId, HostNode>,
     /// The number of the host that a controller runs on; most have a machine of their own.
@@ -196,6 +200,8 @@ impl Sim {
             locked_out: BTreeSet::new(),
             moves: operator_actions::Moves::new(),
             nova: None,
+            alarms: None,
+            check_faults: Default::default(),
             asides: Asides::default(),
             stood: BTreeMap::new(),
             led: BTreeMap::new(),

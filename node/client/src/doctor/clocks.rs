@@ -1,5 +1,6 @@
 //! Clock check. No decision uses wall clocks, but logs and certificates do.
 
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{ControllerId, Millis};
 
 use super::{Check, Clock, ClusterView, Finding};
@@ -19,14 +20,14 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
             format!("{count} clocks, at most {} apart", Millis(most))
         }
     };
-    let findings = widest.filter(|((_, one), (_, other))| apart(*one, *other) > SKEW_MAX).map(|((a, one), (b, other))| {
-        Finding::warning(
-            format!("the clocks of {a} and {b} are at least {} apart", apart(*one, *other)),
-            "Logs and the history show times in the wrong order, and a new certificate may not be valid yet. Fencing \
-             does not depend on these clocks.",
-            "Let an NTP client set the clock of every controller's machine.",
-        )
-    });
+    let findings =
+        widest.filter(|((_, one), (_, other))| apart(*one, *other) > SKEW_MAX).map(|((a, one), (b, other))| {
+            Finding::warning(
+                Code::ClocksApart,
+                format!("the clocks of {a} and {b} are at least {} apart", apart(*one, *other)),
+                "Let an NTP client set the clock of every controller's machine.",
+            )
+        });
     Check { name: "clocks", seen, findings: findings.into_iter().collect() }
 }
 

@@ -10,7 +10,8 @@ use crate::view::{device, required_field};
 use crate::{Exit, Failure, rpc};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorumfence_machine::{
-    Cluster, ControllerId, Host, HostId, HostState, Millis, Outcome, Power, Record, Refusal, RuleRecord, WallMillis,
+    Cluster, ControllerId, Host, HostId, HostState, Millis, Outcome, Power, Record, Refusal, RuleRecord, State,
+    WallMillis,
 };
 use quorumfence_proto::pb::contact::Kind;
 use quorumfence_proto::{convert, pb};
@@ -45,14 +46,6 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
             observations.insert(id, observation);
         }
     }
-    if devices == Devices::LastReadings {
-        // An Off may be from before the host came back. A device that says so of a running host is found distrusted.
-        let seen =
-            observations.values_mut().flatten().flat_map(|one: &mut ControllerObservation| one.hosts.values_mut());
-        for readings in seen.filter_map(|host| host.readings.as_mut()) {
-            readings.devices.retain(|(_, power)| *power != Outcome::Observed(Power::Off));
-        }
-    }
     let doubtful = hosts.iter().filter(|host| devices == Devices::TestDoubtful && is_doubtful(host, &observations));
     let tests = Vec::from_iter(doubtful.map(|host| test(client.clone().patient(), host.id.clone())));
     let tests = stream::iter(tests).buffer_unordered(TESTS_MAX).try_collect().await?;
@@ -61,25 +54,23 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
         Some(findings) => (read::status(client, false).await?.protection, findings),
         None => (None, earlier_findings(&status)?),
     };
+    let has_full_verdict = protection.as_ref().is_some_and(|summary| summary.needs_person.is_some());
     let protection = protection.as_ref().map(ProtectionView::from);
     let rules = read::rules(client, false).await?.into_iter();
     let rules = rules.map(|view| Record::Rule(RuleRecord { rule: view.rule, gate: Default::default() }));
+    let mut records = Vec::from_iter(rules.chain(hosts.into_iter().map(Record::Host)));
+    records.extend(read::segments(client, false).await?.into_iter().map(Record::Segment));
+    records.extend(read::instances(client, false, from_proto).await?.into_iter().map(Record::Instance));
     Ok(ClusterView {
-        other_records: rules.chain([Record::Cluster(cluster.clone())]).collect(),
-        hypervisors_down: status.hypervisors_down.iter().filter_map(|name| name.parse().ok()).collect(),
-        settings: cluster.settings,
-        version: cluster.version,
         is_armed: cluster.armed,
-        is_laboratory: status.laboratory,
-        is_changing_members: status.members_changing,
+        state: State::from_records(records.into_iter().chain([Record::Cluster(cluster)])),
+        hypervisors_down: status.hypervisors_down.iter().filter_map(|name| name.parse().ok()).collect(),
         members,
-        segments: read::segments(client, false).await?,
-        instances: read::instances(client, false, from_proto).await?,
+        has_full_verdict,
         is_all_recovered: protection.as_ref().is_none_or(|view| view.overall.recovered == view.guests()),
         protection: protection.map(|view| view.headline()),
         findings,
         targets: TargetsView::read(client, None, false).await?,
-        hosts,
         observations,
         tests,
     })
@@ -93,7 +84,7 @@ fn member(member: pb::Member) -> Option<Member> {
         pb::MemberRole::Outside | pb::MemberRole::Unspecified => return None,
     };
     let peer = member.peer?;
-    Some(Member { id: ControllerId(peer.id), address: peer.address, votes, answers: member.answers != Some(false) })
+    Some(Member { id: ControllerId(peer.id), votes, answers: member.answers != Some(false) })
 }
 
 async fn examine(mut client: Stub) -> Result<TimedReply, Status> {
@@ -118,26 +109,9 @@ fn observation(asked: TimedReply) -> Result<ControllerObservation, Failure> {
         let readings = report.readiness.map(readings).transpose()?;
         let name = required_field(report.host)?.id;
         let name: HostId = convert::name(name, "id").map_err(|error| Failure::of(Exit::Failed, &error))?;
-        hosts.insert(
-            name,
-            HostObservation {
-                heartbeat_age: report.heartbeat_age_ms.map(Millis),
-                readings,
-                probes: report.probes,
-                autostarts: report.autostarts,
-            },
-        );
+        hosts.insert(name, HostObservation { heartbeat_age: report.heartbeat_age_ms.map(Millis), readings });
     }
-    Ok(ControllerObservation {
-        clock,
-        knows_boot: asked.reply.knows_boot,
-        inside_guest: asked.reply.inside_guest,
-        runs_on: asked.reply.runs_on,
-        warnings: asked.reply.warnings,
-        cloud: asked.reply.cloud,
-        members,
-        hosts,
-    })
+    Ok(ControllerObservation { clock, runs_on: asked.reply.runs_on, cloud: asked.reply.cloud, members, hosts })
 }
 
 /// Estimates the offset as NTP does: the controller's processing time is not part of the round trip.
@@ -163,10 +137,8 @@ fn readings(readiness: pb::Readiness) -> Result<Readings, Failure> {
 impl Readings {
     fn add(&mut self, reading: pb::DeviceReading) -> Result<(), Failure> {
         let name = device::name(&reading.address, &reading.target);
-        self.errors.extend(reading.error.map(|error| (name.clone(), error)));
         self.devices.push((name, from_proto(required_field(reading.power)?)?));
         self.restore_policy = self.restore_policy.take().or(reading.restore_policy);
-        self.power_supplies = self.power_supplies.max(reading.power_supplies);
         Ok(())
     }
 }

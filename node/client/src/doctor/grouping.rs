@@ -49,24 +49,30 @@ pub(super) fn grouped<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Fi
 #[cfg(test)]
 mod tests {
     use crate::output::Format;
-    use quorumfence_machine::Host;
+    use quorumfence_machine::{Host, Record};
     use quorumfence_node_core::sample::host;
 
     use super::super::Diagnosis;
-    use super::super::sample::cluster;
+    use super::super::sample::{cluster, put};
 
     fn unheard_and_without_devices(hosts: usize) -> Diagnosis {
         let mut cluster = cluster();
-        let first = cluster.hosts[0].clone();
-        cluster.hosts = (0..hosts).map(|at| Host { id: host(&format!("h{at}")), ..first.clone() }).collect();
-        let findings = cluster.hosts.iter().map(|host| quorumfence_proto::pb::ProtectionFinding {
-            code: "no_fencing_device".into(),
-            name: host.id.to_string(),
-            text: format!("host {} has no fencing device", host.id),
-            plural: "hosts have no fencing device".into(),
-            ..Default::default()
-        });
-        cluster.findings = findings.collect();
+        let first = cluster.state.hosts().next().unwrap().clone();
+        let names = Vec::from_iter((0..hosts).map(|at| format!("h{at}")));
+        put(&mut cluster, names.iter().map(|name| Record::Host(Host { id: host(name), ..first.clone() })));
+        for (code, one, many) in [
+            ("not_heard", "is not heard", "are not heard"),
+            ("no_fencing_device", "has no fencing device", "have no fencing device"),
+        ] {
+            cluster.findings.extend(names.iter().map(|name| quorumfence_proto::pb::ProtectionFinding {
+                code: code.into(),
+                name: name.clone(),
+                text: format!("host {name} {one}"),
+                plural: format!("hosts {many}"),
+                blocks_arming: code == "not_heard",
+                ..Default::default()
+            }));
+        }
         Diagnosis::of(&cluster)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    Actor, Change, ControllerId, Evidence, InstanceState, Millis, Outcome, Power, Verdict, Vote,
+    Actor, Change, ControllerId, Evidence, InstanceState, Millis, Outcome, Power, Record, State, Verdict, Vote,
 };
 use quorumfence_node_core::sample::{Log, ME, boot, host, instance, report};
 
@@ -19,20 +19,14 @@ pub(super) fn cluster() -> ClusterView {
         log.apply(Actor::Controller(ME), admit).expect("it is heard");
     }
     let ids = [1, 2, 3].map(ControllerId);
-    let member = |id: ControllerId| Member { id, address: format!("c{}:7420", id.0), votes: true, answers: true };
+    let member = |id: ControllerId| Member { id, votes: true, answers: true };
     ClusterView {
-        settings: log.state.settings(),
-        version: log.state.version(),
+        state: log.state,
         is_armed: false,
-        is_laboratory: false,
-        is_changing_members: false,
+        has_full_verdict: true,
         members: ids.map(member).into(),
-        segments: log.state.segments().cloned().collect(),
-        hosts: log.state.hosts().cloned().collect(),
-        instances: log.state.instances().cloned().collect(),
         observations: ids.map(|id| (id, Ok(observation(id, &ids)))).into(),
         tests: BTreeMap::new(),
-        other_records: Vec::new(),
         hypervisors_down: Default::default(),
         protection: Some("2 of 2 guests would be recovered".into()),
         is_all_recovered: true,
@@ -49,15 +43,10 @@ fn observation(id: ControllerId, ids: &[ControllerId]) -> ControllerObservation 
             HostObservation {
                 heartbeat_age: Some(Millis(200)),
                 readings: Some(Readings { fenceable: true, devices, ..Readings::default() }),
-                probes: Vec::new(),
-                autostarts: 0,
             },
         )
     };
     ControllerObservation {
-        knows_boot: Some(true),
-        inside_guest: None,
-        warnings: Vec::new(),
         runs_on: None,
         cloud: None,
         clock: Clock { ahead: 0, uncertainty: 1 },
@@ -75,4 +64,14 @@ pub(super) fn seen_by(cluster: &mut ClusterView, id: u64) -> &mut ControllerObse
 /// What a controller sees of a host, to be changed.
 pub(super) fn observed_host<'a>(cluster: &'a mut ClusterView, by: u64, name: &str) -> &'a mut HostObservation {
     seen_by(cluster, by).hosts.get_mut(&host(name)).expect("it is enrolled")
+}
+
+/// Adds records to the cluster's state, or replaces them.
+pub(super) fn put(cluster: &mut ClusterView, changed: impl IntoIterator<Item = Record>) {
+    let state = &cluster.state;
+    let mut records = Vec::from_iter(state.cluster().cloned().map(Record::Cluster));
+    records.extend(state.segments().cloned().map(Record::Segment));
+    records.extend(state.hosts().cloned().map(Record::Host));
+    records.extend(state.instances().cloned().map(Record::Instance));
+    cluster.state = State::from_records(records.into_iter().chain(changed));
 }

@@ -242,6 +242,7 @@ pub fn status_of(event: &Event) -> EventStatus {
                 | GuestEvent::CopyStopped { .. }
                 | GuestEvent::StateLeftBehind(_)
                 | GuestEvent::ProtectionLost
+                | GuestEvent::StartedTwice
                 | GuestEvent::WaitTimedOut(_)
                 | GuestEvent::EvacuationFailed(_),
             ..

@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use quorumfence_machine::health::{NAMES_SHOWN, named_of};
 use quorumfence_machine::protection::{Code, Scope};
 use quorumfence_machine::{Actor, WallMillis};
 use quorumfence_proto::pb;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::problem::{named_of, span};
+use super::problem::span;
 use super::{dash, instant};
 use crate::output::Printed;
 use crate::output::columns::{Column, Listed};
-
-/// Subjects that a group names.
-const NAMES_MAX: usize = 5;
 
 /// Findings about this many guests are shown one by one, because each has its own cause.
 const GUESTS_SHOWN: usize = 5;
@@ -37,6 +35,24 @@ pub struct FindingView {
     pub runbook: String,
     pub for_ms: Option<u64>,
     pub accepted: Option<AcceptanceView>,
+    /// It needs a person if it lasts this much longer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<CauseView>,
+}
+
+/// The finding that another follows from.
+#[derive(Debug, Clone, Serialize, ToSchema)]
+pub struct CauseView {
+    pub code: String,
+    pub subject: String,
+}
+
+impl From<pb::FindingCause> for CauseView {
+    fn from(pb::FindingCause { code, subject }: pb::FindingCause) -> Self {
+        Self { code, subject }
+    }
 }
 
 /// An operator's word that a finding needs nobody.
@@ -65,6 +81,11 @@ pub struct FindingGroupView {
     pub advice: String,
     pub runbook: String,
     pub accepted: Option<AcceptanceView>,
+    /// It needs a person if it lasts this much longer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<CauseView>,
     /// The subject of the first.
     #[serde(skip)]
     pub subject: String,
@@ -114,6 +135,8 @@ impl From<pb::ProtectionFinding> for FindingView {
             advice: finding.advice,
             runbook: finding.runbook,
             for_ms: finding.lasted_ms,
+            deadline_ms: finding.deadline_ms,
+            cause: finding.cause.map(Into::into),
         }
     }
 }
@@ -143,7 +166,7 @@ fn group(members: &[&pb::ProtectionFinding]) -> pb::FindingGroup {
     pb::FindingGroup {
         first: members.first().copied().cloned(),
         count: u32::try_from(members.len()).unwrap_or(u32::MAX),
-        names: members.iter().take(NAMES_MAX).map(|finding| finding.name.clone()).collect(),
+        names: members.iter().take(NAMES_SHOWN).map(|finding| finding.name.clone()).collect(),
     }
 }
 
@@ -157,7 +180,8 @@ impl FindingGroupView {
             // What to do about a host that is down depends on how far its fence is.
             let is_down = matches!(Code::named(&finding.code), Some(Code::Silent | Code::Off | Code::Fenced));
             let advice = is_down.then(|| finding.advice.replace(&finding.name, ""));
-            let key = (&finding.code, &finding.plural, state(finding), advice);
+            let cause = finding.cause.as_ref().map(|cause| &cause.code);
+            let key = (&finding.code, &finding.plural, state(finding), advice, cause);
             let place =
                 if finding.plural.is_empty() { groups.len() } else { *places.entry(key).or_insert(groups.len()) };
             groups.resize_with(groups.len().max(place + 1), Vec::new);
@@ -185,6 +209,15 @@ impl FindingGroupView {
     }
 }
 
+/// Returns the words before the advice of a group's first finding.
+pub fn lead_in(first: &pb::ProtectionFinding, count: usize) -> String {
+    match count {
+        1 => String::new(),
+        _ if scope(first) == Some(Scope::Host) && first.code != Code::Unfenceable.name() => "For each: ".into(),
+        _ => format!("For example, {}. ", first.text),
+    }
+}
+
 impl From<pb::FindingGroup> for FindingGroupView {
     fn from(pb::FindingGroup { first, count, names }: pb::FindingGroup) -> Self {
         let (first, count) = (first.unwrap_or_default(), count as usize);
@@ -194,18 +227,15 @@ impl From<pb::FindingGroup> for FindingGroupView {
             Some((millis, what)) => format!("{count} hosts have been {what} for up to {}: {subjects}", span(millis)),
             None => format!("{count} {}: {subjects}", first.plural),
         };
-        let example = match count {
-            1 => String::new(),
-            _ if first.plural.starts_with("hosts ") && first.code != Code::Unfenceable.name() => "For each: ".into(),
-            _ => format!("For example, {}. ", first.text),
-        };
         Self {
             state: state(&first),
             accepted: AcceptanceView::of(&first),
-            advice: example + &first.advice,
+            advice: lead_in(&first, count) + &first.advice,
             code: first.code,
             runbook: first.runbook,
             subject: first.subject,
+            deadline_ms: first.deadline_ms,
+            cause: first.cause.map(Into::into),
             count,
             names,
             message,

@@ -158,6 +158,8 @@ pub fn state(state: InstanceState, presence: pb::Presence) -> &'static str {
     match state {
         _ if presence == pb::Presence::Down => "down",
         _ if presence == pb::Presence::Unknown => "unknown",
+        _ if presence == pb::Presence::Paused => "paused",
+        _ if presence == pb::Presence::Stalled => "stalled",
         InstanceState::Running => "running",
         InstanceState::Stopped => "stopped",
         InstanceState::Crashed => "crashed",

@@ -1,11 +1,10 @@
 //! Host problems as the command line shows them.
 
+pub use quorumfence_machine::health::named;
+use quorumfence_machine::health::{NAMES_SHOWN, named_of};
 use quorumfence_proto::pb;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-/// Names in one line of text.
-const NAMES_SHOWN: usize = 5;
 
 /// One problem of a host.
 #[derive(Debug, Clone, Serialize, ToSchema)]
@@ -84,19 +83,6 @@ impl HostProblemGroupView {
 /// Returns a duration in its largest units, rounded down.
 pub fn span(millis: u64) -> String {
     quorumfence_machine::span(quorumfence_machine::Millis(millis))
-}
-
-/// Returns a few names, and how many more there are.
-pub fn named(names: &[String]) -> String {
-    named_of(names, names.len())
-}
-
-pub(super) fn named_of(names: &[String], count: usize) -> String {
-    let shown = &names[..names.len().min(NAMES_SHOWN)];
-    match count.saturating_sub(shown.len()) {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
 }
 
 #[cfg(test)]

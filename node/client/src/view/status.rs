@@ -199,7 +199,15 @@ fn finding_lines(status: &StatusView) -> Vec<(&'static str, String)> {
         group.state == "note" && matches!(Code::named(&group.code), Some(Code::NeverArmed | Code::Disarmed))
     };
     let mut lines = Vec::new();
+    let mut heading = None;
     for group in status.findings.iter().filter(|group| !is_said(group)) {
+        if let Some(cause) = &group.cause
+            && heading == Some((&cause.code, group.state))
+        {
+            lines.push(("", format!("Because of this: {} [{}]", group.message, group.code)));
+            continue;
+        }
+        heading = Some((&group.code, group.state));
         let label = if group.needs_person() { "attention" } else { group.state };
         let advice = group.accepted.as_ref().map_or_else(|| group.advice.clone(), AcceptanceView::description);
         lines.extend([(label, group.message.clone()), ("", format!("{advice} [{}]", group.code).trim_start().into())]);

@@ -18,7 +18,7 @@ const ROWS_BYTES_MAX: usize = CONTROL_MESSAGE_BYTES_MAX - (512 << 10);
 const DETAILS_BYTES_MAX: usize = 2 << 20;
 
 /// Upper bounds of what protobuf adds to the texts of a row, and to those of one of its files or needs.
-const ROW_BYTES: usize = 116;
+const ROW_BYTES: usize = 126;
 const ITEM_BYTES: usize = 16;
 
 /// Refuses protection to the guests that are past a limit, and leaves out the definitions for which there is no room.
@@ -58,6 +58,7 @@ pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap
 
 fn refuse(domain: &mut Domain, why: String) {
     domain.ha_enabled = false;
+    domain.details.notes.is_undecided = true;
     domain.details.network_disks.clear();
     domain.details.copied_state.clear();
     (domain.details.problem, domain.details.files, domain.details.needs) = (why, Vec::new(), Vec::new());
@@ -71,7 +72,7 @@ fn size(domain: &Domain) -> usize {
     let disks = domain.details.network_disks.iter().map(|disk| format!("{disk:?}").len());
     let copies = domain.details.copied_state.values().map(|failure| failure.len() + ITEM_BYTES);
     let items: usize = files.chain(needs).chain(disks).chain(copies).sum();
-    ROW_BYTES + domain.name.len() + domain.details.problem.len() + items
+    ROW_BYTES + domain.name.len() + domain.details.problem.len() + domain.details.notes.unknown_element.len() + items
 }
 
 #[cfg(test)]

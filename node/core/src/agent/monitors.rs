@@ -123,7 +123,7 @@ impl<E: AgentEnvironment> Shared<E> {
             guests: found.guests.faults.clone(),
             units: found.units.clone(),
             directories: found.storage.directories.clone(),
-            errors: errors.chain(&found.stores.error).cloned().collect(),
+            errors: errors.chain(&found.stores.error).chain(&found.guests.errors).cloned().collect(),
         }
     }
 

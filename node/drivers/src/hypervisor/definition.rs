@@ -245,10 +245,15 @@ pub(super) fn priority(text: Option<&str>) -> Result<u16, TagError> {
 
 /// Accepts `<any HA_Enabled="True"/>`, `<HA_Enabled>True</HA_Enabled>` and `<any name="HA_Enabled">True</any>`.
 pub(super) fn says_ha_enabled(node: Node<'_, '_>) -> bool {
+    ha_enabled(node) == Some(true)
+}
+
+/// Returns the value of Masakari's `HA_Enabled`, if this element has one.
+pub(super) fn ha_enabled(node: Node<'_, '_>) -> Option<bool> {
     let as_attribute = node.attributes().find(|attribute| attribute.name() == "HA_Enabled").map(|found| found.value());
     let named = node.tag_name().name() == "HA_Enabled" || node.attribute("name") == Some("HA_Enabled");
     let as_text = if named { node.text() } else { None };
-    as_attribute.or(as_text).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    as_attribute.or(as_text).map(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ use super::definition::{self, DEFINITION_BYTES_MAX, Error, TAG_NAMESPACE, child,
 use super::metadata::{self, Protection};
 use super::mounts::Mount;
 use super::needs::{HostView, Needs, exclusive_disks};
-use super::sizes;
 use super::state_files::Place;
+use super::{sizes, unknown_elements};
 use crate::order::Domain;
 
 /// What the XML namespace of Nova's metadata begins with, in every version.
@@ -68,12 +68,16 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         size: Added(sizes::of_guest(live.unwrap_or(domain))),
         ..GuestDetails::default()
     };
+    details.notes.is_undecided =
+        !protection.enabled && !metadata::opts_out(domain) && !live.is_some_and(metadata::opts_out);
     if protection.enabled {
         let changed = (text != persistent).then(|| document_of_any_length(&text)).transpose()?;
         let recovered = changed.as_ref().unwrap_or(&document).root_element();
         *details.disks_digest = Some(disks_digest(recovered));
         let mut needs = Needs::of(recovered, &guest, host);
         live.into_iter().for_each(|live| needs.backing_files(live));
+        let unknown = [Some(recovered), live].into_iter().flatten().find_map(unknown_elements::first);
+        details.notes.unknown_element = unknown.unwrap_or_default();
         details.files = Vec::from_iter(needs.files);
         details.needs = Vec::from_iter(needs.resources);
         *details.network_disks = Vec::from_iter(needs.network_disks);

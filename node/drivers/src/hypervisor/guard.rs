@@ -10,6 +10,7 @@ mod tests;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use quorumfence_machine::{GuardTable, InstanceId, Ownership};
@@ -68,13 +69,19 @@ impl GuardFiles {
         StateClient::new(&self.root)
     }
 
-    /// Returns whether libvirt has loaded the hook. The daemon hook leaves a file when it does.
+    /// Returns whether libvirt is known to run the hook.
     pub fn is_loaded(&self) -> bool {
-        let hook = fs::metadata(self.root.join("etc/libvirt/hooks/qemu.d/quorumfence"));
-        let is_executable = |file: fs::Metadata| std::os::unix::fs::MetadataExt::mode(&file) & 0o100 != 0;
+        self.check() == Ok(true)
+    }
+
+    /// Returns whether libvirt runs the hook, or why that is unknown.
+    pub(super) fn check(&self) -> Result<bool, String> {
+        // The daemon hook leaves this file when libvirt loads its hooks.
+        if !fs::exists(self.runtime().join("loaded")).map_err(|error| error.to_string())? {
+            return Ok(false);
+        }
         // On some distributions only root may look into /etc/libvirt.
-        let is_installed = hook.map_or_else(|error| error.kind() == io::ErrorKind::PermissionDenied, is_executable);
-        is_installed && self.runtime().join("loaded").exists()
+        is_hook_installed(&self.root).or_else(|_| self.state_client().is_hook_installed())
     }
 
     /// Returns whether a start of a guest was refused in this boot because the host was not admitted yet.
@@ -152,6 +159,15 @@ impl GuardFiles {
             }
             Ok(()) | Err(_) => Ok(()),
         }
+    }
+}
+
+/// Returns whether the hook is in its place and can be run.
+pub(super) fn is_hook_installed(root: &Path) -> io::Result<bool> {
+    match fs::metadata(root.join("etc/libvirt/hooks/qemu.d/quorumfence")) {
+        Ok(hook) => Ok(hook.is_file() && hook.len() > 0 && hook.mode() & 0o100 != 0),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
     }
 }
 

@@ -24,6 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::describe::one_line;
 use super::guard::GuardFiles;
+use crate::monitor::systemd::Systemd;
 use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
 use crate::single_flight::lock;
 use crate::store::Stores;
@@ -35,6 +36,7 @@ mod guest_agents;
 mod host;
 mod incoming;
 mod inventory;
+mod last_known;
 mod leftovers;
 mod memory;
 mod migration;
@@ -50,6 +52,7 @@ mod state;
 use attempts::Attempts;
 use events::EventState;
 pub use guest_agents::GuestAgents;
+use host::HostReader;
 use memory::InventoryCache;
 use pools::PoolLister;
 use secrets::Secrets;
@@ -77,7 +80,9 @@ pub struct Libvirt {
     starting: Starts,
     event_state: Arc<EventState>,
     memory: InventoryCache,
-    pools: PoolLister,
+    host: Arc<HostReader>,
+    systemd: Box<Systemd>,
+    pools: Box<PoolLister>,
     stalls: StallDetector,
     stores: Arc<Stores>,
     /// `None` where libvirt is not this machine's QEMU driver, or no agent owns the connection.
@@ -96,6 +101,8 @@ struct DriverState {
     failures: BTreeMap<InstanceId, String>,
     /// The guests whose autostart could not be switched off.
     autostarts: BTreeSet<InstanceId>,
+    /// The guests that an operator has stopped since they crashed. libvirt lists them as crashed until their next start.
+    dismissed_crashes: BTreeSet<InstanceId>,
 }
 
 /// The starts that are under way, each with whether it may resume a saved image; `None` until its storage has passed.
@@ -123,7 +130,9 @@ impl Libvirt {
             stalls: StallDetector::new(uri, Arc::clone(&event_state)),
             event_state,
             memory: InventoryCache::default(),
-            pools: PoolLister::new(Arc::clone(&storage_link)),
+            host: Arc::new(HostReader::new(uri)),
+            systemd: Box::default(),
+            pools: Box::new(PoolLister::new(Arc::clone(&storage_link))),
             stores: Arc::new(Stores::new(Arc::new(Secrets::new(storage_link)))),
             files: None,
             seen: Arc::default(),
@@ -171,7 +180,19 @@ impl Libvirt {
         }
     }
 
+    /// Returns the guests that have stopped because the host is shutting down. They count as running, so that they are
+    /// started again after the boot. With its `auto_shutdown` settings, libvirt stops them before systemd stops the agent.
+    async fn ending_with_host(&self, listed: &[Domain]) -> BTreeSet<InstanceId> {
+        let stopped = &self.memory.no_longer_running(listed) - &self.event_state.migrated();
+        if self.files.is_some() && !stopped.is_empty() && self.systemd.is_preparing_for_shutdown().await {
+            stopped
+        } else {
+            BTreeSet::new()
+        }
+    }
+
     fn start_of(&self, instance: InstanceId, definition: String, plan: StartPlan) -> Start {
+        lock(&self.seen).dismissed_crashes.remove(&instance);
         Start { instance, definition, plan, files: self.files.clone(), obstacle: None, refreshes_pools: true }
     }
 
@@ -222,12 +243,14 @@ impl Hypervisor for Libvirt {
     async fn inventory(&self, deadline: Duration) -> Outcome<Vec<Domain>> {
         lock(&self.seen).stamp = DirectoryTimes::read();
         let began = Instant::now();
-        let pools = self.pools.list(deadline / 3).await;
+        let (pools, pools_error) = self.pools.list(deadline / 3).await;
         let deadline = deadline.saturating_sub(began.elapsed());
         let files = self.files.clone();
         let table = lock(&self.seen).table.clone();
+        let reader = Arc::clone(&self.host);
         let list = move |session: &Session| {
-            let mut host = host::view(session.connect(), session.cpus(), &pools);
+            let mut host = reader.view(session, &pools, files.as_ref())?;
+            host.details.monitors.errors.extend(pools_error);
             let mut domains = inventory::list(session.connect(), &host)?;
             // This comes before the report, which would make an old definition the cluster's.
             if files.as_ref().is_some_and(|files| arrival::define_all(session, &domains, &table, files)) {
@@ -235,7 +258,6 @@ impl Hypervisor for Libvirt {
             }
             host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
             if let Some(files) = files {
-                host.details.guard_missing = !files.is_loaded();
                 *host.details.restores_state = files.state_client().is_available();
                 domains
                     .iter_mut()
@@ -244,7 +266,12 @@ impl Hypervisor for Libvirt {
             let steady = stalls::steady(session.connect(), &domains);
             Ok((domains, host.details, steady))
         };
-        self.call(Call::Read, deadline, deadline, list).await.map(|(mut domains, mut host, steady)| {
+        let listed = self.call(Call::Read, deadline, deadline, list).await;
+        let ending_with_host = match &listed {
+            Outcome::Observed((domains, ..)) => self.ending_with_host(domains).await,
+            Outcome::Refused(_) | Outcome::Unknown(_) => BTreeSet::new(),
+        };
+        listed.map(|(mut domains, mut host, steady)| {
             self.stalls.mark(&mut domains, &steady, &mut host.monitors.guests);
             let mut seen = lock(&self.seen);
             seen.host = host;
@@ -256,9 +283,16 @@ impl Hypervisor for Libvirt {
             seen.autostarts.retain(|id| {
                 domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
             });
+            let dismissed = std::mem::take(&mut seen.dismissed_crashes);
+            for domain in domains.iter_mut().filter(|domain| domain.state == InstanceState::Crashed) {
+                if dismissed.contains(&domain.instance) {
+                    domain.state = InstanceState::Stopped;
+                    seen.dismissed_crashes.insert(domain.instance);
+                }
+            }
             let domains = self.memory.with_mounts_in_use(domains);
             // A domain passes from these to the crashed ones, so they are read first.
-            let signalled = self.event_state.signalled();
+            let signalled = &self.event_state.signalled() | &ending_with_host;
             // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
             let domains = self.memory.with_signalled(domains, &signalled);
             let domains = self.memory.with_crashed(domains, &self.event_state.crashed());
@@ -331,7 +365,16 @@ impl GuestControl for Libvirt {
             Operation::DestroyIncomplete => Box::new(operations::destroy_incomplete),
             Operation::Release => Box::new(operations::release),
             Operation::Ping => Box::new(|session, instance| state::find(session.connect(), instance).map(drop)),
-            Operation::Shutdown => Box::new(operations::shutdown),
+            Operation::Shutdown => {
+                let seen = Arc::clone(&self.seen);
+                Box::new(move |session, instance| {
+                    // A guest that has panicked may still have a process, and then it is not stopped.
+                    if operations::running(session.connect(), instance)?.is_none() {
+                        lock(&seen).dismissed_crashes.insert(instance);
+                    }
+                    operations::shutdown(session, instance)
+                })
+            }
             Operation::Destroy => Box::new(|session, instance| operations::destroy(session, instance).map(drop)),
             Operation::Tag(change) => Box::new(move |session, instance| operations::tag(session, instance, &change)),
             Operation::TakeAutostart => Box::new(operations::take_autostart),

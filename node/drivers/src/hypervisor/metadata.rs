@@ -26,6 +26,15 @@ pub(super) fn has_autostart_note(domain: Node<'_, '_>, instance: InstanceId) -> 
         .is_some_and(|note| note.attribute("of").is_none_or(|of| of == instance.to_string()))
 }
 
+/// Returns whether a definition says that the guest is not to be protected. A missing or misspelt tag says nothing.
+pub(super) fn opts_out(domain: Node<'_, '_>) -> bool {
+    if let Some(tag) = element(domain, TAG_NAMESPACE) {
+        return tag.has_attribute("enabled") && matches!(definition::enabled(tag.attribute("enabled")), Ok(false));
+    }
+    let Some(metadata) = child(domain, "metadata") else { return false };
+    metadata.descendants().any(|node| definition::ha_enabled(node) == Some(false))
+}
+
 /// What a guest's tag asks for. A value that cannot be read has its default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protection {

@@ -76,11 +76,18 @@ impl<'a> Needs<'a> {
         needs
     }
 
-    /// Adds the backing chains of the disks. Usually only a live definition shows them.
+    /// Adds the backing chains and the external data files of the disks. Usually only a live definition shows them.
     pub(super) fn backing_files(&mut self, domain: Node<'_, '_>) {
-        let chain =
-            devices(domain).flat_map(|disk| disk.descendants()).filter(|node| node.has_tag_name("backingStore"));
-        chain.filter_map(|store| child(store, "source")).for_each(|source| self.source(StateKind::Media, source));
+        for disk in devices(domain) {
+            for store in
+                disk.descendants().filter(|node| matches!(node.tag_name().name(), "backingStore" | "dataStore"))
+            {
+                let Some(source) = child(store, "source") else { continue };
+                let is_backing = store.ancestors().any(|node| node.has_tag_name("backingStore"));
+                let is_media = is_backing || child(disk, "readonly").is_some();
+                self.source(if is_media { StateKind::Media } else { StateKind::Disk }, source);
+            }
+        }
     }
 
     fn device(&mut self, device: Node<'_, '_>, guest: &Definition) {
@@ -146,7 +153,12 @@ impl<'a> Needs<'a> {
         for path in ["kernel", "initrd", "dtb"].iter().filter_map(|name| child(os, name)?.text()) {
             self.file(StateKind::Media, path);
         }
-        if let Some(source) = child(os, "nvram").and_then(|nvram| child(nvram, "source")) {
+        if let Some(varstore) = child(os, "varstore") {
+            match varstore.attribute("path") {
+                Some(path) => self.file(StateKind::Nvram, path),
+                None => self.local(StateKind::Nvram, "(varstore)".into()),
+            }
+        } else if let Some(source) = child(os, "nvram").and_then(|nvram| child(nvram, "source")) {
             self.source(StateKind::Nvram, source);
         } else if let Some(path) = nvram_path(os, guest) {
             self.file(StateKind::Nvram, &path);
@@ -242,10 +254,14 @@ pub(super) fn volumes(xml: &str) -> BTreeSet<(String, String)> {
 
 /// Returns whether a domain has a TPM or UEFI variables, which libvirt deletes with a transient domain.
 pub(super) fn has_managed_state(xml: &str) -> bool {
-    definition::document_of_any_length(xml).is_ok_and(|document| {
-        let domain = document.root_element();
-        devices(domain).any(|device| device.has_tag_name("tpm")) || child(domain, "os").is_some_and(has_nvram)
-    })
+    let Ok(document) = definition::document_of_any_length(xml) else { return false };
+    let os = child(document.root_element(), "os");
+    os.is_some_and(|os| has_nvram(os) || child(os, "varstore").is_some()) || has_tpm(xml)
+}
+
+pub(super) fn has_tpm(xml: &str) -> bool {
+    let Ok(document) = definition::document_of_any_length(xml) else { return false };
+    devices(document.root_element()).any(|device| device.has_tag_name("tpm"))
 }
 
 /// Returns the lock that keeps a second copy of a domain from writing its disks, as far as its definition shows one.

@@ -88,8 +88,11 @@ impl Place {
     }
 }
 
-/// Returns whether a guest's firmware stores variables.
+/// Returns whether a guest's firmware stores variables in an NVRAM image.
 pub(super) fn has_nvram(os: Node<'_, '_>) -> bool {
+    if child(os, "varstore").is_some() {
+        return false;
+    }
     let loader = |attribute| child(os, "loader").and_then(|loader| loader.attribute(attribute));
     let is_uefi = os.attribute("firmware") == Some("efi") || loader("type") == Some("pflash");
     child(os, "nvram").is_some() || (is_uefi && loader("stateless") != Some("yes"))

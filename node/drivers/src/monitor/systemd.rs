@@ -16,6 +16,9 @@ use crate::single_flight::lock;
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
+/// An inventory waits for logind.
+const LOGIND_DEADLINE: Duration = Duration::from_secs(2);
+
 const SERVICE: Option<&str> = Some("org.freedesktop.systemd1");
 const PATH: &str = "/org/freedesktop/systemd1";
 const MANAGER: Option<&str> = Some("org.freedesktop.systemd1.Manager");
@@ -32,6 +35,11 @@ pub struct Systemd {
 }
 
 impl Systemd {
+    /// Returns whether logind has announced a shutdown. Where it does not answer, it has announced none to libvirt either.
+    pub(crate) async fn is_preparing_for_shutdown(&self) -> bool {
+        timeout(LOGIND_DEADLINE, self.call(preparing_for_shutdown)).await == Ok(Ok(true))
+    }
+
     async fn call<T>(&self, call: impl AsyncFnOnce(Connection) -> zbus::Result<T>) -> Result<T, String> {
         let mut kept = self.bus.lock().await;
         let answered = timeout(DEADLINE, async {
@@ -65,6 +73,15 @@ impl UnitControl for Systemd {
         let unit = unit.to_string();
         self.call(move |bus| restart(bus, unit)).await
     }
+}
+
+async fn preparing_for_shutdown(bus: Connection) -> zbus::Result<bool> {
+    let property = ("org.freedesktop.login1.Manager", "PreparingForShutdown");
+    let reply = bus
+        .call_method(Some("org.freedesktop.login1"), "/org/freedesktop/login1", PROPERTIES, "Get", &property)
+        .await?;
+    let value: OwnedVariant = reply.body().deserialize()?;
+    Ok(matches!(bool::try_from(&value), Ok(true)))
 }
 
 async fn restart(bus: Connection, unit: String) -> zbus::Result<()> {

@@ -106,7 +106,9 @@ impl LastCheck {
         }
         if let Some(connection) = &self.connection {
             let mut connection = connection.lock().await;
-            if connection.has_other_key(pool, keys).await || connection.ping().await.is_err() {
+            let may_write = self.reading.status == StoreStatus::Reached;
+            let answer = if may_write { connection.try_write().await } else { connection.ping().await };
+            if answer.is_err() || connection.has_other_key(pool, keys).await {
                 return None;
             }
         }

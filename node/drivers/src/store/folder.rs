@@ -39,9 +39,16 @@ pub(super) fn check(path: &Path, wanted_mount: &str) -> StoreReading {
         Ok(reading) if mount.is_read_only => {
             StoreReading { status: StoreStatus::ReadOnly, problem: "it is mounted read-only".into(), ..reading }
         }
+        // A guest whose image has all its blocks still writes there, so a start is not refused.
+        Ok(reading) if is_full(path) => StoreReading { problem: "its file system is full".into(), ..reading },
         Ok(reading) => reading,
         Err(error) => of_error(&error),
     }
+}
+
+/// Some FUSE file systems report no size at all.
+fn is_full(path: &Path) -> bool {
+    rustix::fs::statfs(path).is_ok_and(|space| space.f_blocks > 0 && space.f_bavail == 0)
 }
 
 fn identify(path: &Path, mount: &Mount) -> io::Result<StoreReading> {

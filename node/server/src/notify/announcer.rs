@@ -1,6 +1,7 @@
 //! Announces each finding that needs a person when it begins and when it ends, and removes lapsed acceptances.
 //!
 //! The log knows what was announced, so a new leader repeats nothing. Both ends are delayed, so that nothing flaps.
+//! A finding that follows from another alarm is a part of that one's message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,14 +41,20 @@ fn delay(code: &str) -> Millis {
     match Code::named(code) {
         // These have waited already, or cannot pass by themselves.
         Some(
-            Code::Silent | Code::Off | Code::Degraded | Code::StormLimit | Code::StorageLost | Code::FencedButAlive,
+            Code::RunsTwice
+            | Code::Silent
+            | Code::Off
+            | Code::Degraded
+            | Code::StormLimit
+            | Code::StorageLost
+            | Code::FencedButAlive
+            | Code::VoterMissing
+            | Code::DevicesUnread,
         ) => Millis::ZERO,
         // A recovery or a restart is usually under way.
         Some(Code::Down) => Millis(60_000),
         // The next check of the devices, or the next step of an installation, may end these.
-        Some(
-            Code::Unfenceable | Code::OutletsFailing | Code::DevicesUnread | Code::NotEnrolled | Code::NotAdmitted,
-        ) => Millis(90_000),
+        Some(Code::Unfenceable | Code::OutletsFailing | Code::NotEnrolled | Code::NotAdmitted) => Millis(90_000),
         _ => Millis(30_000),
     }
 }
@@ -75,6 +82,23 @@ fn key(finding: &pb::ProtectionFinding) -> Key {
     (finding.code.clone(), finding.subject.clone())
 }
 
+fn cause(finding: &pb::ProtectionFinding) -> Option<Key> {
+    finding.cause.clone().map(|cause| (cause.code, cause.subject))
+}
+
+/// Returns the message about some like findings, with those of `consequences` that follow from them.
+fn text(findings: &[&pb::ProtectionFinding], consequences: &[&pb::ProtectionFinding]) -> String {
+    let view = FindingGroupView::of(findings);
+    let keys = BTreeSet::from_iter(findings.iter().copied().map(key));
+    let own = consequences.iter().copied().filter(|finding| cause(finding).is_some_and(|cause| keys.contains(&cause)));
+    let effects =
+        Vec::from_iter(FindingGroupView::members(own).iter().map(|group| FindingGroupView::of(group).message));
+    if effects.is_empty() {
+        return format!("{}. {}", view.message, view.advice);
+    }
+    format!("{}. {} Because of this: {}.", view.message, view.advice, effects.join("; "))
+}
+
 impl Announcer {
     /// Returns what is to be announced now, given the findings and what was announced, each with its subject's name.
     fn changes(
@@ -85,17 +109,18 @@ impl Announcer {
     ) -> Vec<FindingChange> {
         let urgent = Vec::from_iter(findings.iter().filter(|finding| finding.needs_person));
         let present = BTreeSet::from_iter(urgent.iter().copied().map(key));
-        let new = present.iter().filter(|key| !announced.contains_key(key)).cloned();
+        let (consequences, urgent): (Vec<_>, Vec<_>) =
+            urgent.into_iter().partition(|finding| cause(finding).is_some_and(|cause| present.contains(&cause)));
+        let new = urgent.iter().copied().map(key).filter(|key| !announced.contains_key(key));
         let begun = self.beginning.due(new, |(code, _)| delay(code), now);
         let ended = self.ending.due(announced.keys().filter(|key| !present.contains(key)).cloned(), |_| END_DELAY, now);
         let mut changes = Vec::new();
         for group in FindingGroupView::members(urgent.into_iter().filter(|finding| begun.contains(&key(finding)))) {
             for part in group.chunks(SUBJECTS_MAX) {
-                let view = FindingGroupView::of(part);
                 changes.push(FindingChange::Began {
                     code: part[0].code.clone(),
                     subjects: part.iter().map(|finding| (finding.subject.clone(), finding.name.clone())).collect(),
-                    text: format!("{}. {}", view.message, view.advice),
+                    text: text(part, &consequences),
                 });
             }
         }
@@ -197,7 +222,7 @@ mod tests {
     /// Returns when something is announced, if a finding about one voter is present in the seconds that `is_present` picks.
     fn announcements(is_present: impl Fn(u64) -> bool) -> Vec<(u64, &'static str)> {
         let finding = pb::ProtectionFinding {
-            code: "voter_missing".into(),
+            code: "secrets_unreadable".into(),
             subject: "2".into(),
             needs_person: true,
             ..Default::default()
@@ -218,6 +243,34 @@ mod tests {
         assert_eq!(announcements(|second| second < 100), [(30, "began"), (160, "ended")]);
         assert_eq!(announcements(|second| second < 20), []);
         assert_eq!(announcements(|second| second < 400 && second % 80 < 40), [(30, "began"), (420, "ended")]);
+    }
+
+    #[test]
+    fn a_consequence_is_sent_with_its_cause_unless_that_is_no_alarm() {
+        let texts = |is_cause_an_alarm| {
+            let finding = |code: &str, subject: &str| pb::ProtectionFinding {
+                code: code.into(),
+                subject: subject.into(),
+                text: format!("{subject} is {code}"),
+                advice: "Look.".into(),
+                needs_person: true,
+                ..Default::default()
+            };
+            let cause = Some(pb::FindingCause { code: "silent".into(), subject: "a".into() });
+            let findings = [
+                pb::ProtectionFinding { needs_person: is_cause_an_alarm, ..finding("silent", "a") },
+                pb::ProtectionFinding { cause, ..finding("down", "web") },
+            ];
+            let (mut announcer, mut announced, mut texts) = (Announcer::default(), BTreeMap::new(), Vec::new());
+            for second in 0..300 {
+                for change in announcer.changes(&findings, &announced, Millis(second * 1000)) {
+                    texts.push(record(&mut announced, change).unwrap().to_string());
+                }
+            }
+            texts
+        };
+        assert_eq!(texts(true), ["a is silent. Look. Because of this: web is down."]);
+        assert_eq!(texts(false), ["web is down. Look."]);
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::protection::{Code, FindingEvent, Scope};
 use quorumfence_machine::{
-    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, MonitorEvent, NotifyTarget, PolicyEvent,
-    RestartEnding, State, Stay, WallMillis,
+    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent, NotifyTarget,
+    PolicyEvent, Proof, RestartEnding, State, Stay, Version, WallMillis,
 };
 use serde::Serialize;
 
@@ -153,8 +153,8 @@ pub(crate) fn pending(state: &State, target: &NotifyTarget, cursor: u64, most: u
                 ..Message::new(PERSON_NEEDED, format!("pruned-{first}"), record.wall, text)
             });
         }
-        let topic = topic(state, &record.event, || changes.get(&record.sequence).copied())
-            .filter(|topic| is_wanted(target, topic));
+        let usual = topic(state, &record.event, || changes.get(&record.sequence).copied());
+        let topic = usual.into_iter().chain(second_topic(&record.event)).find(|topic| is_wanted(target, topic));
         messages.extend(topic.map(|topic| Message::of(topic, record)));
         through = record.sequence;
     }
@@ -164,8 +164,7 @@ pub(crate) fn pending(state: &State, target: &NotifyTarget, cursor: u64, most: u
 #[expect(clippy::wildcard_enum_match_arm, reason = "most events are not sent")]
 fn topic(state: &State, event: &Event, by_history: impl Fn() -> Option<&'static str>) -> Option<&'static str> {
     match topic_of(event) {
-        Some(EventTopic::HostUp | EventTopic::HostDown) => return by_history(),
-        Some(EventTopic::HostFenced) => return Some(HOST_FENCED),
+        Some(EventTopic::HostUp | EventTopic::HostDown | EventTopic::HostFenced) => return by_history(),
         Some(EventTopic::InstanceEvacuated) => return Some(EVACUATED),
         None => {}
     }
@@ -176,21 +175,29 @@ fn topic(state: &State, event: &Event, by_history: impl Fn() -> Option<&'static 
         Event::FindingChanged(event) => finding_topic(event)?,
         Event::HostChanged { what: HostEvent::Monitor(MonitorEvent::IoErrors { .. }), .. } => PERSON_NEEDED,
         Event::InstanceChanged { what: GuestEvent::Done(action), .. } if action.is_remedy() => RESTARTED,
-        Event::RecoveryPlanned { to: Destination::Parked(_), .. }
-        | Event::InstanceChanged { what: GuestEvent::KeepsCrashing(_) | GuestEvent::EvacuationFailed(_), .. } => PARKED,
+        Event::RecoveryPlanned { to: Destination::Parked(_), .. } => by_history()?,
+        Event::InstanceChanged { what: GuestEvent::KeepsCrashing(_) | GuestEvent::EvacuationFailed(_), .. } => PARKED,
         Event::InstanceStays { why, .. } if is_unwanted(*why) => PARKED,
         Event::NotificationSettled { finding: Finding::Instance { instance, ending }, .. }
             if state.instance(instance).is_none() =>
         {
             nova_topic(*ending)?
         }
-        Event::InstanceStray { .. }
-        | Event::InstanceChanged { what: GuestEvent::CopyStopped { was_only: false }, .. } => DOUBLE_RUN,
+        Event::InstanceStray { .. } if state.version() < Version::NAMES_SECOND_STARTS => DOUBLE_RUN,
+        Event::InstanceChanged {
+            what: GuestEvent::StartedTwice | GuestEvent::CopyStopped { was_only: false }, ..
+        } => DOUBLE_RUN,
         Event::InstanceChanged { what: GuestEvent::ProtectionLost, .. }
         | Event::EvacuationUnknown { .. }
         | Event::HostChanged { what: HostEvent::FencedBootHeard | HostEvent::PowerFailed { .. }, .. } => PERSON_NEEDED,
         _ => return None,
     })
+}
+
+/// A second copy that looked like a live migration has only its finding, so that goes to those who ask for double runs.
+fn second_topic(event: &Event) -> Option<&'static str> {
+    let Event::FindingChanged(FindingEvent::Began { code, .. }) = event else { return None };
+    if code == Code::RunsTwice.name() { Some(DOUBLE_RUN) } else { None }
 }
 
 fn finding_topic(event: &FindingEvent) -> Option<&'static str> {
@@ -258,6 +265,7 @@ fn nova_topic(ending: RestartEnding) -> Option<&'static str> {
 #[expect(clippy::wildcard_enum_match_arm, reason = "most events are no part of an outage")]
 fn outages<'a>(events: impl Iterator<Item = (u64, &'a Event)>) -> BTreeMap<u64, &'static str> {
     let (mut in_maintenance, mut down, mut planned) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut parked: BTreeMap<&InstanceId, &HostId> = BTreeMap::new();
     let mut topics = BTreeMap::new();
     for (number, event) in events {
         match event {
@@ -268,7 +276,21 @@ fn outages<'a>(events: impl Iterator<Item = (u64, &'a Event)>) -> BTreeMap<u64, 
                 down.insert(host);
                 topics.insert(number, HOST_DOWN);
             }
-            Event::HostFenced { host, .. } => drop(down.insert(host)),
+            // A reboot in maintenance.
+            Event::HostFenced { host, proof: Proof::NewBootId { .. }, .. } if planned.contains(host) => {}
+            Event::HostFenced { host, .. } => {
+                down.insert(host);
+                parked.retain(|_, from| *from != host);
+                topics.insert(number, HOST_FENCED);
+            }
+            // A parked guest is tried again and again, and only the first failure is news.
+            Event::RecoveryPlanned { instance, from, to: Destination::Parked(_), .. }
+                if !parked.contains_key(instance) =>
+            {
+                parked.insert(instance, from);
+                topics.insert(number, PARKED);
+            }
+            Event::InstanceStarted { instance, .. } => drop(parked.remove(instance)),
             Event::HostRegained { host } | Event::HostAdmitted { host, .. } => {
                 // The loss of a regained host may have been pruned.
                 let was_unplanned = !planned.remove(host) && matches!(event, Event::HostRegained { .. });
@@ -282,7 +304,7 @@ fn outages<'a>(events: impl Iterator<Item = (u64, &'a Event)>) -> BTreeMap<u64, 
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::InstanceId;
+    use quorumfence_machine::{LogIndex, Parking, Token};
     use quorumfence_node_core::sample::{Log, boot, host};
 
     use super::*;
@@ -307,5 +329,31 @@ mod tests {
             topic(&state, &Event::InstanceChanged { instance, host: host("a"), what }, || None)
         };
         assert_eq!([of(false), of(true)], [Some(DOUBLE_RUN), None]);
+    }
+
+    #[test]
+    fn a_second_start_is_a_double_run_and_the_target_of_a_migration_is_not() {
+        let state = Log::of(&["a"]).state;
+        let instance = InstanceId(boot(1).0);
+        let events = [
+            Event::InstanceChanged { instance, host: host("b"), what: GuestEvent::StartedTwice },
+            Event::InstanceStray { instance, host: host("b"), owner: host("a") },
+        ];
+        assert_eq!(events.map(|event| topic(&state, &event, || None)), [Some(DOUBLE_RUN), None]);
+    }
+
+    #[test]
+    fn a_reboot_in_maintenance_sends_nothing_and_a_parked_guest_is_sent_once_in_each_outage() {
+        let token = Token(LogIndex(1));
+        let start = Event::MaintenanceStarted { host: host("a"), reason: "firmware".into() };
+        let lost = Event::HostLost { host: host("a"), votes: 2, voters: 3 };
+        let fenced = Event::HostFenced { host: host("a"), token, proof: Proof::NewBootId { boot: boot(2) } };
+        let admitted = Event::HostAdmitted { host: host("a"), boot: boot(2) };
+        assert_eq!(outages((0..).zip([&start, &lost, &fenced, &admitted])), BTreeMap::new());
+
+        let to = Destination::Parked(Parking::NoRoom);
+        let parked = Event::RecoveryPlanned { instance: InstanceId([1; 16]), from: host("a"), to, token };
+        let sent = Vec::from_iter(outages((0..).zip([&fenced, &parked, &parked, &fenced, &parked])));
+        assert_eq!(sent, [(0, HOST_FENCED), (1, PARKED), (3, HOST_FENCED), (4, PARKED)]);
     }
 }

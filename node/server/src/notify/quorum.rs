@@ -57,9 +57,16 @@ pub(super) async fn run<E: Environment>(node: &Node<E>) {
         let is_wanted =
             |state: &State| state.version() >= Version::RECORDS_FINDINGS && state.notify_targets().next().is_some();
         if std::mem::take(&mut is_without) && replica.read(is_wanted) {
+            // In a rolling restart, those that remember an earlier leader may be restarted next.
+            observe::ask_answering(node).await;
+            let mut seen = observer.leaderships();
             sleep(SETTLE).await;
             observe::ask_answering(node).await;
-            if let Some(change) = report(term, without, &observer.leaderships(), node.clock.now()) {
+            seen.extend(observer.leaderships());
+            // After a restart of all, the leader reports. A follower may only have been the last of a rolling one.
+            if (leads || without.is_some())
+                && let Some(change) = report(term, without, &seen, node.clock.now())
+            {
                 commit(node, Change::Finding(change)).await;
             }
         }

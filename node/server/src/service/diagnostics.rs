@@ -1,4 +1,5 @@
-//! Diagnostics: one controller's local view, which `doctor` compares with those of the others.
+//! Diagnostics: one controller's local view, for the tables of `doctor`. It repeats the controller's checks, so that the
+//! next verdict has their present results.
 
 use std::time::Duration;
 
@@ -24,12 +25,11 @@ pub async fn collect<E: Environment>(
 ) -> Result<pb::ExamineReply, Error> {
     caller.authorize_read()?;
     let received = node.clock.wall();
-    let raft = node.controller.replica().status();
-    let mut others: Vec<Peer> =
-        raft.voters.into_iter().chain(raft.learners).filter(|peer| peer.id != raft.id).collect();
-    others.sort();
+    let others = other_members(node);
     let (members, cloud) = join(join_all(others.iter().map(|peer| contact(node, peer))), cloud(node)).await;
     let guest = own_guest::find(node).await;
+    node.assessor.observer.note_own_guest(guest);
+    let hosts = hosts::reports(node).await?;
     let (inside_guest, runs_on) = node.controller.replica().read(|state| {
         let guest = guest.and_then(|id| state.instance(&id));
         let boot = node.controller.boot();
@@ -41,7 +41,7 @@ pub async fn collect<E: Environment>(
         (guest.filter(|guest| guest.ha_enabled).map(|guest| guest.name.clone()), host.map(ToString::to_string))
     });
     Ok(pb::ExamineReply {
-        controller: raft.id.0,
+        controller: node.controller.replica().id().0,
         received_ms: received.0,
         members,
         cloud,
@@ -49,13 +49,22 @@ pub async fn collect<E: Environment>(
         inside_guest,
         runs_on,
         warnings: node.warnings.list(),
-        hosts: hosts::reports(node),
+        hosts,
         answered_ms: node.clock.wall().0,
     })
 }
 
-async fn contact<E: Environment>(node: &Node<E>, peer: &Peer) -> pb::Contact {
-    let kind = match node.controller.replica().reach(peer, CONTACT_TIMEOUT).await {
+pub(super) fn other_members<E: Environment>(node: &Node<E>) -> Vec<Peer> {
+    let raft = node.controller.replica().status();
+    let mut others = Vec::from_iter(raft.voters.into_iter().chain(raft.learners).filter(|peer| peer.id != raft.id));
+    others.sort();
+    others
+}
+
+pub(super) async fn contact<E: Environment>(node: &Node<E>, peer: &Peer) -> pb::Contact {
+    let reached = node.controller.replica().reach(peer, CONTACT_TIMEOUT).await;
+    node.assessor.observer.note_contact(peer.id, reached.as_ref().err().map(ToString::to_string));
+    let kind = match reached {
         Ok(time) => Kind::AnsweredAfterMs(time.0),
         Err(error) => Kind::Silent(error.to_string()),
     };
@@ -70,7 +79,7 @@ async fn cloud<E: Environment>(node: &Node<E>) -> Option<pb::CloudContact> {
     };
     let mut contact = pb::CloudContact { unverified: nova.is_unverified(), ..pb::CloudContact::default() };
     let access = &node.cloud_access;
-    let (services, is_tested) = join(nova.compute_services(CLOUD_TIMEOUT), access.test(CLOUD_TIMEOUT)).await;
+    let (services, is_tested) = join(access.list_services(nova, CLOUD_TIMEOUT), access.test(CLOUD_TIMEOUT)).await;
     contact.failure = access.refusal();
     let is_late = !is_tested && services.is_some() && contact.failure.is_none();
     contact.untested = access.untested().or_else(|| is_late.then(|| "no answer came within a few seconds".into()));

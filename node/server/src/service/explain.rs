@@ -5,6 +5,7 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::explain_request::Subject;
 use quorumfence_proto::{convert, pb};
 
+use super::protection::Protection;
 use super::{Caller, Error, Node, fences, hosts, instances};
 
 /// An explanation shows this many of the newest events.
@@ -33,8 +34,9 @@ pub async fn show<E: Environment>(
     };
     let mut events = node.controller.replica().read(|state| events_naming(state, &needle));
     events.retain(|record| record.event.is_known_in(Version(request.known_version)));
+    let protection = Protection::recent(node).await?;
     Ok(pb::ExplainReply {
-        host: Some(hosts::report(node, found)),
+        host: Some(hosts::report(node, &protection, found)),
         instance,
         fences: fences::kept(node, Some(&host))?.into_iter().map(Into::into).collect(),
         events: events.into_iter().map(Into::into).collect(),

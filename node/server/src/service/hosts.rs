@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorumfence_machine::health::{Finding, ProbeFailure};
 use quorumfence_machine::protection::Code;
 use quorumfence_machine::{
-    Host, HostId, Instance, Lease, Millis, Outcome, Presence, Refusal, Rejected, Report, State, Timeouts,
-    WATCHDOG_TIMEOUTS, failure_timeout,
+    Host, HostId, Instance, Lease, Millis, Rejected, Report, State, Timeouts, WATCHDOG_TIMEOUTS, failure_timeout,
 };
 use quorumfence_node_core::controller::{DeviceCheck, HostHealth};
 use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb::Presence;
 use quorumfence_proto::{convert, pb};
 
-use super::problems::{self, Now, Problem};
-use super::protection::Protection;
+use super::protection::{Protection, host_problem};
 use super::{Caller, Error, Node, instances, status};
 
 /// Allowance for handing an attempt to a voter and for committing its permit and result.
@@ -30,23 +30,23 @@ pub async fn list<E: Environment>(
 ) -> Result<pb::HostListReply, Error> {
     caller.authorize_read()?;
     node.leader_read_barrier(request.local).await?;
-    Ok(pb::HostListReply { hosts: reports(node) })
+    Ok(pb::HostListReply { hosts: reports(node).await? })
 }
 
-pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
-    let (report, mut health_by_host, now) = (reasons(node), node.controller.health_by_host(), Now::at(node));
-    let protection = node.assessor.latest();
+pub(super) async fn reports<E: Environment>(node: &Node<E>) -> Result<Vec<pb::HostReport>, Error> {
+    let protection = Protection::recent(node).await?;
+    let (report, mut health_by_host) = (reasons(node), node.controller.health_by_host());
     let faults = FallbackFaults::of(&protection);
-    let (hosts, mut found) = node.controller.replica().read(|state| {
-        let hosts: Vec<_> = state.hosts().map(|host| (host.clone(), FenceFacts::of(state, host, &faults))).collect();
-        (hosts, problems::of_all(state, &health_by_host, now))
-    });
+    let hosts = node
+        .controller
+        .replica()
+        .read(|state| Vec::from_iter(state.hosts().map(|host| (host.clone(), FenceFacts::of(state, host, &faults)))));
     let reports = hosts.into_iter().map(|(host, fence)| {
-        let (health, found) =
-            (health_by_host.remove(&host.id).unwrap_or_default(), found.remove(&host.id).unwrap_or_default());
-        host_report(host, &health, &report, &found, fence)
+        let health = health_by_host.remove(&host.id).unwrap_or_default();
+        let problems = protection.problems_of(&host.id);
+        host_report(host, &health, &report, problems, fence)
     });
-    reports.collect()
+    Ok(reports.collect())
 }
 
 /// Returns a host with its current fence and its instances.
@@ -66,18 +66,17 @@ pub async fn show<E: Environment>(
         Some((host, fence, instances))
     });
     let (host, fence, instances) = found.ok_or_else(|| unknown(&id))?;
-    Ok(pb::HostShowReply { host: Some(report(node, host)), fence: fence.map(Into::into), instances })
+    let protection = Protection::recent(node).await?;
+    Ok(pb::HostShowReply { host: Some(report(node, &protection, host)), fence: fence.map(Into::into), instances })
 }
 
 /// Returns a host with its reasons and what this controller sees of it.
-pub(super) fn report<E: Environment>(node: &Node<E>, host: Host) -> pb::HostReport {
+pub(super) fn report<E: Environment>(node: &Node<E>, protection: &Protection, host: Host) -> pb::HostReport {
     let health = node.controller.host_health(&host.id);
-    let now = Now::at(node);
-    let protection = node.assessor.latest();
-    let faults = FallbackFaults::of(&protection);
-    let read = |state: &State| (problems::of_host(state, &host, &health, now), FenceFacts::of(state, &host, &faults));
-    let (found, fence) = node.controller.replica().read(read);
-    host_report(host, &health, &reasons(node), &found, fence)
+    let faults = FallbackFaults::of(protection);
+    let fence = node.controller.replica().read(|state| FenceFacts::of(state, &host, &faults));
+    let problems = protection.problems_of(&host.id);
+    host_report(host, &health, &reasons(node), problems, fence)
 }
 
 /// Returns the host, or an error if it is unknown.
@@ -155,7 +154,7 @@ fn bounds(state: &State, host: &Host, faults: &FallbackFaults<'_>) -> Option<pb:
 }
 
 /// Returns how long Ceph fencing or self-fencing may take after the levels; `None` if the host can use neither.
-pub(super) fn fallback_time(state: &State, host: &Host, faults: &FallbackFaults<'_>) -> Option<Millis> {
+fn fallback_time(state: &State, host: &Host, faults: &FallbackFaults<'_>) -> Option<Millis> {
     let options = state.fencing_options(host)?;
     let attempt = state.cluster()?.settings.permit_life + ATTEMPT_OVERHEAD;
     let name = host.id.as_str();
@@ -171,14 +170,14 @@ pub(super) fn host_report(
     host: Host,
     health: &HostHealth,
     report: &Report,
-    found: &[Problem],
+    found: &[Finding],
     fence: FenceFacts,
 ) -> pb::HostReport {
     let reasons = report.hosts.get(&host.id).cloned().unwrap_or_default();
     pb::HostReport {
         hypervisor_down: health.hypervisor_down && host.up_boot().is_some(),
-        problems: found.iter().map(|problem| problem.message(&host.id)).collect(),
-        probes: problems::probes(&host, health).map(probe).collect(),
+        problems: found.iter().map(host_problem).collect(),
+        probes: health.probes_of(&host).into_iter().map(probe).collect(),
         paused_fence: fence.paused,
         bounds: fence.bounds,
         host: Some(host.into()),
@@ -196,17 +195,10 @@ pub(super) fn host_report(
     }
 }
 
-fn probe((address, outcome): &(String, Outcome<bool>)) -> pb::ProbeReading {
-    let not_sent = match outcome {
-        Outcome::Refused(Refusal::Privilege) => Some("the system does not permit it"),
-        Outcome::Refused(_) => Some("bad address, no route or an overloaded controller"),
-        Outcome::Observed(_) | Outcome::Unknown(_) => None,
-    };
-    pb::ProbeReading {
-        address: address.clone(),
-        answers: *outcome == Outcome::Observed(true),
-        not_sent: not_sent.map(Into::into),
-    }
+fn probe((address, failure): (&String, Option<ProbeFailure>)) -> pb::ProbeReading {
+    let answers = failure.is_none();
+    let not_sent = if let Some(ProbeFailure::NotSent(why)) = failure { Some(why) } else { None };
+    pb::ProbeReading { address: address.clone(), answers, not_sent }
 }
 
 fn reading(check: &DeviceCheck) -> pb::DeviceReading {
@@ -227,8 +219,11 @@ fn owned(instance: &Instance, presence: Presence) -> pb::OwnedInstance {
         id: instance.id.0.to_vec(),
         name: instance.name.clone(),
         state: pb::InstanceState::from(instances::reported_state(instance, presence)).into(),
-        presence: pb::Presence::from(presence).into(),
+        presence: presence.into(),
         ha_enabled: instance.ha_enabled,
         recovery: instance.recovery.clone().map(Into::into),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -7,11 +7,13 @@ use futures_util::stream;
 use futures_util::stream::BoxStream;
 use quorumfence_drivers::hypervisor::definition;
 use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::health::GuestState;
 use quorumfence_machine::{
-    Change, DrainStep, HostId, Instance, InstanceId, InstanceState, Parking, Presence, Rejected, State, obstacle,
-    pinned, plan_drain, plan_move,
+    Change, DrainStep, HostId, Instance, InstanceId, InstanceState, Parking, Rejected, State, obstacle, pinned,
+    plan_drain, plan_move,
 };
 use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb::Presence;
 use quorumfence_proto::{convert, pb};
 
 use super::mutation::propose_with_reason;
@@ -142,9 +144,13 @@ fn unknown(guest: &str) -> Error {
 
 /// Returns how far the last report about a guest still holds. `down` are the hosts whose hypervisor does not answer.
 pub(super) fn presence(state: &State, down: &BTreeSet<HostId>, row: &Instance) -> Presence {
-    match state.presence(row) {
-        Presence::AsReported if row.state == InstanceState::Running && down.contains(&row.owner) => Presence::Unknown,
-        presence @ (Presence::AsReported | Presence::Down | Presence::Unknown) => presence,
+    match GuestState::on_owner(state, down, row) {
+        GuestState::Unknown => Presence::Unknown,
+        GuestState::Paused => Presence::Paused,
+        GuestState::Stalled => Presence::Stalled,
+        GuestState::Running | GuestState::Stopped | GuestState::Down | GuestState::RunsTwice | _ => {
+            state.presence(row).into()
+        }
     }
 }
 
@@ -158,7 +164,7 @@ pub(super) fn redacted(key: &ClusterKey, row: Instance, presence: Presence) -> p
     let opened = key.open_definition(row.id, &row.definition);
     let definition = opened.ok().and_then(|xml| definition::without_passwords(&xml).ok()).unwrap_or_default();
     let row = Instance { definition: definition.into(), state: reported_state(&row, presence), ..row };
-    pb::Instance { presence: pb::Presence::from(presence).into(), ..row.into() }
+    pb::Instance { presence: presence.into(), ..row.into() }
 }
 
 /// Returns where one guest, or each protected one, could be recovered. The state is locked for one guest at a time.

@@ -39,7 +39,8 @@ pub async fn act<E: Environment>(
 /// Refuses to cut the power of a host on which guests may run.
 fn check_empty<E: Environment>(node: &Node<E>, name: &HostId) -> Result<(), Error> {
     let replica = node.controller.replica();
-    let report = hosts::report(node, replica.read(|state| hosts::known(state, name).cloned())?);
+    let report =
+        hosts::report(node, &node.assessor.latest(), replica.read(|state| hosts::known(state, name).cloned())?);
     replica.read(|state| {
         let host = hosts::known(state, name)?;
         let fence = host.fence().and_then(|token| state.fence(&token));

@@ -4,16 +4,13 @@ use std::collections::BTreeMap;
 
 use futures_util::stream;
 use futures_util::stream::BoxStream;
-use quorumfence_machine::protection::{Code, Finding};
 use quorumfence_machine::{
-    BrokenRule, Change, Host, HostId, InstanceId, PlacementChange, RelocationEnd, RelocationKind, State,
-    check_feasible, plan_restore,
+    Change, HostId, InstanceId, PlacementChange, RelocationKind, State, check_feasible, plan_restore,
 };
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use super::mutation::{checked_reason, propose_with_reason, request_id};
-use super::tolerance::{self, Tolerances};
 use super::{Caller, Error, Node, instances};
 
 /// Sets or deletes a rule, labels a host, or begins or cancels a drain or a restore.
@@ -65,14 +62,6 @@ pub(super) fn broken_rules(
     state.rules_broken_by(guest, plan).iter().map(|rule| rule.id.to_string()).collect()
 }
 
-/// Says so if the automatic restore of a host has left guests behind, since it is not repeated.
-fn failed_restore(state: &State, host: &Host) -> Option<String> {
-    let last = host.life.relocation.as_deref().filter(|last| last.kind == RelocationKind::AutomaticRestore)?;
-    let has_failed = matches!(last.end, Some(RelocationEnd::Incomplete(_)))
-        && state.instances_away().any(|guest| guest.tracking.home.as_ref() == Some(&host.id));
-    has_failed.then(|| format!("{0}: {1}; 'quorumfence host restore {0}' tries again", host.id, last.describe()))
-}
-
 /// Lists the rules.
 pub async fn list_rules<E: Environment>(
     node: &Node<E>,
@@ -119,26 +108,4 @@ pub async fn restore_plan<E: Environment>(
         Ok::<_, Error>(instances::planned_guests(state, plan))
     });
     Ok(pb::HostDrainPlanReply { guests: guests? })
-}
-
-/// Returns the findings about placement.
-pub(super) fn findings(state: &State, tolerances: &Tolerances) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for (segment, losses) in tolerance::losses(state, tolerances) {
-        let id = &segment.id;
-        let advice = format!("Add a host, or ask for less with 'quorumfence segment set {id} --tolerate COUNT'.");
-        findings.extend(losses.below_wanted(segment).map(|text| Finding::new(Code::LowTolerance, id, text, advice)));
-    }
-    for BrokenRule { rule, is_hard, text } in state.broken_rules() {
-        let text = format!("{} rule {rule} is broken: {text}", if is_hard { "hard" } else { "soft" });
-        let finding =
-            Finding::new(Code::BrokenRule, rule, text, "Move a guest with 'quorumfence instance move GUEST'.");
-        findings.push(Finding { plural: "rules are broken".into(), ..finding.needs_person_if(is_hard) });
-    }
-    for host in state.hosts() {
-        let open = host.open_relocation().map(|relocation| format!("{}: {}", host.id, relocation.describe()));
-        let text = open.or_else(|| failed_restore(state, host));
-        findings.extend(text.map(|text| Finding::new(Code::Relocation, &host.id, text, "").needs_person_if(false)));
-    }
-    findings
 }

@@ -1,4 +1,4 @@
-//! Protection: keeps this controller's assessment current, and answers from it.
+//! Protection: keeps this controller's verdict current, and answers from it.
 //!
 //! An assessment works on a copy of the state and off the runtime's threads, so it delays no entry and no fence.
 
@@ -13,26 +13,28 @@ use std::time::Duration;
 
 use futures_util::future::join4;
 use futures_util::stream::{self, BoxStream};
-use quorumfence_machine::protection::{
-    Assessment, Code, Finding, FindingChange, HostFailure, Observations, Scope, assess,
-};
-use quorumfence_machine::{Change, GuestProblem, HostId, InstanceId, IntegrationId, LogIndex, Millis, State};
+use quorumfence_machine::health::{self, Health, History, Inputs};
+use quorumfence_machine::protection::{Code, Finding, FindingChange, HostFailure, LossPlans, Observations, Scope};
+use quorumfence_machine::{Change, HostId, InstanceId, IntegrationId, LogIndex, Millis, State};
 use quorumfence_node_client::view::finding::grouped;
-use quorumfence_node_core::controller::HostHealth;
+use quorumfence_node_core::controller::add_device_facts;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
+pub(super) use self::findings::host_problem;
 pub use self::observe::observe;
 use super::mutation::{checked_reason, propose};
-use super::problems::{self, Now, Problems};
-use super::servers::Listing;
+use super::servers::{Listing, Server};
 use super::{Caller, Error, Node};
 
 /// The assessment is repeated this often, and takes at most a twentieth of the time.
 const INTERVAL: Duration = Duration::from_millis(500);
 const DUTY: u32 = 20;
+
+/// Up to this many hosts, an assessment is quick enough to be made for each question about a host.
+const SMALL_FLEET: usize = 200;
 
 /// Groups of findings in a summary.
 const GROUPS_MAX: usize = 30;
@@ -49,10 +51,10 @@ pub struct Protection {
     pub(crate) state: Arc<State>,
     pub(crate) observations: Observations,
     pub(crate) listing: Listing,
-    pub(crate) assessment: Assessment,
-    pub(crate) guest_problems: Arc<Vec<GuestProblem>>,
-    pub(crate) host_problems: Problems,
-    /// All that an operator should know, worst first.
+    pub(crate) health: Health,
+    /// The findings that `host list` shows.
+    pub(crate) host_problems: BTreeMap<HostId, Vec<health::Finding>>,
+    /// The messages for the findings of `health`, in the same order.
     pub(crate) findings: Vec<pb::ProtectionFinding>,
     /// When its reading of the state and the observations began; `None` before the first assessment.
     pub(crate) began: Option<Instant>,
@@ -81,14 +83,6 @@ fn applied(state: &State) -> Option<LogIndex> {
     state.cluster().map(|cluster| cluster.applied)
 }
 
-/// What an assessment reads from a controller, beside the state.
-struct Reading {
-    observations: Observations,
-    listing: Listing,
-    health: BTreeMap<HostId, HostHealth>,
-    tolerances: super::tolerance::Tolerances,
-}
-
 impl Protection {
     /// Returns an assessment that knows all that this controller knew at the call, and asks the other controllers first.
     pub(crate) async fn now<E: Environment>(node: &Node<E>) -> Result<Arc<Self>, Error> {
@@ -96,7 +90,18 @@ impl Protection {
         Self::next(node, true).await
     }
 
-    /// The same for a caller whom no quorum has answered, whoever this controller still takes for the leader.
+    /// Returns an assessment that knows all that this controller knew at the call, without asking the others.
+    pub(crate) async fn current<E: Environment>(node: &Node<E>) -> Result<Arc<Self>, Error> {
+        Self::next(node, true).await
+    }
+
+    /// Returns a current assessment of a small fleet, or the last one of a large fleet.
+    pub(crate) async fn recent<E: Environment>(node: &Node<E>) -> Result<Arc<Self>, Error> {
+        let latest = node.assessor.latest();
+        if latest.health.assessment.hosts.len() > SMALL_FLEET { Ok(latest) } else { Self::current(node).await }
+    }
+
+    /// Returns an assessment for a caller whom no quorum has answered, whoever this controller still takes for the leader.
     pub(crate) async fn without_quorum<E: Environment>(node: &Node<E>) -> Result<Arc<Self>, Error> {
         Self::next(node, false).await
     }
@@ -110,70 +115,79 @@ impl Protection {
             return Ok(earlier);
         }
         let began = Instant::now();
-        let mut observations = observe::gather(node);
-        observations.leader.take_if(|_| !may_have_quorum);
-        let reading = Reading {
-            observations,
-            listing: Listing::of(node),
-            health: node.controller.health_by_host(),
-            tolerances: node.tolerances.borrow().clone(),
-        };
+        let mut inputs = observe::gather(node);
+        if !may_have_quorum {
+            inputs.observations.leader = None;
+        }
+        let listing = Listing::of(node);
         let (replica, planner) = (node.controller.replica().clone(), assessor.plans.clone());
         let made = tokio::task::spawn_blocking(move || {
-            let copy = replica.read(|state| (applied(state) != applied(&earlier.state)).then(|| state.clone()));
-            let (state, guest_problems) = match copy {
-                Some(state) => {
-                    let problems = state.guest_problems();
-                    (Arc::new(state), Arc::new(problems))
+            let state = replica.read(|state| {
+                if applied(state) == applied(&earlier.state) {
+                    Arc::clone(&earlier.state)
+                } else {
+                    Arc::new(state.clone())
                 }
-                None => (Arc::clone(&earlier.state), Arc::clone(&earlier.guest_problems)),
-            };
-            Arc::new(Self { began: Some(began), ..Self::of(state, guest_problems, reading, &planner) })
+            });
+            observe::add_servers(&mut inputs.observations, &state, &listing);
+            add_device_facts(&mut inputs, &state);
+            let plans = planner.plans(&state, inputs.observations.hypervisors_down());
+            Arc::new(Self { began: Some(began), listing, ..Self::of(state, inputs, &plans, &earlier.health.history) })
         });
         let protection = made.await.map_err(|error| Error::Internal(format!("the assessment failed: {error}")))?;
         assessor.latest.send_replace(Arc::clone(&protection));
         Ok(protection)
     }
 
-    fn of(
-        state: Arc<State>,
-        guest_problems: Arc<Vec<GuestProblem>>,
-        reading: Reading,
-        planner: &plans::Planner,
-    ) -> Self {
-        let Reading { mut observations, listing, health, tolerances } = reading;
-        observe::add_servers(&mut observations, &state, &listing);
-        let plans = planner.plans(&state, observations.hypervisors_down());
-        let mut protection = Self {
-            assessment: assess(&state, &observations, &plans),
-            host_problems: problems::of_all(&state, &health, Now::of(&observations)),
+    pub(crate) fn of(state: Arc<State>, inputs: Inputs, plans: &LossPlans, history: &History) -> Self {
+        let health = health::health(&state, &inputs, plans, history);
+        Self {
             state,
-            observations,
-            listing,
-            guest_problems,
+            observations: inputs.observations,
+            host_problems: findings::by_host(&health.findings),
+            findings: health.findings.iter().map(Into::into).collect(),
+            health,
             ..Self::default()
-        };
-        protection.findings = findings::all(&protection, &tolerances);
-        findings::correct(&mut protection.host_problems, &protection.findings);
-        protection
+        }
     }
 
     /// Returns the numbers and the worst findings. Its size does not depend on the fleet's.
     pub(crate) fn summary(&self) -> pb::ProtectionSummary {
-        let mut findings = grouped(&self.findings);
+        // Hints come last.
+        let shown = self.findings.partition_point(|finding| !finding.is_hint);
+        let mut findings = grouped(&self.findings[..shown]);
         let more = findings.drain(GROUPS_MAX.min(findings.len())..).map(|group| group.count).sum();
         pb::ProtectionSummary {
-            overall: Some(self.assessment.tally(None).into()),
-            dark: Some(self.assessment.tally(Some(HostFailure::Dark)).into()),
-            not_opted_in: self.assessment.not_opted_in,
+            overall: Some(self.health.assessment.tally(None).into()),
+            dark: Some(self.health.assessment.tally(Some(HostFailure::Dark)).into()),
+            not_opted_in: self.health.assessment.not_opted_in,
             findings,
             more,
+            needs_person: Some(self.health.needs_person()),
+        }
+    }
+
+    /// Returns why a server that runs may stay down if its host died.
+    pub(crate) fn why_server_stays(&self, server: &Server<'_>) -> Option<String> {
+        if !server.is_live() {
+            return None;
+        }
+        match server.stays {
+            Some(why) => Some(why.text()),
+            None => Some(self.obstacle(server.id)?.text.clone()),
         }
     }
 
     /// Returns why a protected guest that runs would not be recovered, or why that is unknown.
     pub(crate) fn obstacle(&self, guest: InstanceId) -> Option<&Finding> {
-        self.assessment.guests.get(&guest)?.forecast.overall().obstacle().filter(|finding| finding.code != Code::Down)
+        self.health
+            .assessment
+            .guests
+            .get(&guest)?
+            .forecast
+            .overall()
+            .obstacle()
+            .filter(|finding| finding.code != Code::Down)
     }
 }
 
@@ -205,8 +219,9 @@ pub async fn forecasts<E: Environment>(
 ) -> Result<BoxStream<'static, pb::GuestForecast>, Error> {
     let only = request.instance.map(|id| convert::uuid(id, "instance").map(InstanceId)).transpose()?;
     let protection = read(node, caller, request.local).await?;
-    let guests = protection.assessment.guests.keys().copied().filter(|id| only.is_none_or(|only| only == *id));
-    let forecasts = Vec::from_iter(guests).into_iter().map(move |id| (&id, &protection.assessment.guests[&id]).into());
+    let guests = protection.health.assessment.guests.keys().copied().filter(|id| only.is_none_or(|only| only == *id));
+    let forecasts =
+        Vec::from_iter(guests).into_iter().map(move |id| (&id, &protection.health.assessment.guests[&id]).into());
     Ok(Box::pin(stream::iter(forecasts)))
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{
-    ControllerId, GuestProblem, Host, HostId, Instance, LogIndex, Millis, NotifyTarget, Report, State, WallMillis,
+    ControllerId, Host, HostId, Instance, LogIndex, Millis, NotifyTarget, Report, State, WallMillis,
 };
 use quorumfence_node_core::controller::HostHealth;
 use quorumfence_node_core::environment::Environment;
@@ -15,7 +15,6 @@ use quorumfence_proto::pb;
 use quorumfence_raft::Clock;
 use tokio::time::timeout;
 
-use super::problems::Problems;
 use super::protection::Protection;
 use super::servers::{Listing, Server};
 use super::{Node, hosts, incidents, instances, members, notify_targets, servers};
@@ -27,7 +26,6 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Snapshot {
     pub(crate) state: Arc<State>,
-    pub(crate) guest_problems: Arc<Vec<GuestProblem>>,
     pub(crate) listing: Listing,
     pub(crate) tolerances: super::tolerance::Tolerances,
     pub(crate) protection: Arc<Protection>,
@@ -38,7 +36,6 @@ pub struct Snapshot {
     pub(crate) taken: WallMillis,
     pub(crate) members: Vec<pb::Member>,
     pub(crate) health: BTreeMap<HostId, HostHealth>,
-    pub(crate) problems: Problems,
     /// How long each lost host had been silent here, by the entry that found it lost.
     pub(crate) silences: BTreeMap<(LogIndex, HostId), Millis>,
     report: Arc<Report>,
@@ -68,7 +65,6 @@ impl Snapshot {
         let tolerances = node.tolerances.borrow().clone();
         let report = Arc::clone(&node.controller.report().borrow());
         Self {
-            problems: protection.host_problems.clone(),
             listing: protection.listing.clone(),
             tolerances,
             controller: node.description.controller,
@@ -80,7 +76,6 @@ impl Snapshot {
             hypervisors_down: node.controller.hypervisors_down(),
             key: node.cluster_key.clone(),
             state: Arc::clone(&protection.state),
-            guest_problems: Arc::clone(&protection.guest_problems),
             health: node.controller.health_by_host(),
             protection,
             is_stale,
@@ -89,7 +84,7 @@ impl Snapshot {
 
     /// Returns a host as `host show` reports it. Only the leader has reasons.
     pub(crate) fn host(&self, host: &Host) -> pb::HostReport {
-        let (unseen, found) = (HostHealth::default(), self.problems.get(&host.id).map_or(&[][..], Vec::as_slice));
+        let (unseen, found) = (HostHealth::default(), self.protection.problems_of(&host.id));
         let fence = hosts::FenceFacts::of(&self.state, host, &hosts::FallbackFaults::of(&self.protection));
         hosts::host_report(host.clone(), self.health.get(&host.id).unwrap_or(&unseen), &self.report, found, fence)
     }
@@ -102,7 +97,7 @@ impl Snapshot {
     /// Returns the word for an instance's state, as `instance list` shows it.
     pub(crate) fn instance_state(&self, row: &Instance) -> &'static str {
         let presence = instances::presence(&self.state, &self.hypervisors_down, row);
-        quorumfence_node_client::view::instance::state(row.state, presence.into())
+        quorumfence_node_client::view::instance::state(row.state, presence)
     }
 
     /// Returns a notification target with its secrets; `None` if it was sealed with another key.
@@ -121,7 +116,7 @@ impl Snapshot {
 
     /// Returns Nova's servers.
     pub(crate) fn servers(&self) -> Vec<Server<'_>> {
-        servers::all(&self.state, &self.listing)
+        servers::all(&self.state, &self.listing.servers)
     }
 
     /// Returns where an instance could be recovered, with at most `most` targets and as many obstacles.

@@ -8,7 +8,7 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 
 use super::protection::Protection;
-use super::{Caller, Error, Node, members, problems, servers};
+use super::{Caller, Error, Node, members, servers};
 
 /// Returns a summary of the cluster.
 pub async fn show<E: Environment>(
@@ -59,7 +59,7 @@ fn summary<E: Environment>(node: &Node<E>, protection: &Protection, digested: &D
     let hypervisors_down = node.controller.hypervisors_down().into_iter().map(Into::into).collect();
     let assessed = protection.summary();
     let servers = servers::has_nova(&protection.state).then(|| {
-        servers::summary(&servers::all(&protection.state, &protection.listing), &protection.listing, protection)
+        servers::summary(&servers::all(&protection.state, &protection.listing.servers), &protection.listing, protection)
     });
     pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
@@ -86,10 +86,10 @@ fn summary<E: Environment>(node: &Node<E>, protection: &Protection, digested: &D
         version: env!("CARGO_PKG_VERSION").into(),
         digest: digest.to_string(),
         hypervisors_down,
-        host_problems: problems::grouped(&protection.host_problems),
+        host_problems: protection.host_problem_groups(),
         segments_off: state.segments().filter(|row| !row.policy.enabled).map(|row| row.id.to_string()).collect(),
         paused_fences: state.fences().filter_map(|fence| paused(state, fence)).collect(),
-        guest_problems: protection.guest_problems.iter().cloned().map(Into::into).collect(),
+        guest_problems: protection.health.guest_problems.iter().cloned().map(Into::into).collect(),
         placement_findings: protection.findings.iter().filter_map(about_placement).collect(),
         protection: Some(assessed),
         members_changing: raft.changing,

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_machine::{Host, Segment, SegmentId, State, Tolerance, tolerances};
-use quorumfence_node_client::view::tolerance::Losses;
+use quorumfence_machine::{SegmentId, State, Tolerance, tolerances};
 use quorumfence_node_core::environment::Environment;
 use tokio::time::{Instant, sleep};
 
@@ -40,22 +39,4 @@ pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>) {
         }
         sleep(INTERVAL.max(began.elapsed() * DUTY)).await;
     }
-}
-
-/// Returns how many hosts each segment that has any may lose, by its room and by its minimum healthy share. A libvirt
-/// segment is left out until it has a result.
-pub(crate) fn losses<'a>(state: &'a State, tolerances: &Tolerances) -> Vec<(&'a Segment, Losses)> {
-    let mut members: BTreeMap<&SegmentId, Vec<&Host>> = BTreeMap::new();
-    for (segment, host) in state.hosts().filter_map(|host| Some((host.segment()?, host))) {
-        members.entry(segment).or_default().push(host);
-    }
-    let of_segments = state.segments().filter_map(|segment| {
-        let allowed = segment.losses_allowed(members.remove(&segment.id)?, state.version());
-        if segment.platform.is_nova() {
-            let count = if segment.is_enabled() { allowed } else { 0 };
-            return Some((segment, Losses { count, is_exact: true, limit: String::new() }));
-        }
-        Some((segment, Losses::of(segment, tolerances.get(&segment.id)?, allowed)))
-    });
-    of_segments.collect()
 }

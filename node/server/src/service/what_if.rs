@@ -44,7 +44,7 @@ pub(crate) fn of(protection: &Protection, request: pb::WhatIfRequest) -> Result<
         return Err(Error::InvalidArgument(format!("name 1 to {HOSTS_MAX} hosts")));
     }
     lost.iter().try_for_each(|id| hosts::known(state, id).map(drop))?;
-    let servers = servers::all(state, listing);
+    let servers = servers::all(state, &listing.servers);
     let losses = what_if_without(state, &lost, &observations.hypervisors_down());
     let assessment = assess_loss(state, observations, &lost);
     let mut places = BTreeMap::new();
@@ -67,7 +67,7 @@ pub(crate) fn of(protection: &Protection, request: pb::WhatIfRequest) -> Result<
             assessment.guests.iter().filter(|(_, guest)| guest.host == host.id).map(Into::into).collect();
         if message.is_nova {
             let there = servers.iter().filter(|server| *server.host == host.id && server.is_live());
-            message.servers = there.map(|server| server.message(state, listing)).collect();
+            message.servers = there.map(|server| server.message(state, listing.stale.is_some())).collect();
             message.stale.clone_from(&listing.stale);
         }
         message

@@ -82,7 +82,7 @@ fn doctor_claims_only_what_it_has_tested(cloud: &Cloud) {
     std::fs::write(&mistyped, "").unwrap();
     let (code, said) = cloud.doctor();
     assert!(code == 4 && said.contains("Cinder is down or refuses this credential"), "{said}");
-    cloud.says("doctor", "cannot use OpenStack: Cinder is down or refuses this credential");
+    cloud.says("doctor", "could not have a server evacuated: Cinder is down or refuses this credential");
     cloud.says("status --check", "Cinder is down or refuses this credential");
     std::fs::remove_file(mistyped).unwrap();
     cloud.says("status --check", "because: enc would stay on host1: it has an encrypted volume");

@@ -32,7 +32,7 @@ pub(crate) fn connected(site: Site) -> Site {
 }
 
 /// Keeps an agent from looking into libvirt's directories, as the package's agent cannot.
-fn confine_agent(site: &Site, number: u8) {
+pub(crate) fn confine_agent(site: &Site, number: u8) {
     let (host, directories) = (site.host(number), format!("{POOL} /var/lib/libvirt/qemu/nvram"));
     let confined = "setpriv --inh-caps=-all --bounding-set=-all";
     site.sh(number, &format!("chown nobody {directories}; chmod 700 {directories}; ! {confined} ls {POOL}"));

@@ -109,7 +109,7 @@ fn two_guests_that_write_one_disk_fail_the_check_and_the_cluster_starts_no_secon
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
-fn reverting_a_snapshot_that_drops_protection_is_an_event_and_keeps_the_autostart() {
+fn reverting_a_snapshot_from_before_the_tag_keeps_the_protection_and_the_autostart() {
     let site = Site::armed();
     let image = site.shared("db.qcow2");
     site.sh(1, &format!("qemu-img create -f qcow2 {image} 8M"));
@@ -119,6 +119,10 @@ fn reverting_a_snapshot_that_drops_protection_is_an_event_and_keeps_the_autostar
     until(|| site.sh(1, "ls /etc/libvirt/qemu/autostart"), String::is_empty);
     site.says("instance show db", "by the cluster");
     site.sh(1, "virsh snapshot-revert db before");
-    site.says("event list", "it is no longer protected");
-    until(|| site.sh(1, "ls /etc/libvirt/qemu/autostart"), |links| links == "db.xml\n");
+    until(
+        || site.sh(1, "virsh dumpxml --inactive db"),
+        |xml| xml.contains(NAMESPACE) && xml.contains("xmlns/autostart"),
+    );
+    until(|| site.show("db"), |row| row["haEnabled"] == true && row["clusterAutostart"] == true);
+    until(|| site.sh(1, "ls /etc/libvirt/qemu/autostart"), String::is_empty);
 }

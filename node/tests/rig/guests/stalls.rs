@@ -10,7 +10,7 @@ use crate::site::{Site, guest, until, until_within};
 const DETECTED: Duration = Duration::from_secs(120);
 
 #[track_caller]
-fn fails_the_check(site: &Site, words: &str) {
+pub(crate) fn fails_the_check(site: &Site, words: &str) {
     until_within(DETECTED, || site.attempt("status --check"), |(code, said)| *code != 0 && said.contains(words));
 }
 

@@ -184,3 +184,29 @@ fn a_recovery_drill_waits_for_the_guests_write_and_brings_the_host_back() {
         ["fencedAfterMs", "startedAfterMs", "wroteAfterMs", "backAfterMs"].map(|key| drill[key].as_u64().unwrap());
     assert!(drill["result"] == "passed" && drill["target"] == "host1" && times.is_sorted(), "{drill}");
 }
+
+#[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
+fn a_guest_on_a_full_ceph_is_stalled_and_not_protected_until_there_is_room() {
+    let site = Site::armed();
+    let ceph = site.ceph();
+    site.start_writer("db", &site.rbd_disk(&ceph, "db"));
+    site.forecasts("db", "ok", Some("host1"));
+    ceph.run("rados", &["--pool", "vms", "put", "ballast", &site.image("ballast")]).unwrap();
+    let set_ratios = |ratio| {
+        for which in ["set-nearfull-ratio", "set-backfillfull-ratio", "set-full-ratio"] {
+            ceph.run("ceph", &["osd", which, ratio]).unwrap();
+        }
+    };
+    set_ratios("0.001");
+    until_within(Duration::from_secs(120), || site.show("db"), |row| row["state"] == "stalled");
+    let (code, said) = site.attempt("status --check");
+    has(&said, "it takes no writes");
+    has(&said, "0 of 1 guest");
+    assert_eq!(code, 4);
+
+    set_ratios("0.95");
+    site.turns_green();
+    site.kill(2);
+    site.writes(1, "db", '2');
+}

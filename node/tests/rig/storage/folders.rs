@@ -4,7 +4,7 @@ use quorumfence_faulty_disk::Disk;
 
 use super::servers::IMAGES;
 use crate::site::{Site, has, until};
-use crate::writer::{file_disk, raw_disk};
+use crate::writer::{file_disk, raw_disk, sh};
 
 fn mount(site: &Site, host: u8) {
     site.sh(host, &format!("mkdir -p {IMAGES}; mount --bind {} {IMAGES}", site.shared("export")));
@@ -149,4 +149,26 @@ fn a_guest_waits_for_a_lock_without_holding_up_others_and_can_be_stopped_meanwhi
     site.sh(3, "kill $(cat /run/old.pid /run/db.pid)");
     site.writes(1, "db", '2');
     assert_eq!(site.output(1, "old"), "");
+}
+
+#[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
+fn a_full_file_system_withholds_the_promise_and_not_the_recovery() {
+    let site = Site::armed();
+    let folder = site.shared("small");
+    // Mounts of one image share its loop device, and so its file system.
+    sh(&format!("mkdir {folder}; truncate -s 16M {folder}.img; mkfs.ext2 -q {folder}.img"));
+    let device = sh(&format!("losetup --find --show {folder}.img"));
+    let number = sh(&format!("stat -c '%Hr %Lr' {device}"));
+    (1..=3).for_each(|host| drop(site.sh(host, &format!("mknod {device} b {number}; mount {device} {folder}"))));
+    // It is detached when the last host ends.
+    sh(&format!("losetup --detach {device}"));
+    site.sh(2, &format!("cp --sparse=never {} {folder}/db", site.image("db")));
+    site.start_writer("db", &file_disk(&format!("{folder}/db")));
+    site.turns_green();
+    site.sh(2, &format!("! head -c 20M /dev/zero >{folder}/ballast"));
+    site.says("status", "may fail: its file system is full");
+    assert_eq!(site.attempt("status --check").0, 4);
+    site.kill(2);
+    site.writes(1, "db", '2');
 }

@@ -107,6 +107,8 @@ pub enum GuestEvent {
     MigrationAsked,
     /// It no longer waits for the guests that this start order puts first.
     WaitTimedOut(RuleId),
+    /// It was started on this host while another host was running it.
+    StartedTwice,
 }
 
 impl GuestAction {
@@ -245,6 +247,7 @@ impl fmt::Display for GuestEvent {
             Self::Fault(kind) => write!(f, "it {kind}"),
             Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
             Self::MigrationAsked => f.write_str("Nova is asked to live-migrate it away"),
+            Self::StartedTwice => f.write_str("it was started there while another host was running it"),
             Self::WaitTimedOut(rule) => {
                 write!(f, "its wait under rule {rule} has timed out, so it starts out of order")
             }

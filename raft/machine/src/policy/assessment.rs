@@ -1,66 +1,107 @@
-//! The assessment: whether each host would be fenced, and each of its guests started elsewhere.
+//! The forecast: whether each host would be fenced if it failed now, and each of its guests started elsewhere.
 //!
-//! It asks the functions that decide a real fence and a real recovery. What it cannot know is unknown, never fine.
+//! A guest's forecast is a chain. Each link takes some time, is certain to fail, or is unknown.
+//!
+//! | link | module |
+//! | --- | --- |
+//! | The cluster is allowed to fence the host. | `holds` |
+//! | A majority would vote it dead. | `voters` |
+//! | A device or a fallback would prove it off. | `fence`, with `devices` and `fallbacks` |
+//! | Another host would start the guest. | `plans` for libvirt, `nova` for OpenStack |
+//!
+//! The links ask the functions that decide a real fence and a real recovery. What all hosts have in common is worked out
+//! once; beyond that, the forecast of a host reads only that host and its guests.
+//!
+//! Invariant (L5): a guest counts as recovered only if every link is known to hold.
 
-mod cluster;
 mod devices;
 mod fallbacks;
 mod fence;
+mod holds;
 mod nova;
 pub(super) mod plans;
 mod voters;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use self::fence::FenceForecaster;
+use self::fence::{FenceForecaster, Fences};
+use self::holds::Holds;
 pub use self::plans::{LossPlans, plan_losses};
 use super::recovery::loss;
-use crate::protection::{Assessment, Code, Finding, Forecast, GuestForecast, Observations, Outlook};
+use crate::health::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
+use crate::protection::{Assessment, Code, Forecast, GuestForecast, Observations, Outlook};
 use crate::{Destination, Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, State, Store};
 
-/// Returns what would follow if any one host failed now. The plans may be a little older than the state.
-pub fn assess(state: &State, observations: &Observations, plans: &LossPlans) -> Assessment {
-    let mut assessor = Assessor::new(state, observations, plans);
-    for host in state.hosts() {
-        assessor.add_host(host, None);
+/// A link that holds, and takes no time.
+const AT_ONCE: Outlook = Outlook::After(Millis::ZERO);
+
+/// The time that a link would take, or why it cannot be counted on.
+type Estimate = Result<Millis, Gap>;
+
+/// The reason why a link cannot be counted on.
+#[derive(Debug, Clone)]
+struct Gap {
+    finding: Box<Finding>,
+    /// Whether the link would fail. Otherwise that is unknown.
+    is_certain: bool,
+}
+
+impl Gap {
+    fn certain(finding: Finding) -> Self {
+        Self { finding: Box::new(finding), is_certain: true }
     }
-    assessor.add_unknown_hosts();
-    assessor.add_down_servers();
+
+    fn unknown(finding: Finding) -> Self {
+        Self { finding: Box::new(finding), is_certain: false }
+    }
+
+    /// Lists its finding, and returns the link's outlook.
+    fn report(self, findings: &mut Findings) -> Outlook {
+        let words = findings.add(*self.finding);
+        if self.is_certain { Outlook::Blocked(words) } else { Outlook::Unknown(words) }
+    }
+
+    /// Returns the link's outlook, and lists its finding only if a guest turns out to depend on it.
+    fn hold_back(self, findings: &mut Findings) -> Outlook {
+        let words = findings.hold_back(*self.finding);
+        if self.is_certain { Outlook::Blocked(words) } else { Outlook::Unknown(words) }
+    }
+}
+
+/// Returns what would follow if any one host failed now. The plans may be a little older than the state.
+///
+/// This is only the forecast. [`crate::health::health`] also judges the present, and says whether a person is needed.
+pub fn assess(state: &State, observations: &Observations, plans: &LossPlans) -> Assessment {
+    assess_each_host(state, observations, plans, &mut Findings::default())
+}
+
+pub(crate) fn assess_each_host(
+    state: &State,
+    observations: &Observations,
+    plans: &LossPlans,
+    findings: &mut Findings,
+) -> Assessment {
+    let mut assessor = Assessor::new(state, observations, plans, findings);
+    for host in state.hosts() {
+        assessor.add_host(host, &[host]);
+    }
+    assessor.add_unknown_compute_hosts();
+    for (host, id, server) in state.down_servers() {
+        assessor.add_down_guest(id, server.printable_name(id), &host.id);
+    }
     assessor.finish()
 }
 
 /// Returns what would follow for these hosts and their guests if they all failed at once.
 pub fn assess_loss(state: &State, observations: &Observations, lost: &BTreeSet<HostId>) -> Assessment {
     let plans = plans::plan_loss(state, lost, &observations.hypervisors_down());
-    let mut assessor = Assessor::new(state, observations, &plans);
-    for host in lost.iter().filter_map(|id| state.host(id)) {
-        assessor.add_host(host, Some(lost));
+    let mut findings = Findings::default();
+    let mut assessor = Assessor::new(state, observations, &plans, &mut findings);
+    let lost = Vec::from_iter(lost.iter().filter_map(|id| state.host(id)));
+    for host in &lost {
+        assessor.add_host(host, &lost);
     }
     assessor.finish()
-}
-
-impl Observations {
-    /// Returns the hosts whose hypervisor does not answer, as the leader has heard it: that is what a recovery goes by.
-    pub fn hypervisors_down(&self) -> BTreeSet<HostId> {
-        let leader = self.leader.and_then(|leader| self.controllers.get(&leader));
-        leader.or(self.controllers.values().next()).map(|seen| seen.hypervisors_down.clone()).unwrap_or_default()
-    }
-}
-
-/// The findings of an assessment, each once.
-#[derive(Debug, Default)]
-struct Findings(BTreeMap<(Code, String), Arc<Finding>>);
-
-impl Findings {
-    fn add(&mut self, finding: Finding) -> Arc<Finding> {
-        Arc::clone(self.0.entry((finding.code, finding.subject.clone())).or_insert_with(|| Arc::new(finding)))
-    }
-}
-
-/// Returns a finding about a guest.
-fn of_guest(code: Code, (id, name): (InstanceId, &str), what: &str, advice: impl Into<String>) -> Finding {
-    Finding { name: name.into(), ..Finding::new(code, id, format!("{name} {what}"), advice) }
 }
 
 /// Returns whether a libvirt guest is protected, and runs or should.
@@ -69,89 +110,119 @@ fn is_assessed(guest: &Instance) -> bool {
     loss::is_recovered(guest) || (guest.ha_enabled && is_down)
 }
 
+/// Returns the protected guests and servers of a host.
+fn protected_guests(state: &State, observations: &Observations, host: &Host) -> Vec<InstanceId> {
+    let guests = state.instances_of(&host.id).filter(|guest| is_assessed(guest));
+    let servers = observations.servers_of(host).iter().filter(|server| server.is_opted_in);
+    guests.map(|guest| guest.id).chain(servers.map(|server| server.id)).collect()
+}
+
+/// The last link of one guest's chain: from the proof until it runs again.
+struct Restart {
+    id: InstanceId,
+    name: String,
+    target: Option<HostId>,
+    outlook: Outlook,
+}
+
 struct Assessor<'a> {
     state: &'a State,
     observations: &'a Observations,
     plans: &'a LossPlans,
+    holds: Holds<'a>,
     fences: FenceForecaster<'a>,
     nova: nova::Cloud<'a>,
     /// Whether the controllers can open the stored secrets.
     secrets: Outlook,
-    findings: Findings,
+    findings: &'a mut Findings,
     result: Assessment,
 }
 
 impl<'a> Assessor<'a> {
-    fn new(state: &'a State, observations: &'a Observations, plans: &'a LossPlans) -> Self {
-        let mut findings = Findings::default();
-        let fences = FenceForecaster::new(state, observations, &mut findings);
-        let nova = nova::Cloud::new(state, observations, &mut findings);
-        let secrets = cluster::secrets(observations, &mut findings);
-        Self { state, observations, plans, fences, nova, secrets, findings, result: Assessment::default() }
+    fn new(state: &'a State, observations: &'a Observations, plans: &'a LossPlans, findings: &'a mut Findings) -> Self {
+        Self {
+            state,
+            observations,
+            plans,
+            holds: Holds::new(state, observations, findings),
+            fences: FenceForecaster::new(state, observations, findings),
+            nova: nova::Cloud::new(state, observations, findings),
+            secrets: check_secrets(observations, findings),
+            findings,
+            result: Assessment::default(),
+        }
     }
 
-    /// `lost` are all hosts that fail, if it is not this one alone.
-    fn add_host(&mut self, host: &'a Host, lost: Option<&BTreeSet<HostId>>) {
-        let fences = self.fences.forecast(host, lost, &mut self.findings);
-        let evacuation_off = self.fences.evacuation_off(host, &mut self.findings);
-        if let Some(finding) = weak_key(host) {
-            self.findings.add(finding);
+    /// `lost` are the hosts that fail together, with this one among them.
+    fn add_host(&mut self, host: &'a Host, lost: &[&Host]) {
+        let permission = self.holds.permission_to_fence(host, lost, self.findings);
+        let fences = self.fences.forecast(host, lost, &permission, self.findings);
+        let evacuation = self.holds.permission_to_evacuate(host, self.findings);
+        report_warning_signs(host, self.findings);
+
+        let mut restarts = self.nova.restarts(host, lost, self.findings);
+        for server in self.observations.servers_of(host) {
+            self.result.not_opted_in += u32::from(!server.is_opted_in);
         }
-        let mut recoveries = Vec::new();
-        for guest in self.state.instances_of(&host.id).filter(|_| !self.state.platform(&host.id).is_nova()) {
-            if is_assessed(guest) {
-                let (target, outlook) = self.recovery_of(guest);
-                recoveries.push((guest.id, guest.name.clone(), target, outlook));
-            } else if guest.state.dies_with_its_owner() {
-                self.result.not_opted_in += 1;
+        if !self.state.platform(&host.id).is_nova() {
+            for guest in self.state.instances_of(&host.id) {
+                let runs = guest.state.dies_with_its_owner();
+                if !is_assessed(guest) {
+                    self.result.not_opted_in += u32::from(runs);
+                } else if guest.recovery.is_some() || !runs {
+                    self.add_down_guest(guest.id, guest.name.clone(), &host.id);
+                } else {
+                    restarts.push(self.restart_of(guest));
+                }
             }
         }
-        for (server, outlook) in self.nova.recoveries(host, lost, &mut self.findings) {
-            match outlook {
-                Some(outlook) => recoveries.push((server.id, server.name.clone(), None, outlook)),
-                None => self.result.not_opted_in += 1,
-            }
-        }
-        for (id, name, target, recovery) in recoveries {
-            let is_down = recovery.obstacle().is_some_and(|obstacle| obstacle.code == Code::Down);
-            let recovery = evacuation_off.clone().filter(|_| !is_down).map_or(recovery, Outlook::Blocked);
-            let recovery = recovery.then(&self.secrets);
-            let fence = self.fences.of_guest(&fences, host, id);
-            let outlooks =
-                fence.0.each_ref().map(|fenced| if is_down { recovery.clone() } else { fenced.then(&recovery) });
-            let guest = GuestForecast { name, host: host.id.clone(), target, forecast: Forecast(outlooks) };
-            self.result.guests.insert(id, guest);
+        for restart in restarts {
+            self.add_guest(host, &fences, &evacuation, restart);
         }
         if !matches!(host.state, HostState::Fenced { .. }) {
-            self.result.hosts.insert(host.id.clone(), self.fences.of_host(fences, host));
+            self.result.hosts.insert(host.id.clone(), self.fences.for_all_guests(fences, host));
         }
     }
 
-    /// Returns where a libvirt guest would run once its host is fenced, and its outlook from then on.
-    fn recovery_of(&mut self, guest: &Instance) -> (Option<HostId>, Outlook) {
-        let named = (guest.id, guest.name.as_str());
-        if guest.recovery.is_some() || !guest.state.dies_with_its_owner() {
-            return (None, down(named));
-        }
-        // Its host's findings say why nothing is planned.
+    fn add_guest(&mut self, host: &Host, fences: &Fences, evacuation: &Outlook, restart: Restart) {
+        let Restart { id, name, target, outlook } = restart;
+        let recovery = evacuation.then(&outlook).then(&self.secrets);
+        let fence = self.fences.for_guest(fences, host, id);
+        let forecast = Forecast::by(|failure| fence.of(failure).then(&recovery));
+        self.result.guests.insert(id, GuestForecast { name, host: host.id.clone(), target, forecast });
+    }
+
+    fn restart_of(&mut self, guest: &Instance) -> Restart {
+        let mut restart = Restart { id: guest.id, name: guest.name.clone(), target: None, outlook: AT_ONCE };
+        // Nothing is planned for it, and an earlier link says why.
         if loss::without_recovery(self.state, guest).is_some() {
-            return (None, Outlook::After(Millis::ZERO));
+            return restart;
         }
         let Some(plan) = self.plans.of(guest) else {
+            let text = format!("{} has no plan for the loss of its host yet", guest.name);
             let advice =
                 "That takes some seconds. If it lasts, the segment is too full to plan every loss; add a host.";
-            let finding = of_guest(Code::NotPlanned, named, "has no plan for the loss of its host yet", advice);
-            return (None, Outlook::Unknown(self.findings.add(finding.needs_person_if(self.plans.is_cut_short))));
+            let grace = if self.plans.is_cut_short { Millis::ZERO } else { UNKNOWN_GRACE };
+            let finding = Finding::new(Code::NotPlanned, guest, text).advise(advice, []).after(grace);
+            return Restart { outlook: Gap::unknown(finding).report(self.findings), ..restart };
         };
-        if let Outlook::Blocked(finding) | Outlook::Unknown(finding) = &plan.outlook {
-            self.findings.0.insert((finding.code, finding.subject.clone()), Arc::clone(finding));
+        if let Destination::Host { host, .. } = &plan.destination {
+            restart.target = Some(host.clone());
         }
-        let target = if let Destination::Host { host, .. } = &plan.destination { Some(host.clone()) } else { None };
-        (target, plan.outlook.clone())
+        restart.outlook = match &plan.estimate {
+            // What stalls it here may well stall it on its target.
+            Ok(_) if self.state.why_not_working(guest).is_some() => {
+                let finding = Finding::note(Code::Down, guest, format!("{} is stalled", guest.name));
+                Gap::unknown(finding.advise("{} says why.", [Op::Status.plain()])).hold_back(self.findings)
+            }
+            Ok(time) => Outlook::After(*time),
+            Err(gap) => gap.clone().report(self.findings),
+        };
+        restart
     }
 
     /// Adds the servers of the compute hosts that have not joined.
-    fn add_unknown_hosts(&mut self) {
+    fn add_unknown_compute_hosts(&mut self) {
         for (host, servers) in self.observations.servers.iter().filter(|(host, _)| self.state.host(host).is_none()) {
             for server in servers {
                 if !server.is_opted_in {
@@ -159,45 +230,64 @@ impl<'a> Assessor<'a> {
                     continue;
                 }
                 let text = format!("compute host {host} runs protected servers, and has not joined");
-                let advice = "Install its agent, join it and enrol it in a segment of Nova.";
-                let plural = "compute hosts run protected servers, and have not joined".into();
-                let finding = Finding { plural, ..Finding::new(Code::NotEnrolled, host, text, advice) };
-                let outlook = Outlook::Blocked(self.findings.add(finding));
+                let finding = Finding::new(Code::NotEnrolled, Subject::Host(host.clone()), text)
+                    .plural("compute hosts run protected servers, and have not joined")
+                    .advise("Install its agent, join it and enrol it in a segment of Nova.", []);
+                let outlook = Gap::certain(finding.blocking_arming()).report(self.findings);
                 self.add_unplaced(server.id, server.name.clone(), host, &outlook);
             }
         }
     }
 
-    fn add_down_servers(&mut self) {
-        for (host, id, server) in self.state.down_servers() {
-            let name = server.printable_name(id);
-            let outlook = down((id, &name));
-            self.add_unplaced(id, name, &host.id, &outlook);
-        }
+    fn add_down_guest(&mut self, id: InstanceId, name: String, host: &HostId) {
+        // The finding about the guest's present state says why it is down, and takes the place of this one.
+        let finding = Finding::note(Code::Down, Subject::guest(id, &name), format!("{name} is down already"));
+        let outlook = Gap::certain(finding.advise("{} says why.", [Op::Status.plain()])).hold_back(self.findings);
+        self.add_unplaced(id, name, host, &outlook);
     }
 
     fn add_unplaced(&mut self, id: InstanceId, name: String, host: &HostId, outlook: &Outlook) {
-        let forecast = Forecast([(); 3].map(|()| outlook.clone()));
+        let forecast = Forecast::by(|_| outlook.clone());
         self.result.guests.insert(id, GuestForecast { name, host: host.clone(), target: None, forecast });
     }
 
     fn finish(self) -> Assessment {
-        Assessment { findings: self.findings.0.into_values().collect(), ..self.result }
+        Assessment { findings: self.findings.quotes(), ..self.result }
     }
 }
 
-/// A recovery removes the dead host's locks itself, so this stands only in the way of a restart after a crash.
-fn weak_key(host: &Host) -> Option<Finding> {
-    let mut readings = host.storage().filter(|_| host.up_boot().is_some())?.stores.iter();
-    let (store, reading) = readings.find(|(store, reading)| {
-        matches!(store, Store::Ceph(_)) && !reading.identity.is_empty() && !reading.problem.is_empty()
-    })?;
-    let text = format!("the key of host {} for the {store} is too weak: {}", host.id, reading.problem);
-    let advice = "Change its capabilities with 'ceph auth caps', and keep those that it has for other pools.";
-    Some(Finding::new(Code::WeakStorageKey, &host.id, text, advice))
+/// Returns whether every controller can open the stored secrets. Any of them may lead by the time that one is needed.
+fn check_secrets(observations: &Observations, findings: &mut Findings) -> Outlook {
+    let mut outlook = AT_ONCE;
+    for (id, seen) in &observations.controllers {
+        let Some(which) = &seen.unreadable_secrets else { continue };
+        let finding =
+            Finding::new(Code::SecretsUnreadable, *id, format!("the cluster key of {id} does not open {which}"));
+        let advice = "Give it the cluster.key and cluster.key.history of a controller that has no such finding, and \
+                      restart it. If all have it, enter those secrets again.";
+        outlook = outlook.then(&Gap::unknown(finding.advise(advice, [])).report(findings));
+    }
+    outlook
 }
 
-/// [`State::guest_problems`] says why.
-fn down(guest: (InstanceId, &str)) -> Outlook {
-    Outlook::Blocked(Arc::new(of_guest(Code::Down, guest, "is down already", "'quorumfence status' says why.")))
+/// Reports what casts doubt on a host's recoveries without breaking a link.
+fn report_warning_signs(host: &Host, findings: &mut Findings) {
+    let id = &host.id;
+    if let Some(drill) = host.life.recovery_drill.as_deref()
+        && !drill.is_open()
+        && drill.failure.is_some()
+    {
+        let finding = Finding::new(Code::DrillFailed, host, format!("host {id} {drill}"));
+        findings.add(finding.advise("Correct the cause, and repeat the drill.", []));
+    }
+    let Some(storage) = host.storage() else { return };
+    for (store, reading) in &storage.stores {
+        // A recovery removes the dead host's locks itself, so a weak key hinders only a restart after a crash.
+        let has_weak_key = matches!(store, Store::Ceph(_)) && reading.is_identified() && !reading.problem.is_empty();
+        if has_weak_key && host.up_boot().is_some() {
+            let text = format!("the key of host {id} for the {store} is too weak: {}", reading.problem);
+            let advice = "Change its capabilities with 'ceph auth caps', and keep those that it has for other pools.";
+            findings.add(Finding::new(Code::WeakStorageKey, host, text).advise(advice, []));
+        }
+    }
 }

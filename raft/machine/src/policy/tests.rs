@@ -4,6 +4,7 @@ mod assessment;
 mod capacity;
 mod evidence;
 mod fleet;
+mod health;
 mod limits;
 mod placement_rules;
 mod planner;

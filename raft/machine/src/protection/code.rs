@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::ConditionKind;
+
 /// What the subject of a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
@@ -77,6 +79,16 @@ codes! {
         "Its old guests may still use the network, and those with a disk outside Ceph are not recovered.";
     BlocklistFailing = "blocklist_failing", Host, "",
         "Its fence or its admission waits, and an entry that vanishes is not noticed.";
+    Unguarded = "unguarded", Host, "hosts have no start guard, and definitions of other hosts' guests",
+        "'virsh start' or libvirt-guests there would run them twice.";
+    Autostarts = "autostarts", Host, "hosts start protected guests by themselves when they boot",
+        "When it comes back after a fence they run there and on the host that they were moved to.";
+    DeviceUnidentified = "device_unidentified", Host, "hosts have a device whose UUID identifies nothing",
+        "Nothing shows which machine it switches. If two addresses were swapped, a fence powers off the wrong host.";
+    OutletMissing = "outlet_missing", Host, "levels have fewer outlets than their host has power supplies",
+        "A host runs on any one of them, so the level can read off while the guests run.";
+    UnsafeTiming = "unsafe_timing", Cluster, "",
+        "A delayed power-off may hit a host that has rejoined and is running guests.";
     StormLimit = "storm_limit", Cluster, "",
         "A host that does not read off waits for a person, and so do its guests.";
     NeverArmed = "never_armed", Cluster, "",
@@ -119,6 +131,8 @@ codes! {
         "While that controller leads, a dead host is powered off and its servers stay down.";
     CloudListStale = "cloud_list_stale", Cluster, "",
         "While Nova does not answer, dead hosts are fenced and their servers wait.";
+    ProtectionLost = "protection_lost", Guest, "guests have lost their protection",
+        "Nobody has switched it off. If its host dies, it stays down.";
     Pinned = "pinned", Guest, "guests cannot leave their host",
         "If its host dies, it stays down until that host is back.";
     NoTarget = "no_target", Guest, "guests have no other host that can start them",
@@ -141,6 +155,12 @@ codes! {
         "A real recovery may fail in the same way.";
     VoterMissing = "voter_missing", Controller, "",
         "The cluster is closer to losing its quorum, which stops fencing.";
+    NoComputeService = "no_compute_service", Host, "hosts do not match exactly one compute service",
+        "If it dies, it is powered off and its servers stay down.";
+    NotHeard = "not_heard", Host, "",
+        "If most controllers miss its heartbeats, it may be powered off while it is running.";
+    LinkBroken = "link_broken", Controller, "",
+        "While a controller leads that does not reach it, it counts as dead.";
     Fenced = "fenced", Host, "",
         "Its segment has one host fewer.";
     AgentCrashing = "agent_crashing", Host, "",
@@ -153,8 +173,8 @@ codes! {
         "If this lasts, it takes no guests. Its own stay where they are.";
     MonitorError = "monitor_error", Host, "",
         "Failures that this monitor would find are not noticed.";
-    DeviceDistrusted = "device_distrusted", Host, "",
-        "No fence uses its level.";
+    DeviceDistrusted = "device_distrusted", Host, "hosts have a distrusted fencing device",
+        "It switches another machine, misses a power feed, or is wrong about the power.";
     LevelUnconfirmed = "level_unconfirmed", Host, "",
         "Nothing shows that the level stops this host.";
     OutletsFailing = "outlets_failing", Host, "hosts have outlets that do not answer",
@@ -189,6 +209,38 @@ codes! {
         "If it hangs, it gets the full wait.";
     NoOutlets = "no_outlets", Host, "hosts have no switched outlets",
         "If it goes dark together with its BMC, its guests wait for a person.";
+    GuardNotLoaded = "guard_not_loaded", Host, "hosts have a libvirt that has not loaded the start guard",
+        "A host that returns from a fence could start its former guests a second time.";
+    StorageDiffers = "storage_differs", Host, "",
+        "A guest is not started there, or is started on other storage.";
+    SharedLink = "shared_link", Host, "hosts send network and storage heartbeats over one link",
+        "An outage of that link stops both kinds of heartbeat, so 15 s of it can get a healthy host powered off.";
+    LevelFailing = "level_failing", Host, "hosts have a fencing level that does not work",
+        "Another level works, so a fence has less to fall back on, or takes longer.";
+    NeverDrilled = "never_drilled", Host, "hosts have a fencing device that was never drilled",
+        "Reading a device does not show that it can cut this host's power.";
+    WeakProbes = "weak_probes", Host, "",
+        "If only its agent fails, it is taken for dead although its guests are running.";
+    AgentLimited = "agent_limited", Host, "",
+        "The cluster cannot use the host as its segment intends.";
+    HastySegment = "hasty_segment", Segment, "",
+        "A short network outage powers healthy hosts off. A longer wait does not delay a host that reads off.";
+    SlowHeartbeats = "slow_heartbeats", Cluster, "",
+        "A single heartbeat that is late makes every controller ask that host's BMC.";
+    NoneProtected = "none_protected", Cluster, "",
+        "Nothing starts elsewhere when a host dies.";
+    WeakWitness = "weak_witness", Cluster, "",
+        "With two hosts, every decision needs the witness.";
+    ClusterSetup = "cluster_setup", Cluster, "",
+        "The cluster tolerates less than it could.";
+    ControllerSetup = "controller_setup", Controller, "",
+        "That controller may not do its part.";
+    CloudSetup = "cloud_setup", Controller, "",
+        "An evacuation may fail, or the credential may leak.";
+    ClocksApart = "clocks_apart", Cluster, "",
+        "Logs and the history show times in the wrong order, and a new certificate may not be valid yet. Fencing does not depend on these clocks.";
+    NotExamined = "not_examined", Controller, "",
+        "The report of the doctor is not complete.";
 }
 
 impl Code {
@@ -202,9 +254,51 @@ impl Code {
         format!("deploy/docs/findings.md#{self}")
     }
 
+    /// Returns the rest of a sentence that begins with "The host is", for the codes that `host list` shows.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most codes are not shown there")]
+    pub fn host_condition(self) -> Option<&'static str> {
+        Some(match self {
+            Self::FencedButAlive => "running although declared fenced",
+            Self::Silent => "silent",
+            Self::Off => "off and not recovered",
+            Self::Degraded => "degraded (running, but the agent does not report)",
+            Self::Rebooting => "rebooting",
+            Self::AgentStopped => "without an agent (planned stop)",
+            Self::Quarantined => "quarantined (lost three times in an hour)",
+            Self::Fenced => "fenced",
+            Self::AgentCrashing => "degraded (the agent keeps crashing)",
+            Self::HypervisorDown => "degraded (the hypervisor does not answer)",
+            Self::Unfenceable => "unfenceable (no usable fencing level answers)",
+            Self::DeviceDistrusted => {
+                "enrolled with a distrusted fencing device (it read off while the host ran, or failed a drill)"
+            }
+            Self::LevelUnconfirmed => "enrolled with a fencing level that is neither drilled nor vouched for",
+            Self::ProbesNotSent => "unfenceable when silent (a probe cannot be sent)",
+            Self::NoFencingDevice => "unfenceable (no fencing device)",
+            Self::ServiceFailed => "degraded (a service has failed)",
+            Self::StorageLost => "cut off from shared storage",
+            Self::MonitorError => "not monitored as configured",
+            _ => return None,
+        })
+    }
+
     /// Returns whether an operator may accept it. No reason makes a second copy or a lost quorum harmless.
     pub fn can_be_accepted(self) -> bool {
         ![Self::RunsTwice, Self::FencedButAlive, Self::BlocklistVanished, Self::NoQuorum].contains(&self)
+    }
+}
+
+impl From<ConditionKind> for Code {
+    fn from(kind: ConditionKind) -> Self {
+        match kind {
+            ConditionKind::FencedButAlive => Self::FencedButAlive,
+            ConditionKind::Silent => Self::Silent,
+            ConditionKind::Off => Self::Off,
+            ConditionKind::Degraded => Self::Degraded,
+            ConditionKind::Rebooting => Self::Rebooting,
+            ConditionKind::AgentStopped => Self::AgentStopped,
+            ConditionKind::Quarantined => Self::Quarantined,
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{BootId, ClusterTime, ControllerId, HostId, InstanceId, Millis, Outcome, Power, WallMillis};
+use crate::{BootId, ClusterTime, ControllerId, Host, HostId, InstanceId, Millis, Outcome, Power, State, WallMillis};
 
 /// What the controllers observe at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,6 +21,30 @@ pub struct Observations {
     pub stale_servers: Option<String>,
     /// Whether that is because Nova keeps failing.
     pub has_nova_failed: bool,
+}
+
+impl Observations {
+    /// Returns what the leader observes, if there is one and it could be asked.
+    pub(crate) fn of_leader(&self) -> Option<&ControllerObservation> {
+        self.controllers.get(&self.leader?)
+    }
+
+    /// Returns whether a member answers the leader. Without a word from the leader, none counts as silent.
+    pub(crate) fn answers_leader(&self, member: ControllerId) -> bool {
+        self.of_leader().is_none_or(|leader| leader.answering.contains(&member))
+    }
+
+    /// Returns the hosts whose hypervisor does not answer, as the leader has heard it: that is what a recovery goes by.
+    pub fn hypervisors_down(&self) -> BTreeSet<HostId> {
+        match self.of_leader().or(self.controllers.values().next()) {
+            Some(seen) => seen.hypervisors_down.clone(),
+            None => BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn servers_of(&self, host: &Host) -> &[ServerObservation] {
+        self.servers.get(&host.id).map(Vec::as_slice).unwrap_or_default()
+    }
 }
 
 /// What one controller observes.
@@ -52,6 +76,28 @@ pub struct ControllerObservation {
     pub ceph_checks: BTreeMap<String, String>,
     /// The hosts whose BMC heartbeat it has tried to read, each with why that does not count. Empty texts mean success.
     pub timers: BTreeMap<HostId, String>,
+}
+
+impl ControllerObservation {
+    /// Returns the host that the controller runs on, directly or in a guest.
+    pub(crate) fn host<'a>(&self, state: &'a State) -> Option<&'a Host> {
+        let boot = self.boot?;
+        state.hosts().find(|host| host.agent.as_ref().is_some_and(|agent| agent.boot == boot))
+    }
+
+    /// Returns the controller's last check of a level.
+    pub(crate) fn check(&self, host: &Host, level: u8) -> Option<&LevelCheck> {
+        self.levels.get(&host.id)?.get(&level)
+    }
+
+    /// Returns the failures of a host's usable levels, if the controller has checked them all and none works.
+    pub(crate) fn why_unfenceable(&self, host: &Host) -> Option<String> {
+        let mut failures = Vec::new();
+        for (number, _) in (0..).zip(host.levels()).filter(|(_, level)| level.is_usable()) {
+            failures.push(self.check(host, number)?.failure.as_deref()?);
+        }
+        if failures.is_empty() { None } else { Some(failures.join("; ")) }
+    }
 }
 
 /// One controller's last check of one fencing level.

@@ -7,11 +7,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::health::named;
 use crate::time::span;
 use crate::{Actor, Millis, WallMillis};
-
-/// Subjects that a message names.
-const NAMES_SHOWN: usize = 5;
 
 /// The record of one code.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -93,10 +91,7 @@ impl fmt::Display for FindingEvent {
             Self::Reopened { code, subject } => write!(f, "{} is no longer accepted", title(code, subject)),
             Self::Began { text, .. } => f.write_str(text),
             Self::Ended { code, subjects } => {
-                let mut names = Vec::from_iter(subjects.values().take(NAMES_SHOWN).map(String::as_str)).join(", ");
-                if let more @ 1.. = subjects.len().saturating_sub(NAMES_SHOWN) {
-                    names += &format!(" and {more} more");
-                }
+                let names = named(&Vec::from_iter(subjects.values().cloned()));
                 write!(f, "{} no longer needs a person", title(code, &names))
             }
             Self::QuorumRegained { lasted: Some(lasted), .. } => {

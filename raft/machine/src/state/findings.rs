@@ -36,12 +36,22 @@ impl State {
 
     /// Returns the unexpired acceptance that covers a finding: the one for its subject, or else the one for its code.
     pub fn acceptance(&self, code: &str, subject: &str, now: WallMillis) -> Option<&Acceptance> {
+        self.covering_acceptance(code, subject, now).map(|(_, acceptance)| acceptance)
+    }
+
+    /// Returns a finding's [`Self::acceptance`], with the subject that it was given for.
+    pub(crate) fn covering_acceptance(
+        &self,
+        code: &str,
+        subject: &str,
+        now: WallMillis,
+    ) -> Option<(&String, &Acceptance)> {
         let accepted = &self.finding_record(code)?.accepted;
         for key in [subject, ALL_SUBJECTS] {
-            let Some(acceptance) = accepted.get(key) else { continue };
+            let Some((key, acceptance)) = accepted.get_key_value(key) else { continue };
             let has_expired = acceptance.until.is_some_and(|until| until <= now);
             if !has_expired {
-                return Some(acceptance);
+                return Some((key, acceptance));
             }
         }
         None

@@ -136,7 +136,7 @@ impl Instance {
     }
 
     /// Returns the open request that wants the guest running.
-    fn request_to_run(&self) -> Option<&GuestRequest> {
+    pub(crate) fn request_to_run(&self) -> Option<&GuestRequest> {
         self.tracking.requests.iter().find(|request| request.action.wants_running())
     }
 

@@ -36,6 +36,7 @@ fn of_details(details: &GuestDetails) -> Version {
         stall,
         size,
         answers,
+        notes,
     } = details;
     newest([
         Version::GUARDS_GUESTS,
@@ -47,6 +48,7 @@ fn of_details(details: &GuestDetails) -> Version {
         if_set(stall, Version::RECORDS_GUESTS),
         if_set(size, Version::RECORDS_GUESTS),
         if_set(answers, Version::RECORDS_GUESTS),
+        if_set(notes, Version::HAS_GUEST_NOTES),
     ])
 }
 

@@ -1,10 +1,10 @@
 //! Seeds that test the forecast: a fleet gets random defects and settles, and then one host fails.
 //!
 //! Every defect is one that the cluster can notice. Those that only a drill finds, such as a BMC that ignores orders, are
-//! left out.
+//! left out. One seed in five has routine work in place of defects, and any alarm in it is needless.
 
 use quorumfence_machine::protection::HostFailure;
-use quorumfence_machine::{HostId, Millis};
+use quorumfence_machine::{HostId, Millis, Platform};
 
 use super::{Run, host};
 use crate::fault::{Deed, Fault, ProtectionDeed};
@@ -22,16 +22,36 @@ const OUTCOME: Millis = Millis(110_000);
 impl Run {
     /// Returns the run of a seed that compares a forecast with what follows.
     pub fn with_forecast(seed: u64) -> Self {
+        Self::forecast_on(Platform::Libvirt, seed)
+    }
+
+    /// Returns such a run where the guests are Nova's servers.
+    pub fn with_forecast_on_nova(seed: u64) -> Self {
+        Self::forecast_on(Platform::Nova, seed)
+    }
+
+    /// Returns whether nothing but routine work comes before the forecast.
+    pub(super) fn is_ordinary_day(&self) -> bool {
+        let Some((_, before)) = self.script.as_ref().and_then(|script| script.actions.split_last()) else {
+            return false;
+        };
+        self.shape.forecast && self.shape.room_for.is_none() && before == routine(self.seed, &self.shape)
+    }
+
+    fn forecast_on(platform: Platform, seed: u64) -> Self {
         let mut rng = Rng::new(seed, "defects");
-        let shape = shape(seed, &mut rng);
+        let mut shape = Shape { nova: platform.is_nova(), defined: !platform.is_nova(), ..shape(seed, &mut rng) };
         let victim = u8::try_from(rng.between(1, shape.hosts.into())).unwrap_or(1);
-        let defects = Defects { shape: &shape, victim, rng: &mut rng }.draw();
-        let (mut actions, mut at) = (Vec::new(), Millis::ZERO);
-        for line in defects {
-            at = at + STEP;
-            actions.push(Action { at, fault: line.parse().expect("the defects are written in the script's language") });
+        let mut actions = Vec::new();
+        if seed.is_multiple_of(5) {
+            shape.room_for = None;
+            actions = routine(seed, &shape);
+        } else {
+            for (step, line) in (1..).zip(Defects { shape: &shape, victim, rng: &mut rng }.draw()) {
+                actions.push(action(STEP.times(step), &line));
+            }
         }
-        at = at + SETTLE + STEP;
+        let at = actions.last().map_or(Millis::ZERO, |last| last.at) + SETTLE + STEP;
         let failure = *rng
             .pick(&[
                 HostFailure::PowerLoss,
@@ -49,6 +69,37 @@ impl Run {
     }
 }
 
+fn action(at: Millis, line: &str) -> Action {
+    Action { at, fault: line.parse().expect("the defects are written in the script's language") }
+}
+
+/// Returns three pieces of work that must raise no alarm.
+fn routine(seed: u64, shape: &Shape) -> Vec<Action> {
+    let mut rng = Rng::new(seed, "routine");
+    let mut actions = Vec::new();
+    for turn in 0..3 {
+        let number = rng.between(1, shape.hosts.into());
+        let next = number % u64::from(shape.hosts) + 1;
+        let controller = rng.between(1, shape.controllers.into());
+        let lines = match rng.below(if shape.nova { 4 } else { 7 }) {
+            0 => vec![format!("host host{number} planned-restart")],
+            1 => vec![format!("controller {controller} kill"), format!("controller {controller} start")],
+            2 => vec![format!("hypervisor host{number} hangs"), format!("hypervisor host{number} works")],
+            3 => vec![
+                format!("operator start-maintenance host{number}"),
+                format!("operator end-maintenance host{number}"),
+            ],
+            4 => vec![format!("host host{number} boot-time 20s"), format!("host host{number} planned-reboot")],
+            5 => vec![format!("operator drain host{number}"), format!("operator end-maintenance host{number}")],
+            _ => vec![format!("instance vm{number}a migrate host{next}")],
+        };
+        for (step, line) in (1..).zip(lines) {
+            actions.push(action(SETTLE.times(turn) + STEP.times(10 * step), &line));
+        }
+    }
+    actions
+}
+
 fn shape(seed: u64, rng: &mut Rng) -> Shape {
     let usual = Plan::of(seed).shape;
     let spare = u8::try_from(rng.below(2)).unwrap_or(0);
@@ -56,7 +107,6 @@ fn shape(seed: u64, rng: &mut Rng) -> Shape {
         hosts: usual.hosts.min(5),
         room_for: rng.percent(25).then_some(usual.instances_per_host + spare),
         ping: rng.percent(50),
-        defined: true,
         monitors: rng.percent(40),
         versions: false,
         forecast: true,
@@ -85,10 +135,11 @@ impl Defects<'_> {
             lines.extend(self.rng.percent(80).then(|| format!("operator vouch {host}")));
         }
         for _ in 0..self.rng.below(4) {
-            let defect = match self.rng.below(4) {
+            let defect = match self.rng.below(5) {
                 0 => self.of_devices(),
                 1 => self.of_voters(),
                 2 => self.of_targets(),
+                3 => self.of_probes(),
                 _ => self.of_policy(),
             };
             lines.extend(defect);
@@ -151,12 +202,28 @@ impl Defects<'_> {
         }
     }
 
+    fn of_probes(&mut self) -> Vec<String> {
+        let host = if self.rng.percent(50) { host(self.victim) } else { self.other() };
+        vec![match self.rng.below(if self.shape.nova { 8 } else { 6 }) {
+            0 => format!("host {host} checks-fail"),
+            1 => format!("host {host} checks-time-out"),
+            2 => format!("host {host} checks-babble"),
+            3 => format!("hypervisor {host} hangs"),
+            4 => format!("bmc {host} says-off"),
+            5 => format!("bmc {host} slow 30s"),
+            6 => "nova silent".into(),
+            _ => "nova refuses-login".into(),
+        }]
+    }
+
     fn of_policy(&mut self) -> Vec<String> {
         let victim = self.victim;
         match self.rng.below(8) {
             0 => vec!["operator disarm".into()],
             1 => vec!["operator segment off".into()],
             2 => vec![format!("operator start-maintenance {}", self.mostly_victim())],
+            // Placement rules are for libvirt's guests.
+            3 | 4 if self.shape.nova => Vec::new(),
             3 => {
                 let guests = Vec::from_iter((1..=self.shape.hosts).map(|number| format!("vm{number}a"))).join(",");
                 vec![format!(
@@ -184,8 +251,11 @@ mod tests {
     #[test]
     fn every_seed_has_a_script_that_ends_with_its_forecast() {
         for seed in 0..2000 {
-            let last = Run::with_forecast(seed).script.unwrap().actions.pop().unwrap();
-            assert!(last.fault.to_string().starts_with("operator forecast "), "{seed}");
+            for run in [Run::with_forecast(seed), Run::with_forecast_on_nova(seed)] {
+                assert_eq!(run.is_ordinary_day(), seed % 5 == 0, "{seed}");
+                let last = run.script.unwrap().actions.pop().unwrap();
+                assert!(last.fault.to_string().starts_with("operator forecast "), "{seed}");
+            }
         }
     }
 }

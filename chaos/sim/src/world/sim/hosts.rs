@@ -9,10 +9,10 @@ use quorumfence_drivers::hypervisor::{describe::describe, needs::HostView};
 use quorumfence_drivers::lab::Feed;
 use quorumfence_drivers::lab::Versions;
 use quorumfence_drivers::order::Domain;
+use quorumfence_machine::health::GuestState;
 use quorumfence_machine::{
     Added, BootId, Device, DeviceDetails, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId,
-    InstanceState, Joiner, Level, LogIndex, Millis, Presence, ProblemKind, Refused, Role, Segment, StopKind,
-    SystemUuid,
+    InstanceState, Joiner, Level, LogIndex, Millis, Refused, Role, Segment, StopKind, SystemUuid,
 };
 use quorumfence_node_core::agent;
 use quorumfence_node_core::agent::Agent;
@@ -252,18 +252,20 @@ impl Sim {
 
     /// Records what `status` shows about hosts and defined guests, for the checker of L4.
     pub(super) fn record_status(&self) {
-        self.record_conditions();
-        let Some(leader) = self.leader().filter(|_| self.guests != Guests::Transient) else { return };
-        let shown = self.read(leader, |state| {
-            let problems = state.guest_problems();
-            let of = |kind| problems.iter().filter(move |problem| problem.kind == kind).map(|problem| problem.instance);
-            let unknown = state.instances().filter(|row| state.presence(row) == Presence::Unknown).map(|row| row.id);
-            Seen::Shown {
-                down: of(ProblemKind::Down).chain(unknown).collect(),
-                twice: of(ProblemKind::RunsTwice).collect(),
-            }
+        let Some((leader, health)) = self.leader().zip(self.health()) else { return };
+        if self.read(leader, |state| state.protects_hosts()) == Some(true) {
+            self.record_conditions(&health);
+        }
+        if self.guests == Guests::Transient {
+            return;
+        }
+        let guests_that_are = |states: &[GuestState]| {
+            health.guests.iter().filter(|(_, state)| states.contains(state)).map(|(id, _)| *id).collect()
+        };
+        self.record.see(Seen::Shown {
+            down: guests_that_are(&[GuestState::Down, GuestState::Stalled, GuestState::Unknown]),
+            twice: guests_that_are(&[GuestState::RunsTwice]),
         });
-        shown.into_iter().for_each(|shown| self.record.see(shown));
     }
 
     fn end_agent(&mut self, host: &HostId) {

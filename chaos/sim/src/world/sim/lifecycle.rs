@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorumfence_drivers::lab::ServiceMode;
+use quorumfence_machine::health::{Health, Subject};
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{
     BootId, Change, FallbackStep, HostId, HostStep, Inheritable, LocationId, LocationPolicy, Millis, PolicyChange,
     PolicyField, Segment, SegmentPatch, State, StopKind,
 };
 
 use super::Sim;
+use super::faulty_checks::CheckFault;
 use crate::fault::{Fault, HostAction, HostDeed, Place, PolicyDeed};
 use crate::observation::{HostFact, Seen};
 
@@ -43,6 +46,17 @@ enum AfterStop {
     PowerOff,
 }
 
+/// The findings that say what has become of a host.
+const CONDITIONS: [Code; 7] = [
+    Code::FencedButAlive,
+    Code::Silent,
+    Code::Off,
+    Code::Degraded,
+    Code::Rebooting,
+    Code::AgentStopped,
+    Code::Quarantined,
+];
+
 impl Sim {
     pub(super) fn act_on_host(&mut self, host: &HostId, action: HostAction) {
         match action {
@@ -61,6 +75,9 @@ impl Sim {
             HostAction::ServiceWorks => self.laboratory().set_service(host, ServiceMode::Works),
             HostAction::MountHangs => self.laboratory().set_mount(host, true),
             HostAction::MountWorks => self.laboratory().set_mount(host, false),
+            HostAction::ChecksFail => self.check_faults.set(host, CheckFault::Fail),
+            HostAction::ChecksTimeOut => self.check_faults.set(host, CheckFault::TimeOut),
+            HostAction::ChecksBabble => self.check_faults.set(host, CheckFault::Babble),
             HostAction::Kdump => self.send_kdump(host),
             HostAction::KernelHangs => {
                 self.laboratory().hang(host);
@@ -202,16 +219,12 @@ impl Sim {
     }
 
     /// Records the condition that the leader shows for each host.
-    pub(super) fn record_conditions(&self) {
-        let Some(leader) = self.leader() else { return };
+    pub(super) fn record_conditions(&self, health: &Health) {
         for host in self.hosts.keys() {
-            let shown = self.read(leader, |state| state.protects_hosts().then(|| condition(state, host)));
-            if let Some(condition) = shown.flatten() {
-                self.record.see(Seen::Host {
-                    host: host.clone(),
-                    fact: HostFact::Shown { condition: condition.map(String::from) },
-                });
-            }
+            let own = health.findings.iter().filter(|finding| finding.subject == Subject::Host(host.clone()));
+            let is_condition = |code: &Code| CONDITIONS.contains(code);
+            let condition = own.map(|finding| finding.code).find(is_condition).map(|code| code.name().into());
+            self.record.see(Seen::Host { host: host.clone(), fact: HostFact::Shown { condition } });
         }
     }
 }

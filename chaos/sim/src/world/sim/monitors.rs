@@ -13,9 +13,10 @@ use super::Sim;
 impl Sim {
     /// Guests are checked often, so that a hang is found within one run.
     pub(super) fn monitors_of(&self, host: &HostId) -> Monitors {
-        let drivers = Arc::new(self.laboratory().monitors(host));
+        let drivers = Arc::new(self.check_faults.around(host, self.laboratory().monitors(host)));
         let state = self.versions.then(|| drivers.clone() as _);
-        let storage = self.means.ceph.then(|| Arc::new(self.laboratory().ceph(host)) as _);
+        let storage =
+            self.means.ceph.then(|| Arc::new(self.check_faults.around(host, self.laboratory().ceph(host))) as _);
         let always = Monitors { state, storage, feeder: self.feeder_link(host), ..Monitors::default() };
         if !self.monitors {
             return always;
@@ -51,6 +52,7 @@ impl Sim {
     }
 
     pub(super) fn heal_monitored(&self) {
+        self.check_faults.heal();
         for host in self.hosts.keys() {
             self.laboratory().set_service(host, ServiceMode::Works);
             self.laboratory().set_mount(host, false);

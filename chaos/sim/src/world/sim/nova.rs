@@ -3,6 +3,7 @@
 //! It does what a real one was seen to do, which `node/tests/cli/nova` asks: it moves nothing away from a host whose service it hears, it
 //! takes every order, also two for one server, and then it fails both.
 
+mod listing;
 mod restart;
 mod waiting;
 
@@ -12,8 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorumfence_drivers::lab::{Fact, FactKind, Laboratory};
 use quorumfence_drivers::order::{Disks, Domain, EvacuationStatus, Whereabouts};
 use quorumfence_machine::{
-    BootId, DesiredService, Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome,
-    Refusal, Rules, ServiceState, ServiceWork, SurveyWork, TargetAttempt,
+    BootId, DesiredService, Ending, EvacuateWork, HostId, InstanceId, Millis, Outcome, Refusal, Rules, ServiceState,
+    ServiceWork, TargetAttempt,
 };
 use tokio::time::sleep;
 
@@ -255,32 +256,6 @@ impl Nova {
             DesiredService::Reserved | DesiredService::Stopped | DesiredService::Drained => true,
         };
         Outcome::Observed(if row.is_disabled { ServiceState::Disabled } else { ServiceState::Enabled })
-    }
-
-    pub(super) fn survey(&self, SurveyWork { host, rules, .. }: &SurveyWork) -> Outcome<Vec<NovaInstance>> {
-        let database = self.database();
-        let there = database.servers.iter().filter(|(_, server)| server.host == *host);
-        // Its images and aggregates are too slow for a survey, and answer whoever asks for one alone.
-        let tags_unread = rules.ask_images_and_aggregates && !rules.evacuate_all_instances;
-        let instance = |(id, server): (&InstanceId, &Server)| NovaInstance {
-            id: *id,
-            name: server.domain.name.clone(),
-            state: if database.is_broken(*id) {
-                NovaState::Other
-            } else if tags_unread || rules.evacuate_all_instances || server.domain.ha_enabled {
-                NovaState::Running
-            } else {
-                NovaState::NotOptedIn
-            },
-            has_local_disk: server.has_local_disk,
-            group: None,
-            last_migration: database.last_ended(*id),
-            harmless_to: 0,
-            priority: server.domain.priority,
-            tags_unread,
-            restore: None,
-        };
-        Outcome::Observed(there.map(instance).collect())
     }
 
     pub(super) fn takes_part(&self, instance: InstanceId, rules: &Rules) -> Outcome<bool> {

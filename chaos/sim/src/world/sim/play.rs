@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::fallbacks::{are_watchdogs_settled, is_ceph_back};
+use super::forecast::Alarms;
 use super::runtime::Rate;
 use super::workload::Clients;
 use super::{Sim, run};
@@ -202,7 +203,9 @@ impl Sim {
         };
         let (mut script, mut declined) = (Script::default(), BTreeSet::new());
         let began = self.laboratory().now();
+        self.alarms = what.is_ordinary_day().then(Alarms::default);
         loop {
+            self.count_alarms();
             let now = self.laboratory().now() - began;
             self.tend();
             self.look_at_the_group();

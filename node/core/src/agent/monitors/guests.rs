@@ -8,7 +8,8 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor};
 use quorumfence_machine::{
-    FaultKind, GuestCheckTiming, GuestFault, GuestWatch, InstanceId, InstanceState, Millis, Outcome, Pulse,
+    FaultKind, GuestCheckTiming, GuestFault, GuestWatch, InstanceId, InstanceState, Millis, MonitorReport, Outcome,
+    Pulse,
 };
 use quorumfence_raft::{Clock, Runtime};
 
@@ -32,6 +33,8 @@ pub(super) struct Findings {
     watches: BTreeMap<InstanceId, GuestWatch>,
     /// The awaited guests whose agents have answered since they started.
     answering: BTreeSet<InstanceId>,
+    /// What the hypervisor's driver could not read about the host.
+    pub(super) errors: Vec<String>,
 }
 
 impl GuestChecks {
@@ -47,11 +50,12 @@ fn is_unwatched(watch: GuestWatch, interval: Millis) -> bool {
 
 /// Takes an inventory, and adds to it which guests ask for checks and never answer them.
 pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains: &mut [Domain]) {
-    let (paused, now, checks) =
-        (shared.hypervisor.host_details().monitors.guests, shared.clock.now(), shared.monitors.guests.as_ref());
+    let MonitorReport { guests: paused, errors, .. } = shared.hypervisor.host_details().monitors;
+    let now = shared.clock.now();
+    let checks = shared.monitors.guests.as_ref();
     let timing = checks.map(|checks| checks.timing(shared)).unwrap_or_default();
     let found = &mut shared.findings().guests;
-    let before = std::mem::take(found);
+    let before = std::mem::replace(found, Findings { errors, ..Findings::default() });
     for domain in domains {
         let (id, runs) = (domain.instance, domain.state == InstanceState::Running);
         let checks =

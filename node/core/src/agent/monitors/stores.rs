@@ -77,9 +77,15 @@ impl Findings {
             // One failure may be a server's failover, and is not worth an alert.
             return false;
         }
-        // A host that has lost Ceph may still hold locks there.
-        if let Some(last) = last.filter(|_| reading.client_address.is_empty()) {
+        // A host that has lost Ceph may still hold locks there, and its guests' clients are still in that cluster.
+        if let Some(last) = last
+            && reading.client_address.is_empty()
+            && !last.client_address.is_empty()
+        {
             reading.client_address.clone_from(&last.client_address);
+            if reading.identity.is_empty() {
+                reading.identity.clone_from(&last.identity);
+            }
         }
         let has_changed = last != Some(&reading);
         self.readings.insert(store, reading);
@@ -240,5 +246,20 @@ mod tests {
         let chosen = findings.choose(&(0..STORES_MAX).map(device).collect());
         assert_eq!(chosen.len(), STORES_MAX);
         assert!(chosen.contains(&device(99_999)) && findings.error.is_some());
+    }
+
+    #[test]
+    fn a_failed_check_of_ceph_keeps_the_identity_that_belongs_to_the_address() {
+        let pool = Store::Ceph(Default::default());
+        let works = StoreReading { client_address: "192.0.2.1".into(), ..StoreReading::identified("cluster a".into()) };
+        let fails = StoreReading::with_problem(StoreStatus::Failed, "why");
+        let mut findings = Findings::default();
+        for reading in [&works, &fails, &fails] {
+            findings.record(pool.clone(), reading.clone());
+        }
+        assert_eq!(
+            findings.readings[&pool],
+            StoreReading { status: StoreStatus::Failed, problem: "why".into(), ..works }
+        );
     }
 }

@@ -161,3 +161,35 @@ fn the_rbd_images_of_a_running_server_of_nova_are_listed_without_a_tag() {
     assert_eq!(images(&server, true), ["db"]);
     assert!(images(&server, false).is_empty() && images(&xml(None, disk), true).is_empty());
 }
+
+#[test]
+fn only_a_readable_opt_out_decides_against_protection() {
+    let masakari = |value| xml(None, &format!("<metadata><HA_Enabled>{value}</HA_Enabled></metadata>"));
+    for (definition, is_undecided) in [
+        (xml(None, ""), true),
+        (xml(Some("enabled='ture'"), ""), true),
+        (xml(Some("enabled='false'"), ""), false),
+        (protected(""), false),
+        (masakari("False"), false),
+    ] {
+        assert_eq!(
+            describe(&definition, None, &host()).unwrap().details.notes.is_undecided,
+            is_undecided,
+            "{definition}"
+        );
+    }
+}
+
+#[test]
+fn an_external_data_file_is_a_disk_and_a_varstore_is_state_that_is_not_copied() {
+    let with_data = "<disk type='file'><source file='/nfs share/a'><dataStore type='file'><source file='/local/data'/>\
+                     </dataStore></source><target dev='vda'/></disk>";
+    let details = describe(&protected(&disk("/nfs share/a")), Some(&protected(with_data)), &host()).unwrap().details;
+    let files = Vec::from_iter(details.files.iter().map(|file| (file.kind, file.path.as_str(), file.is_remote)));
+    assert_eq!(files, [(StateKind::Disk, "/local/data", false), (StateKind::Disk, "/nfs share/a", true)]);
+
+    let os = "<os firmware='efi'><loader type='rom'>/OVMF.fd</loader><varstore path='/varstore/db.json'/></os>";
+    let details = describe(&xml(Some("enabled='true'"), os), None, &host()).unwrap().details;
+    let files = Vec::from_iter(details.files.iter().map(|file| (file.kind, file.path.as_str())));
+    assert_eq!((files, details.copied_state.len()), (vec![(StateKind::Nvram, "/varstore/db.json")], 0));
+}

@@ -1,15 +1,21 @@
-//! Reads what a libvirt host offers to guests: storage, networks, secrets and CPUs.
-//!
-//! libvirt's storage, network and secret drivers are optional. A host on which one of them fails offers nothing of that kind.
+//! Reads what a libvirt host offers to guests: storage, networks, secrets, CPUs and the start guard.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+use std::{fs, io};
 
 use quorumfence_machine::{HostDetails, Resource};
 use roxmltree::Document;
 use virt::connect::Connect;
 use virt::sys;
 
+use super::last_known::LastKnown;
 use super::pools::{self, Pools};
-use super::secrets;
+use super::session::{ConnectionManager, Session, none_if_unsupported};
+use super::{Failure, lock, secrets};
 use crate::hypervisor::definition::child;
+use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::mounts::Mounts;
 use crate::hypervisor::needs::HostView;
 use crate::hypervisor::sizes;
@@ -18,35 +24,101 @@ use crate::hypervisor::sizes;
 const GUEST_INTERFACES: [&str; 4] = ["vnet", "macvtap", "tap", "veth"];
 
 /// Reads the host's mounts, and the pools that a definition names.
-pub(super) fn storage(connect: &Connect, definition: &str) -> HostView {
-    with_pools(&pools::named_in(connect, definition))
+pub(super) fn storage(connect: &Connect, definition: &str) -> Result<HostView, Failure> {
+    with_pools(&pools::named_in(connect, definition)?)
 }
 
-fn with_pools(pools: &Pools) -> HostView {
-    let mounts = Mounts::read().unwrap_or_else(|error| {
-        tracing::warn!(%error, "the mount table cannot be read, so no file server is recognised");
-        Mounts::default()
-    });
+fn with_pools(pools: &Pools) -> Result<HostView, Failure> {
+    // Without its mount, a file on a server would pass for a local one.
+    let mounts = Mounts::read().map_err(|error| {
+        tracing::warn!(%error, "the mount table cannot be read");
+        Failure::Ambiguous
+    })?;
     let pools = pools.iter().map(|(name, listed)| (name.clone(), listed.pool.clone())).collect();
-    HostView { mounts, pools, details: HostDetails::default() }
+    Ok(HostView { mounts, pools, details: HostDetails::default() })
 }
 
-/// Reads everything but the CPUs and the pools, which are passed in.
-pub(super) fn view(connect: &Connect, cpus: HostDetails, pools: &Pools) -> HostView {
-    let mut host = HostView { details: cpus, ..with_pools(pools) };
-    host.details.offer(Resource::Mount, host.mounts.names());
-    host.details.hardware.huge_pages_mib = sizes::huge_pages_mib(sizes::POOLS.as_ref());
-    let usable = pools.values().filter(|listed| listed.is_usable);
-    host.details.offer(Resource::Pool, usable.map(|listed| listed.pool.identity.clone()));
-    let networks = connect.list_all_networks(sys::VIR_CONNECT_LIST_NETWORKS_ACTIVE).unwrap_or_default();
-    host.details.offer(Resource::Network, networks.iter().flat_map(|network| network.name()));
-    host.details.offer(Resource::Secret, secrets::names(connect));
-    let interfaces = std::fs::read_to_string("/proc/self/net/dev").unwrap_or_default();
-    let interfaces = interfaces.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
+/// Reads the host for each inventory, and bridges a short failure of one of its daemons.
+#[derive(Debug)]
+pub(super) struct HostReader {
+    /// It has no events to lose when it connects again.
+    link: ConnectionManager,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    cpus: LastKnown<HostDetails>,
+    names: BTreeMap<Resource, LastKnown<Vec<String>>>,
+    has_guard: LastKnown<bool>,
+}
+
+impl HostReader {
+    pub(super) fn new(uri: &str) -> Self {
+        Self { link: ConnectionManager::new(uri, Arc::default()), known: Mutex::default() }
+    }
+
+    /// Reads everything but the pools. A fact that stays unknown is not offered, and is named among the monitors' errors.
+    pub(super) fn view(
+        &self,
+        session: &Session,
+        pools: &Pools,
+        guard: Option<&GuardFiles>,
+    ) -> Result<HostView, Failure> {
+        // Each of these calls can hang, so all come before the lock.
+        let mut host = with_pools(pools)?;
+        let cpus = session.cpus().ok_or("'virsh capabilities' fails");
+        let lists = [
+            (Resource::Network, "libvirt's networks", self.link.ask(networks).map_err(|error| error.message().into())),
+            (
+                Resource::Secret,
+                "libvirt's secrets",
+                self.link.ask(secrets::names).map_err(|error| error.message().into()),
+            ),
+            (Resource::Interface, "the network interfaces", interfaces().map_err(|error| error.to_string())),
+        ];
+        let has_guard = guard.map_or(Ok(true), GuardFiles::check);
+
+        let now = Instant::now();
+        let mut known = lock(&self.known);
+        let mut details = known.cpus.update(cpus, now);
+        if let Some(why) = known.cpus.why_unknown(now) {
+            details.monitors.errors.push(format!("the CPUs cannot be read: {why}"));
+        }
+        for (resource, what, reading) in lists {
+            let names = known.names.entry(resource).or_default();
+            details.offer(resource, names.update(reading, now));
+            // A site that uses nothing of this kind need not run its daemon.
+            if let Some(why) = names.why_unknown(now)
+                && !names.last().is_empty()
+            {
+                details.monitors.errors.push(format!("{what} cannot be listed: {why}"));
+            }
+        }
+        details.guard_missing = !known.has_guard.update(has_guard, now);
+        if let Some(why) = known.has_guard.why_unknown(now) {
+            details.monitors.errors.push(format!("the agent cannot see whether the start guard is installed: {why}"));
+        }
+        details.offer(Resource::Mount, host.mounts.names());
+        details.hardware.huge_pages_mib = sizes::huge_pages_mib(sizes::POOLS.as_ref());
+        let usable = pools.values().filter(|listed| listed.is_usable);
+        details.offer(Resource::Pool, usable.map(|listed| listed.pool.identity.clone()));
+        host.details = details;
+        Ok(host)
+    }
+}
+
+fn networks(connect: &Connect) -> Result<Vec<String>, virt::error::Error> {
+    let active = none_if_unsupported(connect.list_all_networks(sys::VIR_CONNECT_LIST_NETWORKS_ACTIVE))?;
+    active.iter().map(|network| network.name()).collect()
+}
+
+fn interfaces() -> io::Result<Vec<String>> {
+    let table = fs::read_to_string("/proc/self/net/dev")?;
+    let names = table.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
     let is_bridge = |name: &str| std::path::Path::new("/sys/class/net").join(name).join("bridge").exists();
     let lasts = |name: &&str| !GUEST_INTERFACES.iter().any(|prefix| name.starts_with(prefix)) || is_bridge(name);
-    host.details.offer(Resource::Interface, interfaces.filter(lasts).map(String::from));
-    host
+    Ok(names.filter(lasts).map(String::from).collect())
 }
 
 /// Reads the domain types, CPU models and CPU features of the host's own architecture. It takes libvirt long.

@@ -23,7 +23,7 @@ pub(super) fn prepare(
     guard: Option<&GuardFiles>,
 ) -> Result<(), Failure> {
     let to = &plan.migration.to;
-    let host = host::storage(connect, &plan.definition);
+    let host = host::storage(connect, &plan.definition)?;
     pools::discover_volumes(connect, &plan.definition);
     let present = find(connect, instance)?;
     if present.as_ref().map(runs).transpose()? == Some(true) {
@@ -74,6 +74,7 @@ fn is_listed(connect: &Connect, instance: InstanceId, directory: &str, name: &st
         Err(error) if error.code() == ErrorNumber::NoStorageVolume.into() => Ok(false),
         found => found.map(|_| true),
     };
+    let connect = super::session::reconnect(connect)?;
     if let Ok(pool) = connect.lookup_storage_pool_by_target_path(directory) {
         pool.refresh(0)?;
         return holds(&pool);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{FaultKind, GuestDetails, GuestFault, InstanceId, InstanceState};
+use quorumfence_machine::{Added, FaultKind, GuestDetails, GuestFault, GuestNotes, InstanceId, InstanceState};
 use virt::connect::Connect;
 use virt::domain::{Domain as Guest, DomainPausedReason, DomainStateReason};
 use virt::error::ErrorNumber;
@@ -10,7 +10,7 @@ use virt::sys;
 
 use super::Failure;
 use super::session::Fault;
-use super::state::{state, was_booted};
+use super::state::{is_suspended, state, was_booted};
 use crate::hypervisor::definition::PRIORITY_DEFAULT;
 use crate::hypervisor::describe::{describe, one_line};
 use crate::hypervisor::needs::HostView;
@@ -67,6 +67,7 @@ pub(super) fn read(guest: &Guest, host: &HostView) -> Result<Domain, Failure> {
         describe(&persistent, live.as_deref(), host).map_err(|error| Failure::Refused(error.to_string()))?;
     domain.state = state;
     domain.details.booted = state == InstanceState::Running && was_booted(guest)?;
+    domain.details.notes.is_paused = state == InstanceState::Running && is_suspended(guest)?;
     Ok(domain)
 }
 
@@ -83,6 +84,7 @@ fn unreadable(guest: &Guest, why: &str) -> Result<Domain, Failure> {
         autostart: false,
         details: GuestDetails {
             problem: one_line(&format!("its definition cannot be read: {why}")),
+            notes: Added(GuestNotes { is_undecided: true, ..GuestNotes::default() }),
             ..GuestDetails::default()
         },
     })

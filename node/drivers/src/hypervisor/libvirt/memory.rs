@@ -37,6 +37,17 @@ impl InventoryCache {
         listed
     }
 
+    /// Returns the domains that ran in the last inventory, and do not in this one.
+    pub(super) fn no_longer_running(&self, listed: &[Domain]) -> BTreeSet<InstanceId> {
+        let last = super::lock(&self.0);
+        let ran = last.iter().filter(|(_, row)| row.lists == 0 && row.domain.state == InstanceState::Running);
+        let mut stopped = BTreeSet::from_iter(ran.map(|(id, _)| *id));
+        for domain in listed.iter().filter(|domain| domain.state == InstanceState::Running) {
+            stopped.remove(&domain.instance);
+        }
+        stopped
+    }
+
     /// Returns the inventory in which a domain that got a signal still runs. Only the event of its stop tells whether its
     /// owner has destroyed it, and a guest that was listed as stopped or in transit would not be restarted.
     pub(super) fn with_signalled(&self, mut listed: Vec<Domain>, signalled: &BTreeSet<InstanceId>) -> Vec<Domain> {

@@ -139,7 +139,7 @@ fn send(
 /// Returns the devices to copy. The plan and the target's check cover only the persistent definition, so the live one must agree.
 fn disks_to_copy(connect: &Connect, guest: &Guest, plan: &MigrationPlan) -> Result<Vec<String>, Failure> {
     let live = guest.xml_desc(0)?;
-    let host = host::storage(connect, &live);
+    let host = host::storage(connect, &live)?;
     if let Some(file) = needs::files(&live, &host)?.iter().find(|file| !plan.files.contains(file)) {
         return Err(Failure::Refused(format!(
             "its {file} is not in its persistent definition; detach it, or attach it with --config"

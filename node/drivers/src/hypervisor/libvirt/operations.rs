@@ -102,7 +102,7 @@ fn set_metadata(guest: &Guest, namespace: &str, element: Option<&str>) -> Result
     Ok(guest.set_metadata(kind, element, element.map(|_| TAG_KEY), Some(namespace), live | persistent)?)
 }
 
-fn running(connect: &Connect, instance: InstanceId) -> Result<Option<Guest>, Failure> {
+pub(super) fn running(connect: &Connect, instance: InstanceId) -> Result<Option<Guest>, Failure> {
     let Some(guest) = find(connect, instance)? else { return Ok(None) };
     Ok(runs(&guest)?.then_some(guest))
 }

@@ -5,13 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use virt::connect::Connect;
+use virt::error::{Error, ErrorNumber};
 use virt::storage_pool::StoragePool;
 
-use super::session::{self, ConnectionManager};
+use super::last_known::LastKnown;
+use super::session::{self, ConnectionManager, none_if_unsupported};
 use crate::hypervisor::needs::{self, Pool};
 use crate::single_flight::{SingleFlight, lock};
 
@@ -32,9 +34,9 @@ pub(super) struct ListedPool {
 #[derive(Debug)]
 pub(super) struct PoolLister {
     link: Arc<ConnectionManager>,
-    lists: SingleFlight<(), Option<Pools>>,
+    lists: SingleFlight<(), Result<Pools, String>>,
     lookups: SingleFlight<String, Option<ListedPool>>,
-    last: Mutex<Pools>,
+    last: Mutex<LastKnown<Pools>>,
 }
 
 impl PoolLister {
@@ -42,18 +44,30 @@ impl PoolLister {
         Self { link, lists: SingleFlight::default(), lookups: SingleFlight::default(), last: Mutex::default() }
     }
 
-    pub(super) async fn list(&self, limit: Duration) -> Pools {
+    /// Returns the pools, and the error that has made them unusable, if it has lasted.
+    pub(super) async fn list(&self, limit: Duration) -> (Pools, Option<String>) {
         let link = Arc::clone(&self.link);
-        let pools = match self.lists.run(&(), limit / 2, move || link.read(all)).await.flatten() {
-            Some(pools) => pools,
-            None => self.one_by_one(limit / 2).await,
+        let list = move || link.ask(all).map_err(|error| error.message().to_string());
+        let reading = match self.lists.run(&(), limit / 2, list).await {
+            Some(reading) => reading,
+            None => Ok(self.one_by_one(limit / 2).await),
         };
-        lock(&self.last).clone_from(&pools);
-        pools
+        let now = Instant::now();
+        let mut known = lock(&self.last);
+        known.update(reading, now);
+        // Even an unusable pool says where the volumes of this host's own guests are.
+        let mut pools = known.last().clone();
+        match known.why_unknown(now) {
+            Some(why) if !pools.is_empty() => {
+                pools.values_mut().for_each(|listed| listed.is_usable = false);
+                (pools, Some(format!("libvirt's storage pools cannot be listed: {why}")))
+            }
+            Some(_) | None => (pools, None),
+        }
     }
 
     async fn one_by_one(&self, limit: Duration) -> Pools {
-        let last = &lock(&self.last).clone();
+        let last = &lock(&self.last).last().clone();
         let files = std::fs::read_dir(STATE_DIRECTORY).into_iter().flatten().flatten();
         let active = files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".xml")?.to_string()));
         let names: BTreeSet<String> = active.chain(last.keys().cloned()).collect();
@@ -61,7 +75,8 @@ impl PoolLister {
             let uri = self.link.uri().to_string();
             let wanted = name.clone();
             // Each has its own connection, because libvirt serves only five calls of one at a time.
-            let found = self.lookups.run(&name, limit, move || find(&session::connect(&uri).ok()?, &wanted)).await;
+            let found =
+                self.lookups.run(&name, limit, move || find(&session::connect(&uri).ok()?, &wanted).ok()?).await;
             let pool = found.flatten().or_else(|| Some(ListedPool { is_usable: false, ..last.get(&name)?.clone() }))?;
             Some((name, pool))
         });
@@ -70,14 +85,21 @@ impl PoolLister {
 }
 
 /// Returns the pools that a definition names, and touches no other.
-pub(super) fn named_in(connect: &Connect, definition: &str) -> Pools {
-    let names = needs::volumes(definition).into_iter().map(|(pool, _)| pool);
-    names.filter_map(|name| find(connect, &name).map(|pool| (name, pool))).collect()
+pub(super) fn named_in(connect: &Connect, definition: &str) -> Result<Pools, Error> {
+    let mut pools = Pools::new();
+    for name in BTreeSet::from_iter(needs::volumes(definition).into_iter().map(|(pool, _)| pool)) {
+        if let Some(pool) = find(&session::reconnect(connect)?, &name)? {
+            pools.insert(name, pool);
+        }
+    }
+    Ok(pools)
 }
 
 /// Refreshes the pools in which libvirt does not know a volume of this definition: another host may have created it.
 pub(super) fn discover_volumes(connect: &Connect, definition: &str) {
     for (name, volume) in needs::volumes(definition) {
+        // The start itself fails with the cause.
+        let Ok(connect) = session::reconnect(connect) else { return };
         let Ok(pool) = connect.lookup_storage_pool_by_name(&name) else { continue };
         if pool.lookup_storage_vol_by_name(&volume).is_err()
             && let Err(error) = pool.refresh(0)
@@ -87,15 +109,21 @@ pub(super) fn discover_volumes(connect: &Connect, definition: &str) {
     }
 }
 
-fn all(connect: &Connect) -> Pools {
-    connect.list_all_storage_pools(0).unwrap_or_default().iter().filter_map(read).collect()
+fn all(connect: &Connect) -> Result<Pools, Error> {
+    let handles = none_if_unsupported(connect.list_all_storage_pools(0))?;
+    handles.iter().filter_map(|handle| read(handle).transpose()).collect()
 }
 
-fn find(connect: &Connect, name: &str) -> Option<ListedPool> {
-    Some(read(&connect.lookup_storage_pool_by_name(name).ok()?)?.1)
+fn find(connect: &Connect, name: &str) -> Result<Option<ListedPool>, Error> {
+    match connect.lookup_storage_pool_by_name(name) {
+        Ok(handle) => Ok(read(&handle)?.map(|(_, pool)| pool)),
+        Err(error) if error.code() == ErrorNumber::NoStoragePool.into() => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
-fn read(handle: &StoragePool) -> Option<(String, ListedPool)> {
-    let (name, pool) = Pool::parse(&handle.xml_desc(0).ok()?)?;
-    Some((name, ListedPool { pool, is_usable: handle.is_active().ok()? }))
+/// Returns `None` for a pool with neither a directory nor a server. Its volumes count as local.
+fn read(handle: &StoragePool) -> Result<Option<(String, ListedPool)>, Error> {
+    let Some((name, pool)) = Pool::parse(&handle.xml_desc(0)?) else { return Ok(None) };
+    Ok(Some((name, ListedPool { pool, is_usable: handle.is_active()? })))
 }

@@ -13,7 +13,7 @@ use virt::error::{Error, ErrorNumber};
 use virt::sys;
 use zeroize::Zeroize;
 
-use super::session::ConnectionManager;
+use super::session::{ConnectionManager, Fault, none_if_unsupported};
 use crate::hypervisor::definition::child;
 use crate::secret::Secret;
 use crate::single_flight::{SingleFlight, lock};
@@ -24,14 +24,17 @@ use crate::store::unchecked;
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the UUID and the usage name of each secret.
-pub(super) fn names(connect: &Connect) -> Vec<String> {
-    let secrets = connect.list_all_secrets(0).unwrap_or_default();
-    secrets.iter().flat_map(|secret| [secret.uuid_string().ok(), usage(secret)]).flatten().collect()
+pub(super) fn names(connect: &Connect) -> Result<Vec<String>, Error> {
+    let mut names = Vec::new();
+    for secret in none_if_unsupported(connect.list_all_secrets(0))? {
+        names.push(secret.uuid_string()?);
+        names.extend(usage(&secret.xml_desc(0)?));
+    }
+    Ok(names)
 }
 
-fn usage(secret: &virt::secret::Secret) -> Option<String> {
-    let xml = secret.xml_desc(0).ok()?;
-    let document = roxmltree::Document::parse(&xml).ok()?;
+fn usage(xml: &str) -> Option<String> {
+    let document = roxmltree::Document::parse(xml).ok()?;
     Some(child(document.root_element(), "usage")?.first_element_child()?.text()?.into())
 }
 
@@ -55,28 +58,33 @@ impl Keys for Secrets {
     async fn key(&self, secret: &str) -> Result<Secret, StoreReading> {
         let link = Arc::clone(&self.link);
         let name = secret.to_string();
-        let fresh =
-            self.reads.run(&secret.into(), READ_TIMEOUT, move || link.read(|connect| ceph_key(connect, &name))).await;
+        let fresh = self
+            .reads
+            .run(&secret.into(), READ_TIMEOUT, move || link.ask(|connect| ceph_key(connect, &name)).ok())
+            .await;
         let mut last = lock(&self.last);
         last.extend(fresh.flatten().map(|key| (secret.into(), key)));
         last.get(secret).cloned().unwrap_or_else(|| Err(unchecked("libvirt, which has its key, does not answer")))
     }
 }
 
-fn ceph_key(connect: &Connect, name: &str) -> Result<Secret, StoreReading> {
+/// The outer error means that libvirt has not answered, and says nothing about the secret.
+fn ceph_key(connect: &Connect, name: &str) -> Result<Result<Secret, StoreReading>, Error> {
     let by_uuid = connect.lookup_secret_by_uuid_string(name);
     let secret =
         by_uuid.or_else(|_| connect.lookup_secret_by_usage(sys::VIR_SECRET_USAGE_TYPE_CEPH.cast_signed(), name));
-    secret.and_then(|secret| value(&secret)).map_err(|error| {
-        if error.code() == ErrorNumber::NoSecret.into() {
+    match secret.and_then(|secret| value(&secret)) {
+        Ok(key) => Ok(Ok(key)),
+        Err(error) if error.code() == ErrorNumber::NoSecret.into() => {
             let problem = format!("the libvirt secret '{name}' is not defined, or has no value");
-            return StoreReading::with_problem(StoreStatus::Missing, problem);
+            Ok(Err(StoreReading::with_problem(StoreStatus::Missing, problem)))
         }
-        unchecked(format!(
+        Err(error) if Fault::of(&error) == Fault::Connection => Err(error),
+        Err(error) => Ok(Err(unchecked(format!(
             "libvirt does not give out the secret '{name}' ({}); let the agent read a keyring with that key",
             error.message()
-        ))
-    })
+        )))),
+    }
 }
 
 #[expect(unsafe_code, reason = "virt 0.5 leaks the value at each call")]

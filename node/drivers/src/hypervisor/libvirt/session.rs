@@ -6,7 +6,7 @@ use std::thread;
 use quorumfence_machine::{Doubt, HostDetails, Outcome, Refusal};
 use tokio::time::Instant;
 use virt::connect::Connect;
-use virt::error::{ErrorDomain, ErrorDomainEnum, ErrorNumber, ErrorNumberEnum};
+use virt::error::{Error, ErrorDomain, ErrorDomainEnum, ErrorNumber, ErrorNumberEnum};
 
 use super::Failure;
 use super::events::{self, Connection, EventState};
@@ -63,8 +63,12 @@ impl Session {
     }
 
     /// Returns the CPUs that the host offers. They are read once for each connection.
-    pub(super) fn cpus(&self) -> HostDetails {
-        self.connection.cpus.get_or_init(|| super::host::cpus(self.connect()).unwrap_or_default()).clone()
+    pub(super) fn cpus(&self) -> Option<HostDetails> {
+        if let Some(known) = self.connection.cpus.get() {
+            return Some(known.clone());
+        }
+        let read = super::host::cpus(self.connect())?;
+        Some(self.connection.cpus.get_or_init(|| read).clone())
     }
 
     /// Returns the connection for a mutating call, unless the order's send deadline has passed.
@@ -129,6 +133,18 @@ impl ConnectionManager {
         connection.connect().is_alive().ok()?.then_some(result)
     }
 
+    /// Asks about networks, pools or secrets, and after an error asks once more on a new connection.
+    ///
+    /// With modular daemons, virtqemud passes these calls on. It never reopens a client's link to a daemon that has
+    /// restarted.
+    pub(super) fn ask<T>(&self, read: impl Fn(&Connect) -> Result<T, Error>) -> Result<T, Error> {
+        if let Ok(answer) = read(self.connection()?.connect()) {
+            return Ok(answer);
+        }
+        self.discard();
+        read(self.connection()?.connect())
+    }
+
     /// Gives the current connection up; the next order opens another.
     ///
     /// Closing a connection can hang too, so it runs on a detached thread, which ends with the keepalive at the latest.
@@ -139,7 +155,7 @@ impl ConnectionManager {
         }
     }
 
-    fn connection(&self) -> Result<Arc<Connection>, virt::error::Error> {
+    fn connection(&self) -> Result<Arc<Connection>, Error> {
         let found = self.lock().clone();
         if let Some(connection) = found {
             if connection.connect().is_alive().unwrap_or(false) {
@@ -159,7 +175,7 @@ impl ConnectionManager {
 }
 
 /// Opens a connection that ends when libvirt stops answering.
-pub(super) fn connect(uri: &str) -> Result<Connect, virt::error::Error> {
+pub(super) fn connect(uri: &str) -> Result<Connect, Error> {
     events::run_loop()?;
     let connect = Connect::open(Some(uri))?;
     match connect.set_keep_alive(KEEPALIVE_SECONDS, KEEPALIVE_COUNT) {
@@ -170,8 +186,21 @@ pub(super) fn connect(uri: &str) -> Result<Connect, virt::error::Error> {
     Ok(connect)
 }
 
+/// Opens another connection to the same libvirt, for a rare call about storage. [`ConnectionManager::ask`] says why.
+pub(super) fn reconnect(old: &Connect) -> Result<Connect, Error> {
+    connect(&old.uri()?)
+}
+
+/// libvirt's storage, network and secret drivers are optional. A host without one has nothing of that kind.
+pub(super) fn none_if_unsupported<T>(listed: Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
+    match listed {
+        Err(error) if error.code() == ErrorNumber::NoSupport.into() => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
 impl Fault {
-    pub(super) fn of(error: &virt::error::Error) -> Self {
+    pub(super) fn of(error: &Error) -> Self {
         Self::sort(error.code(), error.domain())
     }
 

@@ -61,6 +61,8 @@ enum Answer {
     Blocked,
     /// The guest is paused in this run state.
     Paused(String),
+    /// libvirt itself has not answered.
+    Unknown,
 }
 
 impl StallDetector {
@@ -110,7 +112,8 @@ impl StallDetector {
         let probes = Arc::clone(&self.probes);
         let started = thread::Builder::new().name("qemu-probe".into()).spawn(move || {
             while let Some(instance) = take_due(&probes) {
-                let answer = link.read(|connect| ask(connect, instance)).flatten().unwrap_or(Answer::Fine);
+                let answer =
+                    link.read(|connect| ask(connect, instance).unwrap_or(Answer::Fine)).unwrap_or(Answer::Unknown);
                 if lock(&probes).guests.get_mut(&instance).is_some_and(|probe| probe.finish(answer)) {
                     events.change.notify_one();
                 }
@@ -151,6 +154,9 @@ impl Probe {
     fn finish(&mut self, answer: Answer) -> bool {
         let before = self.stall(Instant::now());
         self.is_in_flight = false;
+        if matches!(answer, Answer::Unknown) && before.is_some() {
+            return false;
+        }
         self.silent_since.take_if(|_| !matches!(answer, Answer::Blocked));
         self.paused_as = if let Answer::Paused(run_state) = answer { Some(run_state) } else { None };
         before != self.stall(Instant::now())
@@ -259,5 +265,13 @@ mod tests {
         assert_eq!([INTERVAL, SILENCE_MAX].map(|later| probe.stall(first + later).is_some()), [false, true]);
         probe.finish(Answer::Fine);
         assert_eq!(probe.stall(first + SILENCE_MAX), None);
+    }
+
+    #[test]
+    fn a_probe_that_does_not_reach_libvirt_ends_no_stall() {
+        let mut probe = after(r#"{"return":{"status":"internal-error"}}"#);
+        probe.begin(Instant::now());
+        probe.finish(Answer::Unknown);
+        assert!(probe.has_failed());
     }
 }

@@ -19,6 +19,7 @@ use crate::order::StartPlan;
 
 /// `VIR_DOMAIN_UNDEFINE_KEEP_TPM`, which libvirt has since 8.9.
 const KEEP_TPM: sys::virDomainUndefineFlagsValues = 1 << 6;
+const KEEP_TPM_SINCE: u32 = 8_009_000;
 
 /// One start.
 #[derive(Debug)]
@@ -117,8 +118,10 @@ impl Start {
         self.prepare(session)?;
         let mut undo = Undo::Nothing;
         let defined = self.define(session, &mut undo).and_then(|_| self.restore_state());
-        if defined.is_err() {
-            self.undo(session.connect(), undo)?;
+        if defined.is_err()
+            && let Err(error) = self.undo(session.connect(), undo)
+        {
+            tracing::warn!(instance = %self.instance, ?error, "the definition of a refused move stays on this host");
         }
         defined
     }
@@ -171,8 +174,10 @@ impl Start {
         if self.plan.files.is_empty() {
             return Ok(());
         }
-        let here =
-            describe(&self.definition, None, &host::storage(connect, &self.definition)).map_err(refused)?.details.files;
+        let here = describe(&self.definition, None, &host::storage(connect, &self.definition)?)
+            .map_err(refused)?
+            .details
+            .files;
         match here.iter().find(|file| file.kind == StateKind::Disk && !file.is_among(&self.plan.files)) {
             Some(file) => Err(Failure::Refused(format!("its {file} is on other storage here than on its former host"))),
             None => Ok(()),
@@ -181,7 +186,7 @@ impl Start {
 
     /// Refuses a start on the guest's own host if a file's mount is missing: an old copy may lie below the mount point.
     fn check_mounts(&self, connect: &Connect, definition: &str) -> Result<(), Failure> {
-        for file in needs::files(definition, &host::storage(connect, definition))? {
+        for file in needs::files(definition, &host::storage(connect, definition)?)? {
             if let Some(earlier) = file.lost_mount(&self.plan.files) {
                 return Err(Failure::Refused(format!("its {file} was on '{}', which is not mounted", earlier.mount)));
             }
@@ -217,10 +222,36 @@ impl Start {
             (Undo::Nothing, _) | (_, None) => {}
             (Undo::Define(old), Some(_)) => drop(connect.define_domain_xml(&old)?),
             (Undo::Undefine, Some(guest)) if needs::has_managed_state(&self.definition) => {
-                guest.undefine_flags(KEEP_TPM | sys::VIR_DOMAIN_UNDEFINE_KEEP_NVRAM)?;
+                guest.undefine_flags(flags_to_keep_state(connect.lib_version()?, needs::has_tpm(&self.definition))?)?;
             }
             (Undo::Undefine, Some(guest)) => guest.undefine()?,
         }
         Ok(())
+    }
+}
+
+/// Returns the flags with which this version of libvirt undefines a guest, and deletes none of its state.
+fn flags_to_keep_state(version: u32, has_tpm: bool) -> Result<sys::virDomainUndefineFlagsValues, Failure> {
+    if !has_tpm {
+        Ok(sys::VIR_DOMAIN_UNDEFINE_KEEP_NVRAM)
+    } else if version >= KEEP_TPM_SINCE {
+        Ok(sys::VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | KEEP_TPM)
+    } else {
+        // The definition stays, like that of any guest which has left this host.
+        Err(Failure::Refused("libvirt before 8.9 would delete the TPM's state together with the definition".into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_libvirt_gets_no_flag_that_it_lacks_and_deletes_no_tpm() {
+        let cases = [(8_000_000, false), (8_000_000, true), (8_009_000, true)];
+        assert_eq!(
+            cases.map(|(version, has_tpm)| flags_to_keep_state(version, has_tpm).ok()),
+            [Some(8), None, Some(72)]
+        );
     }
 }

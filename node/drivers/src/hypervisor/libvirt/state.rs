@@ -115,11 +115,6 @@ pub(super) fn was_booted(guest: &Guest) -> Result<bool, Failure> {
 pub(super) fn state(guest: &Guest) -> Result<InstanceState, Failure> {
     let (state, reason) = guest.state()?;
     let Enum::Known(state) = state else { return Err(Failure::Ambiguous) };
-    let failed = [DomainShutoffReason::Crashed, DomainShutoffReason::Failed]
-        .map(|reason| DomainStateReason::Shutoff(reason.into()))
-        .into_iter()
-        .any(|failed| reason == failed.into());
-    let migrated = DomainStateReason::Shutoff(DomainShutoffReason::Migrated.into());
     Ok(match state {
         DomainState::Running
         | DomainState::Blocked
@@ -129,13 +124,34 @@ pub(super) fn state(guest: &Guest) -> Result<InstanceState, Failure> {
             ProcessState::Unsettled => InstanceState::Moving,
             ProcessState::Settled | ProcessState::Absent => InstanceState::Running,
         },
-        DomainState::Shutoff if failed => InstanceState::Crashed,
-        DomainState::Shutoff if reason == migrated.into() => InstanceState::Migrated,
-        DomainState::Shutoff => InstanceState::Stopped,
+        DomainState::Shutoff => after_shutoff(reason),
         DomainState::Crashed => InstanceState::Crashed,
         DomainState::NoState if runs(guest)? => InstanceState::Running,
         DomainState::NoState => InstanceState::Stopped,
     })
+}
+
+/// Only the reasons that are listed here mean that somebody wanted the guest to stop.
+fn after_shutoff(reason: DomainStateReasonEnum) -> InstanceState {
+    let Enum::Known(DomainStateReason::Shutoff(Enum::Known(reason))) = reason else { return InstanceState::Crashed };
+    match reason {
+        DomainShutoffReason::Shutdown
+        | DomainShutoffReason::Destroyed
+        | DomainShutoffReason::Saved
+        | DomainShutoffReason::FromSnapshot
+        // libvirt says this of every guest that has not run since the daemon started.
+        | DomainShutoffReason::Unknown => InstanceState::Stopped,
+        DomainShutoffReason::Migrated => InstanceState::Migrated,
+        DomainShutoffReason::Crashed | DomainShutoffReason::Failed | DomainShutoffReason::Daemon => InstanceState::Crashed,
+    }
+}
+
+/// Returns whether somebody has suspended a guest, or it has put itself to sleep.
+pub(super) fn is_suspended(guest: &Guest) -> Result<bool, Failure> {
+    let (state, reason) = guest.state()?;
+    let on_purpose = [DomainPausedReason::User, DomainPausedReason::FromSnapshot];
+    Ok(state == DomainState::PMSuspended.into()
+        || on_purpose.into_iter().any(|why| reason == DomainStateReason::Paused(why.into()).into()))
 }
 
 #[cfg(test)]
@@ -145,7 +161,7 @@ mod tests {
     };
     use virt::enumutil::Enum;
 
-    use super::ProcessState;
+    use super::{InstanceState, ProcessState, after_shutoff};
 
     #[test]
     fn a_copy_that_a_migration_brings_is_not_there_yet() {
@@ -172,5 +188,12 @@ mod tests {
             assert_eq!(ProcessState::of_active(reason.into()), process_state, "{reason:?}");
         }
         assert_eq!(ProcessState::of_active(Enum::Unknown(99)), ProcessState::Unsettled);
+    }
+
+    #[test]
+    fn a_guest_that_libvirt_ended_or_that_ended_for_an_unfamiliar_reason_has_crashed() {
+        let reasons = [DomainShutoffReason::Destroyed.into(), DomainShutoffReason::Daemon.into(), Enum::Unknown(99)];
+        let states = reasons.map(|reason| after_shutoff(DomainStateReason::Shutoff(reason).into()));
+        assert_eq!(states, [InstanceState::Stopped, InstanceState::Crashed, InstanceState::Crashed]);
     }
 }

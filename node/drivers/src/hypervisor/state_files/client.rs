@@ -30,6 +30,12 @@ impl StateClient {
         UnixStream::connect(&self.socket).is_ok()
     }
 
+    /// Returns whether root sees the start guard's hook in its place. Blocks.
+    pub(crate) fn is_hook_installed(&self) -> Result<bool, String> {
+        let reply = self.call(&Request::Hook, &[])?.0;
+        if let Reply::Hook { is_installed } = reply { Ok(is_installed) } else { Err(failure(reply)) }
+    }
+
     /// Puts the copies of a defined, stopped guest in place, or says why it must not start. Blocks.
     pub fn restore_all(&self, restores: &[StateRestore]) -> Result<(), String> {
         for restore in restores {
@@ -59,16 +65,20 @@ impl StateClient {
             // Its owner has removed the device, and the log has yet to hear of it.
             Reply::Missing if *only_if_missing => Ok(()),
             Reply::Missing => Err("its definition on this host keeps that state elsewhere".into()),
-            other @ (Reply::Stamps(_) | Reply::Read { .. } | Reply::Failed(_)) => Err(failure(other)),
+            other @ (Reply::Stamps(_) | Reply::Read { .. } | Reply::Hook { .. } | Reply::Failed(_)) => {
+                Err(failure(other))
+            }
         }
     }
 
     fn stamps_of(&self, files: Vec<StateFileId>) -> Result<Vec<Option<u64>>, String> {
         match self.call(&Request::Stamps(files), &[])?.0 {
             Reply::Stamps(stamps) => Ok(stamps),
-            other @ (Reply::Read { .. } | Reply::Missing | Reply::Restored { .. } | Reply::Failed(_)) => {
-                Err(failure(other))
-            }
+            other @ (Reply::Read { .. }
+            | Reply::Missing
+            | Reply::Restored { .. }
+            | Reply::Hook { .. }
+            | Reply::Failed(_)) => Err(failure(other)),
         }
     }
 
@@ -77,7 +87,9 @@ impl StateClient {
         match reply {
             Reply::Read { stamp } => Ok(Some(StateReading { stamp, copy: pack(file, content.expose())? })),
             Reply::Missing => Ok(None),
-            other @ (Reply::Stamps(_) | Reply::Restored { .. } | Reply::Failed(_)) => Err(failure(other)),
+            other @ (Reply::Stamps(_) | Reply::Restored { .. } | Reply::Hook { .. } | Reply::Failed(_)) => {
+                Err(failure(other))
+            }
         }
     }
 

@@ -27,6 +27,8 @@ pub(super) enum Request {
     Read(StateFileId),
     /// Puts the content in place. `origin` names the copy.
     Restore { file: StateFileId, origin: String, only_if_missing: bool },
+    /// Asks whether the start guard's hook is installed.
+    Hook,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,6 +41,9 @@ pub(super) enum Reply {
     Missing,
     Restored {
         was_replaced: bool,
+    },
+    Hook {
+        is_installed: bool,
     },
     Failed(String),
 }

@@ -15,6 +15,7 @@ use super::SOCKET;
 use super::definitions::Definitions;
 use super::files::StateFile;
 use super::protocol::{self, Reply, Request};
+use crate::hypervisor::guard::is_hook_installed;
 use crate::secret::Secret;
 use crate::single_flight::lock;
 
@@ -81,6 +82,9 @@ impl StateService {
         let nothing = || Secret::new([]);
         let answer = match request {
             Request::Stamps(files) => Ok((Reply::Stamps(self.stamps(&files)), nothing())),
+            Request::Hook => {
+                is_hook_installed(&self.root).map(|is_installed| (Reply::Hook { is_installed }, nothing()))
+            }
             Request::Read(file) => self.read(file),
             Request::Restore { file, origin, only_if_missing } => {
                 self.restore(file, &content, &origin, only_if_missing).map(|reply| (reply, nothing()))

@@ -47,6 +47,7 @@ pub(super) struct Login {
 pub(super) enum Request {
     Examine,
     Ping,
+    TryWrite,
     Unlock { image: String, addresses: BTreeSet<String> },
     Heartbeat { host: HostId, stamp: String, peers: Vec<HostId> },
 }
@@ -74,6 +75,7 @@ pub fn serve() -> io::Result<()> {
         match serde_json::from_str(&line?)? {
             Request::Examine => answer(&session.examine()),
             Request::Ping => answer(&session.ping()),
+            Request::TryWrite => answer(&session.try_write()),
             Request::Unlock { image, addresses } => {
                 answer(&session.unlock(&image, &addresses).map_err(|error| session.login.explain(error)))
             }
@@ -207,8 +209,16 @@ impl Session {
         }
     }
 
+    /// Sends a write that changes nothing. Ceph holds it back wherever it would hold back a guest's. The removal of an
+    /// object may pass even then.
+    fn try_write(&self) -> Answer<()> {
+        match self.pool.remove_attribute(ABSENT_OBJECT, "absent") {
+            Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(error) => Err(self.login.explain(error)),
+        }
+    }
+
     fn examine(&self) -> Answer<StoreReading> {
-        self.ping()?;
         let mut reading = self.reading.clone();
         if is_denied(self.pool.remove(ABSENT_OBJECT)) {
             reading.status = StoreStatus::ReadOnly;

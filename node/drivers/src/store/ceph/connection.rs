@@ -65,7 +65,21 @@ impl Connection {
 
     /// Checks that the key may read, write and blocklist.
     pub(super) async fn examine(&mut self) -> Answer<StoreReading> {
-        self.ask(&Request::Examine).await
+        self.ping().await?;
+        let reading: StoreReading = self.ask_to_write(&Request::Examine).await?;
+        if reading.status == StoreStatus::Reached {
+            self.try_write().await?;
+        }
+        Ok(reading)
+    }
+
+    pub(super) async fn try_write(&mut self) -> Answer<()> {
+        self.ask_to_write(&Request::TryWrite).await
+    }
+
+    async fn ask_to_write<T: DeserializeOwned>(&mut self, request: &Request) -> Answer<T> {
+        let answer = self.process.ask(request, ANSWER_TIMEOUT).await;
+        answer.unwrap_or_else(|| Err(failed("it takes no writes, as when it is full; check 'ceph health detail'")))
     }
 
     pub(super) async fn ping(&mut self) -> Answer<()> {

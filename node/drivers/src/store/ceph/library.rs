@@ -56,6 +56,7 @@ functions! {
     rados_read(Handle, Text, Buffer, usize, u64) -> c_int;
     rados_write_full(Handle, Text, Text, usize) -> c_int;
     rados_remove(Handle, Text) -> c_int;
+    rados_rmxattr(Handle, Text, Text) -> c_int;
     rbd_open(Handle, Text, *mut Handle, Text) -> c_int;
     rbd_close(Handle) -> c_int;
     rbd_list_lockers(Handle, *mut c_int, Buffer, Length, Buffer, Length, Buffer, Length, Buffer, Length) -> isize;
@@ -206,6 +207,12 @@ impl Pool {
     pub(super) fn remove(self, object: &str) -> Result<(), Errno> {
         // SAFETY: the name outlives the call.
         checked(unsafe { (self.library.rados_remove)(self.handle, text(object)?.as_ptr()) }).map(drop)
+    }
+
+    pub(super) fn remove_attribute(self, object: &str, name: &str) -> Result<(), Errno> {
+        // SAFETY: the names outlive the call.
+        checked(unsafe { (self.library.rados_rmxattr)(self.handle, text(object)?.as_ptr(), text(name)?.as_ptr()) })
+            .map(drop)
     }
 
     pub(super) fn image(self, name: &str) -> Result<Image, Errno> {

@@ -1,11 +1,60 @@
-//! Advice in the console: a command that the advice quotes becomes a link to the page or form that does the same.
+//! Advice in the console: a command becomes a link to the page or form that does the same.
 
+use quorumfence_machine::health::{AdvicePart, Finding, Remedy, Subject};
 use quorumfence_machine::{HostId, InstanceId, SegmentId};
 
 use super::page::encoded;
 
 /// How a quoted command begins.
 const OPENING: &str = "'quorumfence ";
+
+/// A text that may name commands.
+#[derive(Debug, Clone)]
+pub(super) enum Help {
+    /// A finding's advice. Only its remedies become links, whatever its words say.
+    Advice(Vec<AdvicePart>),
+    /// A footer or an error message, which quotes its commands.
+    Message(String),
+}
+
+impl<T: Into<String>> From<T> for Help {
+    fn from(message: T) -> Self {
+        Self::Message(message.into())
+    }
+}
+
+impl Help {
+    /// Returns words in which nothing becomes a link.
+    pub(super) fn words(words: String) -> Self {
+        Self::Advice(vec![AdvicePart::Words(words)])
+    }
+
+    pub(super) fn advice(lead_in: String, finding: &Finding) -> Self {
+        Self::Advice([&[AdvicePart::Words(lead_in)], &finding.advice.parts[..]].concat())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.parts(false).iter().all(|part| part.text.is_empty())
+    }
+
+    /// Without `may_change`, the commands of forms stay commands.
+    pub(super) fn parts(&self, may_change: bool) -> Vec<Part> {
+        let advice = match self {
+            Self::Advice(advice) => advice,
+            Self::Message(message) => return parts(message, may_change),
+        };
+        let mut parts = Vec::new();
+        for part in advice {
+            match part {
+                AdvicePart::Words(text) => parts.push(words(text.clone())),
+                AdvicePart::Remedy(remedy) => {
+                    push_command(&mut parts, remedy.to_string(), remedy_link(remedy, may_change))
+                }
+            }
+        }
+        parts
+    }
+}
 
 /// A piece of advice: words, a link, or a command that has no page.
 #[derive(Debug, PartialEq, Eq)]
@@ -91,24 +140,38 @@ const COMMAND_LINE_ONLY: [&str; 5] = ["openstack", "replace", "json", "--profile
 /// Options that a link does not mention.
 const UNMENTIONED: [&str; 4] = ["reason", "help", "dry-run", "o"];
 
-/// Splits advice at its quoted commands. Without `may_change`, those of forms stay commands.
-pub(super) fn parts(advice: &str, may_change: bool) -> Vec<Part> {
+/// Splits a message at its quoted commands.
+fn parts(advice: &str, may_change: bool) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut rest = advice;
     while let Some((before, quoted)) = rest.split_once(OPENING)
         && let Some((command, after)) = quoted.split_once('\'')
     {
-        match link(command, may_change) {
-            Some((link, options)) => parts.extend([words(as_link_lead(before)), link, words(options)]),
-            None => {
-                let command = Part { text: format!("quorumfence {command}"), href: None, is_command: true };
-                parts.extend([words(before.into()), command]);
-            }
-        }
+        parts.push(words(before.into()));
+        let link = link(&Vec::from_iter(command.split_whitespace()), may_change);
+        push_command(&mut parts, format!("quorumfence {command}"), link);
         rest = after;
     }
     parts.push(words(rest.into()));
     parts
+}
+
+fn push_command(parts: &mut Vec<Part>, command: String, link: Option<(Part, String)>) {
+    let Some((link, options)) = link else { return parts.push(Part { text: command, href: None, is_command: true }) };
+    if let Some(before) = parts.last_mut() {
+        before.text = as_link_lead(&before.text);
+    }
+    parts.extend([link, words(options)]);
+}
+
+fn remedy_link(remedy: &Remedy, may_change: bool) -> Option<(Part, String)> {
+    let subject = remedy.subject.id();
+    let mut command = Vec::from_iter(remedy.operation.words().split(' '));
+    if remedy.subject != Subject::Cluster {
+        command.push(&subject);
+    }
+    command.extend(remedy.arguments.iter().map(String::as_str));
+    link(&command, may_change)
 }
 
 fn words(text: String) -> Part {
@@ -126,8 +189,7 @@ fn as_link_lead(before: &str) -> String {
 }
 
 /// Returns the link for a command, and what its options say.
-fn link(command: &str, may_change: bool) -> Option<(Part, String)> {
-    let all = Vec::from_iter(command.split_whitespace());
+fn link(all: &[&str], may_change: bool) -> Option<(Part, String)> {
     if all.iter().any(|word| COMMAND_LINE_ONLY.contains(word)) {
         return None;
     }
@@ -179,6 +241,15 @@ fn options(arguments: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_remedies_of_a_finding_become_links() {
+        let operation = quorumfence_machine::health::Operation::ShowHost;
+        let remedy = Remedy { operation, subject: Subject::Host("a".parse().unwrap()), arguments: Vec::new() };
+        let name = AdvicePart::Words("A guest is named 'quorumfence host fence b'. See ".into());
+        let parts = Help::Advice(vec![name, AdvicePart::Remedy(remedy)]).parts(true);
+        assert_eq!(Vec::from_iter(parts.into_iter().filter_map(|part| part.href)), ["/hosts/a"]);
+    }
 
     fn markdown(advice: &str, may_change: bool) -> String {
         let written = parts(advice, may_change).into_iter().map(|part| match part.href {

@@ -6,6 +6,7 @@ use quorumfence_node_client::output::Format;
 use quorumfence_node_client::output::columns::{Listed, usual};
 use quorumfence_node_client::view::instant;
 
+use super::advice::Help;
 use super::form::Field;
 
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
@@ -45,8 +46,8 @@ pub(super) struct Cell {
     pub(super) order: Option<u64>,
     /// A bar before the text: a part, and the whole.
     pub(super) meter: Option<(u64, u64)>,
-    /// The commands in its text become links.
-    pub(super) is_advice: bool,
+    /// Advice in place of the text.
+    pub(super) advice: Option<Help>,
 }
 
 /// A button. Read-only users get none that changes something.
@@ -99,7 +100,7 @@ pub(super) struct Stat {
 #[derive(Debug)]
 pub(super) struct Note {
     pub(super) what: Cell,
-    pub(super) advice: String,
+    pub(super) advice: Help,
 }
 
 #[derive(Debug)]
@@ -168,8 +169,9 @@ pub(super) fn text(text: impl ToString) -> Cell {
     Tone::Plain.cell(text)
 }
 
-pub(super) fn advice(advice: impl ToString) -> Cell {
-    Cell { is_advice: true, ..text(advice) }
+pub(super) fn advice(advice: Help) -> Cell {
+    let words = String::from_iter(advice.parts(false).into_iter().map(|part| part.text));
+    Cell { advice: Some(advice), ..text(words) }
 }
 
 /// Returns a link to the page of a host or an instance.
@@ -214,7 +216,7 @@ impl Cell {
         Self { actions, ..Self::default() }
     }
 
-    pub(super) fn advise(self, advice: impl Into<String>) -> Note {
+    pub(super) fn advise(self, advice: impl Into<Help>) -> Note {
         Note { what: self, advice: advice.into() }
     }
 

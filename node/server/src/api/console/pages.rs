@@ -25,7 +25,6 @@ use axum::response::{Html, IntoResponse, Response};
 use quorumfence_machine::{Cluster, Host, Instance};
 use quorumfence_node_client::{Exit, Failure};
 
-use super::advice::{self, Part};
 use super::cookies::Cookie;
 use super::form::{Field, Kind};
 use super::not_found;
@@ -92,8 +91,8 @@ struct Layout<'a> {
 }
 
 impl Layout<'_> {
-    fn advice(&self, text: &str) -> Vec<Part> {
-        advice::parts(text, self.may_change)
+    fn help(&self, message: &str) -> super::advice::Help {
+        message.into()
     }
 }
 

@@ -25,9 +25,8 @@ use quorumfence_raft::Status;
 
 use self::recoveries::Recoveries;
 use super::{Metric, MetricType, Samples, expiry, seconds};
-use crate::service::problems::{Now, Problems};
 use crate::service::protection::Protection;
-use crate::service::{Node, problems, status};
+use crate::service::{Node, status};
 
 /// Renders the controller's metrics. Must be called inside the environment's runtime.
 pub(crate) fn text<E: Environment>(node: &Node<E>) -> String {
@@ -44,7 +43,6 @@ struct Scrape {
     quorum_silence: Option<Duration>,
     facts: Facts,
     health_by_host: BTreeMap<HostId, HostHealth>,
-    problems: Problems,
     protection: Arc<Protection>,
     knows_boot: bool,
     tolerances: crate::service::tolerance::Tolerances,
@@ -88,7 +86,7 @@ impl Scrape {
         let answers = replica.answering();
         let votes = |id: &ControllerId| *id == raft.id || answers.contains(id);
         let answering = raft.leads.then(|| raft.voters.iter().filter(|voter| votes(&voter.id)).count());
-        let (health_by_host, now) = (node.controller.health_by_host(), Now::at(node));
+        let health_by_host = node.controller.health_by_host();
         // A borrow inside the struct would last while the later fields take other locks.
         let tolerances = node.tolerances.borrow().clone();
         let report = Arc::clone(&node.controller.report().borrow());
@@ -98,7 +96,6 @@ impl Scrape {
             answering,
             quorum_silence: replica.quorum_silence(),
             facts: replica.read(Facts::of),
-            problems: replica.read(|state| problems::of_all(state, &health_by_host, now)),
             tolerances,
             protection: node.assessor.latest(),
             knows_boot: node.controller.knows_boot(),

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
-use quorumfence_machine::protection::{ControllerObservation, Observations, ServerObservation};
+use futures_util::future::{join_all, join3};
+use quorumfence_machine::health::{ControllerChecks, Inputs};
+use quorumfence_machine::protection::Observations;
 use quorumfence_machine::{BootId, ClusterTime, ControllerId, InstanceId, Millis, State};
 use quorumfence_node_client::client::{Client, Stub};
+use quorumfence_node_core::controller::{SelfReport, listed_servers};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
@@ -15,7 +17,7 @@ use quorumfence_raft::Clock;
 use tokio::time::{sleep, timeout};
 
 use crate::service::servers::{self, Listing};
-use crate::service::{Caller, Error, Node, own_guest};
+use crate::service::{Caller, Error, Node, diagnostics, own_guest};
 
 /// Time between two questions to each other controller, and how long it may take to answer.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -24,14 +26,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// An answer names every host and is made under the lock that heartbeats need, so a large fleet asks less often.
 const INTERVAL_PER_HOST: Duration = Duration::from_micros(500);
 
-/// Even then, one question may fail without the last answer outliving [`ANSWER_LIFE`].
+/// Even then, one question may fail without the last answer outliving [`SelfReport::LIFE`].
 const INTERVAL_MAX: Duration = Duration::from_secs(3);
 
 /// How long a request waits for newer answers.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
-
-/// An older answer does not count.
-const ANSWER_LIFE: Millis = Millis(10_000);
 
 /// A notification target that fails for a shorter time may only be busy.
 const DELIVERY_GRACE: Millis = Millis(10_000);
@@ -42,9 +41,7 @@ const OWN_GUEST_INTERVAL: Duration = Duration::from_secs(30);
 /// Another controller's last answer.
 #[derive(Debug)]
 struct Answer {
-    at: Millis,
-    observation: ControllerObservation,
-    clock: Option<ClusterTime>,
+    report: SelfReport,
     leadership: Leadership,
 }
 
@@ -70,6 +67,8 @@ struct Kept {
     answers: BTreeMap<ControllerId, Answer>,
     /// Those that did not answer the last question.
     silent: BTreeSet<ControllerId>,
+    /// Those that Raft's own transport did not reach either, each with the cause.
+    unreached: BTreeMap<ControllerId, String>,
     own: Leadership,
     /// The guest that this controller runs in.
     own_guest: Option<InstanceId>,
@@ -93,6 +92,17 @@ impl Observer {
         self.kept().own.leads_since = None;
     }
 
+    pub(crate) fn note_contact(&self, peer: ControllerId, failure: Option<String>) {
+        match failure {
+            Some(why) => self.kept().unreached.insert(peer, why),
+            None => self.kept().unreached.remove(&peer),
+        };
+    }
+
+    pub(crate) fn note_own_guest(&self, guest: Option<InstanceId>) {
+        self.kept().own_guest = guest;
+    }
+
     pub(super) fn note_unreadable_secrets(&self, which: Option<String>) {
         self.kept().unreadable_secrets = which;
     }
@@ -109,21 +119,31 @@ impl Observer {
     }
 }
 
-fn own<E: Environment>(node: &Node<E>) -> ControllerObservation {
-    let now = node.clock.now();
-    let failures = node.failing_deliveries().into_iter();
-    let lasting = failures.filter(|(_, failure)| now - failure.since >= DELIVERY_GRACE);
-    let unconfigured = || node.nova.is_none().then(|| "its configuration has no [openstack] section".into());
-    let has_nova = node.controller.replica().read(servers::has_nova);
-    let observation = node.controller.observation();
-    let unreadable_secrets = node.assessor.observer.kept().unreadable_secrets.clone();
-    ControllerObservation {
-        boot: boot_of_hypervisor(node).or(observation.boot),
-        cloud_failure: node.cloud_access.refusal().or_else(unconfigured).filter(|_| has_nova),
-        delivery_failures: lasting.map(|(target, failure)| (target.into(), failure.why)).collect(),
-        unreadable_secrets,
-        ..observation
+fn own<E: Environment>(node: &Node<E>) -> SelfReport {
+    let mut report = node.controller.self_report();
+    let observation = &mut report.observation;
+    let checks = report.checks.get_or_insert_default();
+    observation.boot = boot_of_hypervisor(node).or(observation.boot);
+    for (target, failure) in node.failing_deliveries() {
+        if report.at - failure.since >= DELIVERY_GRACE {
+            observation.delivery_failures.insert(target.into(), failure.why);
+        }
     }
+    if node.controller.replica().read(servers::has_nova) {
+        if node.nova.is_some() {
+            observation.cloud_failure = node.cloud_access.refusal();
+            checks.cloud = node.cloud_access.check(&node.assessor.latest().state);
+        } else {
+            observation.cloud_failure = Some("its configuration has no [openstack] section".into());
+        }
+    }
+    checks.is_laboratory = node.laboratory;
+    checks.warnings = node.warnings.list().into_iter().map(Into::into).collect();
+    let kept = node.assessor.observer.kept();
+    observation.unreadable_secrets.clone_from(&kept.unreadable_secrets);
+    checks.unreached.clone_from(&kept.unreached);
+    checks.own_guest = kept.own_guest;
+    report
 }
 
 /// A controller in a guest goes down with that guest's host.
@@ -140,49 +160,26 @@ pub async fn observe<E: Environment>(node: &Node<E>, caller: &Caller, _: pb::Uni
         ));
     }
     let Leadership { first_term, leads_since } = node.assessor.observer.kept().own;
+    let report = own(node);
     Ok(pb::ObserveReply {
-        observation: Some(own(node).into()),
-        clock_ms: node.controller.replica().cluster_time().map(|clock| clock.0),
+        observation: Some(report.observation.into()),
+        checks: report.checks.map(Into::into),
+        clock_ms: report.clock.map(|clock| clock.0),
         first_term,
         leading_for_ms: leads_since.map(|since| (node.clock.now() - since).0),
     })
 }
 
-/// Returns the observations, without Nova's servers.
-pub(super) fn gather<E: Environment>(node: &Node<E>) -> Observations {
-    let (replica, now) = (node.controller.replica(), node.clock.now());
-    let leader = replica.leadership().borrow().clone();
-    // A leader that no quorum answers keeps its role for a while.
-    let leader = leader.leader.map(|peer| peer.id).filter(|id| *id != replica.id() || leader.lead_term.is_some());
-    let mut controllers = BTreeMap::from([(replica.id(), own(node))]);
-    let mut clock =
-        replica.cluster_time().or_else(|| replica.read(|state| Some(state.cluster()?.clock))).unwrap_or_default();
-    for (id, answer) in
-        node.assessor.observer.kept().answers.iter().filter(|(_, answer)| now - answer.at <= ANSWER_LIFE)
-    {
-        let age = now - answer.at;
-        // An answer from before its election does not say who answers it.
-        if Some(*id) != leader || !answer.observation.answering.is_empty() {
-            controllers.insert(*id, ControllerObservation { age, ..answer.observation.clone() });
-        }
-        if let Some(then) = answer.clock.filter(|_| Some(*id) == leader) {
-            clock = clock.max(ClusterTime(then.0 + age.0));
-        }
-    }
-    Observations { clock, wall: node.clock.wall(), leader, controllers, ..Observations::default() }
+/// Returns the inputs that need no copy of the state.
+pub(super) fn gather<E: Environment>(node: &Node<E>) -> Inputs {
+    let mut reports = BTreeMap::from([(node.controller.replica().id(), own(node))]);
+    reports.extend(node.assessor.observer.kept().answers.iter().map(|(id, answer)| (*id, answer.report.clone())));
+    let tolerances = node.tolerances.borrow().clone();
+    Inputs { tolerances, ..node.controller.health_inputs(reports) }
 }
 
 pub(super) fn add_servers(observations: &mut Observations, state: &State, listing: &Listing) {
-    for server in servers::all(state, listing).into_iter().filter(servers::Server::is_live) {
-        observations.servers.entry(server.host.clone()).or_default().push(ServerObservation {
-            id: server.id,
-            name: server.printable_name(),
-            memory_mib: server.memory_mib(),
-            is_opted_in: server.takes_part(),
-            stays: server.stays.map(servers::Hindrance::text),
-            unread: server.unread(),
-        });
-    }
+    listed_servers::observe(observations, state, &listing.servers);
     observations.stale_servers.clone_from(&listing.stale);
     observations.has_nova_failed = listing.has_failed;
 }
@@ -194,6 +191,7 @@ fn others<E: Environment>(node: &Node<E>) -> (Client, Vec<ControllerId>) {
     let key = format!("{}{:?}", context.identity.certificate_pem(), context.controllers);
     let mut kept = node.assessor.observer.kept();
     kept.answers.retain(|id, _| context.controllers.contains_key(id));
+    kept.unreached.retain(|id, _| context.controllers.contains_key(id));
     kept.client.take_if(|(known, _)| *known != key);
     let (_, client) =
         kept.client.get_or_insert_with(|| (key, Client::new(context, Default::default(), ANSWER_TIMEOUT)));
@@ -205,12 +203,13 @@ async fn ask<E: Environment>(node: &Node<E>, mut client: Client, id: ControllerI
     let at = node.clock.now();
     let answer = reply.ok().and_then(Result::ok).and_then(|reply| {
         let leads_since = reply.leading_for_ms.map(|lasted| at - Millis(lasted));
-        Some(Answer {
+        let report = SelfReport {
             at,
             observation: reply.observation?.try_into().ok()?,
+            checks: reply.checks.map(ControllerChecks::try_from).transpose().ok()?,
             clock: reply.clock_ms.map(ClusterTime),
-            leadership: Leadership { first_term: reply.first_term, leads_since },
-        })
+        };
+        Some(Answer { report, leadership: Leadership { first_term: reply.first_term, leads_since } })
     });
     let mut kept = node.assessor.observer.kept();
     if let Some(answer) = answer {
@@ -230,13 +229,25 @@ pub(crate) async fn ask_answering<E: Environment>(node: &Node<E>) {
 
 /// Never returns.
 pub(super) async fn follow<E: Environment>(node: &Node<E>) {
-    join(follow_others(node), follow_own_guest(node)).await;
+    join3(follow_others(node), follow_links(node), follow_own_guest(node)).await;
+}
+
+/// Tests the link to each member that is in doubt. A member of release 0.2.0 gives no report, although it is reached.
+async fn follow_links<E: Environment>(node: &Node<E>) {
+    loop {
+        let mut peers = diagnostics::other_members(node);
+        peers.retain(|peer| {
+            let kept = node.assessor.observer.kept();
+            kept.silent.contains(&peer.id) || kept.unreached.contains_key(&peer.id)
+        });
+        join_all(peers.iter().map(|peer| diagnostics::contact(node, peer))).await;
+        sleep(INTERVAL).await;
+    }
 }
 
 async fn follow_own_guest<E: Environment>(node: &Node<E>) {
     loop {
-        let guest = own_guest::find(node).await;
-        node.assessor.observer.kept().own_guest = guest;
+        node.assessor.observer.note_own_guest(own_guest::find(node).await);
         sleep(OWN_GUEST_INTERVAL).await;
     }
 }
@@ -262,6 +273,6 @@ mod tests {
     #[test]
     fn an_answer_outlives_one_failed_question_in_a_fleet_of_any_size() {
         assert_eq!([3, 2000, 4000].map(interval), [1, 1, 2].map(Duration::from_secs));
-        assert!(2 * (interval(usize::MAX) + ANSWER_TIMEOUT) <= Duration::from(ANSWER_LIFE));
+        assert!(2 * (interval(usize::MAX) + ANSWER_TIMEOUT) <= Duration::from(SelfReport::LIFE));
     }
 }

@@ -1,7 +1,9 @@
-//! Assessment of fencing levels: what those of a host would achieve, by the controllers' last checks of them.
+//! The forecast of a host's fencing levels, by the voters' last checks of them.
 
 use super::voters::{Voter, Voters};
-use crate::protection::{Code, Finding, LevelCheck};
+use super::{Estimate, Gap};
+use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
+use crate::protection::{Code, HostFailure, LevelCheck};
 use crate::{Host, Level, Millis, Settings, State, Trust};
 
 /// From the order to the proof, for a level that no drill has timed.
@@ -9,7 +11,7 @@ const USUAL_OFF_TIME: Millis = Millis(5000);
 
 /// One level that a fence may use.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct CheckedLevel<'a> {
+struct CheckedLevel<'a> {
     level: &'a Level,
     number: u8,
     /// The check that counts; `None` if no voter has made one.
@@ -38,33 +40,16 @@ impl Retries {
         }
     }
 
-    /// Returns the time until the attempt that succeeds, at a level that has so many of all levels before it.
+    /// Returns the time until the attempt that succeeds. The level that works has `before` of all `levels` before it,
+    /// and fails for `failing_turns` voters first.
     fn before_success(self, before: u64, levels: u64, failing_turns: u64) -> Millis {
         let failed_level = self.attempt.times(self.attempts_per_level);
         if failing_turns < self.attempts_per_level {
             return failed_level.times(before) + self.attempt.times(failing_turns);
         }
+        // The level uses up its attempts, and so do all others. After that, each round gives each level one more.
         let round = self.round_pause + self.attempt.times(levels);
         failed_level.times(levels) + round.times(failing_turns + 1 - self.attempts_per_level)
-    }
-}
-
-/// Why a level cannot be counted on.
-#[derive(Debug)]
-pub(super) enum Lack {
-    /// It would fail.
-    Certain(Box<Finding>),
-    /// It may work.
-    Possible(Box<Finding>),
-}
-
-impl Lack {
-    pub(super) fn certain(finding: Finding) -> Self {
-        Self::Certain(Box::new(finding))
-    }
-
-    pub(super) fn possible(finding: Finding) -> Self {
-        Self::Possible(Box::new(finding))
     }
 }
 
@@ -85,10 +70,18 @@ impl CheckedLevel<'_> {
         self.check.is_some_and(|check| check.is_outlets)
     }
 
+    fn failure(&self) -> Option<&str> {
+        self.check?.failure.as_deref()
+    }
+
+    /// Returns whether its drivers say Off only when they know it.
+    fn has_sure_off(&self) -> bool {
+        self.check.is_some_and(|check| !check.is_off_in_doubt)
+    }
+
     /// Returns whether its Off is a proof, although no order came before it.
     fn proves_found_off(&self) -> bool {
-        self.check.is_some_and(|check| !check.is_off_in_doubt)
-            && self.level.devices.iter().all(|device| device.trust() == Trust::Trusted)
+        self.has_sure_off() && self.level.devices.iter().all(|device| device.trust() == Trust::Trusted)
     }
 
     fn off_time(&self) -> Millis {
@@ -102,7 +95,7 @@ impl<'a> Levels<'a> {
     /// other voters' first failures, or the device may have died since.
     pub(super) fn of(host: &'a Host, voters: &Voters<'a>, surviving: &[&Voter<'a>], retries: Retries) -> Self {
         let usable = (0..).zip(host.levels()).filter(|(_, level)| level.is_usable()).map(|(number, level)| {
-            let checks = surviving.iter().filter_map(|voter| voter.check(&host.id, number));
+            let checks = surviving.iter().filter_map(|voter| voter.check(host, number));
             let newest = checks.min_by_key(|(age, check)| (*age, check.failure.is_none()));
             let failing_turns = voters.failing_turns(surviving, host, number);
             CheckedLevel { level, number, check: newest.map(|(_, check)| check), failing_turns }
@@ -111,12 +104,13 @@ impl<'a> Levels<'a> {
     }
 
     /// Returns the level whose Off would show a power loss at once. Probes stop at the first level that answers.
-    pub(super) fn reads_off(&self) -> Option<u8> {
-        let first = self
-            .usable
-            .iter()
-            .find(|level| level.works() && !level.check.is_some_and(|check| check.is_off_in_doubt))?;
-        (!first.is_outlets() && first.proves_found_off()).then_some(first.number)
+    pub(super) fn level_that_reads_off(&self) -> Option<u8> {
+        let first = self.usable.iter().find(|level| level.works() && level.has_sure_off())?;
+        // An outlet stays On when its host goes off.
+        if first.is_outlets() || !first.proves_found_off() {
+            return None;
+        }
+        Some(first.number)
     }
 
     /// Returns how long it would take until a voter has read that level again. After one failure, one that reads it has its turn.
@@ -130,94 +124,96 @@ impl<'a> Levels<'a> {
         self.retries.attempt.times(self.usable.len() as u64)
     }
 
-    /// Returns how long it would take to prove a host off that is on.
-    pub(super) fn switch_off(&self) -> Result<Millis, Lack> {
-        self.first(|_| true).ok_or_else(|| self.lack())
-    }
-
-    /// The same for a host that is off already.
-    pub(super) fn confirm_off(&self) -> Result<Millis, Lack> {
-        self.switch_off()?;
-        let id = &self.host.id;
-        self.first(|level| level.is_outlets() || level.proves_found_off()).ok_or_else(|| {
-            if self.usable.iter().any(|level| level.works() && level.check.is_some_and(|check| !check.is_off_in_doubt))
-            {
-                // It is trusted as soon as it has read On beside heartbeats.
-                return Lack::possible(self.unread());
+    /// Returns how long the levels would take to prove the host off.
+    pub(super) fn prove(&self, failure: HostFailure) -> Estimate {
+        for (before, level) in (0..).zip(&self.usable) {
+            let is_fit = match failure {
+                HostFailure::PowerLoss => level.is_outlets() || level.proves_found_off(),
+                HostFailure::Hang => true,
+                HostFailure::Dark => level.is_outlets(),
+            };
+            if level.works() && is_fit {
+                let retries = self.retries.before_success(before, self.usable.len() as u64, level.failing_turns);
+                return Ok(retries + level.off_time());
             }
-            let text = format!("the fence agents of host {id} also say off when they do not know");
-            Lack::certain(Finding::new(Code::OffInDoubt, id, text, "Add its BMC with the driver ipmi or redfish."))
-        })
+        }
+        if !self.usable.iter().any(CheckedLevel::works) {
+            Err(self.why_no_level_works())
+        } else if failure == HostFailure::Dark {
+            Err(self.why_no_outlets_work())
+        } else {
+            Err(self.why_off_is_no_proof())
+        }
     }
 
-    /// The same for a host whose BMC is dead too.
-    pub(super) fn cut_outlets(&self) -> Result<Millis, Lack> {
-        if let Some(time) = self.first(CheckedLevel::is_outlets) {
-            return Ok(time);
-        }
-        self.switch_off()?;
-        let id = &self.host.id;
-        if let Some(why) =
-            self.usable.iter().filter(|level| level.is_outlets()).find_map(|level| level.check?.failure.as_ref())
-        {
-            let text = format!("the outlets of host {id} do not work: {why}");
-            return Err(Lack::certain(Finding::new(Code::OutletsFailing, id, text, self.repair())));
-        }
-        if self.usable.iter().any(|level| level.check.is_none()) {
-            return Err(Lack::possible(self.unread()));
-        }
-        let text = format!("host {id} has no switched outlets, so nothing proves it off when its BMC dies with it");
-        let advice = format!(
-            "Add a PDU as a further level, or be ready to run 'quorumfence host confirm-dead {id} --reason TEXT'."
-        );
-        Err(Lack::certain(Finding::new(Code::NoOutlets, id, text, advice).needs_person_if(false)))
-    }
-
-    /// Returns the time until the first working level that is fit has given its proof.
-    fn first(&self, is_fit: impl Fn(&CheckedLevel<'a>) -> bool) -> Option<Millis> {
-        let (before, level) = (0..).zip(&self.usable).find(|(_, level)| level.works() && is_fit(level))?;
-        Some(self.retries.before_success(before, self.usable.len() as u64, level.failing_turns) + level.off_time())
-    }
-
-    /// Says why no level works.
-    fn lack(&self) -> Lack {
+    fn why_no_level_works(&self) -> Gap {
         let id = &self.host.id;
         if self.host.levels().is_empty() {
-            let advice =
-                format!("Add one with 'quorumfence host enrol {id} --bmc ADDRESS --user USER --password-file FILE'.");
-            return Lack::certain(Finding::new(
-                Code::NoFencingDevice,
-                id,
-                format!("host {id} has no fencing device"),
-                advice,
-            ));
+            let finding = Finding::new(Code::NoFencingDevice, self.host, format!("host {id} has no fencing device"));
+            let enrol = Op::Enrol.with("--bmc ADDRESS --user USER --password-file FILE");
+            return Gap::certain(finding.advise("Add one with {}.", [enrol]));
         }
         if self.usable.iter().any(|level| level.check.is_none()) {
-            return Lack::possible(self.unread());
+            return self.unread();
         }
-        let failures = Vec::from_iter(self.usable.iter().filter_map(|level| level.check?.failure.as_deref()));
-        let (why, advice) = if failures.is_empty() {
-            let advice =
-                format!("'quorumfence host device list {id}' shows which; correct it, drill it or vouch for it.");
-            ("each of its levels is unconfirmed or distrusted".into(), advice)
-        } else {
-            (failures.join("; "), self.repair())
+        let mut finding = match self.usable.first() {
+            Some(first) => {
+                let why = Vec::from_iter(self.usable.iter().filter_map(CheckedLevel::failure)).join("; ");
+                advise_repair(
+                    Finding::new(Code::Unfenceable, self.host, format!("host {id} cannot be fenced: {why}")),
+                    first,
+                )
+            }
+            None => {
+                let text = format!("host {id} cannot be fenced: each of its levels is unconfirmed or distrusted");
+                Finding::new(Code::Unfenceable, self.host, text)
+                    .advise("{} shows which; correct it, drill it or vouch for it.", [Op::ListDevices.plain()])
+            }
         };
-        Lack::certain(Finding::new(Code::Unfenceable, id, format!("host {id} cannot be fenced: {why}"), advice))
+        // The age of a failed check counts from its first failure.
+        finding.lasted = self.usable.iter().filter_map(|level| level.check).map(|check| check.age).min();
+        Gap::certain(finding.blocking_arming())
     }
 
-    fn repair(&self) -> String {
-        let id = &self.host.id;
-        format!(
-            "Repair the device or the route to it, or correct it with 'quorumfence host device set {id} DEVICE'. \
-             'quorumfence fence test {id}' tests it now."
-        )
+    fn why_off_is_no_proof(&self) -> Gap {
+        if self.usable.iter().any(|level| level.works() && level.has_sure_off()) {
+            // The device is trusted as soon as it has read On beside heartbeats.
+            return self.unread();
+        }
+        let text = format!("the fence agents of host {} also say off when they do not know", self.host.id);
+        let finding = Finding::new(Code::OffInDoubt, self.host, text);
+        Gap::certain(finding.advise("Add its BMC with the driver ipmi or redfish.", []))
     }
 
-    /// Every controller checks them within a minute or so.
-    fn unread(&self) -> Finding {
+    fn why_no_outlets_work(&self) -> Gap {
         let id = &self.host.id;
-        let text = format!("the fencing devices of host {id} were not tested yet");
-        Finding::new(Code::DevicesUnread, id, text, format!("'quorumfence fence test {id}' tests them now."))
+        for level in self.usable.iter().filter(|level| level.is_outlets()) {
+            if let Some(why) = level.failure() {
+                let text = format!("the outlets of host {id} do not work: {why}");
+                return Gap::certain(advise_repair(Finding::new(Code::OutletsFailing, self.host, text), level));
+            }
+        }
+        if self.usable.iter().any(|level| level.check.is_none()) {
+            return self.unread();
+        }
+        let text = format!("host {id} has no switched outlets, so nothing proves it off when its BMC dies with it");
+        // This host is healthy, so no command that declares it dead may stand here to be pasted.
+        let advice = "Add a PDU as a further level. Without one, an operator has to confirm that a dark host is off.";
+        Gap::certain(Finding::note(Code::NoOutlets, self.host, text).advise(advice, []))
     }
+
+    fn unread(&self) -> Gap {
+        let text = format!("the fencing devices of host {} were not tested yet", self.host.id);
+        let finding = Finding::new(Code::DevicesUnread, self.host, text).after(UNKNOWN_GRACE).blocking_arming();
+        Gap::unknown(finding.advise("{} tests them now.", [Op::TestDevices.plain()]))
+    }
+}
+
+fn advise_repair(finding: Finding, failed: &CheckedLevel<'_>) -> Finding {
+    // A check is about a whole level, so it identifies the device only if the level has just one.
+    let device = if failed.level.devices.len() == 1 { format!("{}.1", failed.number + 1) } else { "DEVICE".into() };
+    finding.advise(
+        "Repair the device or the route to it, or correct it with {}. {} tests it now.",
+        [Op::SetDevice.plain().value(device), Op::TestDevices.plain()],
+    )
 }

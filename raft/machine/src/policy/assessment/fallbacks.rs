@@ -1,11 +1,11 @@
-//! Assessment of fallbacks: what Ceph fencing, self-fencing and the BMC heartbeat would achieve for a host.
+//! The forecast of the fallbacks: what Ceph fencing, self-fencing and the BMC heartbeat would achieve for a host.
 
 use std::collections::BTreeMap;
 
-use super::devices::Lack;
 use super::voters::Voter;
-use super::{Findings, is_assessed};
-use crate::protection::{Code, Finding, Observations, Outlook};
+use super::{Estimate, Gap, protected_guests};
+use crate::health::{Finding, Findings, Operation as Op, UNKNOWN_GRACE};
+use crate::protection::{Code, Observations};
 use crate::{
     BlocklistStage, CephAccess, ControllerId, FeederReport, Host, HostId, InstanceId, Lease, LeaseStage, Millis, State,
 };
@@ -51,16 +51,17 @@ impl<'a> FallbackForecaster<'a> {
         self.access(host).is_some_and(|access| self.state.is_only_in(&access.fsid, id, host))
     }
 
-    /// The same for all that are protected.
+    /// Returns whether an entry in the blocklist would be a proof for every protected guest of a host.
     pub(super) fn covers_all(&self, host: &Host) -> bool {
-        let guests = self.state.instances_of(&host.id).filter(|guest| is_assessed(guest)).map(|guest| guest.id);
-        let servers = self.observations.servers.get(&host.id).into_iter().flatten().filter(|server| server.is_opted_in);
-        guests.chain(servers.map(|server| server.id)).all(|id| self.covers(host, id))
+        protected_guests(self.state, self.observations, host).into_iter().all(|id| self.covers(host, id))
     }
 
     /// Returns how long it would take to blocklist a host; `None` if its segment has no Ceph fencing.
-    pub(super) fn blocklist(&self, host: &Host, surviving: &[&Voter<'_>]) -> Option<Result<Millis, Lack>> {
-        let access = self.access(host)?;
+    pub(super) fn blocklist(&self, host: &Host, surviving: &[&Voter<'_>]) -> Option<Estimate> {
+        Some(self.blocklist_in(self.access(host)?, host, surviving))
+    }
+
+    fn blocklist_in(&self, access: &CephAccess, host: &Host, surviving: &[&Voter<'_>]) -> Estimate {
         let id = &host.id;
         let sharer = |address: &str| self.ceph_users.get(address)?.iter().copied().find(|other| *other != id);
         if let Err(why) = self.state.blockable_unless_shared(host, sharer) {
@@ -70,92 +71,97 @@ impl<'a> FallbackForecaster<'a> {
                 "Give each host an address of its own, and compare the segment's fsid with 'ceph fsid'."
             };
             let text = format!("host {id} cannot be blocklisted in Ceph: {why}");
-            return Some(Err(Lack::certain(Finding::new(Code::NotBlockable, id, text, advice))));
+            return Err(Gap::certain(Finding::new(Code::NotBlockable, host, text).advise(advice, [])));
         }
         // The leader does it, and any voter may lead by then.
         for voter in surviving {
             let Some(seen) = voter.seen() else { continue };
             let controller = voter.id();
+            let leads = self.observations.leader == Some(controller);
             match seen.ceph_checks.get(&access.to_string()) {
                 Some(why) if why.is_empty() => {}
-                Some(why) => {
-                    let finding = ceph_unusable(controller, why);
-                    let leads = self.observations.leader == Some(controller);
-                    return Some(Err(if leads { Lack::certain(finding) } else { Lack::possible(finding) }));
-                }
+                Some(why) if leads => return Err(Gap::certain(ceph_unusable(controller, why))),
+                Some(why) => return Err(Gap::unknown(ceph_unusable(controller, why))),
                 None => {
                     let text = format!("{controller} has not checked its access to Ceph yet");
-                    let finding = Finding::new(Code::CephUnusable, controller, text, "That takes some seconds.");
-                    return Some(Err(Lack::possible(finding.needs_person_if(false))));
+                    let finding = Finding::new(Code::CephUnusable, controller, text).after(UNKNOWN_GRACE);
+                    return Err(Gap::unknown(
+                        finding.advise("That takes some seconds. If it lasts, read its log.", []),
+                    ));
                 }
             }
         }
-        Some(Ok(ORDER_TIME))
+        Ok(ORDER_TIME)
     }
 
     /// Returns how long it would take until a host's lease has run out; `None` if its segment has no self-fencing.
-    pub(super) fn watchdog(&self, host: &Host, lost: &[&Host]) -> Option<Result<Millis, Lack>> {
-        let options = self.state.fencing_options(host).filter(|options| options.watchdog.0.is_some())?;
-        let id = &host.id;
-        let finding = |why: &str, advice: &str| {
-            Finding::new(Code::WatchdogUnusable, id, format!("host {id} cannot fence itself: {why}"), advice)
-        };
-        let feeder = match self.check_feeder(host, lost) {
-            Ok(feeder) => feeder,
-            Err((why, advice)) => return Some(Err(Lack::certain(finding(&why, &advice)))),
-        };
-        Some(match host.lease().filter(|lease| lease.stage != LeaseStage::Offered) {
-            Some(lease) if feeder.epoch == Some(lease.epoch()) => Ok(ORDER_TIME + lease.wait()),
-            None if !self.state.wants_watchdog(host) => Ok(ORDER_TIME + Lease::wait_for(options.lease, USUAL_TIMEOUT)),
-            Some(_) | None => {
-                let finding = finding("its watchdog is not armed yet", "That takes some seconds.");
-                Err(Lack::possible(finding.needs_person_if(false)))
-            }
-        })
+    pub(super) fn watchdog(&self, host: &Host, lost: &[&Host]) -> Option<Estimate> {
+        let options = self.state.fencing_options(host)?;
+        options.watchdog.0.as_ref()?;
+        Some(self.until_lease_ends(host, options.lease, lost))
     }
 
-    /// Returns a feeder's report, or what is wrong and what to do.
-    fn check_feeder(&self, host: &'a Host, lost: &[&Host]) -> Result<&'a FeederReport, (String, String)> {
-        let feeder = host.feeder().ok_or_else(|| (NO_FEEDER.into(), START_FEEDER.into()))?;
+    fn until_lease_ends(&self, host: &Host, segment_lease: Millis, lost: &[&Host]) -> Estimate {
+        let feeder = self.check_feeder(host, lost)?;
+        match host.lease().filter(|lease| lease.stage != LeaseStage::Offered) {
+            Some(lease) if feeder.epoch == Some(lease.epoch()) => Ok(ORDER_TIME + lease.wait()),
+            // The watchdog is armed only when it is needed, and would be then.
+            None if !self.state.wants_watchdog(host) => Ok(ORDER_TIME + Lease::wait_for(segment_lease, USUAL_TIMEOUT)),
+            Some(_) | None => {
+                let finding = watchdog_unusable(host, "its watchdog is not armed yet").after(UNKNOWN_GRACE);
+                Err(Gap::unknown(finding.advise("That takes some seconds. If it lasts, read its feeder's log.", [])))
+            }
+        }
+    }
+
+    fn check_feeder(&self, host: &'a Host, lost: &[&Host]) -> Result<&'a FeederReport, Gap> {
+        let unusable = |why: &str, advice| Err(Gap::certain(watchdog_unusable(host, why).advise(advice, [])));
+        let Some(feeder) = host.feeder() else { return unusable(NO_FEEDER, START_FEEDER) };
         if !feeder.problem.is_empty() {
-            return Err((feeder.problem.clone(), "Follow the setup in deploy/docs/dark-hosts.md.".into()));
+            return unusable(&feeder.problem, "Follow the setup in deploy/docs/dark-hosts.md.");
         }
         if !feeder.directory_problem.is_empty() {
-            return Err((feeder.directory_problem.clone(), MOUNT_DIRECTORY.into()));
+            return unusable(&feeder.directory_problem, MOUNT_DIRECTORY);
         }
         if !host.has_drilled_watchdog() {
-            let id = &host.id;
-            let advice =
-                format!("Run 'quorumfence host drain {id}', and then 'quorumfence fence drill {id} --watchdog'.");
-            return Err(("its watchdog has not passed a drill".into(), advice));
+            let finding = watchdog_unusable(host, "its watchdog has not passed a drill");
+            let remedies = [Op::Drain.plain(), Op::Drill.with("--watchdog")];
+            return Err(Gap::certain(finding.advise("Run {}, and then {}.", remedies)));
         }
-        let directory_id = host.lease().map(|lease| &lease.directory_id).filter(|id| !id.is_empty());
-        let mut peers = self.state.mailbox_peers(host, directory_id.unwrap_or(&feeder.directory_id));
+        // A peer must close the mailbox, or the host could go on renewing its lease through it.
+        let directory_id = match host.lease() {
+            Some(lease) if !lease.directory_id.is_empty() => &lease.directory_id,
+            Some(_) | None => &feeder.directory_id,
+        };
+        let mut peers = self.state.mailbox_peers(host, directory_id);
         if !peers.any(|peer| lost.iter().all(|other| other.id != peer.id)) {
-            return Err(("no other host that is up sees its mailbox directory".into(), MOUNT_DIRECTORY.into()));
+            return unusable("no other host that is up sees its mailbox directory", MOUNT_DIRECTORY);
         }
         Ok(feeder)
     }
 
     /// Returns how many of these voters would see a hang by the BMC heartbeat, and the finding in case they are too few.
+    /// Returns `None` if the segment has no BMC heartbeat.
     pub(super) fn count_timer_readers(&self, host: &Host, surviving: &[&Voter<'_>]) -> Option<(usize, Finding)> {
-        self.state.fencing_options(host).filter(|options| options.bmc_heartbeat)?;
-        let id = &host.id;
-        let notes = Vec::from_iter(surviving.iter().filter_map(|voter| voter.seen()?.timers.get(id)));
-        let of_host = host.feeder().map_or(NO_FEEDER, |feeder| &feeder.timer_problem);
-        let of_voters = notes.iter().map(|note| note.as_str()).find(|note| !note.is_empty());
-        let why = Some(of_host).filter(|why| !why.is_empty()).or(of_voters).unwrap_or("it has not been read yet");
-        let advice = match host.feeder() {
-            Some(_) => "It needs /dev/ipmi0 on the host, and the driver ipmi for its BMC.",
-            None => START_FEEDER,
+        if !self.state.fencing_options(host)?.bmc_heartbeat {
+            return None;
+        }
+        let unused = |why: &str, advice| {
+            let text = format!("the BMC heartbeat of host {} does not count: {why}", host.id);
+            Finding::note(Code::BmcHeartbeatUnused, host, text).advise(advice, [])
         };
-        let text = format!("the BMC heartbeat of host {id} does not count: {why}");
-        let readers = notes.iter().filter(|note| note.is_empty() && of_host.is_empty()).count();
-        Some((readers, Finding::new(Code::BmcHeartbeatUnused, id, text, advice).needs_person_if(false)))
+        let Some(feeder) = host.feeder() else { return Some((0, unused(NO_FEEDER, START_FEEDER))) };
+        let advice = "It needs /dev/ipmi0 on the host, and the driver ipmi for its BMC.";
+        if !feeder.timer_problem.is_empty() {
+            return Some((0, unused(&feeder.timer_problem, advice)));
+        }
+        let results = surviving.iter().filter_map(|voter| voter.seen()?.timers.get(&host.id));
+        let (successes, failures): (Vec<&str>, Vec<&str>) = results.map(String::as_str).partition(|why| why.is_empty());
+        Some((successes.len(), unused(failures.first().unwrap_or(&"it has not been read yet"), advice)))
     }
 
-    /// Lists what is the matter with a host's fallbacks right now.
-    pub(super) fn list_present(&self, host: &Host, findings: &mut Findings) {
+    /// Reports what is the matter with a host's fallbacks right now.
+    pub(super) fn report_present(&self, host: &Host, findings: &mut Findings) {
         let id = &host.id;
         // The forecast stops at a host's own obstacle, and would name these only once that is removed.
         if let Some(access) = self.access(host).map(ToString::to_string) {
@@ -168,42 +174,32 @@ impl<'a> FallbackForecaster<'a> {
         if host.has_armed_watchdog() && host.lease().is_none() {
             let text = format!("host {id} has not confirmed that its watchdog is disarmed");
             let advice = "Let its agent reach a quorum. Until then, do not take its mailbox directory away.";
-            findings.add(Finding::new(Code::WatchdogStillArmed, id, text, advice).needs_person_if(false));
+            findings.add(Finding::note(Code::WatchdogStillArmed, host, text).advise(advice, []));
         }
         let Some(blocklisting) = host.blocklisting() else { return };
         if blocklisting.stage == BlocklistStage::Vanished {
             let text = format!("host {id} is missing from Ceph's blocklist, and may be running");
-            findings.add(Finding::new(Code::BlocklistVanished, id, text, "Power it off now."));
+            findings.add(Finding::new(Code::BlocklistVanished, host, text).advise("Power it off now.", []));
         } else if !blocklisting.trouble.is_empty() {
-            let text = format!(
-                "the entries of host {id} in Ceph's blocklist cannot be read or changed: {}",
-                blocklisting.trouble
+            let why = &blocklisting.trouble;
+            let text = format!("the entries of host {id} in Ceph's blocklist cannot be read or changed: {why}");
+            findings.add(
+                Finding::new(Code::BlocklistFailing, host, text).advise("Repair the leader's access to Ceph.", []),
             );
-            findings.add(Finding::new(Code::BlocklistFailing, id, text, "Repair the leader's access to Ceph."));
         }
         if blocklisting.is_only_proof() {
             let text = format!("host {id} is blocklisted in Ceph, and is not proven off");
-            let advice = format!("Power it off by hand, then run 'quorumfence host confirm-dead {id} --reason TEXT'.");
-            findings.add(Finding::new(Code::OnlyBlocklisted, id, text, advice));
+            let finding = Finding::new(Code::OnlyBlocklisted, host, text);
+            findings.add(finding.advise("Power it off by hand, then run {}.", [Op::ConfirmDead.with_reason()]));
         }
     }
 }
 
+fn watchdog_unusable(host: &Host, why: &str) -> Finding {
+    Finding::new(Code::WatchdogUnusable, host, format!("host {} cannot fence itself: {why}", host.id))
+}
+
 fn ceph_unusable(controller: ControllerId, why: &str) -> Finding {
-    let text = format!("{controller} could not blocklist a host in Ceph: {why}");
-    let advice = "Give it librbd, a ceph.conf and a keyring, as deploy/docs/dark-hosts.md shows.";
-    Finding::new(Code::CephUnusable, controller, text, advice)
-}
-
-/// Returns the outlook of a host's levels with a fallback behind them. If both are blocked and the host merely has no
-/// such level, the obstacle is the fallback's, since that is what its operator relies on.
-pub(super) fn after_levels(by_power: &Outlook, fallback: &Outlook) -> Outlook {
-    match (by_power, fallback) {
-        (Outlook::Blocked(lack), Outlook::Blocked(_)) if is_absent_level(lack) => fallback.clone(),
-        _ => by_power.or(fallback),
-    }
-}
-
-pub(super) fn is_absent_level(finding: &Finding) -> bool {
-    [Code::NoFencingDevice, Code::NoOutlets].contains(&finding.code)
+    Finding::new(Code::CephUnusable, controller, format!("{controller} could not blocklist a host in Ceph: {why}"))
+        .advise("Give it librbd, a ceph.conf and a keyring, as deploy/docs/dark-hosts.md shows.", [])
 }

@@ -1,331 +1,273 @@
-//! Assessment of fencing: whether a host would be proven off after each kind of failure, and how soon.
+//! The forecast of a fence: whether a host would be proven off after each kind of failure, and how soon.
+//!
+//! | failure | is noticed | is proven |
+//! | --- | --- | --- |
+//! | power loss, if a majority reads the BMC | at once | by that reading |
+//! | power loss otherwise | after the wait | by a level whose Off can be believed |
+//! | hang | after the wait, or by the BMC heartbeat | by any level that switches the host off |
+//! | dark | after the wait | by a level of outlets |
+//!
+//! Where the levels fail, Ceph's blocklist and then the watchdog stand in, if the segment has them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use core::net::IpAddr;
+use std::collections::BTreeMap;
 
-use super::cluster::{self, Switches};
-use super::devices::{Lack, Levels, Retries};
-use super::fallbacks::{FallbackForecaster, after_levels, is_absent_level};
+use super::devices::{Levels, Retries};
+use super::fallbacks::FallbackForecaster;
 use super::voters::{Voter, Voters};
-use super::{Findings, is_assessed};
+use super::{AT_ONCE, Estimate, Gap, protected_guests};
+use crate::health::{Finding, Findings, Operation as Op, Subject};
 use crate::policy::recovery::loss;
 use crate::policy::verdict::{wait_by_storage_heartbeat, wait_for_hung_host};
 use crate::policy::{failure_timeout, guard};
-use crate::protection::{Code, Finding, Forecast, Observations, Outlook};
-use crate::{Enrolment, Host, HostId, HostState, InstanceId, Millis, Reason, Segment, SegmentId, Settings, State};
+use crate::protection::{Code, Forecast, HostFailure, Observations, Outlook};
+use crate::{ConditionKind, Enrolment, Host, HostId, HostState, InstanceId, Millis, Settings, State};
 
 /// From a host's suspicion to the proof, if it reads Off.
 const CONFIRM_TIME: Millis = Millis(1000);
 
-const AT_ONCE: Outlook = Outlook::After(Millis::ZERO);
+/// These say that a host lacks a kind of level, and not that one is broken.
+const NO_SUCH_LEVEL: [Code; 2] = [Code::NoFencingDevice, Code::NoOutlets];
 
-/// Whether a host would be fenced.
+/// These say that something is broken, so they need a person even on a host without guests.
+const DEFECTS: [Code; 3] = [Code::Unfenceable, Code::ProbesNotSent, Code::OutletsFailing];
+
+/// These concern only a host's next failure, and are no news about one that has failed already.
+const ABOUT_NEXT_FAILURE: [Code; 5] =
+    [Code::TooFewVoters, Code::NoOutlets, Code::WatchdogUnusable, Code::NotBlockable, Code::BmcHeartbeatUnused];
+
+/// The forecast of one host's fence.
 pub(super) struct Fences {
-    /// By a proof that holds for all guests.
-    whole: Forecast,
-    /// By that or by Ceph's blocklist; `None` if its segment has no Ceph fencing.
-    with_blocklist: Option<Forecast>,
+    /// By a proof that holds for every guest.
+    for_any_guest: Forecast,
+    /// By that or by Ceph's blocklist; `None` if the segment has no Ceph fencing.
+    for_ceph_guests: Option<Forecast>,
 }
 
-/// What the forecasts of all hosts have in common.
 pub(super) struct FenceForecaster<'a> {
     state: &'a State,
     observations: &'a Observations,
     settings: Settings,
-    switches: Switches<'a>,
     voters: Voters<'a>,
     fallbacks: FallbackForecaster<'a>,
-    /// What holds back every fence.
-    obstacles: Vec<Arc<Finding>>,
-    guests_by_host: BTreeMap<&'a HostId, usize>,
-    guests_by_segment: BTreeMap<&'a SegmentId, usize>,
     /// How many hosts list each ping address.
     pinged: BTreeMap<&'a String, usize>,
-    /// The hosts whose inventory may be out of date.
+    /// The hosts whose inventory may be out of date, each with the reason.
     unheard: BTreeMap<HostId, &'static str>,
-    /// What each segment's minimum healthy share says about the loss of one of its healthy hosts.
-    minimum_healthy: BTreeMap<&'a SegmentId, Option<Reason>>,
+    conditions: BTreeMap<&'a HostId, ConditionKind>,
+    hears_dumps: bool,
+    /// The power-offs that the storm limit still allows.
+    power_offs_left: usize,
 }
 
 impl<'a> FenceForecaster<'a> {
     pub(super) fn new(state: &'a State, observations: &'a Observations, findings: &mut Findings) -> Self {
-        let mut guests_by_host = BTreeMap::new();
-        let mut guests_by_segment = BTreeMap::new();
         let mut pinged = BTreeMap::new();
-        for host in state.hosts() {
-            let servers = observations.servers.get(&host.id).into_iter().flatten().filter(|server| server.is_opted_in);
-            let guests = state.instances_of(&host.id).filter(|guest| is_assessed(guest)).count() + servers.count();
-            guests_by_host.insert(&host.id, guests);
-            if let Some(segment) = host.segment() {
-                *guests_by_segment.entry(segment).or_default() += guests;
-            }
-            for address in host.enrolment.iter().flat_map(Enrolment::pings) {
-                *pinged.entry(address).or_default() += 1;
-            }
-        }
-        let switches = Switches::of(state, observations.wall);
-        let has_guests = guests_by_host.values().any(|guests| *guests > 0);
-        for segment in state.segments().filter(|segment| !segment.policy.enabled) {
-            let has_guests = guests_by_segment.get(&segment.id).is_some_and(|guests| *guests > 0);
-            findings.add(switches.segment_off(segment).needs_person_if(has_guests));
-        }
-        if let Some(tripped) = state.cluster().filter(|_| guard::power_offs_left(state, observations.clock) == 0) {
-            findings.add(cluster::storm_limit(tripped, 1));
+        for address in state.hosts().flat_map(|host| &host.enrolment).flat_map(Enrolment::pings) {
+            *pinged.entry(address).or_default() += 1;
         }
         let hypervisors_down = observations.hypervisors_down();
-        Self {
+        let unheard = loss::unheard_hosts(state, &hypervisors_down).into_iter();
+        let conditions = state.host_conditions(observations.clock).into_iter();
+        let forecaster = Self {
             state,
             observations,
             settings: state.settings(),
             voters: Voters::of(state, observations, findings),
             fallbacks: FallbackForecaster::new(state, observations),
-            obstacles: cluster::obstacles(state, observations, &switches, has_guests, findings),
-            switches,
-            guests_by_host,
-            guests_by_segment,
             pinged,
-            unheard: loss::unheard_hosts(state, &hypervisors_down)
-                .into_iter()
-                .map(|(id, why)| (id.clone(), why))
-                .collect(),
-            minimum_healthy: BTreeMap::new(),
-        }
+            unheard: unheard.map(|(id, why)| (id.clone(), why)).collect(),
+            conditions: conditions.map(|(host, condition)| (&host.id, condition.kind)).collect(),
+            hears_dumps: observations.controllers.values().any(|seen| seen.hears_dumps),
+            power_offs_left: guard::power_offs_left(state, observations.clock),
+        };
+        // A limit that is used up is reported even if no host is left to run into it.
+        forecaster.check_storm_limit(1, findings);
+        forecaster
     }
 
-    /// `lost` are all hosts that fail, if it is not this one alone.
+    /// Returns the forecast of a host's fence if all of `lost` fail. `permission` is the link before it.
     pub(super) fn forecast(
-        &mut self,
+        &self,
         host: &'a Host,
-        lost: Option<&BTreeSet<HostId>>,
+        lost: &[&Host],
+        permission: &Outlook,
         findings: &mut Findings,
     ) -> Fences {
-        self.fallbacks.list_present(host, findings);
-        let mut holds = self.obstacles.clone();
-        holds.extend(self.holds(host, lost, findings));
-        if let Some(why) =
-            host.life.recovery_drill.as_deref().filter(|drill| !drill.is_open() && drill.failure.is_some())
-        {
-            let advice = "Correct the cause, and repeat the drill.";
-            findings.add(Finding::new(Code::DrillFailed, &host.id, format!("host {} {why}", host.id), advice));
-        }
-        let first = holds.into_iter().next().map_or(AT_ONCE, Outlook::Blocked).then(&self.reporting(host));
+        self.fallbacks.report_present(host, findings);
+        let before = permission.then(&self.check_reporting(host, findings));
         if host.enrolment.is_none() || matches!(host.state, HostState::Fenced { .. }) {
-            return Fences { whole: Forecast([(); 3].map(|()| first.clone())), with_blocklist: None };
+            return Fences { for_any_guest: Forecast::by(|_| before.clone()), for_ceph_guests: None };
         }
-        let lost = lost.map_or_else(|| vec![host], |lost| lost.iter().filter_map(|id| self.state.host(id)).collect());
-        let (whole, with_blocklist) = self.proofs(host, &lost, findings);
-        let forecast = |proofs: [Outlook; 3]| Forecast(proofs.map(|proof| first.then(&proof)));
-        Fences { whole: forecast(whole), with_blocklist: with_blocklist.map(forecast) }
-    }
-
-    /// Returns whether a host would be fenced in a way that lets one of its guests be recovered.
-    pub(super) fn of_guest<'f>(&self, fences: &'f Fences, host: &Host, guest: InstanceId) -> &'f Forecast {
-        fences.with_blocklist.as_ref().filter(|_| self.fallbacks.covers(host, guest)).unwrap_or(&fences.whole)
-    }
-
-    /// The same for all of them.
-    pub(super) fn of_host(&self, fences: Fences, host: &Host) -> Forecast {
-        fences.with_blocklist.filter(|_| self.fallbacks.covers_all(host)).unwrap_or(fences.whole)
-    }
-
-    /// Returns the finding of a host's segment, if that has protected guests and moves none.
-    pub(super) fn evacuation_off(&self, host: &Host, findings: &mut Findings) -> Option<Arc<Finding>> {
-        let segment = self.state.segment_of(&host.id).filter(|segment| !segment.evacuation_enabled)?;
-        let guests = self.guests_by_segment.get(&segment.id).filter(|guests| **guests > 0)?;
-        Some(findings.add(self.switches.evacuation_off(segment, *guests)))
-    }
-
-    /// Returns what the log holds against this host's fence, whatever the failure.
-    fn holds(&mut self, host: &'a Host, lost: Option<&BTreeSet<HostId>>, findings: &mut Findings) -> Vec<Arc<Finding>> {
-        let guests = self.guests_by_host.get(&host.id).copied().unwrap_or(0);
-        let Some(segment) = self.state.segment_of(&host.id) else {
-            return vec![findings.add(not_enrolled(self.state, host).needs_person_if(host.maintenance.is_none()))];
-        };
-        let mut holds = Vec::new();
-        if host.state == HostState::New {
-            holds.push(findings.add(not_admitted(host).needs_person_if(host.maintenance.is_none())));
-        }
-        if !segment.policy.enabled {
-            holds.push(findings.add(self.switches.segment_off(segment)));
-        }
-        if host.maintenance.is_some() {
-            let finding = self.switches.maintenance(host, guests);
-            holds.push(if guests > 0 { findings.add(finding) } else { Arc::new(finding) });
-        } else if host.up_boot().is_some() {
-            holds.extend(self.below_minimum(host, segment, lost).map(|finding| findings.add(finding)));
-        }
-        holds
-    }
-
-    fn below_minimum(&mut self, host: &Host, segment: &'a Segment, lost: Option<&BTreeSet<HostId>>) -> Option<Finding> {
-        let id = &segment.id;
-        let held = |lost: &BTreeSet<HostId>| guard::minimum_healthy(self.state, id, lost);
-        let (text, why) = match lost.filter(|lost| lost.len() > 1) {
-            Some(lost) => ("these hosts", held(lost)?),
-            None => {
-                let why = self.minimum_healthy.entry(id).or_insert_with(|| held(&[host.id.clone()].into()));
-                ("the next host that it loses", why.clone()?)
-            }
-        };
-        let advice =
-            format!("Add a host, bring one back, or run 'quorumfence segment set {id} --minimum-healthy PERCENT'.");
-        let finding =
-            Finding::new(Code::MinimumHealthy, id, format!("segment {id} would not recover {text}: {why}"), advice);
-        Some(finding.needs_person_if(self.guests_by_segment.get(id).is_some_and(|guests| *guests > 0)))
-    }
-
-    /// Nothing is promised for a host that has trouble already. Its own problems are findings of their own.
-    fn reporting(&self, host: &Host) -> Outlook {
-        let id = &host.id;
-        let why = match host.state {
-            HostState::New => None,
-            HostState::Up { .. } => self.unheard.get(id).copied(),
-            HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => Some("is lost already"),
-        };
-        let Some(why) = why else { return AT_ONCE };
-        let condition = self.state.host_condition(host, self.observations.clock);
-        let usual = if host.up_boot().is_some() { Code::HypervisorDown } else { Code::Fenced };
-        let code = condition.and_then(|condition| Code::named(condition.kind.name())).unwrap_or(usual);
-        let advice = format!("'quorumfence host show {id}' says more.");
-        Outlook::Unknown(Arc::new(Finding::new(code, id, format!("host {id} {why}"), advice)))
-    }
-
-    /// Returns the outlooks as far as they depend on voters, probes, devices and fallbacks, as in [`Fences`].
-    fn proofs(&self, host: &'a Host, lost: &[&Host], findings: &mut Findings) -> ([Outlook; 3], Option<[Outlook; 3]>) {
         let surviving = self.voters.surviving(lost);
         // If every controller runs on this host, that is the finding, and not that nobody has checked its devices.
         let checkers = if surviving.is_empty() { self.voters.surviving(&[]) } else { surviving.clone() };
         let levels = Levels::of(host, &self.voters, &checkers, Retries::of(self.state, &self.settings, host));
-        let reads_off = levels.reads_off().filter(|level| {
-            self.voters.is_majority(surviving.iter().filter(|voter| voter.reaches(host, *level)).count())
-        });
         let watchdog = self.fallbacks.watchdog(host, lost);
         let blocklist = self.fallbacks.blocklist(host, &checkers);
-        let needs_no_device =
+        let needs_no_level =
             matches!(watchdog, Some(Ok(_))) || (matches!(blocklist, Some(Ok(_))) && self.fallbacks.covers_all(host));
+
+        let probes = self.outlook(host, self.check_pings(host), findings);
+        let votes = self.outlook(host, self.voters.vote_silent(host, lost), findings);
+        let may_order = votes.then(&self.check_storm_limit(lost.len(), findings));
+        let by_levels = Forecast::by(|failure| match levels.prove(failure) {
+            Err(gap) if needs_no_level && NO_SUCH_LEVEL.contains(&gap.finding.code) => gap.hold_back(findings),
+            estimate => self.outlook(host, estimate, findings),
+        });
+        // A fallback begins once each level has failed.
+        let levels_fail = Outlook::After(levels.until_exhausted());
+        let watchdog = watchdog.map(|estimate| levels_fail.then(&self.outlook(host, estimate, findings)));
+        let blocklist = blocklist.map(|estimate| levels_fail.then(&self.outlook(host, estimate, findings)));
+        let until_read_off = self.until_read_off(host, &levels, &surviving);
+        let until_silent = self.until_silent(host);
         let until_hung = self.until_hung(host, &surviving, findings);
-        let mut outlook = |result: Result<Millis, Lack>| match result {
-            Ok(time) => Outlook::After(time),
-            Err(Lack::Certain(finding)) if needs_no_device && is_absent_level(&finding) => {
-                Outlook::Blocked(Arc::new(*finding))
-            }
-            Err(Lack::Certain(finding)) => Outlook::Blocked(self.list(host, *finding, findings)),
-            Err(Lack::Possible(finding)) => Outlook::Unknown(self.list(host, *finding, findings)),
+
+        let forecast_with = |fallback: Option<&Outlook>| {
+            Forecast::by(|failure| {
+                let by_order = with_fallback(by_levels.of(failure), fallback).then(&may_order);
+                let proof = match (failure, until_read_off) {
+                    // A majority that reads Off sends no order, so neither the wait nor the storm limit applies.
+                    (HostFailure::PowerLoss, Some(time)) => Outlook::After(time),
+                    (HostFailure::Hang, _) => by_order.then(&Outlook::After(until_hung)),
+                    (HostFailure::PowerLoss | HostFailure::Dark, _) => by_order.then(&Outlook::After(until_silent)),
+                };
+                before.then(&proof).then(&probes)
+            })
         };
-        let probes = outlook(self.check_pings(host).map(|()| Millis::ZERO));
-        let voted = outlook(self.voters.vote_silent(host, lost).map(|()| Millis::ZERO));
-        let by_power = [levels.confirm_off(), levels.switch_off(), levels.cut_outlets()].map(&mut outlook);
-        let exhausted = Outlook::After(levels.until_exhausted());
-        let [watchdog, blocklist] = [watchdog, blocklist].map(|lasts| Some(exhausted.then(&outlook(lasts?))));
-        let ordered = voted.then(&self.storm(lost.len(), findings));
-        let silences = [self.silence(host), until_hung, self.silence(host)].map(Outlook::After);
-        let with = |fallback: Option<&Outlook>| {
-            let mut proofs = [0, 1, 2].map(|failure| {
-                let proof =
-                    fallback.map_or_else(|| by_power[failure].clone(), |other| after_levels(&by_power[failure], other));
-                proof.then(&ordered).then(&silences[failure])
-            });
-            if let Some(level) = reads_off {
-                proofs[0] = Outlook::After(self.settings.suspect_after + levels.until_read(level) + CONFIRM_TIME);
-            }
-            proofs.map(|proof| proof.then(&probes))
+        let for_ceph_guests = match (&blocklist, &watchdog) {
+            (None, _) => None,
+            (Some(blocklist), None) => Some(forecast_with(Some(blocklist))),
+            (Some(blocklist), Some(watchdog)) => Some(forecast_with(Some(&blocklist.or(watchdog)))),
         };
-        let either = blocklist.map(|first| watchdog.as_ref().map_or_else(|| first.clone(), |last| first.or(last)));
-        (with(watchdog.as_ref()), either.map(|either| with(Some(&either))))
+        Fences { for_any_guest: forecast_with(watchdog.as_ref()), for_ceph_guests }
+    }
+
+    /// Returns whether a host would be fenced in a way that lets this guest be recovered.
+    pub(super) fn for_guest<'f>(&self, fences: &'f Fences, host: &Host, guest: InstanceId) -> &'f Forecast {
+        match &fences.for_ceph_guests {
+            Some(forecast) if self.fallbacks.covers(host, guest) => forecast,
+            Some(_) | None => &fences.for_any_guest,
+        }
+    }
+
+    /// Returns whether a host would be fenced in a way that lets all of its protected guests be recovered.
+    pub(super) fn for_all_guests(&self, fences: Fences, host: &Host) -> Forecast {
+        match fences.for_ceph_guests {
+            Some(forecast) if self.fallbacks.covers_all(host) => forecast,
+            Some(_) | None => fences.for_any_guest,
+        }
+    }
+
+    /// Nothing is promised for a host that has trouble already.
+    fn check_reporting(&self, host: &Host, findings: &mut Findings) -> Outlook {
+        let why = match host.state {
+            HostState::New => None,
+            HostState::Up { .. } => self.unheard.get(&host.id).copied(),
+            HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => Some("is lost already"),
+        };
+        let Some(why) = why else { return AT_ONCE };
+        // With the code of the host's present trouble, that trouble's finding takes the place of this one.
+        let code = match self.conditions.get(&host.id).copied() {
+            Some(kind) if kind != ConditionKind::Quarantined => kind.into(),
+            Some(_) | None if host.up_boot().is_some() => Code::HypervisorDown,
+            Some(_) | None => Code::Fenced,
+        };
+        let finding = Finding::note(code, host, format!("host {} {why}", host.id));
+        Gap::unknown(finding.advise("{} says more.", [Op::ShowHost.plain()])).hold_back(findings)
+    }
+
+    /// Turns an estimate about a host's devices or voters into an outlook, and reports its gap where that is news.
+    fn outlook(&self, host: &Host, estimate: Estimate, findings: &mut Findings) -> Outlook {
+        let mut gap = match estimate {
+            Ok(time) => return Outlook::After(time),
+            Err(gap) => gap,
+        };
+        let code = gap.finding.code;
+        // Devices are not checked in maintenance, and a BMC that shares its port loses its link during a reboot.
+        let is_planned = host.maintenance.is_some() || self.state.planned_stop(host, self.observations.clock).is_some();
+        let has_failed = host.up_boot().is_none() || self.unheard.contains_key(&host.id);
+        if is_planned || (has_failed && ABOUT_NEXT_FAILURE.contains(&code)) {
+            *gap.finding = gap.finding.note_unless(false);
+            gap.finding.blocks_arming = false;
+            let is_in_host_list = matches!(code, Code::Unfenceable | Code::NoFencingDevice);
+            return if is_in_host_list { gap.report(findings) } else { gap.hold_back(findings) };
+        }
+        let has_guests = !protected_guests(self.state, self.observations, host).is_empty();
+        *gap.finding = gap.finding.note_unless(has_guests || DEFECTS.contains(&code));
+        gap.report(findings)
+    }
+
+    /// Returns the time until a power loss is proven, if a majority would read the host Off.
+    fn until_read_off(&self, host: &Host, levels: &Levels<'_>, surviving: &[&Voter<'_>]) -> Option<Millis> {
+        let level = levels.level_that_reads_off()?;
+        let readers = surviving.iter().filter(|voter| voter.reaches(host, level)).count();
+        if !self.voters.is_majority(readers) {
+            return None;
+        }
+        Some(self.settings.suspect_after + levels.until_read(level) + CONFIRM_TIME)
+    }
+
+    /// Returns after how long a host would be voted dead whose heartbeats all end, on the network and on its storage.
+    fn until_silent(&self, host: &Host) -> Millis {
+        let writes = host.working_directories().next().is_some();
+        wait_by_storage_heartbeat(self.state, host, failure_timeout(self.state, host), writes, self.hears_dumps)
     }
 
     /// Returns after how long a host would be voted dead whose kernel stops.
     fn until_hung(&self, host: &Host, surviving: &[&Voter<'_>], findings: &mut Findings) -> Millis {
-        let usual = self.silence(host);
+        let usual = self.until_silent(host);
         let Some((readers, finding)) = self.fallbacks.count_timer_readers(host, surviving) else { return usual };
         if !self.voters.is_majority(readers) {
-            self.list(host, finding, findings);
+            // The fence only takes longer, so the gap is reported and breaks no link.
+            self.outlook(host, Err(Gap::certain(finding)), findings);
             return usual;
         }
-        let hears_dumps = self.observations.controllers.values().any(|seen| seen.hears_dumps);
-        usual.min(wait_for_hung_host(&self.settings, usual, hears_dumps) + CONFIRM_TIME)
+        usual.min(wait_for_hung_host(&self.settings, usual, self.hears_dumps) + CONFIRM_TIME)
     }
 
-    /// Lists a finding about a host's devices or voters, unless it says nothing new about a host that is not in service.
-    fn list(&self, host: &Host, finding: Finding, findings: &mut Findings) -> Arc<Finding> {
-        let is_in_service = host.up_boot().is_some() && !self.unheard.contains_key(&host.id);
-        let is_about_next_fence =
-            [Code::TooFewVoters, Code::NoOutlets, Code::WatchdogUnusable, Code::NotBlockable, Code::BmcHeartbeatUnused]
-                .contains(&finding.code);
-        let has_guests = self.guests_by_host.get(&host.id).is_some_and(|guests| *guests > 0);
-        // Devices are not checked in maintenance, and a BMC that shares its port loses its link during a reboot.
-        let is_planned = host.maintenance.is_some() || self.state.planned_stop(host, self.observations.clock).is_some();
-        if is_planned || (is_about_next_fence && !is_in_service) {
-            return Arc::new(finding.needs_person_if(false));
+    fn check_storm_limit(&self, power_offs: usize, findings: &mut Findings) -> Outlook {
+        let Some(cluster) = self.state.cluster() else { return AT_ONCE };
+        if power_offs <= self.power_offs_left {
+            return AT_ONCE;
         }
-        let is_defect = [Code::Unfenceable, Code::ProbesNotSent, Code::OutletsFailing].contains(&finding.code);
-        findings.add(finding.needs_person_if(is_defect || has_guests))
-    }
-
-    fn storm(&self, power_offs: usize, findings: &mut Findings) -> Outlook {
-        let cluster =
-            self.state.cluster().filter(|_| guard::power_offs_left(self.state, self.observations.clock) < power_offs);
-        cluster.map_or(AT_ONCE, |cluster| Outlook::Blocked(findings.add(cluster::storm_limit(cluster, power_offs))))
-    }
-
-    /// An answer to a ping outweighs both silence and a reading of Off.
-    fn check_pings(&self, host: &Host) -> Result<(), Lack> {
-        let id = &host.id;
-        let misdirected = |address: &str, whose: &str| {
-            let advice = format!(
-                "If it is not the host's own, drop it with 'quorumfence host set {id} --remove-ping {address}'."
-            );
-            Finding::new(
-                Code::PingMisdirected,
-                id,
-                format!("host {id} is pinged at {address}, which is {whose}"),
-                advice,
-            )
+        let text = match (cluster.storm, power_offs) {
+            (Some(_), _) => "the storm limit has tripped, so a host that does not read off would wait".into(),
+            (None, 1) => "the storm limit is used up, so a host that does not read off would trip it and wait".into(),
+            (None, _) => {
+                format!("{power_offs} hosts that do not read off would trip the storm limit, and some would wait")
+            }
         };
+        let finding = Finding::new(Code::StormLimit, Subject::Cluster, text)
+            .advise("Look for a common cause. Then {} resets it.", [Op::Arm.with_reason()]);
+        Gap::certain(finding).report(findings)
+    }
+
+    /// Checks that nobody else would answer for a dead host. An answer outweighs both silence and a reading of Off.
+    fn check_pings(&self, host: &Host) -> Estimate {
         for address in host.enrolment.iter().flat_map(Enrolment::pings) {
-            if address == "localhost" || address.parse::<core::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
-                return Err(Lack::certain(misdirected(address, "each controller's own address")));
+            if address == "localhost" || address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
+                return Err(Gap::certain(misdirected_ping(host, address, "each controller's own address")));
             }
             if self.pinged.get(address).is_some_and(|hosts| *hosts > 1) {
-                return Err(Lack::possible(misdirected(address, "also another host's ping address")));
+                return Err(Gap::unknown(misdirected_ping(host, address, "also another host's ping address")));
             }
         }
-        Ok(())
-    }
-
-    /// Returns after how long a host would be voted dead whose heartbeats all end, on the network and on its storage.
-    fn silence(&self, host: &Host) -> Millis {
-        let writes = host.working_directories().next().is_some();
-        let hears_dumps = self.observations.controllers.values().any(|seen| seen.hears_dumps);
-        wait_by_storage_heartbeat(self.state, host, failure_timeout(self.state, host), writes, hears_dumps)
+        Ok(Millis::ZERO)
     }
 }
 
-fn not_enrolled(state: &State, host: &Host) -> Finding {
-    let id = &host.id;
-    let segments = Vec::from_iter(state.segments().take(2));
-    let segment = if let [only] = segments[..] { only.id.as_str() } else { "SEGMENT" };
-    let mut advice = format!(
-        "Run 'quorumfence host enrol {id} --segment {segment} --ping ADDRESS --bmc ADDRESS --user USER --password-file FILE'."
-    );
-    let short_name = |host: &'_ Host| host.id.as_str().split('.').next().map(String::from);
-    let mut declared = state.hosts_in_question().filter(|other| !other.agent_joined);
-    if let Some(twin) = declared.find(|other| short_name(other) == short_name(host)) {
-        advice = format!(
-            "Host {} is declared, and has no agent. If that is the same machine, use one name for both.",
-            twin.id
-        );
-    }
-    Finding::new(Code::NotEnrolled, id, format!("host {id} joined and is not enrolled"), advice)
+fn misdirected_ping(host: &Host, address: &str, whose: &str) -> Finding {
+    Finding::new(Code::PingMisdirected, host, format!("host {} is pinged at {address}, which is {whose}", host.id))
+        .advise("If it is not the host's own, drop it with {}.", [Op::SetHost.with("--remove-ping").value(address)])
 }
 
-fn not_admitted(host: &Host) -> Finding {
-    let id = &host.id;
-    if host.agent_joined {
-        let advice = format!("'quorumfence explain host {id}' says why.");
-        return Finding::new(Code::NotAdmitted, id, format!("host {id} was not admitted yet"), advice);
+/// Returns the outlook of a host's levels with a fallback behind them.
+fn with_fallback(by_levels: &Outlook, fallback: Option<&Outlook>) -> Outlook {
+    match (by_levels, fallback) {
+        (_, None) => by_levels.clone(),
+        // The operator relies on the fallback, so its obstacle is the one to name.
+        (Outlook::Blocked(gap), Some(fallback)) if NO_SUCH_LEVEL.contains(&gap.code) => fallback.clone(),
+        (_, Some(fallback)) => by_levels.or(fallback),
     }
-    let advice = "Create a token with 'quorumfence token create --role agent', and join its agent under this name.";
-    let finding = Finding::new(Code::NotAdmitted, id, format!("the agent of host {id} has not joined"), advice);
-    Finding { plural: "hosts have no agent that has joined".into(), ..finding }
 }

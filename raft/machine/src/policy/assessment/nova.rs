@@ -1,4 +1,4 @@
-//! Assessment of Nova: whether it would evacuate the servers of a fenced host.
+//! The forecast of an evacuation: whether Nova would evacuate the servers of a fenced host.
 //!
 //! Nova's scheduler chooses the targets. Where the other hosts have the memory without overcommitment it is taken to
 //! find one, and elsewhere that is unknown.
@@ -6,11 +6,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
-use super::{Findings, of_guest};
+use super::{Gap, Restart};
+use crate::health::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::policy::eligibility::unavailable;
 use crate::policy::recovery::loss;
-use crate::protection::{Code, Finding, Observations, Outlook, ServerObservation};
-use crate::{Host, HostId, Millis, Segment, State};
+use crate::protection::{Code, Observations, Outlook, ServerObservation};
+use crate::{Host, InstanceId, Millis, Segment, State};
 
 /// From the proof until Nova has rebuilt a server.
 const EVACUATION_TIME: Millis = Millis(30_000);
@@ -27,27 +28,7 @@ pub(super) struct Cloud<'a> {
 
 impl<'a> Cloud<'a> {
     pub(super) fn new(state: &'a State, observations: &'a Observations, findings: &mut Findings) -> Self {
-        let mut access = Outlook::After(EVACUATION_TIME);
-        for (id, why) in
-            observations.controllers.iter().filter_map(|(id, seen)| Some((*id, seen.cloud_failure.as_ref()?)))
-        {
-            let text = format!("{id} could not have a server evacuated: {why}");
-            let finding = findings.add(Finding::new(
-                Code::CloudUnusable,
-                id,
-                text,
-                "Run 'quorumfence doctor openstack' on its machine.",
-            ));
-            // Another may lead by the time that a host is fenced.
-            let is_leader = observations.leader == Some(id);
-            access = access.then(&if is_leader { Outlook::Blocked(finding) } else { Outlook::Unknown(finding) });
-        }
-        if let Some(why) = &observations.stale_servers {
-            let text = format!("the list of Nova's servers is STALE; {why}");
-            let finding = Finding::new(Code::CloudListStale, "", text, "Repair Nova's API, or the way to it.");
-            access =
-                access.then(&Outlook::Unknown(findings.add(finding.needs_person_if(observations.has_nova_failed))));
-        }
+        let access = check_access(observations, findings);
         let hypervisors_down = observations.hypervisors_down();
         let unheard = loss::unheard_hosts(state, &hypervisors_down);
         let computes = state.hosts().filter(|host| state.platform(&host.id).is_nova());
@@ -57,72 +38,103 @@ impl<'a> Cloud<'a> {
         Self { state, observations, access, targets }
     }
 
-    /// Returns each server of a host with its outlook from the proof on; `None` if it is not protected.
-    pub(super) fn recoveries(
-        &self,
-        host: &Host,
-        lost: Option<&BTreeSet<HostId>>,
-        findings: &mut Findings,
-    ) -> Vec<(&'a ServerObservation, Option<Outlook>)> {
-        let Some(servers) = self.observations.servers.get(&host.id) else { return Vec::new() };
-        let alone = BTreeSet::from([host.id.clone()]);
+    /// Returns what would become of each protected server of a host, once all of `lost` are fenced.
+    pub(super) fn restarts(&self, host: &Host, lost: &[&Host], findings: &mut Findings) -> Vec<Restart> {
         let segment = self.state.segment_of(&host.id).filter(|segment| segment.platform.is_nova());
-        let placed = segment.map(|segment| self.place(segment, &host.id, lost.unwrap_or(&alone)));
-        let outlook = |server: &ServerObservation, findings: &mut Findings| {
-            let named = (server.id, server.name.as_str());
-            let stays = server.stays.as_deref().or(placed.is_none().then_some("its host is in no segment of Nova"));
-            if let Some(why) = stays {
-                let what = format!("would stay on {}: {why}", host.id);
-                let advice = "Remove the cause, or take it out of protection with its metadata.";
-                return Outlook::Blocked(findings.add(of_guest(Code::ServerStays, named, &what, advice)));
-            }
-            let evacuation = self.evacuation(server, findings);
-            if placed.as_ref().is_some_and(|placed| placed.contains(&server.id)) {
-                return evacuation;
-            }
-            let what = format!(
-                "may find no room if {} died: no host that the cluster knows has {} MiB left",
-                host.id, server.memory_mib
-            );
-            let advice = "Add a host or bring one back. If Nova overcommits memory on purpose, accept this finding.";
-            evacuation.then(&Outlook::Unknown(findings.add(of_guest(Code::RoomUnknown, named, &what, advice))))
-        };
-        servers.iter().map(|server| (server, server.is_opted_in.then(|| outlook(server, findings)))).collect()
+        let placed = segment.map(|segment| self.place(segment, host, lost));
+        let mut restarts = Vec::new();
+        for server in self.observations.servers_of(host).iter().filter(|server| server.is_opted_in) {
+            let outlook = match (&server.stays, &placed) {
+                (Some(why), _) => stays(server, host, why).report(findings),
+                (None, None) => stays(server, host, "its host is in no segment of Nova").report(findings),
+                (None, Some(placed)) => self.evacuation(server, host, placed, findings),
+            };
+            restarts.push(Restart { id: server.id, name: server.name.clone(), target: None, outlook });
+        }
+        restarts
     }
 
-    /// Returns the outlook of a server that has no known reason to stay, if it finds room.
-    fn evacuation(&self, server: &ServerObservation, findings: &mut Findings) -> Outlook {
-        let Some(unread) = &server.unread else { return self.access.clone() };
-        let what = format!("may not be movable: {unread}");
-        let advice = "Run 'quorumfence doctor openstack' on a controller's machine to see why.";
-        let finding = of_guest(Code::ServerUnchecked, (server.id, server.name.as_str()), &what, advice);
-        self.access.then(&Outlook::Unknown(findings.add(finding)))
+    /// Returns the outlook of a server that has no known reason to stay.
+    fn evacuation(
+        &self,
+        server: &ServerObservation,
+        host: &Host,
+        placed: &BTreeSet<InstanceId>,
+        findings: &mut Findings,
+    ) -> Outlook {
+        let mut outlook = self.access.clone();
+        if let Some(unread) = &server.unread {
+            let finding = about(Code::ServerUnchecked, server, &format!("may not be movable: {unread}"))
+                .advise("Run {} on a controller's machine to see why.", [Op::DoctorOpenStack.plain()]);
+            outlook = outlook.then(&Gap::unknown(finding).report(findings));
+        }
+        if !placed.contains(&server.id) {
+            let memory = server.memory_mib;
+            let what =
+                format!("may find no room if {} died: no host that the cluster knows has {memory} MiB left", host.id);
+            let advice = "Add a host or bring one back. If Nova overcommits memory on purpose, accept this finding.";
+            let finding = about(Code::RoomUnknown, server, &what).advise(advice, []);
+            outlook = outlook.then(&Gap::unknown(finding).report(findings));
+        }
+        outlook
     }
 
     /// Returns the servers of the lost hosts that fit. Like Nova's default, each takes the host with the most free memory.
-    fn place(&self, segment: &Segment, dead: &HostId, lost: &BTreeSet<HostId>) -> BTreeSet<crate::InstanceId> {
-        let servers = lost.iter().filter_map(|host| self.observations.servers.get(host)).flatten();
+    fn place(&self, segment: &Segment, dead: &Host, lost: &[&Host]) -> BTreeSet<InstanceId> {
+        let servers = lost.iter().flat_map(|host| self.observations.servers_of(host));
         let mut servers = Vec::from_iter(servers.filter(|server| server.is_opted_in && server.stays.is_none()));
         // Nova takes them in any order, and this is the worst: the small ones spoil the large gaps.
         servers.sort_by_key(|server| server.memory_mib);
-        let is_candidate =
-            |host: &Host| !lost.contains(&host.id) && segment.method.rank(&host.service.reserve, dead).is_some();
-        let candidates = self.targets.iter().filter(|(_, host)| is_candidate(host)).take(servers.len());
-        let mut rooms = BinaryHeap::from_iter(candidates.map(|(free, _)| *free));
-        let fitting = servers.into_iter().filter(|server| {
-            let room = rooms.peek_mut().filter(|room| **room >= server.memory_mib);
-            room.map(|mut room| *room -= server.memory_mib).is_some()
+        let candidates = self.targets.iter().filter(|(_, host)| {
+            let is_lost = lost.iter().any(|other| other.id == host.id);
+            !is_lost && segment.method.rank(&host.service.reserve, &dead.id).is_some()
         });
-        fitting.map(|server| server.id).collect()
+        let mut rooms = BinaryHeap::from_iter(candidates.take(servers.len()).map(|(free, _)| *free));
+        let mut placed = BTreeSet::new();
+        for server in servers {
+            if let Some(mut largest) = rooms.peek_mut()
+                && *largest >= server.memory_mib
+            {
+                *largest -= server.memory_mib;
+                placed.insert(server.id);
+            }
+        }
+        placed
     }
 }
 
+/// Returns whether Nova can be used at all.
+fn check_access(observations: &Observations, findings: &mut Findings) -> Outlook {
+    let mut access = Outlook::After(EVACUATION_TIME);
+    for (id, seen) in &observations.controllers {
+        let Some(why) = &seen.cloud_failure else { continue };
+        let finding = Finding::new(Code::CloudUnusable, *id, format!("{id} could not have a server evacuated: {why}"))
+            .advise("Run {} on its machine.", [Op::DoctorOpenStack.plain()])
+            .blocking_arming();
+        // Another may lead by the time that a host is fenced.
+        let gap = if observations.leader == Some(*id) { Gap::certain(finding) } else { Gap::unknown(finding) };
+        access = access.then(&gap.report(findings));
+    }
+    if let Some(why) = &observations.stale_servers {
+        let text = format!("the list of Nova's servers is STALE; {why}");
+        let finding = Finding::new(Code::CloudListStale, Subject::Cluster, text)
+            .advise("Repair Nova's API, or the way to it.", [])
+            .after(if observations.has_nova_failed { Millis::ZERO } else { UNKNOWN_GRACE });
+        access = access.then(&Gap::unknown(finding).report(findings));
+    }
+    access
+}
+
+fn about(code: Code, server: &ServerObservation, what: &str) -> Finding {
+    Finding::new(code, Subject::guest(server.id, &server.name), format!("{} {what}", server.name))
+}
+
+fn stays(server: &ServerObservation, host: &Host, why: &str) -> Gap {
+    let finding = about(Code::ServerStays, server, &format!("would stay on {}: {why}", host.id));
+    Gap::certain(finding.advise("Remove the cause, or take it out of protection with its metadata.", []))
+}
+
 fn free_mib(observations: &Observations, host: &Host) -> u64 {
-    let taken = observations
-        .servers
-        .get(&host.id)
-        .into_iter()
-        .flatten()
-        .fold(0_u64, |sum, server| sum.saturating_add(server.memory_mib));
-    host.agent.as_ref().map_or(0, |agent| agent.memory_mib.saturating_sub(taken))
+    let Some(agent) = &host.agent else { return 0 };
+    observations.servers_of(host).iter().fold(agent.memory_mib, |free, server| free.saturating_sub(server.memory_mib))
 }

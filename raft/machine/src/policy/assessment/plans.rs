@@ -2,14 +2,18 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::path::Path;
 
-use super::of_guest;
+use super::{Estimate, Gap};
+use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
 use crate::policy::eligibility::{Obstacle, pinned, store_needs};
 use crate::policy::planner::{Goal, Layout, Planner};
 use crate::policy::recovery::loss;
-use crate::protection::{Code, Finding, Outlook};
-use crate::{Destination, Host, HostId, Instance, InstanceId, Millis, Parking, Segment, State};
+use crate::protection::Code;
+use crate::{
+    Destination, GuestFile, Host, HostId, Instance, InstanceId, Millis, Parking, Segment, SegmentId, State, StateKind,
+    Store,
+};
 
 /// From the order until a guest's process runs.
 const START_TIME: Millis = Millis(2000);
@@ -35,7 +39,7 @@ pub(in crate::policy) struct Plan {
     /// What the hosts lack, if it finds no place.
     pub(in crate::policy) lack: Option<String>,
     /// From the proof on.
-    pub(super) outlook: Outlook,
+    pub(super) estimate: Estimate,
 }
 
 impl LossPlans {
@@ -61,17 +65,21 @@ pub(in crate::policy) fn plan_loss(
     plan(state, Some(lost), hypervisors_down)
 }
 
+/// `together` are the hosts that fail at once. Without it, each host fails alone.
 fn plan(state: &State, together: Option<&BTreeSet<HostId>>, hypervisors_down: &BTreeSet<HostId>) -> LossPlans {
     let mut plans = LossPlans::default();
-    let mut by_segment: BTreeMap<&crate::SegmentId, Vec<&Instance>> = BTreeMap::new();
+    let mut by_segment: BTreeMap<&SegmentId, Vec<&Instance>> = BTreeMap::new();
     let is_lost = |host: &HostId| together.is_some_and(|lost| lost.contains(host));
-    let has_no_order = |guest: &Instance| guest.assignment().is_none_or(|order| is_lost(&order.host));
-    for guest in state.instances().filter(|guest| loss::is_recovered(guest) && has_no_order(guest)) {
-        let Some(segment) = state.segment_of(&guest.owner).filter(|_| loss::without_recovery(state, guest).is_none())
-        else {
+    for guest in state.instances().filter(|guest| loss::is_recovered(guest)) {
+        // A start that is under way needs no plan, unless its target fails.
+        if guest.assignment().is_some_and(|order| !is_lost(&order.host)) {
             continue;
-        };
-        let Some(owner) = state.host(&guest.owner).filter(|_| !segment.platform.is_nova()) else { continue };
+        }
+        let Some(owner) = state.host(&guest.owner) else { continue };
+        let Some(segment) = state.segment_of(&owner.id) else { continue };
+        if segment.platform.is_nova() || loss::without_recovery(state, guest).is_some() {
+            continue;
+        }
         if together.is_none() || is_lost(&owner.id) || is_due(guest, owner) {
             by_segment.entry(&segment.id).or_default().push(guest);
         }
@@ -114,6 +122,7 @@ fn plan_segment(state: &State, planner: &Planner<'_>, together: Option<&BTreeSet
         }
         let own = Vec::from_iter(lost.iter().filter_map(|host| by_host.get(host)).flatten().copied());
         let all = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(&due).copied()));
+        // One layout serves all losses: each takes its hosts away, plans, and puts everything back.
         let displaced = layout.lose(&lost);
         layout.lift(&all);
         planner.plan(&mut layout, &all, Goal::Best);
@@ -131,22 +140,25 @@ fn record(state: &State, planner: &Planner<'_>, layout: &Layout, mut guests: Vec
     guests.sort_by_key(|guest| Reverse(planner.guests[*guest].row.priority));
     for index in guests {
         let guest = planner.guests[index].row;
-        let target = planner.host_of(layout, index);
-        let lack = target.is_none().then(|| loss::explain_unplaced(planner, layout, index));
-        let outlook = match target {
-            None => Outlook::Blocked(Arc::new(match pinned(guest, &planner.segment.placement) {
-                Some(why) => stays(guest, &why),
-                None => left_over(guest, planner.parking(layout, index), lack.as_deref().unwrap_or_default()),
-            })),
+        let mut lack = None;
+        let estimate = match planner.host_of(layout, index) {
             Some(target) => {
+                // A target starts only so many guests at a time, those of high priority first.
                 let earlier = starts.entry(&target.id).or_default();
                 let time = START_TIME.times(1 + *earlier / starts_max) + waits.of(guest.id) + lock_time(guest);
                 *earlier += 1;
-                Outlook::After(time).then(&storage(state, planner.segment, guest, target))
+                check_storage(state, planner.segment, guest, target).map(|()| time)
+            }
+            None => {
+                let lack = lack.insert(loss::explain_unplaced(planner, layout, index));
+                Err(Gap::certain(match pinned(guest, &planner.segment.placement) {
+                    Some(why) => stays(guest, planner.segment, &why),
+                    None => left_over(guest, planner.parking(layout, index), lack),
+                }))
             }
         };
         let destination = loss::destination(state, planner, layout, index);
-        let plan = Plan { from: guest.owner.clone(), destination, lack, outlook };
+        let plan = Plan { from: guest.owner.clone(), destination, lack, estimate };
         plans.guests.insert(guest.id, plan);
     }
 }
@@ -200,67 +212,91 @@ fn lock_time(guest: &Instance) -> Millis {
     if is_on_nfs { NFS_LOCK_TIME } else { Millis::ZERO }
 }
 
-fn stays(guest: &Instance, why: &Obstacle) -> Finding {
-    let advice = if matches!(why, Obstacle::NoStateCopy(..)) {
-        "A copy arrives within seconds of a guest's first start. If none does, see 'systemctl status quorumfence-state' on its \
-         host."
-    } else if *why == Obstacle::DefinitionOutdated {
-        "Its agent sends it within seconds. If it does not, read that agent's log."
-    } else {
-        "If all hosts share the path, say so with 'quorumfence segment set SEGMENT --shared-storage PATH'. To recover it \
-         without that state, use 'quorumfence instance set GUEST --may-lose KINDS'."
+fn stays(guest: &Instance, segment: &Segment, why: &Obstacle) -> Finding {
+    let finding = Finding::new(Code::Pinned, guest, format!("{} stays on {}: {why}", guest.name, guest.owner));
+    let Obstacle::LocalState(files) = why else {
+        let advice = if *why == Obstacle::DefinitionOutdated {
+            "Its agent sends it within seconds. If it does not, read that agent's log."
+        } else {
+            "A copy arrives within seconds of a guest's first start. If none does, see 'systemctl status \
+             quorumfence-state' on its host."
+        };
+        return finding.advise(advice, []).after(UNKNOWN_GRACE);
     };
-    of_guest(Code::Pinned, (guest.id, &guest.name), &format!("stays on {}: {why}", guest.owner), advice)
+    // Both options replace their lists, so the remedies repeat what those have.
+    let folders = files.iter().filter_map(shareable_path);
+    let mut share = Op::SetSegment.plain().on(segment);
+    for path in BTreeSet::from_iter(segment.placement.shared_storage.iter().map(String::as_str).chain(folders)) {
+        share = share.with("--shared-storage").value(path);
+    }
+    let mut kinds: BTreeSet<StateKind> = files.iter().map(|file| file.kind).collect();
+    kinds.extend(guest.details.iter().flat_map(|details| &details.may_lose));
+    let kinds = Vec::from_iter(kinds.into_iter().map(StateKind::name)).join(",");
+    let give_up = Op::SetGuest.with("--may-lose").value(kinds);
+    if files.iter().all(|file| shareable_path(file).is_none()) {
+        return finding.advise("To recover it without that state, use {}.", [give_up]);
+    }
+    finding.advise(
+        "If all hosts share the path, say so with {}. To recover it without that state, use {}.",
+        [share, give_up],
+    )
+}
+
+/// Returns the path that would declare a file shared. The folder of a device node also holds the host's own disks.
+fn shareable_path(file: &GuestFile) -> Option<&str> {
+    let path = Path::new(&file.path);
+    if file.kind == StateKind::Device || !path.is_absolute() {
+        return None;
+    }
+    let folder = path.parent()?.to_str()?;
+    Some(if path.starts_with("/dev") || folder == "/" { &file.path } else { folder })
 }
 
 fn left_over(guest: &Instance, why: Parking, lack: &str) -> Finding {
-    let (code, what, advice) = if why == Parking::NoRoom {
-        (
-            Code::NoRoom,
-            "would find no room",
-            "Add a host or bring one back, or switch protection off for guests of low priority.",
-        )
-    } else {
-        (
-            Code::NoTarget,
-            "would find no host that can start it",
-            "'quorumfence instance show GUEST' says what each host lacks.",
-        )
-    };
-    of_guest(code, (guest.id, &guest.name), &format!("{what} if {} died: {lack}", guest.owner), advice)
+    let Instance { name, owner, .. } = guest;
+    if why == Parking::NoRoom {
+        return Finding::new(Code::NoRoom, guest, format!("{name} would find no room if {owner} died: {lack}"))
+            .advise("Add a host or bring one back, or switch protection off for guests of low priority.", []);
+    }
+    Finding::new(Code::NoTarget, guest, format!("{name} would find no host that can start it if {owner} died: {lack}"))
+        .advise("{} says what each host lacks.", [Op::ShowGuest.plain()])
 }
 
-/// Returns whether a guest could write on its target. The planner passes a store that a host cannot check.
-fn storage(state: &State, segment: &Segment, guest: &Instance, target: &Host) -> Outlook {
-    let id = &target.id;
-    let named = (guest.id, guest.name.as_str());
-    let unchecked = |what: String, advice: &str| {
-        Outlook::Unknown(Arc::new(of_guest(
-            Code::StorageUnchecked,
-            named,
-            &format!("would start on {id}, {what}"),
-            advice,
-        )))
+/// Checks that a guest's target is known to have its storage. The planner passes a store that a host cannot check.
+fn check_storage(state: &State, segment: &Segment, guest: &Instance, target: &Host) -> Result<(), Gap> {
+    let unchecked = |why: &str| {
+        Finding::new(Code::StorageUnchecked, guest, format!("{} would start on {}, {why}", guest.name, target.id))
     };
-    let upgrade = "Upgrade all controllers and agents, and run 'quorumfence cluster upgrade'.";
-    if guest.details.is_none() {
-        return unchecked("and the cluster does not know what it needs there".into(), upgrade);
+    let outdated =
+        |why| unchecked(why).advise("Upgrade all controllers and agents, and run {}.", [Op::Upgrade.plain()]);
+    let Some(details) = guest.details.as_ref() else {
+        return Err(Gap::unknown(outdated("and the cluster does not know what it needs there")));
+    };
+    let element = &details.notes.unknown_element;
+    if !element.is_empty() {
+        let finding = unchecked(&format!("and the cluster cannot check the storage that its <{element}> names"));
+        let advice = "Make sure by hand that every host has it, and accept this finding.";
+        return Err(Gap::unknown(finding.advise(advice, [])));
     }
-    let mut outlook = Outlook::After(Millis::ZERO);
     for need in store_needs(guest, &segment.placement, state.host(&guest.owner)) {
         let store = &need.store;
-        let next = match target.storage().map(|report| report.stores.get(store)) {
-            None => unchecked("which does not check its storage".into(), upgrade),
-            Some(None) => {
-                unchecked(format!("which has not checked the {store} yet"), "Its agent does so within seconds.")
-            }
-            Some(Some(reading)) if reading.identity.is_empty() => unchecked(
-                format!("which cannot check the {store}: {}", reading.problem),
-                "Remove the cause. Or make sure by hand that all hosts have the same storage there, and accept this finding.",
-            ),
-            Some(Some(_)) => continue,
+        let Some(report) = target.storage() else {
+            return Err(Gap::unknown(outdated("which does not check its storage")));
         };
-        outlook = outlook.then(&next);
+        let Some(reading) = report.stores.get(store) else {
+            let finding = unchecked(&format!("which has not checked the {store} yet")).after(UNKNOWN_GRACE);
+            return Err(Gap::unknown(finding.advise("Its agent does so within seconds.", [])));
+        };
+        let has_trouble = reading.is_identified() && !reading.problem.is_empty();
+        if has_trouble && need.is_written && matches!(store, Store::Folder { .. }) {
+            let finding = unchecked(&format!("where writes to the {store} may fail: {}", reading.problem));
+            return Err(Gap::unknown(finding.advise("Make room there.", [])));
+        }
+        if !reading.is_identified() {
+            let finding = unchecked(&format!("which cannot check the {store}: {}", reading.problem));
+            let advice = "Remove the cause. Or make sure by hand that all hosts have the same storage there, and accept this finding.";
+            return Err(Gap::unknown(finding.advise(advice, [])));
+        }
     }
-    outlook
+    Ok(())
 }

@@ -1,11 +1,9 @@
-//! Assessment of voters: which of them could find a host dead, by the conditions of [`crate::judge`].
+//! The forecast of the vote: which voters could find a host dead, by the conditions of [`crate::judge`].
 
-use std::collections::BTreeSet;
-
-use super::Findings;
-use super::devices::Lack;
-use crate::protection::{Code, ControllerObservation, Finding, LevelCheck, Observations};
-use crate::{ControllerId, Host, HostId, Millis, State, Uncertainty, Verdict};
+use super::{Estimate, Gap};
+use crate::health::{Finding, Findings, Operation as Op, RESTART_GRACE, UNKNOWN_GRACE};
+use crate::protection::{Code, ControllerObservation, LevelCheck, Observations};
+use crate::{ControllerId, Host, Millis, State, Uncertainty, Verdict};
 
 /// A voter that answers the leader.
 #[derive(Debug)]
@@ -56,10 +54,18 @@ impl<'a> Voter<'a> {
         matches!(self.verdict(host), Some(Verdict::Alive { .. }))
     }
 
-    /// While the host answers a probe, the vote does not show that.
     fn has_never_heard(&self, host: &Host) -> bool {
-        matches!(self.verdict(host), None | Some(Verdict::CannotTell(Uncertainty::NeverSeen)))
-            || (!self.hears(host) && self.seen.is_some_and(|seen| seen.never_heard.contains(&host.id)))
+        match self.verdict(host) {
+            None | Some(Verdict::CannotTell(Uncertainty::NeverSeen)) => true,
+            Some(Verdict::Alive { .. }) => false,
+            // While the host answers a probe, the vote does not show it.
+            Some(_) => self.seen.is_some_and(|seen| seen.never_heard.contains(&host.id)),
+        }
+    }
+
+    fn runs_on(&self, host: &Host) -> bool {
+        let boot = self.seen.and_then(|seen| seen.boot);
+        boot.is_some() && boot == host.admitted_boot()
     }
 
     fn misses(&self, host: &Host) -> bool {
@@ -71,15 +77,15 @@ impl<'a> Voter<'a> {
     }
 
     /// Returns its last check of a level, with its age by now.
-    pub(super) fn check(&self, host: &HostId, level: u8) -> Option<(Millis, &'a LevelCheck)> {
+    pub(super) fn check(&self, host: &Host, level: u8) -> Option<(Millis, &'a LevelCheck)> {
         let seen = self.seen?;
-        let check = seen.levels.get(host)?.get(&level)?;
+        let check = seen.check(host, level)?;
         Some((seen.age + check.age, check))
     }
 
     /// Returns whether it would read a level's Off.
     pub(super) fn reaches(&self, host: &Host, level: u8) -> bool {
-        self.check(&host.id, level).is_some_and(|(_, check)| check.failure.is_none())
+        self.check(host, level).is_some_and(|(_, check)| check.failure.is_none())
     }
 
     /// Returns why it would not vote a host dead for its silence, if these hosts fell silent together.
@@ -90,85 +96,92 @@ impl<'a> Voter<'a> {
             Some((Code::ProbesNotSent, "cannot send a probe to it"))
         } else if self.has_never_heard(host) {
             Some((Code::TooFewVoters, "has not heard it since its own start"))
+        } else if late > heard {
+            Some((Code::TooFewVoters, "would miss more hosts than it hears, and take itself for cut off"))
         } else {
-            (late > heard)
-                .then_some((Code::TooFewVoters, "would miss more hosts than it hears, and take itself for cut off"))
+            None
         }
     }
 }
 
 impl<'a> Voters<'a> {
     pub(super) fn of(state: &State, observations: &'a Observations, findings: &mut Findings) -> Self {
-        let all = state.cluster().map(|cluster| cluster.voters.clone()).unwrap_or_default();
-        let leader = observations.leader.and_then(|leader| observations.controllers.get(&leader));
-        let answering: BTreeSet<ControllerId> = leader.map_or_else(|| all.clone(), |leader| &all & &leader.answering);
-        for id in all.difference(&answering) {
-            let advice = format!(
-                "Check its process, its log and its network. If it is permanently gone, 'quorumfence member replace {id} NEW' \
-                 puts another one in its place."
+        let mut voters = Self { answering: Vec::new(), leader: observations.leader, total: 0, majority: 1 };
+        let Some(cluster) = state.cluster() else { return voters };
+        voters.total = cluster.voters.len();
+        voters.majority = cluster.majority();
+        for id in cluster.voters.iter().copied() {
+            if observations.answers_leader(id) {
+                voters.answering.push(Voter::of(state, id, observations.controllers.get(&id)));
+                continue;
+            }
+            let finding = Finding::new(Code::VoterMissing, id, format!("{id} does not answer the leader")).advise(
+                "Check its process, its log and its network. If it is permanently gone, {} puts another one in its place.",
+                [Op::ReplaceMember.with("NEW")],
             );
-            findings.add(Finding::new(Code::VoterMissing, id, format!("{id} does not answer the leader"), advice));
+            findings.add(finding.after(RESTART_GRACE).blocking_arming());
         }
-        let voters = answering.into_iter().map(|id| Voter::of(state, id, observations.controllers.get(&id)));
-        Self {
-            answering: voters.collect(),
-            leader: observations.leader,
-            total: all.len(),
-            majority: state.cluster().map_or(1, crate::Cluster::majority),
-        }
+        voters
     }
 
     /// Returns those that run on none of these hosts.
     pub(super) fn surviving(&self, lost: &[&Host]) -> Vec<&Voter<'a>> {
-        let runs_there = |voter: &Voter<'_>| {
-            let boot = voter.seen.and_then(|seen| seen.boot);
-            boot.is_some() && lost.iter().any(|host| host.admitted_boot() == boot)
-        };
-        self.answering.iter().filter(|voter| !runs_there(voter)).collect()
+        self.answering.iter().filter(|voter| !lost.iter().any(|host| voter.runs_on(host))).collect()
     }
 
-    /// Returns how many attempts at a level may fail before it is the turn of a voter that reaches it. The leader is first.
+    /// Returns how many attempts at a level may fail before it is the turn of a voter that reaches it.
     pub(super) fn failing_turns(&self, surviving: &[&Voter<'_>], host: &Host, level: u8) -> u64 {
-        let is_cut_off = |voter: &Voter<'_>| voter.check(&host.id, level).is_some() && !voter.reaches(host, level);
-        let leader = surviving.iter().find(|voter| Some(voter.id) == self.leader);
-        if leader.map_or_else(|| surviving.iter().any(|voter| is_cut_off(voter)), |leader| is_cut_off(leader)) {
-            (self.total - surviving.iter().filter(|voter| voter.reaches(host, level)).count()) as u64
-        } else {
-            0
+        let is_cut_off = |voter: &&Voter<'_>| voter.check(host, level).is_some() && !voter.reaches(host, level);
+        // The leader has the first turn. If it dies with the host, any other voter may lead.
+        let may_first_turn_fail = match surviving.iter().find(|voter| Some(voter.id) == self.leader) {
+            Some(leader) => is_cut_off(leader),
+            None => surviving.iter().any(is_cut_off),
+        };
+        if !may_first_turn_fail {
+            return 0;
         }
+        (self.total - surviving.iter().filter(|voter| voter.reaches(host, level)).count()) as u64
     }
 
-    /// Returns whether a majority of all voters is among these.
+    /// Returns whether so many are a majority of all voters.
     pub(super) fn is_majority(&self, voters: usize) -> bool {
         voters >= self.majority
     }
 
-    /// Checks that a majority would vote a silent host dead.
-    pub(super) fn vote_silent(&self, host: &Host, lost: &[&Host]) -> Result<(), Lack> {
+    /// Checks that a majority would vote a silent host dead. The wait before the vote is not counted here.
+    pub(super) fn vote_silent(&self, host: &Host, lost: &[&Host]) -> Estimate {
         let id = &host.id;
         let surviving = self.surviving(lost);
-        if !self.is_majority(surviving.len()) {
-            let text = format!(
-                "a controller would go down with host {id}: {} would be left, and a quorum is {}",
-                surviving.len(),
-                self.majority
-            );
+        let left = surviving.len();
+        if !self.is_majority(left) {
+            let quorum = self.majority;
+            let text =
+                format!("a controller would go down with host {id}: {left} would be left, and a quorum is {quorum}");
             let advice = "Bring back any controller that does not answer, or run more of them elsewhere.";
-            return Err(Lack::certain(Finding::new(Code::TooFewVoters, id, text, advice)));
+            return Err(Gap::certain(Finding::new(Code::TooFewVoters, host, text).advise(advice, [])));
         }
-        let (willing, objecting): (Vec<&Voter<'_>>, Vec<&Voter<'_>>) =
-            surviving.into_iter().partition(|voter| voter.objection(host, lost).is_none());
-        let first = objecting.first().and_then(|voter| Some((voter.id, voter.objection(host, lost)?)));
-        if let Some((voter, (code, why))) = first.filter(|_| !self.is_majority(willing.len())) {
+        let mut objections = Vec::new();
+        let mut known_to_agree = 0;
+        for voter in surviving {
+            match voter.objection(host, lost) {
+                Some((code, why)) => objections.push((voter.id, code, why)),
+                None => known_to_agree += usize::from(voter.seen.is_some()),
+            }
+        }
+        if let Some((voter, code, why)) = objections.first()
+            && !self.is_majority(left - objections.len())
+        {
             let text = format!("too few controllers would vote host {id} dead if it fell silent: {voter} {why}");
-            let advice = "'quorumfence doctor' shows what each controller hears and can probe.";
-            return Err(Lack::certain(Finding::new(code, id, text, advice)));
+            let advice = "{} shows what each controller hears and can probe.";
+            return Err(Gap::certain(Finding::new(*code, host, text).advise(advice, [Op::Doctor.plain()])));
         }
-        if self.is_majority(willing.iter().filter(|voter| voter.seen.is_some()).count()) {
-            return Ok(());
+        if !self.is_majority(known_to_agree) {
+            let text = format!("too few controllers could be asked whether they would vote host {id} dead");
+            let finding = Finding::new(Code::TooFewVoters, host, text).after(UNKNOWN_GRACE);
+            return Err(Gap::unknown(
+                finding.advise("Upgrade them all to this release, and let them reach each other.", []),
+            ));
         }
-        let text = format!("too few controllers could be asked whether they would vote host {id} dead");
-        let advice = "Upgrade them all to this release, and let them reach each other.";
-        Err(Lack::possible(Finding::new(Code::TooFewVoters, id, text, advice).needs_person_if(false)))
+        Ok(Millis::ZERO)
     }
 }

@@ -17,9 +17,9 @@ use crate::{
 const RECOVERED: [&str; 3] = ["ok", "ok", "no_outlets"];
 
 /// Three hosts with one guest on the first, and three voters that reach every BMC.
-struct Site {
-    fleet: Fleet,
-    seen: Observations,
+pub(super) struct Site {
+    pub(super) fleet: Fleet,
+    pub(super) seen: Observations,
 }
 
 impl Site {
@@ -27,7 +27,7 @@ impl Site {
         Self::with(vec![vm(1, 64)])
     }
 
-    fn with(guests: Vec<Vm>) -> Self {
+    pub(super) fn with(guests: Vec<Vm>) -> Self {
         let fleet = Fleet::new(vec![machine(1024); 3], guests);
         let levels =
             BTreeMap::from_iter(fleet.numbers().map(|number| (host(number), [(0, LevelCheck::default())].into())));

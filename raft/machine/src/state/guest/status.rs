@@ -118,7 +118,7 @@ impl State {
             } else if hosts.is_empty() {
                 self.why_down(guest, parked.get(&guest.id))
             } else {
-                self.why_stalled(guest).or_else(|| self.why_without_storage(guest))
+                self.why_not_working(guest)
             };
             let checks = [
                 (ProblemKind::RunsTwice, runs_twice),
@@ -215,6 +215,11 @@ impl State {
             (InstanceState::Running | InstanceState::Moving, _) => return None,
         };
         Some(why)
+    }
+
+    /// Explains a guest that is listed as running, and is stalled.
+    pub(crate) fn why_not_working(&self, guest: &Instance) -> Option<String> {
+        self.why_stalled(guest).or_else(|| self.why_without_storage(guest))
     }
 
     /// Explains a guest that has a process and yet does not run.

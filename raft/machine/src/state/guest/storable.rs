@@ -27,6 +27,12 @@ impl State {
         if self.version() < Version::HAS_FALLBACKS && report.has_feeder_report() {
             report.to_mut().strip_feeder_report();
         }
+        if self.version() < Version::HAS_GUEST_NOTES && report.details_of_guests().any(|guest| !guest.notes.is_unset())
+        {
+            for guest in report.to_mut().instances.iter_mut().filter_map(|guest| guest.details.as_mut()) {
+                Arc::make_mut(guest).notes = Added::default();
+            }
+        }
         report
     }
 }

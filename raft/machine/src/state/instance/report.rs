@@ -18,9 +18,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::state::{AgentFacts, Host, HostState, Instance, State, guest, monitor, recovery};
+use crate::state::{AgentFacts, Host, HostState, Instance, State, guest, may_run_on, monitor, recovery};
 use crate::{
-    Added, AgentReport, Event, FaultKind, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Token, Tracking,
+    Added, AgentReport, Event, FaultKind, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState, LogIndex,
+    Token, Tracking, Version,
 };
 
 /// The host whose report is being applied.
@@ -116,10 +117,28 @@ fn apply_listed_guest(state: &mut State, at: LogIndex, sender: &Sender<'_>, list
         record_sighting(state, at, listed, sender.report.as_of);
         return events;
     }
-    if sender.newly_runs(listed) {
-        return vec![Event::InstanceStray { instance: listed.id, host: sender.id.clone(), owner }];
+    if !sender.newly_runs(listed) {
+        return Vec::new();
     }
-    Vec::new()
+    let mut events = vec![Event::InstanceStray { instance: listed.id, host: sender.id.clone(), owner }];
+    if is_started_twice(state, sender, listed) {
+        events.push(Event::InstanceChanged {
+            instance: listed.id,
+            host: sender.id.clone(),
+            what: GuestEvent::StartedTwice,
+        });
+    }
+    events
+}
+
+/// Returns whether a stray copy was started beside another. Most strays come from a live migration instead, whose
+/// target has reported a moment before its source.
+fn is_started_twice(state: &State, sender: &Sender<'_>, listed: &InstanceReport) -> bool {
+    if state.version() < Version::NAMES_SECOND_STARTS {
+        return false;
+    }
+    let was_booted = listed.details.as_ref().is_some_and(|details| details.booted);
+    was_booted && may_run_on(state, listed.id).any(|host| host.id != *sender.id)
 }
 
 /// Updates the record of a guest that the sender owns, and reacts if the guest has crashed.

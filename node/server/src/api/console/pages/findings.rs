@@ -1,13 +1,15 @@
 //! Findings and forecasts: their page, and their parts of other pages.
 
 use quorumfence_machine::InstanceId;
-use quorumfence_machine::protection::{Code, Scope};
+use quorumfence_machine::health::Finding;
+use quorumfence_machine::protection::{Code, Outlook, Scope};
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::finding::{AcceptanceView, FindingGroupView, FindingView};
+use quorumfence_node_client::view::finding::{FindingGroupView, FindingView, lead_in};
 use quorumfence_node_client::view::protection::{ForecastView, OutlookView};
 use quorumfence_proto::pb;
 
 use super::PageRequest;
+use crate::api::console::advice::Help;
 use crate::api::console::page::{Action, ActionKind, Block, Cell, Note, Page, Tone, advice, encoded, sentence, text};
 use crate::service::snapshot::Snapshot;
 
@@ -30,14 +32,39 @@ fn page_of(snapshot: &Snapshot, code: &str, subject: &str) -> String {
     }
 }
 
-pub(super) fn note(snapshot: &Snapshot, group: FindingGroupView) -> Note {
+/// Returns the typed form of the advice in a view. Advice that none of the present findings gives is shown as words.
+pub(super) fn help(snapshot: &Snapshot, lead_in: String, advice: &str) -> Help {
+    let protection = &snapshot.protection;
+    match protection.findings.iter().zip(&protection.health.findings).find(|(message, _)| message.advice == advice) {
+        Some((_, finding)) => Help::advice(lead_in, finding),
+        None => Help::words(lead_in + advice),
+    }
+}
+
+/// Returns the advice about the obstacle of an outlook.
+pub(super) fn help_for(snapshot: &Snapshot, outlook: &Outlook) -> Option<Help> {
+    let obstacle = outlook.obstacle()?;
+    let mut findings = snapshot.protection.health.findings.iter();
+    match findings.find(|finding| finding.code == obstacle.code && finding.subject.id() == obstacle.subject) {
+        Some(finding) => Some(Help::advice(String::new(), finding)),
+        None => Some(Help::words(obstacle.advice.clone())),
+    }
+}
+
+pub(super) fn note(snapshot: &Snapshot, group: pb::FindingGroup) -> Note {
+    let first = group.first.clone().unwrap_or_default();
+    let group = FindingGroupView::from(group);
+    let advice = match (&group.accepted, &group.cause) {
+        (Some(acceptance), _) => Help::words(acceptance.description()),
+        (None, Some(cause)) => {
+            help(snapshot, format!("This follows from the absence of {}. ", cause.subject), &first.advice)
+        }
+        (None, None) => help(snapshot, lead_in(&first, group.count), &first.advice),
+    };
     let href = page_of(snapshot, &group.code, if group.count == 1 { &group.subject } else { "" });
     let begins_with_name = group.names.first().is_some_and(|name| !name.is_empty() && group.message.starts_with(name));
     let message = if begins_with_name { group.message } else { sentence(&group.message).trim_end_matches('.').into() };
-    tone(group.state)
-        .cell(message)
-        .to(href)
-        .advise(group.accepted.as_ref().map_or(group.advice, AcceptanceView::description))
+    tone(group.state).cell(message).to(href).advise(advice)
 }
 
 fn action(finding: &FindingView) -> Option<Action> {
@@ -52,11 +79,13 @@ fn action(finding: &FindingView) -> Option<Action> {
     Some(ActionKind::Form.to(label, format!("/findings/{}/{verb}{subject}", finding.code)))
 }
 
-fn row(snapshot: &Snapshot, finding: &pb::ProtectionFinding) -> Vec<Cell> {
+/// An acceptance that covers nothing has no `typed` finding.
+fn row(snapshot: &Snapshot, finding: &pb::ProtectionFinding, typed: Option<&Finding>) -> Vec<Cell> {
     let finding = FindingView::from(finding.clone());
-    let what_to_do = match &finding.accepted {
-        Some(acceptance) => text(acceptance.description()),
-        None => advice(format!("{} {}", finding.meaning, finding.advice)),
+    let what_to_do = match (&finding.accepted, typed) {
+        (Some(acceptance), _) => text(acceptance.description()),
+        (None, Some(typed)) => advice(Help::advice(format!("{} ", typed.meaning), typed)),
+        (None, None) => text(&finding.advice),
     };
     vec![
         tone(finding.state).cell(finding.state.replace("needs_person", "needs a person")),
@@ -71,9 +100,17 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
     let (snapshot, code) = (&*request.snapshot, request.query("code"));
     let all = snapshot.protection.with_unused_acceptances();
     let codes = std::collections::BTreeSet::from_iter(all.iter().map(|finding| finding.code.clone()));
-    let shown = Vec::from_iter(all.into_iter().filter(|finding| code.is_empty() || finding.code == code));
+    let shown =
+        Vec::from_iter(all.into_iter().enumerate().filter(|(_, finding)| code.is_empty() || finding.code == code));
     let columns = ["State", "Code", "Finding", "What to do", "Actions"];
-    let table = request.sortable("", &columns, shown, |finding| row(snapshot, finding), "There is no finding.");
+    let typed = &snapshot.protection.health.findings;
+    let table = request.sortable(
+        "",
+        &columns,
+        shown,
+        |(index, finding)| row(snapshot, finding, typed.get(*index)),
+        "There is no finding.",
+    );
     Ok(Page { filter: vec![request.search_choice("code", "Code", codes)], ..Page::new("Findings", vec![table]) })
 }
 
@@ -89,10 +126,11 @@ pub(super) fn outlook_tone(outlook: &OutlookView) -> Tone {
 
 /// Returns the forecast of a protected guest or server.
 pub(super) fn forecast(snapshot: &Snapshot, guest: InstanceId) -> Option<Block> {
-    let forecast =
-        ForecastView::from(pb::GuestForecast::from(snapshot.protection.assessment.guests.get_key_value(&guest)?));
+    let assessed = snapshot.protection.health.assessment.guests.get(&guest)?;
+    let forecast = ForecastView::from(pb::GuestForecast::from((&guest, assessed)));
     let facts = forecast.failures().map(|(failure, outlook)| {
         (format!("If its host {failure}"), outlook_tone(outlook).cell(outlook.description(&forecast.recovery())))
     });
-    Some(Block::facts("Forecast", facts).footer(forecast.overall.advice.unwrap_or_default()))
+    let what_to_do = help_for(snapshot, assessed.forecast.overall()).map(|help| ("What to do".into(), advice(help)));
+    Some(Block::facts("Forecast", facts.into_iter().chain(what_to_do)))
 }

@@ -25,8 +25,8 @@ const EVENTS_SHOWN: usize = 15;
 
 /// Returns a host's state in a word or two.
 pub(super) fn condition(snapshot: &Snapshot, host: &Host) -> Cell {
-    let worst = snapshot.problems.get(&host.id).and_then(|problems| problems.first());
-    let tone = |otherwise| if worst.is_some_and(|problem| problem.needs_person) { Tone::Bad } else { otherwise };
+    let worst = snapshot.protection.problems_of(&host.id).first();
+    let tone = |otherwise| if worst.is_some_and(|problem| problem.needs_person()) { Tone::Bad } else { otherwise };
     match (host.state, worst) {
         _ if host.enrolment.is_none() => Tone::Idle.cell("not enrolled"),
         (HostState::Fencing { .. }, _) => Tone::Bad.cell("fencing"),
@@ -34,7 +34,7 @@ pub(super) fn condition(snapshot: &Snapshot, host: &Host) -> Cell {
         _ if host.maintenance.is_some() => tone(Tone::Idle).cell("maintenance"),
         (HostState::Lost { .. }, _) => Tone::Bad.cell("lost"),
         (HostState::New, _) => Tone::Idle.cell("new"),
-        (HostState::Up { .. }, Some(problem)) => tone(Tone::Warn).cell(problem.kind.name().replace('_', " ")),
+        (HostState::Up { .. }, Some(problem)) => tone(Tone::Warn).cell(problem.code.name().replace('_', " ")),
         (HostState::Up { .. }, None) => Tone::Ok.cell("up"),
     }
 }
@@ -219,19 +219,14 @@ fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
     notes.extend(view.problems.iter().map(|problem| {
         if problem.needs_person { Tone::Bad } else { Tone::Idle }
             .cell(problem.sentence(host.id.as_str()))
-            .advise(&problem.advice)
+            .advise(findings::help(&request.snapshot, String::new(), &problem.advice))
     }));
     if let Some(bounds) = view.bounds.as_ref().filter(|_| host.up_boot().is_some()) {
         let (off, silent) = (threshold(bounds.suspect_after_ms), threshold(bounds.lost_after_ms));
         let times = format!("It counts as lost after {off} of silence if it reads off, and after {silent} otherwise.");
-        let forecast = request
-            .snapshot
-            .protection
-            .assessment
-            .hosts
-            .get(&host.id)
-            .map(|forecast| quorumfence_proto::pb::Forecast::from(forecast).into());
-        notes.extend(forecast.map(|ForecastView { overall, .. }| {
+        let forecast = request.snapshot.protection.health.assessment.hosts.get(&host.id);
+        notes.extend(forecast.map(|forecast| {
+            let overall = ForecastView::from(quorumfence_proto::pb::Forecast::from(forecast)).overall;
             let why = overall.why.as_deref().unwrap_or_default();
             let what = match overall.result {
                 "ok" => "If it died now, it would be fenced.".into(),
@@ -241,7 +236,7 @@ fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
             findings::outlook_tone(&overall)
                 .cell(what)
                 .to(format!("/whatif?hosts={}", host.id))
-                .advise(overall.advice.unwrap_or(times))
+                .advise(findings::help_for(&request.snapshot, forecast.overall()).unwrap_or(times.into()))
         }));
     }
     notes.extend(view.recovery_drill.iter().map(|drill| {

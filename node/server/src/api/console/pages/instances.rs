@@ -22,8 +22,8 @@ fn condition(snapshot: &Snapshot, row: &Instance) -> Cell {
     let state = snapshot.instance_state(row);
     let tone = match state {
         "running" => Tone::Ok,
-        "down" | "crashed" => Tone::Bad,
-        "stopped" => Tone::Idle,
+        "down" | "crashed" | "stalled" => Tone::Bad,
+        "stopped" | "paused" => Tone::Idle,
         _ => Tone::Warn,
     };
     tone.cell(state)
@@ -109,7 +109,7 @@ impl<'a> Entry<'a> {
     fn is_unprotected(&self, snapshot: &Snapshot) -> bool {
         match self {
             Self::Guest(row) => snapshot.why_unprotected(row).is_some(),
-            Self::Server(server) => server.why_unprotected(&snapshot.protection).is_some(),
+            Self::Server(server) => snapshot.protection.why_server_stays(server).is_some(),
         }
     }
 }
@@ -139,7 +139,7 @@ fn search(request: &PageRequest) -> Vec<Entry<'_>> {
     let name = request.query("name").to_lowercase();
     let id = name.parse().ok();
     let host = request.query("host").to_lowercase();
-    let troubled = snapshot.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
+    let troubled = snapshot.protection.health.guest_problems.iter().filter(|guest| guest.kind <= ProblemKind::Down);
     let troubled = BTreeSet::from_iter(troubled.map(|guest| guest.instance));
     Entry::all(snapshot, |entry| {
         (name.is_empty() || Some(entry.id()) == id || entry.name().to_lowercase().contains(&name))
@@ -224,7 +224,7 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
     );
     let places = Block::table("Where it could run", &["Host", "Result"], places, &nowhere);
     let own = Vec::from_iter(snapshot.state.events_from(0).filter(|record| instance_of(&record.event) == Some(row.id)));
-    let problems = snapshot.guest_problems.iter().filter(|guest| guest.instance == row.id);
+    let problems = snapshot.protection.health.guest_problems.iter().filter(|guest| guest.instance == row.id);
     let notes =
         Vec::from_iter(problems.map(|guest| Tone::Bad.cell(sentence(&format!("it {}", guest.text))).advise("")));
     let mut blocks = Vec::from_iter((!notes.is_empty()).then(|| Block::new("Problems", Body::Notes(notes))));
@@ -236,7 +236,7 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
             .with(ActionKind::Look.to("All", format!("/events?instance={}", row.id))),
     ]);
     let path = format!("/instances/{}", row.id);
-    let power = if view.state == "running" {
+    let power = if matches!(view.state, "running" | "paused" | "stalled") {
         ActionKind::Danger.to("Stop", format!("{path}/stop"))
     } else {
         ActionKind::Form.to("Start", format!("{path}/start"))

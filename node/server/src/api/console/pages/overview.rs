@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::protection::Outlook;
-use quorumfence_machine::{Cluster, Destination, Event, State};
+use quorumfence_machine::{Cluster, Destination, Event, State, health};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::protection::{ProtectionView, TallyView};
 use quorumfence_proto::pb;
@@ -11,7 +11,6 @@ use quorumfence_proto::pb;
 use super::{PageRequest, events, findings, hosts, incidents, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
 use crate::service::snapshot::Snapshot;
-use crate::service::tolerance;
 
 /// Hosts in the grid, troubled ones first.
 const TILES_MAX: usize = 600;
@@ -25,7 +24,7 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
     let exposed = Vec::from_iter(state.instances().filter_map(|row| Some((row, snapshot.why_unprotected(row)?))));
     let live_servers = Vec::from_iter(snapshot.servers().into_iter().filter(|server| server.is_live()));
     let exposed_servers = Vec::from_iter(
-        live_servers.iter().filter_map(|server| Some((server, server.why_unprotected(&snapshot.protection)?))),
+        live_servers.iter().filter_map(|server| Some((server, snapshot.protection.why_server_stays(server)?))),
     );
     let running = state.instances().filter(|row| row.state.dies_with_its_owner()).count() + live_servers.len();
     let up = state.hosts().filter(|host| host.up_boot().is_some()).count();
@@ -117,12 +116,12 @@ fn quorum(snapshot: &Snapshot) -> Stat {
 }
 
 fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
-    let mut guests = snapshot.protection.assessment.guests.iter();
+    let mut guests = snapshot.protection.health.assessment.guests.iter();
     let blocked = guests.find_map(|(id, guest)| {
         let is_blocked = cluster.armed && matches!(guest.forecast.overall(), Outlook::Blocked(_));
         Some((guest, snapshot.protection.obstacle(*id).filter(|_| is_blocked)?))
     });
-    let (value, detail) = match tolerance::losses(&snapshot.state, &snapshot.tolerances)
+    let (value, detail) = match health::losses(&snapshot.state, &snapshot.tolerances)
         .into_iter()
         .min_by_key(|(_, losses)| losses.count)
     {
@@ -148,7 +147,7 @@ fn protection(snapshot: &Snapshot, summary: &pb::ProtectionSummary) -> Stat {
     let tone = match view.overall {
         _ if view.guests() == 0 => Tone::Idle,
         TallyView { blocked: 0, unknown: 0, .. } => Tone::Ok,
-        _ if snapshot.protection.findings.iter().any(|finding| finding.needs_person) => Tone::Bad,
+        _ if snapshot.protection.health.needs_person() => Tone::Bad,
         _ => Tone::Warn,
     };
     let value = tone.cell(format!("{} of {}", view.overall.recovered, view.guests())).to("/findings");
@@ -156,7 +155,7 @@ fn protection(snapshot: &Snapshot, summary: &pb::ProtectionSummary) -> Stat {
 }
 
 fn attention(snapshot: &Snapshot, summary: pb::ProtectionSummary) -> Vec<Note> {
-    let mut notes = Vec::from_iter(summary.findings.into_iter().map(|group| findings::note(snapshot, group.into())));
+    let mut notes = Vec::from_iter(summary.findings.into_iter().map(|group| findings::note(snapshot, group)));
     notes.extend(
         (summary.more > 0)
             .then(|| Tone::Idle.cell(format!("{} more findings", summary.more)).to("/findings").advise("")),

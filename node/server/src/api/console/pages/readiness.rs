@@ -6,8 +6,10 @@ use quorumfence_node_client::view::device::DeviceView;
 use quorumfence_node_client::view::what_if::LossView;
 use quorumfence_node_client::{Failure, view};
 
+use super::findings::help;
 use super::{PageRequest, ROWS_MAX, hosts};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text, time};
+use crate::service::snapshot::Snapshot;
 use crate::service::what_if;
 
 fn grade(severity: Option<Severity>) -> Cell {
@@ -18,16 +20,17 @@ fn grade(severity: Option<Severity>) -> Cell {
     }
 }
 
-fn report(diagnosis: &Diagnosis, when: &str) -> [Block; 2] {
+fn report(snapshot: &Snapshot, diagnosis: &Diagnosis, when: &str) -> [Block; 2] {
     let rows = diagnosis.checks.iter().map(|check| {
         vec![text(check.name), grade(check.findings.iter().map(|finding| finding.grade).max()), text(&check.seen)]
     });
     let findings = diagnosis.grouped_findings();
     let notes = findings.iter().take(ROWS_MAX).map(|finding| {
-        grade(Some(finding.grade))
-            .tone
-            .cell(sentence(&finding.what))
-            .advise(format!("{} {}", finding.meaning, finding.advice))
+        grade(Some(finding.grade)).tone.cell(sentence(&finding.what)).advise(help(
+            snapshot,
+            format!("{} ", finding.meaning),
+            &finding.advice,
+        ))
     });
     let mut notes = Vec::from_iter(notes);
     notes.extend(notes.is_empty().then(|| Tone::Ok.cell("The doctor has found nothing.").advise("")));
@@ -50,7 +53,7 @@ pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page,
         Some((_, Err(why))) => waiting(Tone::Bad.cell("The doctor could not look.").advise(sentence(&why))),
         Some((when, Ok(diagnosis))) => {
             let badge = if diagnosis.safe_to_arm { Tone::Ok.cell("safe to arm") } else { Tone::Bad.cell("not ready") };
-            (vec![badge], report(&diagnosis, &time(when)).into())
+            (vec![badge], report(snapshot, &diagnosis, &time(when)).into())
         }
     };
     // Devices of the hosts that cannot be fenced come first.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Reserve, Segment};
+use quorumfence_machine::{Reserve, Segment, health};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::duration::written;
 use quorumfence_node_client::view::dash;
@@ -11,7 +11,6 @@ use quorumfence_node_client::view::segment::{INHERITABLE, SegmentView};
 
 use super::PageRequest;
 use crate::api::console::page::{ActionKind, Cell, Page, switch, text};
-use crate::service::tolerance;
 
 const COLUMNS: [&str; 11] = [
     "Segment",
@@ -41,7 +40,7 @@ fn inheritable(view: &SegmentView) -> [Cell; 3] {
 
 pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
     let state = &*request.snapshot.state;
-    let losses = tolerance::losses(state, &request.snapshot.tolerances).into_iter();
+    let losses = health::losses(state, &request.snapshot.tolerances).into_iter();
     let losses = BTreeMap::from_iter(losses.map(|(segment, losses)| (&segment.id, losses)));
     let row = |segment: &&Segment| {
         let id = &segment.id;

@@ -25,7 +25,7 @@ fn condition(snapshot: &Snapshot, server: &Server<'_>) -> Cell {
 }
 
 fn protection(snapshot: &Snapshot, server: &Server<'_>) -> Cell {
-    let why = server.stays.map(|why| why.text()).or_else(|| server.why_unprotected(&snapshot.protection));
+    let why = server.stays.map(|why| why.text()).or_else(|| snapshot.protection.why_server_stays(server));
     why.map_or_else(|| Tone::Ok.cell("protected"), |why| Tone::Warn.cell(why))
 }
 
@@ -40,7 +40,7 @@ pub(super) fn host(snapshot: &Snapshot, server: &Server<'_>) -> Cell {
 }
 
 pub(super) fn row(snapshot: &Snapshot, server: &Server<'_>) -> Vec<Cell> {
-    let message = server.message(&snapshot.state, &snapshot.listing);
+    let message = server.message(&snapshot.state, snapshot.listing.stale.is_some());
     vec![
         name(server),
         condition(snapshot, server),
@@ -59,7 +59,7 @@ pub(super) fn stale_note(snapshot: &Snapshot) -> Option<Note> {
 }
 
 pub(super) fn show(snapshot: &Snapshot, server: &Server<'_>) -> Result<Page, Failure> {
-    let view = InstanceView::of_server(server.message(&snapshot.state, &snapshot.listing))?;
+    let view = InstanceView::of_server(server.message(&snapshot.state, snapshot.listing.stale.is_some()))?;
     let mut facts = vec![
         ("Host", host(snapshot, server)),
         ("Protection", protection(snapshot, server)),

@@ -21,7 +21,7 @@ impl CloudFacts {
     pub(super) fn of<E: Environment>(node: &Node<E>) -> Self {
         let listing = Listing::of(node);
         let servers = node.controller.replica().read(|state| {
-            let all = servers::has_nova(state).then(|| servers::all(state, &listing))?;
+            let all = servers::has_nova(state).then(|| servers::all(state, &listing.servers))?;
             let counts = STATES.map(|state| all.iter().filter(|server| server.state == state).count());
             Some((servers::summary(&all, &listing, &node.assessor.latest()), counts))
         });

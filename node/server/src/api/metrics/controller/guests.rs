@@ -7,23 +7,17 @@ use super::{Metric, MetricType, Scrape};
 /// What a scrape takes out of the state about guests.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct GuestCounts {
-    /// In the order of [`ProblemKind::ALL`].
-    problems: [usize; 4],
     hosts_without_guard: usize,
 }
 
 impl GuestCounts {
     pub(super) fn of(state: &State) -> Self {
-        let problems = state.guest_problems();
         let was_armed = state.cluster().is_some_and(Cluster::was_armed);
         // On a compute host libvirt may run in a container, where the agent is the barrier.
         let hosts =
             state.hosts().filter(|host| was_armed && host.up_boot().is_some() && !state.platform(&host.id).is_nova());
         let details = hosts.filter_map(|host| host.agent.as_ref()?.details.as_ref());
-        Self {
-            problems: ProblemKind::ALL.map(|kind| problems.iter().filter(|problem| problem.kind == kind).count()),
-            hosts_without_guard: details.filter(|details| details.guard_missing).count(),
-        }
+        Self { hosts_without_guard: details.filter(|details| details.guard_missing).count() }
     }
 }
 
@@ -32,7 +26,8 @@ pub(super) const PROBLEMS: Metric<Scrape> = Metric {
     kind: MetricType::Gauge,
     help: "Guests that run twice, are down, are misconfigured or cannot leave their host.",
     read: |scrape, samples| {
-        for (kind, count) in ProblemKind::ALL.into_iter().zip(scrape.facts.guests.problems) {
+        for kind in ProblemKind::ALL {
+            let count = scrape.protection.health.guest_problems.iter().filter(|problem| problem.kind == kind).count();
             samples.labelled([("problem", kind.name())], count);
         }
     },

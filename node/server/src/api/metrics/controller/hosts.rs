@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use quorumfence_machine::health::Finding;
 use quorumfence_machine::{Host, SegmentId, State};
 
 use super::{Metric, MetricType, Scrape, seconds};
-use crate::service::problems::Problem;
 
 /// What a scrape takes out of the state about the things that hold fences back.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -35,9 +35,9 @@ impl Holds {
 }
 
 /// Returns every problem with its labels.
-fn problems(scrape: &Scrape) -> impl Iterator<Item = ([(&str, &str); 2], &Problem)> {
-    scrape.problems.iter().flat_map(|(host, problems)| {
-        problems.iter().map(|problem| ([("host", host.as_str()), ("problem", problem.kind.name())], problem))
+fn problems(scrape: &Scrape) -> impl Iterator<Item = ([(&str, &str); 2], &Finding)> {
+    scrape.protection.host_problems.iter().flat_map(|(host, problems)| {
+        problems.iter().map(|problem| ([("host", host.as_str()), ("problem", problem.code.name())], problem))
     })
 }
 
@@ -66,7 +66,7 @@ pub(super) const NEEDS_PERSON: Metric<Scrape> = Metric {
     kind: MetricType::Gauge,
     help: "1 for each problem of a host that is not planned and that the cluster will not resolve by itself.",
     read: |scrape, samples| {
-        for (labels, _) in problems(scrape).filter(|(_, problem)| problem.needs_person) {
+        for (labels, _) in problems(scrape).filter(|(_, problem)| problem.needs_person()) {
             samples.labelled(labels, 1);
         }
     },

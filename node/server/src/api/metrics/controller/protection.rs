@@ -22,7 +22,7 @@ pub(super) const GUESTS: Metric<Scrape> = Metric {
     help: "Protected guests and servers, by what would follow if their host failed in each way.",
     read: |scrape, samples| {
         for failure in HostFailure::ALL {
-            let Tally { recovered, blocked, unknown } = scrape.protection.assessment.tally(Some(failure));
+            let Tally { recovered, blocked, unknown } = scrape.protection.health.assessment.tally(Some(failure));
             for (outlook, count) in [("recovered", recovered), ("blocked", blocked), ("unknown", unknown)] {
                 samples.labelled([("failure", failure.name()), ("outlook", outlook)], count);
             }

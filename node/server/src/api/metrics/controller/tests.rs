@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use quorumfence_drivers::hypervisor::nova::traffic::Requests;
+use quorumfence_machine::health::Health;
 use quorumfence_machine::protection::{LossPlans, Observations, assess};
 use quorumfence_machine::{
     Actor, Change, ClusterTime, Evacuation, Evacuee, ForceDownIntent, Host, Instance, InstanceId, InstanceState,
@@ -105,7 +106,6 @@ fn a_scrape_covers_ten_thousand_hosts() {
         answering: Some(2),
         quorum_silence: Some(Duration::from_millis(20)),
         facts,
-        problems: problems::of_all(&log.state, &health_by_host, Now::default()),
         protection: Arc::default(),
         knows_boot: true,
         tolerances: Arc::default(),
@@ -231,8 +231,11 @@ fn an_instance_that_would_stay_down_is_counted_once() {
         let (state, observations) =
             (fleet.state(), Observations { leader: Some(ControllerId(1)), ..Observations::default() });
         let assessment = assess(&state, &observations, &LossPlans::default());
-        let counts =
-            protection::unprotected(&Protection { state: Arc::new(state), assessment, ..Protection::default() });
+        let counts = protection::unprotected(&Protection {
+            state: Arc::new(state),
+            health: Health { assessment, ..Health::default() },
+            ..Protection::default()
+        });
         assert_eq!(counts.into_iter().filter(|(_, count)| *count > 0).collect::<Vec<_>>(), expected);
     };
     check(

@@ -92,3 +92,39 @@ fn a_reverted_definition_is_an_event_and_its_autostart_is_given_back() {
         assert_eq!(first(&rig).tracking.requests[0].action, pending);
     }
 }
+
+#[test]
+fn a_guest_that_loses_its_tag_gets_it_back_and_is_marked_until_then() {
+    let mut rig = site();
+    let mut details = GuestDetails { heartbeat: true, max_restarts: Some(7), ..GuestDetails::default() };
+    let tagged = list(1, &[1], InstanceState::Running, &details);
+    send(&mut rig, 1, tagged.clone());
+    let priority = first(&rig).priority;
+    details = GuestDetails::default();
+    details.notes.is_undecided = true;
+    let mut untagged = list(1, &[1], InstanceState::Running, &details);
+    (untagged.instances[0].ha_enabled, untagged.instances[0].priority) = (false, priority + 1);
+    send(&mut rig, 1, untagged.clone());
+    let tag = TagChange {
+        enabled: Some(true),
+        priority: Some(priority),
+        may_lose: Some([].into()),
+        max_restarts: Some(7),
+        heartbeat: Some(true),
+        copy_state: Added(Some(true)),
+        ..TagChange::default()
+    };
+    assert_eq!(first(&rig).tracking.requests[0].action, GuestAction::Tag(tag));
+    assert!(*first(&rig).tracking.lost_protection);
+    send(&mut rig, 1, tagged);
+    assert!(!*first(&rig).tracking.lost_protection);
+
+    let mut older = Rig::green();
+    older.ok(Change::ClusterUpgrade { to: Version(5) });
+    let report = older.state.storable(&untagged).into_owned();
+    assert_eq!(
+        older.refused(Change::AgentReport { host: host(1), report: untagged }),
+        Rejected::NeedsVersion(Version(6))
+    );
+    older.ok(Change::AgentReport { host: host(1), report });
+}

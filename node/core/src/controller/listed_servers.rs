@@ -1,0 +1,176 @@
+//! Nova's list of servers, corrected by what the log knows.
+
+use std::collections::BTreeMap;
+
+use quorumfence_drivers::hypervisor::nova::inventory::{Inventory, ListedServer, ServerStatus};
+use quorumfence_drivers::hypervisor::nova::obstacles::Obstacle;
+use quorumfence_machine::protection::{Observations, ServerObservation};
+use quorumfence_machine::{DownServer, Evacuee, Host, HostId, HostState, InstanceId, NovaState, State, Stay};
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::ServerState;
+
+/// One server, as operators see it.
+#[derive(Debug)]
+pub struct Server<'a> {
+    /// Its id.
+    pub id: InstanceId,
+    /// Its name, as its tenant wrote it.
+    pub name: &'a str,
+    /// The host that has it.
+    pub host: &'a HostId,
+    /// Its state.
+    pub state: ServerState,
+    /// Why Nova would not be asked to move it, or would refuse.
+    pub stays: Option<Hindrance>,
+    /// Whether Nova or its host's agent sees it run. A failed rebuild clears the power state that Nova has.
+    has_power: bool,
+    listed: Option<&'a ListedServer>,
+    down: Option<(&'a Host, &'a DownServer)>,
+}
+
+/// Why a server would not be recovered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Hindrance {
+    /// The cluster would not ask Nova.
+    Stay(Stay),
+    /// Nova would refuse.
+    Other(&'static str),
+}
+
+impl Hindrance {
+    /// Returns the reason in words.
+    pub fn text(self) -> String {
+        match self {
+            Self::Stay(why) => why.to_string(),
+            Self::Other(why) => why.into(),
+        }
+    }
+}
+
+impl Server<'_> {
+    /// Returns whether it has a process that would end with its host.
+    pub fn is_live(&self) -> bool {
+        [ServerState::Running, ServerState::Paused, ServerState::Moving].contains(&self.state)
+            || (self.state == ServerState::Error && self.has_power)
+    }
+
+    /// Returns whether its tags and its segment's rules protect it.
+    pub fn takes_part(&self) -> bool {
+        self.listed.is_none_or(|row| ![NovaState::OptedOut, NovaState::NotOptedIn].contains(&row.instance.state))
+    }
+
+    /// Returns whether Nova has it in ERROR.
+    pub fn is_in_error(&self) -> bool {
+        self.listed.is_some_and(|row| row.status == ServerStatus::Error)
+    }
+
+    /// Returns its flavor's memory.
+    pub fn memory_mib(&self) -> u64 {
+        self.listed.map_or(0, |row| row.memory_mib)
+    }
+
+    /// Its name is a tenant's choice, and may hold any character.
+    pub fn printable_name(&self) -> String {
+        if self.name.is_empty() { self.id.to_string() } else { self.name.escape_debug().to_string() }
+    }
+
+    /// Returns it as clients get it.
+    pub fn message(&self, state: &State, is_stale: bool) -> pb::Server {
+        pb::Server {
+            id: self.id.0.into(),
+            name: if self.name.is_empty() { self.id.to_string() } else { self.name.into() },
+            host: self.host.to_string(),
+            state: self.state.into(),
+            takes_part: self.takes_part(),
+            stays: self.stays.map(Hindrance::text),
+            priority: self.listed.map_or(0, |row| row.instance.priority.into()),
+            memory_mib: self.memory_mib(),
+            fault: self.listed.map(|row| row.fault.clone()).unwrap_or_default(),
+            problem: self.down.map(|(host, down)| state.why_server_is_down(host, self.id, down)).unwrap_or_default(),
+            is_stale,
+        }
+    }
+}
+
+/// Returns all servers, sorted by id. Those of a host that is not enrolled yet are among the libvirt guests instead.
+pub fn all<'a>(state: &'a State, inventory: &'a Inventory) -> Vec<Server<'a>> {
+    let hosts: BTreeMap<HostId, &Host> = state.hosts().map(|host| (host.compute_id(), host)).collect();
+    let mut down: BTreeMap<_, _> = state.down_servers().map(|(host, id, server)| (id, (host, server))).collect();
+    let listed = inventory.iter().filter(|(id, _)| state.instance(id).is_none());
+    let mut all =
+        Vec::from_iter(listed.map(|(id, row)| of(state, row, hosts.get(&row.host).copied(), down.remove(id))));
+    all.extend(down.into_iter().map(|(id, (host, server))| Server {
+        id,
+        name: &server.name,
+        host: &host.id,
+        state: ServerState::Down,
+        stays: None,
+        has_power: false,
+        listed: None,
+        down: Some((host, server)),
+    }));
+    all.sort_by_key(|server| server.id);
+    all
+}
+
+fn of<'a>(
+    state: &'a State,
+    listed: &'a ListedServer,
+    mut host: Option<&'a Host>,
+    down: Option<(&'a Host, &'a DownServer)>,
+) -> Server<'a> {
+    let id = listed.instance.id;
+    let mut shown = match listed.status {
+        ServerStatus::Running => ServerState::Running,
+        ServerStatus::Stopped => ServerState::Stopped,
+        ServerStatus::Paused => ServerState::Paused,
+        ServerStatus::Moving => ServerState::Moving,
+        ServerStatus::Error => ServerState::Error,
+    };
+    // Nova shows the servers of a dead host as active, and the list lags behind an evacuation.
+    if down.is_some() {
+        shown = ServerState::Down;
+    } else if let Some(failed) = host.filter(|host| !matches!(host.state, HostState::New | HostState::Up { .. }))
+        && ![ServerState::Stopped, ServerState::Error].contains(&shown)
+    {
+        match state.hosts_running(id).next() {
+            Some(target) => (host, shown) = (state.host(target), ServerState::Running),
+            None if matches!(failed.state, HostState::Fenced { .. }) => shown = ServerState::Down,
+            None => shown = ServerState::Unknown,
+        }
+    }
+    Server {
+        id,
+        name: &listed.instance.name,
+        host: host.map_or(&listed.host, |host| &host.id),
+        state: shown,
+        // The ERROR of a failed evacuation does not keep it from being tried again.
+        stays: hindrance(state, listed, host).filter(|_| down.is_none()),
+        has_power: listed.has_power || (shown == ServerState::Error && state.hosts_running(id).next().is_some()),
+        listed: Some(listed),
+        down,
+    }
+}
+
+fn hindrance(state: &State, listed: &ListedServer, host: Option<&Host>) -> Option<Hindrance> {
+    let segment = host.and_then(|host| state.segment_of(&host.id)).filter(|segment| segment.platform.is_nova());
+    let Some(segment) = segment else {
+        return Some(Hindrance::Other("its host is in no segment of Nova"));
+    };
+    let other = listed.obstacle.map(Obstacle::text);
+    Evacuee::would_stay(&listed.instance, segment.platform).map(Hindrance::Stay).or(other.map(Hindrance::Other))
+}
+
+/// Adds the servers that have a process to the verdict's input.
+pub fn observe(observations: &mut Observations, state: &State, inventory: &Inventory) {
+    for server in all(state, inventory).into_iter().filter(Server::is_live) {
+        observations.servers.entry(server.host.clone()).or_default().push(ServerObservation {
+            id: server.id,
+            name: server.printable_name(),
+            memory_mib: server.memory_mib(),
+            is_opted_in: server.takes_part(),
+            stays: server.stays.map(Hindrance::text),
+            unread: server.listed.and_then(|row| row.unread.clone()),
+        });
+    }
+}

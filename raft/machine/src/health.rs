@@ -1,0 +1,82 @@
+//! The verdict: each guest's present state and forecast, every finding, and whether a person is needed.
+//!
+//! [`health`] is the only place that decides this (L4, L5 and rule 55 in `deploy/docs/safety.md`). Commands, metrics,
+//! the console and the notifier render its result, and the simulator checks it.
+//!
+//! | step | module | question |
+//! | --- | --- | --- |
+//! | 1 | `hosts` | What is the matter with each host right now? |
+//! | 2 | `policy/assessment` | What would follow if each host failed now? |
+//! | 3 | `guests` | What is the matter with each guest right now? |
+//! | 4 | `checks` | Is anything set up in a way that would do harm, or weaken a fence? |
+//! | 5 | `triage` | Which findings follow from another, and which need a person by now? |
+//!
+//! Invariant: a protected guest that would not be recovered has a finding that needs a person, is accepted, or has a
+//! deadline.
+
+mod checks;
+mod finding;
+mod guests;
+mod hosts;
+mod inputs;
+mod losses;
+mod names;
+mod remedy;
+mod triage;
+
+use std::collections::BTreeMap;
+
+pub use self::finding::{Finding, FindingKey, Subject, Urgency};
+pub(crate) use self::finding::{Findings, RESTART_GRACE, UNKNOWN_GRACE};
+pub use self::guests::GuestState;
+pub use self::inputs::{CloudCheck, ControllerChecks, HostChecks, Inputs, ProbeFailure, ServiceMismatch, Warning};
+pub use self::losses::{Losses, losses};
+pub use self::names::{NAMES_SHOWN, named, named_of};
+pub use self::remedy::{Advice, AdvicePart, Operation, Remedy};
+pub use self::triage::History;
+use crate::policy::assessment;
+use crate::protection::{Assessment, Code, LossPlans};
+use crate::{GuestProblem, InstanceId, ProblemKind, State};
+
+/// The result of [`health`].
+#[derive(Debug, Clone, Default)]
+pub struct Health {
+    /// The present state of each guest that the log knows.
+    pub guests: BTreeMap<InstanceId, GuestState>,
+    /// The guests that have a problem now, worst first.
+    pub guest_problems: Vec<GuestProblem>,
+    /// The forecast of each host and each protected guest.
+    pub assessment: Assessment,
+    /// All that an operator should know, worst first. Consequences come right after their cause.
+    pub findings: Vec<Finding>,
+    /// The caller passes this to the next call.
+    pub history: History,
+}
+
+impl Health {
+    /// Returns whether `status --check` fails.
+    pub fn needs_person(&self) -> bool {
+        self.findings.iter().any(Finding::needs_person)
+    }
+}
+
+/// Judges the cluster. The plans may be a little older than the state, and `history` is that of the last result.
+pub fn health(state: &State, inputs: &Inputs, plans: &LossPlans, history: &History) -> Health {
+    let mut findings = Findings::default();
+    // Of two findings with one code and subject the first is kept, so the more exact ones come first: a host's own
+    // trouble before its effect on the forecast, and the planner's reason before a guest's general one.
+    hosts::check(state, inputs, &mut findings);
+    let assessment = assessment::assess_each_host(state, &inputs.observations, plans, &mut findings);
+    let mut guest_problems = state.guest_problems();
+    guests::check(state, &guest_problems, &assessment, &mut findings);
+    checks::run(state, inputs, &mut findings);
+
+    let (findings, history) = triage::triage(state, inputs, &assessment, findings, history);
+    let guests = guests::states(state, inputs, &guest_problems);
+    for finding in findings.iter().filter(|finding| finding.code == Code::RunsTwice && !finding.needs_person()) {
+        // A migration that is just ending must not reach the metrics either.
+        let Subject::Guest { id, .. } = finding.subject else { continue };
+        guest_problems.retain(|problem| problem.kind != ProblemKind::RunsTwice || problem.instance != id);
+    }
+    Health { guests, guest_problems, assessment, findings, history }
+}

@@ -1,0 +1,157 @@
+//! The present state of guests, and the findings about it (L4 in `deploy/docs/safety.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
+use crate::protection::{Assessment, Code};
+use crate::{
+    Event, GuestAction, GuestEvent, GuestProblem, HostId, Instance, InstanceId, InstanceState, Presence, ProblemKind,
+    State,
+};
+
+/// The present state of a guest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GuestState {
+    /// It runs on one host.
+    Running,
+    /// Somebody has suspended it.
+    Paused,
+    /// It is protected and has a process, and cannot work.
+    Stalled,
+    /// It does not run, and the cluster is not meant to start it.
+    Stopped,
+    /// It is protected, and does not run.
+    Down,
+    /// Two hosts run it, or another guest writes its disk.
+    RunsTwice,
+    /// Its host or its hypervisor does not report.
+    Unknown,
+}
+
+impl GuestState {
+    /// Returns the state of a guest on its owner. Only [`super::health`] also finds those that are down or run twice.
+    pub fn on_owner(state: &State, hypervisors_down: &BTreeSet<HostId>, guest: &Instance) -> Self {
+        let presence = state.presence(guest);
+        if presence == Presence::Down || (presence == Presence::AsReported && guest.state != InstanceState::Running) {
+            Self::Stopped
+        } else if presence == Presence::Unknown || hypervisors_down.contains(&guest.owner) {
+            Self::Unknown
+        } else if guest.details.as_ref().is_some_and(|details| details.notes.is_paused) {
+            Self::Paused
+        } else if guest.ha_enabled && state.why_not_working(guest).is_some() {
+            Self::Stalled
+        } else {
+            Self::Running
+        }
+    }
+}
+
+pub(super) fn states(state: &State, inputs: &Inputs, problems: &[GuestProblem]) -> BTreeMap<InstanceId, GuestState> {
+    let hypervisors_down = inputs.observations.hypervisors_down();
+    let on_owners = state.instances().map(|guest| (guest.id, GuestState::on_owner(state, &hypervisors_down, guest)));
+    let mut states = BTreeMap::from_iter(on_owners);
+    // The problems are sorted worst first, and a guest's worst one must be written last.
+    for problem in problems.iter().rev() {
+        match problem.kind {
+            ProblemKind::RunsTwice => states.insert(problem.instance, GuestState::RunsTwice),
+            ProblemKind::Down if states.get(&problem.instance) == Some(&GuestState::Stalled) => continue,
+            ProblemKind::Down => states.insert(problem.instance, GuestState::Down),
+            ProblemKind::Misconfigured | ProblemKind::Pinned => continue,
+        };
+    }
+    states
+}
+
+pub(super) fn check(state: &State, problems: &[GuestProblem], assessment: &Assessment, findings: &mut Findings) {
+    for problem in problems {
+        let subject = Subject::guest(problem.instance, &problem.name);
+        let text = format!("{} {}", problem.name, problem.text);
+        // The log has no such record of a server of Nova.
+        let guest = state.instance(&problem.instance);
+        findings.add(match problem.kind {
+            ProblemKind::RunsTwice if may_be_migrating(state, guest) => {
+                runs_twice(Finding::new(Code::RunsTwice, subject, text), guest).after(RESTART_GRACE)
+            }
+            ProblemKind::RunsTwice => runs_twice(Finding::new(Code::RunsTwice, subject, text), guest),
+            ProblemKind::Down => down(state, Finding::new(Code::Down, subject, text), guest),
+            ProblemKind::Misconfigured => Finding::note(Code::Misconfigured, subject, text).advise(
+                "Correct its definition; {} (or off) rewrites both of its tags.",
+                [Op::SetGuest.with("--protection on")],
+            ),
+            ProblemKind::Pinned if has_no_target(assessment, problem.instance) => continue,
+            // If the guest runs, the forecast has added this finding already, as one that needs a person.
+            ProblemKind::Pinned => {
+                Finding::note(Code::Pinned, subject, text).advise("{} says more.", [Op::ShowGuest.plain()])
+            }
+        });
+    }
+    for guest in state.instances().filter(|guest| *guest.tracking.lost_protection && !guest.tracking.undefined) {
+        let text =
+            format!("{} is no longer protected: its definition on {} has no usable tag", guest.name, guest.owner);
+        let finding = Finding::new(Code::ProtectionLost, guest, text)
+            .advise("Run {} (or off).", [Op::SetGuest.with("--protection on")]);
+        // Its agent may be writing the tag again.
+        findings.add(finding.after(RESTART_GRACE));
+    }
+}
+
+/// Returns whether two copies may be the two ends of a live migration, whose hosts report a moment apart.
+fn may_be_migrating(state: &State, guest: Option<&Instance>) -> bool {
+    // The log does not know how a server of Nova came to a host.
+    let Some(guest) = guest else { return true };
+    let is_listed_twice = crate::state::may_run_on(state, guest.id).count() > 1;
+    let mut since_last_move = state.events_from(0).filter(|record| record.at > guest.token.0);
+    is_listed_twice
+        && !since_last_move
+            .any(|record| matches!(record.event, Event::InstanceChanged { instance, what: GuestEvent::StartedTwice, .. } if instance == guest.id))
+}
+
+fn has_no_target(assessment: &Assessment, id: InstanceId) -> bool {
+    let Some(guest) = assessment.guests.get(&id) else { return false };
+    guest.forecast.overall().obstacle().is_some_and(|obstacle| obstacle.code == Code::NoTarget)
+}
+
+fn runs_twice(finding: Finding, guest: Option<&Instance>) -> Finding {
+    let advice = match guest {
+        None => "Stop the one that Nova does not know of with 'virsh destroy {id}', then check the file systems.",
+        Some(guest) if guest.ha_enabled => {
+            "Stop the one that does not belong there with 'virsh destroy {id}', then check the file systems. A disk that is \
+             meant to be shared needs <shareable/>."
+        }
+        Some(_) => {
+            let advice = "It is not protected, so the cluster leaves both alone. Stop one copy with 'virsh destroy {id}'. If \
+                          they are separate guests, give one of them a new UUID.";
+            return finding.advise(advice, []);
+        }
+    };
+    finding.advise(advice, []).blocking_arming()
+}
+
+fn down(state: &State, finding: Finding, guest: Option<&Instance>) -> Finding {
+    let Some(guest) = guest else {
+        let events = format!("'openstack server event list {}' says more.", finding.subject.id());
+        return finding.advise("To leave it down, run {}.", [Op::ForgetGuest.plain()]).detail(&events);
+    };
+    if guest.recovery.is_none() && guest.state == InstanceState::Running {
+        // It has a process, or its host is not fenced yet. A start would change nothing.
+        return finding.advise("{} says more.", [Op::ShowGuest.plain()]);
+    }
+    let finding = finding.advise("{} says more, and {} tries again.", [Op::ShowGuest.plain(), Op::StartGuest.plain()]);
+    if is_in_transit(state, guest) { finding.after(UNKNOWN_GRACE) } else { finding }
+}
+
+/// Returns whether a guest is between two steps of an ordinary operation: a live migration, or a start on its own host.
+fn is_in_transit(state: &State, guest: &Instance) -> bool {
+    if guest.recovery.is_some() || !guest.tracking.failure.is_empty() {
+        return false;
+    }
+    match guest.state {
+        InstanceState::Migrated => true,
+        InstanceState::Stopped => match guest.request_to_run() {
+            Some(start) if start.action == GuestAction::Restart => state.is_armed_for(&guest.owner),
+            start => start.is_some(),
+        },
+        InstanceState::Running | InstanceState::Moving | InstanceState::Crashed => false,
+    }
+}

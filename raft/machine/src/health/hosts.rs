@@ -1,0 +1,293 @@
+//! Findings about the present state of hosts (L4 in `deploy/docs/safety.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GRACE, Urgency};
+use crate::protection::Code;
+use crate::{
+    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, Stage, State, Verdict, failure_timeout,
+    span,
+};
+
+/// Failed stores that a finding names. `doctor` has all.
+const STORES_NAMED: usize = 5;
+
+pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
+    let clock = inputs.observations.clock;
+    let conditions: BTreeMap<&HostId, HostCondition> =
+        state.host_conditions(clock).into_iter().map(|(host, condition)| (&host.id, condition)).collect();
+    for host in state.hosts().filter(|host| host.enrolment.is_some()) {
+        // A host that a site file declared is silent until its agent joins, which is no failure.
+        let has_agent = host.agent_joined || host.agent.is_some();
+        let condition = if has_agent { conditions.get(&host.id).copied() } else { None };
+        if let Some(condition) = condition {
+            let finding = of_condition(state, host, condition, clock);
+            findings.add(if is_beyond_its_devices(state, inputs, host) {
+                ask_for_confirmation(finding)
+            } else {
+                finding
+            });
+        } else if let Some(finding) = fenced(state, host, clock) {
+            findings.add(finding);
+        }
+        if matches!(host.state, HostState::Fenced { .. }) {
+            continue;
+        }
+
+        let kind = condition.map(|condition| condition.kind);
+        let mut found = Vec::from_iter(crashing_agent(inputs, host));
+        found.extend(unsent_probes(inputs, host));
+        // Without heartbeats, what the agent last reported is stale.
+        if host.up_boot().is_some() && matches!(kind, None | Some(ConditionKind::Quarantined)) {
+            found.extend(silent_hypervisor(inputs, host));
+            found.extend(of_monitors(host));
+            found.extend(missed_by_some(state, inputs, host));
+        }
+        let is_planned = host.maintenance.is_some() || kind == Some(ConditionKind::Rebooting);
+        for finding in found {
+            findings.add(finding.note_unless(!is_planned));
+        }
+    }
+}
+
+/// Returns a finding that is worded like "host2 has been silent for 40 s".
+fn host_is(code: Code, host: &Host, lasted: Option<Millis>) -> Finding {
+    let condition = code.host_condition().unwrap_or(code.name());
+    let text = match lasted {
+        Some(lasted) => format!("{} has been {condition} for {}", host.id, span(lasted)),
+        None => format!("{} is {condition}", host.id),
+    };
+    Finding { lasted, ..Finding::new(code, host, text).plural(format!("hosts are {condition}")) }
+}
+
+fn of_condition(state: &State, host: &Host, condition: HostCondition, clock: ClusterTime) -> Finding {
+    let lasted = clock.since(condition.since);
+    let is_stop = matches!(condition.kind, ConditionKind::Rebooting | ConditionKind::AgentStopped);
+    let urgency = if condition.needs_person {
+        Urgency::Now
+    } else if host.maintenance.is_some() || condition.kind == ConditionKind::Quarantined {
+        Urgency::Note
+    } else if is_stop {
+        Urgency::within(state.stop_grace(host) - lasted)
+    } else {
+        Urgency::within(failure_timeout(state, host) + RESTART_GRACE - lasted)
+    };
+    let finding = host_is(condition.kind.into(), host, Some(lasted)).urgency(urgency);
+    let mut finding = match condition.kind {
+        ConditionKind::FencedButAlive => finding.blocking_arming().advise(
+            "Its guests may be running twice. Power it off now, by hand or with {}, then check their disks.",
+            [Op::Fence.with("--force --reason TEXT")],
+        ),
+        ConditionKind::Degraded => finding.advise(
+            "The cluster will not power it off. Restart its agent; if the host hangs, run {}.",
+            [Op::Fence.with_reason()],
+        ),
+        ConditionKind::Rebooting => {
+            finding.advise("It is given time to boot. If it will not come back, run {}.", [Op::Fence.with_reason()])
+        }
+        ConditionKind::AgentStopped => finding
+            .advise("Start its agent before the stop grace ends, or run {}.", [Op::StartMaintenance.with_reason()]),
+        ConditionKind::Quarantined => finding.advise(
+            "It gets guests only as a last resort. Once it is repaired, run {}.",
+            [Op::SetHost.with("--end-quarantine")],
+        ),
+        ConditionKind::Silent | ConditionKind::Off => advise_on_silence(state, host, finding),
+    };
+    // Arming would get a host fenced that misses heartbeats and has no fence yet.
+    if !is_stop && urgency > Urgency::Note && matches!(host.state, HostState::Up { .. } | HostState::Lost { .. }) {
+        finding = finding.blocking_arming();
+    }
+    if let Urgency::Deadline(left) = urgency
+        && is_stop
+        && state.planned_stop(host, clock).is_some()
+    {
+        finding = finding.detail(&format!("The grace of {} ends in {} min.", host.id, left.0.div_ceil(60_000)));
+    }
+    finding
+}
+
+/// Returns whether a host's fence is still trying devices that have failed for every controller, and has no fallback.
+fn is_beyond_its_devices(state: &State, inputs: &Inputs, host: &Host) -> bool {
+    let HostState::Fencing { token } = host.state else { return false };
+    let Some(fence) = state.fence(&token) else { return false };
+    if fence.stage == Stage::NeedsHuman || state.fence_hold(fence).is_some() || has_fallback(state, host) {
+        return false;
+    }
+    let controllers = &inputs.observations.controllers;
+    !controllers.is_empty() && controllers.values().all(|seen| seen.why_unfenceable(host).is_some())
+}
+
+/// A host's alarm is sent only once, so it names the step that will be needed before the fence has given up.
+fn ask_for_confirmation(finding: Finding) -> Finding {
+    finding.urgency(Urgency::Now).advise(
+        "Its fencing devices fail, so its guests stay down. Repair the device ({}), or power the host off by hand and run {}.",
+        [Op::TestDevices.plain(), Op::ConfirmDead.with_reason()],
+    )
+}
+
+fn advise_on_silence(state: &State, host: &Host, finding: Finding) -> Finding {
+    if let Some(fence) = host.fence().and_then(|token| state.fence(&token))
+        && state.fence_hold(fence).is_none()
+    {
+        return advise_on_fence(state, host, &fence.stage, finding);
+    }
+    let fence = Op::Fence.with_reason();
+    if host.maintenance.is_some() && finding.needs_person() {
+        let advice =
+            "It is in maintenance, so the guests that were left on it are not recovered. If it is dead, run {}.";
+        finding.advise(advice, [fence])
+    } else if host.maintenance.is_some() {
+        finding.advise("It is in maintenance, so it is not fenced.", [])
+    } else if host.life.cancelled {
+        finding
+            .advise("An operator cancelled its fence, so its guests are not recovered. If it is dead, run {}.", [fence])
+    } else if state.cluster().is_some_and(|cluster| !cluster.armed) {
+        finding.advise(
+            "The cluster is disarmed; {} shows what arming would do.",
+            [Op::Arm.with("--reason TEXT --dry-run")],
+        )
+    } else if !state.is_armed_for(&host.id) {
+        finding.advise("HA is off for its segment, so it is not fenced. Check the host.", [])
+    } else if host.levels().is_empty() && !has_fallback(state, host) {
+        let advice = "The cluster cannot fence it. If it does not come back, power it off by hand, then run {}.";
+        finding.advise(advice, [Op::ConfirmDead.with_reason()])
+    } else if finding.needs_person() {
+        finding.advise("{} says why it is not fenced. If it is dead, run {}.", [Op::ExplainHost.plain(), fence])
+    } else {
+        finding.advise("It may be fenced if this lasts; {} prevents that.", [Op::StartMaintenance.with_reason()])
+    }
+}
+
+fn advise_on_fence(state: &State, host: &Host, stage: &Stage, finding: Finding) -> Finding {
+    if *stage != Stage::NeedsHuman {
+        if !state.protects_hosts() {
+            return finding.advise("It is being fenced.", []);
+        }
+        return finding.advise("It is being fenced; {} stops that.", [Op::CancelFence.plain()]);
+    }
+    match host.levels().iter().position(|level| !level.is_usable() && !level.is_distrusted()) {
+        Some(index) => finding.advise(
+            "No fencing level has proven it off, and one is unused for want of a drill. Check its cables and run {}, or \
+             power the host off by hand and run {}.",
+            [Op::Vouch.with("--level").value(index + 1).with("--reason TEXT"), Op::ConfirmDead.with_reason()],
+        ),
+        None => finding.advise(
+            "No fencing level has proven it off. Repair the device ({}), or power the host off by hand and run {}.",
+            [Op::TestDevices.plain(), Op::ConfirmDead.with_reason()],
+        ),
+    }
+}
+
+/// A fallback that does not work counts too: it has a finding of its own, which says why.
+fn has_fallback(state: &State, host: &Host) -> bool {
+    let Some(options) = state.fencing_options(host) else { return false };
+    options.ceph.0.is_some() || (options.watchdog.0.is_some() && host.has_drilled_watchdog())
+}
+
+fn fenced(state: &State, host: &Host, clock: ClusterTime) -> Option<Finding> {
+    let HostState::Fenced { token } = host.state else { return None };
+    let fence = state.fence(&token)?;
+    let lasted = clock.since(fence.control.proven.max(fence.decided));
+    let is_new_boot = |verdict| matches!(verdict, Verdict::Alive { boot } if Some(boot) != fence.boot);
+    let has_booted = host.votes.values().any(|vote| is_new_boot(vote.verdict));
+    let is_powered_on_by_cluster = state.segment_of(&host.id)?.policy.power_on
+        && host.life.quarantined_until.is_none()
+        && !fence.control.stays_off;
+
+    let mut finding = host_is(Code::Fenced, host, Some(lasted));
+    if host.maintenance.is_some() {
+        finding.urgency = Urgency::Note;
+    } else if has_booted || host.life.power.is_some() || is_powered_on_by_cluster {
+        finding.urgency = Urgency::within(state.stop_grace(host) - lasted);
+    }
+    Some(if has_booted {
+        finding.advise("It has booted again; {} says what its admission waits for.", [Op::ShowHost.plain()])
+    } else if host.life.power.is_some() {
+        finding.advise("Its power is being switched; {} reads it.", [Op::ReadPower.plain()])
+    } else if state.protects_hosts() && !host.levels().is_empty() {
+        finding.advise("If it is still off, run {}; it rejoins by itself.", [Op::PowerOn.plain()])
+    } else {
+        finding.advise("Power it on by hand; it rejoins by itself.", [])
+    })
+}
+
+fn crashing_agent(inputs: &Inputs, host: &Host) -> Option<Finding> {
+    let (_, checks) = inputs.checks_of(host).find(|(_, checks)| checks.is_crash_looping)?;
+    let finding = host_is(Code::AgentCrashing, host, checks.hypervisor_down_for);
+    Some(finding.advise("Read 'journalctl --unit quorumfence-agent' on {name}.", []))
+}
+
+fn silent_hypervisor(inputs: &Inputs, host: &Host) -> Option<Finding> {
+    // An agent that keeps crashing also reports its hypervisor as down, and has its own finding.
+    let current = inputs.checks_of(host).filter(|(_, checks)| !checks.is_unheard && !checks.is_crash_looping);
+    let lasted = current.filter_map(|(_, checks)| checks.hypervisor_down_for).max()?;
+    let finding = host_is(Code::HypervisorDown, host, Some(lasted)).urgency(Urgency::within(RESTART_GRACE - lasted));
+    Some(finding.advise("Run 'virsh list' on {name}, and restart libvirtd if that fails.", []))
+}
+
+fn unsent_probes(inputs: &Inputs, host: &Host) -> Option<Finding> {
+    let mut controllers = BTreeSet::new();
+    let mut probes = BTreeSet::new();
+    for (controller, checks) in inputs.checks_of(host) {
+        for (address, failure) in &checks.failed_probes {
+            if let ProbeFailure::NotSent(why) = failure {
+                controllers.insert(controller.to_string());
+                probes.insert(format!("{address}: {why}"));
+            }
+        }
+    }
+    if probes.is_empty() {
+        return None;
+    }
+    let controllers = Vec::from_iter(controllers).join(", ");
+    let text =
+        format!("{controllers} cannot send the probe of host {} to {}", host.id, Vec::from_iter(probes).join("; "));
+    Some(Finding::new(Code::ProbesNotSent, host, text).advise(
+        "The controller's log has the cause. Pings need CAP_NET_RAW or net.ipv4.ping_group_range; {} lists the addresses.",
+        [Op::ShowHost.plain()],
+    ))
+}
+
+/// Finds voters that miss the heartbeats of a host which the majority still hears.
+fn missed_by_some(state: &State, inputs: &Inputs, host: &Host) -> Option<Finding> {
+    let voters = &state.cluster()?.voters;
+    let missing = inputs.checks_of(host).filter(|(id, checks)| checks.is_unheard && voters.contains(id));
+    let names = Vec::from_iter(missing.map(|(id, _)| format!("{id} at {}", inputs.address(id)))).join(", ");
+    if names.is_empty() || host.maintenance.is_some() {
+        return None;
+    }
+    let finding = Finding::new(Code::NotHeard, host, format!("host {} is not heard by {names}", host.id))
+        .plural(format!("hosts are not heard by {names}"))
+        .advise("Check that its agent is running and can connect to each controller.", []);
+    // Agents need some seconds to reconnect to a controller that has restarted.
+    Some(finding.after(RESTART_GRACE).blocking_arming())
+}
+
+fn of_monitors(host: &Host) -> Vec<Finding> {
+    let Some(report) = host.monitors() else { return Vec::new() };
+    let mut found = Vec::new();
+    let mut add = |code, advice, does_harm, details: Vec<String>| {
+        if !details.is_empty() {
+            let details = Vec::from_iter(details.iter().map(|detail| format!("On {}, {detail}.", host.id)));
+            found.push(host_is(code, host, None).advise(advice, []).detail(&details.join(" ")).note_unless(does_harm));
+        }
+    };
+
+    // A failed service needs a person once its restarts have had their time.
+    let units = report.units.iter().map(|(name, unit)| format!("{name} has failed with {}", unit.reason));
+    let advice = "Run 'systemctl --failed' on {name}, and repair and start the unit.";
+    add(Code::ServiceFailed, advice, host.life.monitors.degraded, units.collect());
+
+    let mut lost =
+        Vec::from_iter(report.lost_directories().map(|(path, why)| format!("{path} cannot be written: {why}")));
+    if let Some(storage) = host.storage() {
+        lost.extend(
+            storage.failed().take(STORES_NAMED).map(|(store, why)| format!("the {store} cannot be used: {why}")),
+        );
+    }
+    add(Code::StorageLost, "Repair the storage; the host recovers by itself.", true, lost);
+
+    let advice = "Correct the cause; restart the agent if you change its configuration.";
+    add(Code::MonitorError, advice, true, report.errors.clone());
+    found
+}
