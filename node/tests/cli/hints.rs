@@ -50,7 +50,7 @@ fn error(hint: &str) -> Option<String> {
         "LEVEL" | "COUNT" => "2",
         "PERCENT" => "30",
         "KINDS" => "tpm",
-        "PROTOCOL" => "webhook",
+        "PROTOCOL" => "slack",
         "URL" => "https://pager.example.org",
         "PATH" => "/srv",
         // It is a valid name of a host or a segment too.
