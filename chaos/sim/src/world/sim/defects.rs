@@ -144,6 +144,13 @@ impl Defects<'_> {
             };
             lines.extend(defect);
         }
+        // Nothing contradicts a false Off of a host that is silent on every network. That is outside the promises.
+        for host in (1..=self.shape.hosts).map(host) {
+            let has_no_agent = lines.contains(&format!("host {host} stop-agent"));
+            if lines.contains(&format!("isolate host {host}")) || (has_no_agent && !self.shape.ping) {
+                lines.retain(|line| *line != format!("bmc {host} says-off"));
+            }
+        }
         lines
     }
 
@@ -247,6 +254,13 @@ impl Defects<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_bmc_of_an_isolated_host_does_not_lie() {
+        let actions = Run::with_forecast(28_782_313_976_001).script.unwrap().actions;
+        let has = |line| actions.iter().any(|action| action.fault.to_string() == line);
+        assert!(has("isolate host host2") && !has("bmc host2 says-off"));
+    }
 
     #[test]
     fn every_seed_has_a_script_that_ends_with_its_forecast() {
