@@ -131,7 +131,7 @@ impl Protection {
             });
             observe::add_servers(&mut inputs.observations, &state, &listing);
             add_device_facts(&mut inputs, &state);
-            let plans = planner.plans(&state, inputs.observations.hypervisors_down());
+            let plans = planner.plans(&state, inputs.observations.unusable_targets(&state));
             Arc::new(Self { began: Some(began), listing, ..Self::of(state, inputs, &plans, &earlier.health.history) })
         });
         let protection = made.await.map_err(|error| Error::Internal(format!("the assessment failed: {error}")))?;

@@ -45,7 +45,7 @@ pub(crate) fn of(protection: &Protection, request: pb::WhatIfRequest) -> Result<
     }
     lost.iter().try_for_each(|id| hosts::known(state, id).map(drop))?;
     let servers = servers::all(state, &listing.servers);
-    let losses = what_if_without(state, &lost, &observations.hypervisors_down());
+    let losses = what_if_without(state, &lost, &observations.unusable_targets(state));
     let assessment = assess_loss(state, observations, &lost);
     let mut places = BTreeMap::new();
     for (guest, to) in losses.iter().flat_map(|loss| &loss.guests) {

@@ -94,7 +94,7 @@ pub(crate) fn assess_each_host(
 
 /// Returns what would follow for these hosts and their guests if they all failed at once.
 pub fn assess_loss(state: &State, observations: &Observations, lost: &BTreeSet<HostId>) -> Assessment {
-    let plans = plans::plan_loss(state, lost, &observations.hypervisors_down());
+    let plans = plans::plan_loss(state, lost, &observations.unusable_targets(state));
     let mut findings = Findings::default();
     let mut assessor = Assessor::new(state, observations, &plans, &mut findings);
     let lost = Vec::from_iter(lost.iter().filter_map(|id| state.host(id)));

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{BootId, ClusterTime, ControllerId, Host, HostId, InstanceId, Millis, Outcome, Power, State, WallMillis};
+use crate::health::RESTART_GRACE;
+use crate::{
+    BootId, ClusterTime, ControllerId, Host, HostId, InstanceId, Millis, Outcome, Power, State, Verdict, WallMillis,
+};
 
 /// What the controllers observe at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,6 +42,26 @@ impl Observations {
         match self.of_leader().or(self.controllers.values().next()) {
             Some(seen) => seen.hypervisors_down.clone(),
             None => BTreeSet::new(),
+        }
+    }
+
+    /// Returns the hosts that may look healthy in the log, but on which the leader would start no guest.
+    pub fn unusable_targets(&self, state: &State) -> BTreeSet<HostId> {
+        let mut hosts = self.hypervisors_down();
+        hosts.extend(state.hosts().filter(|host| self.is_missed_by_leader(host)).map(|host| host.id.clone()));
+        hosts
+    }
+
+    /// Returns whether the leader gets no heartbeats of a host that another voter hears.
+    fn is_missed_by_leader(&self, host: &Host) -> bool {
+        let Some(vote) = self.leader.and_then(|leader| host.votes.get(&leader)) else { return false };
+        match vote.verdict {
+            Verdict::Alive { .. } => false,
+            // Agents need some seconds to reconnect to a controller that has restarted.
+            Verdict::CannotTell(_) if self.clock.0 < vote.clock.0 + RESTART_GRACE.0 => false,
+            Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => {
+                host.votes.values().any(|other| matches!(other.verdict, Verdict::Alive { .. }))
+            }
         }
     }
 

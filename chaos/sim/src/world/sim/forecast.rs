@@ -69,7 +69,7 @@ impl Sim {
                 nova.observe(&mut inputs.observations, state);
             }
             add_device_facts(&mut inputs, state);
-            let plans = plan_losses(state, &inputs.observations.hypervisors_down());
+            let plans = plan_losses(state, &inputs.observations.unusable_targets(state));
             health(state, &inputs, &plans, &history)
         }))
     }

@@ -52,21 +52,21 @@ impl LossPlans {
 /// Plans the loss of each single host.
 ///
 /// It takes up to seconds, so it MUST NOT run where a fence or an entry could wait for it.
-pub fn plan_losses(state: &State, hypervisors_down: &BTreeSet<HostId>) -> LossPlans {
-    plan(state, None, hypervisors_down)
+pub fn plan_losses(state: &State, unusable_targets: &BTreeSet<HostId>) -> LossPlans {
+    plan(state, None, unusable_targets)
 }
 
 /// Plans the loss of these hosts at once.
 pub(in crate::policy) fn plan_loss(
     state: &State,
     lost: &BTreeSet<HostId>,
-    hypervisors_down: &BTreeSet<HostId>,
+    unusable_targets: &BTreeSet<HostId>,
 ) -> LossPlans {
-    plan(state, Some(lost), hypervisors_down)
+    plan(state, Some(lost), unusable_targets)
 }
 
 /// `together` are the hosts that fail at once. Without it, each host fails alone.
-fn plan(state: &State, together: Option<&BTreeSet<HostId>>, hypervisors_down: &BTreeSet<HostId>) -> LossPlans {
+fn plan(state: &State, together: Option<&BTreeSet<HostId>>, unusable_targets: &BTreeSet<HostId>) -> LossPlans {
     let mut plans = LossPlans::default();
     let mut by_segment: BTreeMap<&SegmentId, Vec<&Instance>> = BTreeMap::new();
     let is_lost = |host: &HostId| together.is_some_and(|lost| lost.contains(host));
@@ -84,7 +84,7 @@ fn plan(state: &State, together: Option<&BTreeSet<HostId>>, hypervisors_down: &B
             by_segment.entry(&segment.id).or_default().push(guest);
         }
     }
-    let unheard = loss::unheard_hosts(state, hypervisors_down);
+    let unheard = loss::unheard_hosts(state, unusable_targets);
     for (segment, guests) in by_segment.into_iter().filter_map(|(id, guests)| Some((state.segment(id)?, guests))) {
         let requests = Vec::from_iter(guests.into_iter().map(loss::request));
         let excluded = |host: &Host| unheard.get(&host.id).copied();

@@ -16,7 +16,7 @@ use crate::policy::eligibility::{pinned, recovery_obstacle};
 use crate::policy::planner::{Eligibility, Excluded, Goal, Layout, Planner, Request};
 use crate::{
     ClusterTime, ConditionKind, Destination, Host, HostId, HostState, Instance, InstanceId, LOSSES_MAX, Parking,
-    RecoveryStage, Segment, SegmentId, Stage, State,
+    RecoveryStage, Segment, SegmentId, Stage, State, Verdict,
 };
 
 /// The plan for one guest.
@@ -225,11 +225,16 @@ pub(in crate::policy) fn is_recovered(guest: &Instance) -> bool {
 /// Returns the hosts that a recovery would pass over as unhealthy, as far as the log knows, each with the reason.
 pub(in crate::policy) fn unheard_hosts<'a>(
     state: &'a State,
-    hypervisors_down: &'a BTreeSet<HostId>,
+    unusable_targets: &'a BTreeSet<HostId>,
 ) -> BTreeMap<&'a HostId, &'static str> {
     let mut reasons = BTreeMap::new();
-    for host in hypervisors_down {
-        reasons.insert(host, "has a hypervisor that does not answer");
+    for host in unusable_targets {
+        let mut votes = state.host(host).into_iter().flat_map(|host| host.votes.values());
+        if votes.all(|vote| matches!(vote.verdict, Verdict::Alive { .. })) {
+            reasons.insert(host, "has a hypervisor that does not answer");
+        } else {
+            reasons.insert(host, "does not answer the leader");
+        }
     }
     for (host, condition) in state.host_conditions(state.clock()) {
         // A quarantined host is still a target of last resort (rule 29).

@@ -51,7 +51,7 @@ impl Site {
 
     fn assessment(&self) -> Assessment {
         let state = &self.fleet.rig.state;
-        assess(state, &self.seen, &plan_losses(state, &self.seen.hypervisors_down()))
+        assess(state, &self.seen, &plan_losses(state, &self.seen.unusable_targets(state)))
     }
 
     /// Returns the guest's outlook after a power loss, a hang and darkness.
@@ -249,6 +249,19 @@ fn disarm_and_maintenance_block_the_outlook_at_once_and_need_an_operator_after_f
         site.seen.wall.0 += 4 * 3_600_000;
         assert_eq!(site.urgent(), [code]);
     }
+}
+
+#[test]
+fn a_guest_needs_a_host_that_the_leader_hears() {
+    let mut site = Site::new();
+    for target in [2, 3] {
+        site.fleet.rig.vote(1, target, Verdict::CannotTell(Uncertainty::NeverSeen));
+    }
+    assert_eq!(site.outlooks()[0], "ok");
+    site.seen.clock = ClusterTime(site.fleet.rig.clock + 30_000);
+    assert_eq!(site.outlooks()[0], "no_target");
+    site.seen.leader = Some(ControllerId(2));
+    assert_eq!(site.outlooks()[0], "ok");
 }
 
 #[test]

@@ -112,7 +112,7 @@ impl Site {
         self.inputs.now = Millis(self.rig.clock);
         self.inputs.observations.clock.0 = self.rig.clock;
         self.inputs.observations.wall.0 = self.rig.clock;
-        let plans = plan_losses(&self.rig.state, &self.inputs.observations.hypervisors_down());
+        let plans = plan_losses(&self.rig.state, &self.inputs.observations.unusable_targets(&self.rig.state));
         let health = health(&self.rig.state, &self.inputs, &plans, &self.history);
         self.history = health.history.clone();
         health
