@@ -92,7 +92,8 @@ fn a_host_that_loses_ceph_is_reported_and_is_no_target() {
     site.says("status", "db may be stalled: host2 cannot use the Ceph pool vms");
     site.says("instance show db", "host1 cannot use the Ceph pool vms: its monitors do not answer");
     assert_ne!(site.attempt("status --check").0, 0);
-    site.forecasts("db", "ok", Some("host3"));
+    // A stalled guest is not protected, but it has a target.
+    site.forecasts("db", "unknown", Some("host3"));
     site.kill(2);
     site.writes(3, "db", '2');
     assert_eq!(site.events("refused"), 0);
