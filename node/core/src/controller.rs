@@ -290,6 +290,11 @@ impl<E: Environment> Controller<E> {
         self.shared.local().local_counters.clone()
     }
 
+    /// Returns whether another host has just seen the storage heartbeat of a silent host advance.
+    pub fn sees_writes_of(&self, host: &HostId) -> bool {
+        self.shared.local().view.sees_writes_of(host, self.shared.clock.now())
+    }
+
     /// Returns the hosts that are up, and whose hypervisor does not answer.
     pub fn hypervisors_down(&self) -> BTreeSet<HostId> {
         let mut hosts = self.shared.local().view.hypervisors_down.clone();

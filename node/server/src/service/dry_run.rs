@@ -66,6 +66,9 @@ async fn dispatch<E: Environment>(
     {
         checked_reason(reason)?;
     }
+    if let Change::HostConfirmDead { host, .. } = &change {
+        lifecycle::check_no_fresh_writes(node, host)?;
+    }
     if let Change::Placement(change) = &change {
         super::placement::check(node, change).await?;
     }

@@ -133,8 +133,23 @@ pub async fn confirm_dead<E: Environment>(
     let given = request.boot.map(|boot| convert::uuid(boot, "boot")).transpose()?.map(BootId);
     let known = || node.controller.replica().read(|state| state.host(&host)?.agent.as_ref().map(|agent| agent.boot));
     let boot = given.or_else(known);
+    check_no_fresh_writes(node, &host)?;
     let change = Change::HostConfirmDead { host, reason, boot };
     propose(node, by, request.mutation.as_ref(), change).await
+}
+
+/// Refuses to call a host dead whose forced fence is open, and whose storage heartbeat has just advanced.
+///
+/// After a forced fence the log ignores the votes about storage heartbeats, since a vote does not say how old the last
+/// write is. Only a controller knows that.
+pub(super) fn check_no_fresh_writes<E: Environment>(node: &Node<E>, name: &HostId) -> Result<(), Error> {
+    let order = node.controller.replica().read(|state| state.host(name)?.life.order);
+    if order.is_some_and(|order| order.force) && node.controller.sees_writes_of(name) {
+        return Err(Error::FailedPrecondition(format!(
+            "host {name} wrote a storage heartbeat a moment ago, so its guests may be running; power it off by hand, then try again"
+        )));
+    }
+    Ok(())
 }
 
 /// Takes a host out of its segment.

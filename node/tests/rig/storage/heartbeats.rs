@@ -30,6 +30,27 @@ fn a_silent_host_is_fenced_early_only_once_its_rados_heartbeat_stops() {
 
 #[test]
 #[ignore = "needs root, libvirt, QEMU and storage servers"]
+fn a_forced_fence_lets_nobody_confirm_a_host_dead_that_still_writes() {
+    let site = Site::armed();
+    let ceph = site.ceph();
+    site.start_writer("db", &site.rbd_disk(&ceph, "db"));
+    site.run("segment set demo --storage-heartbeat rados:vms");
+    site.doctor_says("3 hosts send network and storage heartbeats over one link");
+    site.host(2).bmc().silence();
+    site.block(2, "7421-7423", true);
+    site.says("explain host host2", "writes to shared storage");
+    site.attempt("host fence host2 --force --reason test --yes --timeout 5s");
+
+    let confirm = || site.attempt("host confirm-dead host2 --reason test --yes");
+    until(confirm, |(_, said)| said.contains("wrote a storage heartbeat a moment ago"));
+    assert_eq!(site.output(1, "db"), "");
+    site.kill(2);
+    until(confirm, |(code, _)| *code == 0);
+    site.writes(1, "db", '2');
+}
+
+#[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn on_cephfs_a_dead_hosts_file_does_not_cost_its_witnesses_their_storage() {
     let site = Site::armed();
     let _ceph = site.cephfs();

@@ -45,6 +45,13 @@ impl Host {
 }
 
 impl View {
+    /// Returns whether a witness has just seen the storage heartbeat of a silent host advance.
+    pub fn sees_writes_of(&self, host: &HostId, now: Millis) -> bool {
+        let Some(observed) = self.hosts.get(host) else { return false };
+        let Some(wrote) = observed.storage.wrote else { return false };
+        observed.is_after_last_heartbeat(Some(wrote)) && now - wrote < STORAGE_SILENCE
+    }
+
     /// Updates the evidence about a host from a witness's reading, which arrived at the time `at`.
     pub fn read_storage(&mut self, reading: &PeerReading, at: Millis) {
         let Some(observed) = self.hosts.get_mut(&reading.host) else { return };

@@ -132,7 +132,8 @@ fn is_refuted_by_writes(state: &State, host: &Host) -> bool {
         return false;
     }
     // The last write counts until another host reports that the writes have stopped. If the heartbeat storage has
-    // failed too, that report never comes, so the operator needs a way past it.
+    // failed too, that report never comes, so the operator needs a way past it. The controller that takes the command
+    // still refuses it while the writes are fresh.
     if host.life.order.is_some_and(|order| order.force) {
         return false;
     }
