@@ -79,7 +79,9 @@ impl Connection {
 
     async fn ask_to_write<T: DeserializeOwned>(&mut self, request: &Request) -> Answer<T> {
         let answer = self.process.ask(request, ANSWER_TIMEOUT).await;
-        answer.unwrap_or_else(|| Err(failed("it takes no writes, as when it is full; check 'ceph health detail'")))
+        answer.unwrap_or_else(|| {
+            Err(failed("it takes no writes, so it may be full or out of reach; check 'ceph health detail'"))
+        })
     }
 
     pub(super) async fn ping(&mut self) -> Answer<()> {
