@@ -145,7 +145,7 @@ fn of<'a>(
         host: host.map_or(&listed.host, |host| &host.id),
         state: shown,
         // The ERROR of a failed evacuation does not keep it from being tried again.
-        stays: hindrance(state, listed, host).filter(|_| down.is_none()),
+        stays: if down.is_none() { hindrance(state, listed, host) } else { None },
         has_power: listed.has_power || (shown == ServerState::Error && state.hosts_running(id).next().is_some()),
         listed: Some(listed),
         down,

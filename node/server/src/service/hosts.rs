@@ -35,7 +35,8 @@ pub async fn list<E: Environment>(
 
 pub(super) async fn reports<E: Environment>(node: &Node<E>) -> Result<Vec<pb::HostReport>, Error> {
     let protection = Protection::recent(node).await?;
-    let (report, mut health_by_host) = (reasons(node), node.controller.health_by_host());
+    let report = reasons(node);
+    let mut health_by_host = node.controller.health_by_host();
     let faults = FallbackFaults::of(&protection);
     let hosts = node
         .controller

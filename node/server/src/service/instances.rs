@@ -9,8 +9,8 @@ use quorumfence_drivers::hypervisor::definition;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::health::GuestState;
 use quorumfence_machine::{
-    Change, DrainStep, HostId, Instance, InstanceId, InstanceState, Parking, Rejected, State, obstacle, pinned,
-    plan_drain, plan_move,
+    Change, DrainStep, HostId, Instance, InstanceId, InstanceState, Obstacle, Parking, Rejected, State, obstacle,
+    pinned, plan_drain, plan_move,
 };
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::Presence;
@@ -178,20 +178,22 @@ pub async fn targets<E: Environment>(
     let one = instance.map(|id| convert::uuid(id, "instance").map(InstanceId)).transpose()?;
     node.read_barrier(local).await?;
     let down = node.controller.hypervisors_down();
+    let unusable = node.assessor.latest().unusable_targets.clone();
     let is_protected = |row: &&Instance| row.ha_enabled && !row.tracking.undefined;
     let all = |state: &State| state.instances().filter(is_protected).map(|row| row.id).collect();
     let (ids, most) =
         one.map_or_else(|| (node.controller.replica().read(all), HOSTS_LISTED), |id| (vec![id], usize::MAX));
     let node = Arc::clone(node);
     let replies = ids.into_iter().filter_map(move |id| {
-        node.controller.replica().read(|state| Some(targets_of(state, &down, state.instance(&id)?, most)))
+        node.controller.replica().read(|state| Some(targets_of(state, &down, &unusable, state.instance(&id)?, most)))
     });
     Ok(Box::pin(stream::iter(replies)))
 }
 
 pub(super) fn targets_of(
     state: &State,
-    down: &BTreeSet<HostId>,
+    hypervisors_down: &BTreeSet<HostId>,
+    unusable_targets: &BTreeSet<HostId>,
     guest: &Instance,
     most: usize,
 ) -> pb::InstanceTargetsReply {
@@ -211,10 +213,14 @@ pub(super) fn targets_of(
             reply.has_more = true;
             break;
         }
-        let silent = down
-            .contains(&host.id)
-            .then_some(quorumfence_machine::Obstacle::Unavailable("has a hypervisor that does not answer"));
-        let why = silent.or_else(|| obstacle(state, segment, guest, host)).map(|why| why.to_string());
+        let why = if hypervisors_down.contains(&host.id) {
+            Some(Obstacle::Unavailable("has a hypervisor that does not answer"))
+        } else if unusable_targets.contains(&host.id) {
+            Some(Obstacle::Unavailable("is not heard by the leader"))
+        } else {
+            obstacle(state, segment, guest, host)
+        };
+        let why = why.map(|why| why.to_string());
         match why.or_else(|| forbidding_rule(state, guest, &host.id)) {
             None => reply.targets.push(host.id.to_string()),
             Some(_) if reply.obstacles.len() >= most => reply.has_more = true,

@@ -7,7 +7,7 @@ pub(crate) mod observe;
 mod plans;
 mod secrets;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,6 +56,8 @@ pub struct Protection {
     pub(crate) host_problems: BTreeMap<HostId, Vec<health::Finding>>,
     /// The messages for the findings of `health`, in the same order.
     pub(crate) findings: Vec<pb::ProtectionFinding>,
+    /// The hosts on which the leader would start no guest, although the log may show them as healthy.
+    pub(crate) unusable_targets: BTreeSet<HostId>,
     /// When its reading of the state and the observations began; `None` before the first assessment.
     pub(crate) began: Option<Instant>,
 }
@@ -142,6 +144,7 @@ impl Protection {
     pub(crate) fn of(state: Arc<State>, inputs: Inputs, plans: &LossPlans, history: &History) -> Self {
         let health = health::health(&state, &inputs, plans, history);
         Self {
+            unusable_targets: inputs.observations.unusable_targets(&state),
             state,
             observations: inputs.observations,
             host_problems: findings::by_host(&health.findings),

@@ -84,7 +84,8 @@ impl Snapshot {
 
     /// Returns a host as `host show` reports it. Only the leader has reasons.
     pub(crate) fn host(&self, host: &Host) -> pb::HostReport {
-        let (unseen, found) = (HostHealth::default(), self.protection.problems_of(&host.id));
+        let unseen = HostHealth::default();
+        let found = self.protection.problems_of(&host.id);
         let fence = hosts::FenceFacts::of(&self.state, host, &hosts::FallbackFaults::of(&self.protection));
         hosts::host_report(host.clone(), self.health.get(&host.id).unwrap_or(&unseen), &self.report, found, fence)
     }
@@ -121,6 +122,6 @@ impl Snapshot {
 
     /// Returns where an instance could be recovered, with at most `most` targets and as many obstacles.
     pub(crate) fn targets(&self, row: &Instance, most: usize) -> pb::InstanceTargetsReply {
-        instances::targets_of(&self.state, &self.hypervisors_down, row, most)
+        instances::targets_of(&self.state, &self.hypervisors_down, &self.protection.unusable_targets, row, most)
     }
 }

@@ -23,7 +23,7 @@ pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>) {
     let mut basis = None;
     loop {
         let applied = *node.controller.replica().applied().borrow();
-        let down = node.controller.hypervisors_down();
+        let down = node.assessor.latest().unusable_targets.clone();
         let began = Instant::now();
         if basis.replace((applied, down.clone())) != basis {
             let controller = node.controller.clone();

@@ -24,7 +24,7 @@ const DUTY: u32 = 10;
 /// No pause is longer, however slow the last round was.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(20);
 
-/// What plans depend on: the last entry, and the hosts whose hypervisor does not answer.
+/// What plans depend on: the last entry, and the hosts on which the leader would start no guest.
 type Basis = (Option<LogIndex>, BTreeSet<HostId>);
 
 #[derive(Debug, Clone, Default)]
@@ -39,15 +39,15 @@ pub(super) struct Planner(watch::Sender<Made>);
 
 impl Planner {
     /// It may block for [`QUICK`], and for longer the first time that a large fleet is planned.
-    pub(super) fn plans(&self, state: &State, hypervisors_down: BTreeSet<HostId>) -> Arc<LossPlans> {
+    pub(super) fn plans(&self, state: &State, unusable_targets: BTreeSet<HostId>) -> Arc<LossPlans> {
         if self.0.borrow().took <= QUICK {
-            self.update(state, hypervisors_down);
+            self.update(state, unusable_targets);
         }
         Arc::clone(&self.0.borrow().plans)
     }
 
-    fn update(&self, state: &State, hypervisors_down: BTreeSet<HostId>) {
-        let (basis, began) = ((applied(state), hypervisors_down), Instant::now());
+    fn update(&self, state: &State, unusable_targets: BTreeSet<HostId>) {
+        let (basis, began) = ((applied(state), unusable_targets), Instant::now());
         if self.0.borrow().basis != basis {
             let plans = Arc::new(plan_losses(state, &basis.1));
             self.0.send_replace(Made { plans, basis, took: began.elapsed() });
@@ -61,9 +61,8 @@ pub(super) async fn follow<E: Environment>(node: &Node<E>) {
         let (planner, began) = (node.assessor.plans.clone(), Instant::now());
         if planner.0.borrow().took > QUICK {
             let latest = node.assessor.latest();
-            let made = tokio::task::spawn_blocking(move || {
-                planner.update(&latest.state, latest.observations.hypervisors_down())
-            });
+            let made =
+                tokio::task::spawn_blocking(move || planner.update(&latest.state, latest.unusable_targets.clone()));
             if let Err(error) = made.await {
                 tracing::error!(%error, "cannot plan the loss of each host");
                 node.assessor.plans.0.send_modify(|made| made.plans = Arc::default());
