@@ -70,8 +70,10 @@ impl<'a> Cloud<'a> {
         }
         if !placed.contains(&server.id) {
             let memory = server.memory_mib;
-            let what =
-                format!("may find no room if {} died: no host that the cluster knows has {memory} MiB left", host.id);
+            let what = format!(
+                "may find no room if {} died: no host that the cluster knows is sure to have {memory} MiB left",
+                host.id
+            );
             let advice = "Add a host or bring one back. If Nova overcommits memory on purpose, accept this finding.";
             let finding = about(Code::RoomUnknown, server, &what).advise(advice, []);
             outlook = outlook.then(&Gap::unknown(finding).report(findings));
@@ -79,7 +81,7 @@ impl<'a> Cloud<'a> {
         outlook
     }
 
-    /// Returns the servers of the lost hosts that fit. Like Nova's default, each takes the host with the most free memory.
+    /// Returns the servers of the lost hosts that are sure to fit. As in Nova, each takes the host with the most room.
     fn place(&self, segment: &Segment, dead: &Host, lost: &[&Host]) -> BTreeSet<InstanceId> {
         let servers = lost.iter().flat_map(|host| self.observations.servers_of(host));
         let mut servers = Vec::from_iter(servers.filter(|server| server.is_opted_in && server.stays.is_none()));
@@ -91,13 +93,15 @@ impl<'a> Cloud<'a> {
         });
         let mut rooms = BinaryHeap::from_iter(candidates.take(servers.len()).map(|(free, _)| *free));
         let mut placed = BTreeSet::new();
+        // A server that fits on no host takes nobody's room.
+        servers.retain(|server| rooms.peek().is_some_and(|largest| *largest >= server.memory_mib));
         for server in servers {
-            if let Some(mut largest) = rooms.peek_mut()
-                && *largest >= server.memory_mib
-            {
-                *largest -= server.memory_mib;
-                placed.insert(server.id);
+            match rooms.peek_mut() {
+                Some(mut largest) if *largest >= server.memory_mib => *largest -= server.memory_mib,
+                // In another order this one would get its room, and any of the others might be left out.
+                Some(_) | None => return BTreeSet::new(),
             }
+            placed.insert(server.id);
         }
         placed
     }
