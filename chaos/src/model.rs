@@ -29,6 +29,7 @@ mod agents;
 mod beginning;
 pub mod blocklist;
 mod bootstrap;
+pub mod ceph_clients;
 mod facts;
 mod guard;
 pub mod lease;

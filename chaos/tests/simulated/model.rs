@@ -128,6 +128,15 @@ fn the_blocklist_keeps_its_promises_and_needs_each_of_its_rules() {
     }
 }
 
+#[test]
+fn the_choice_of_addresses_keeps_its_promises_and_needs_each_of_its_rules() {
+    let verdict = ceph_clients::check(None);
+    assert_eq!((verdict.broken, verdict.unreached), Default::default());
+    for &(weakening, promise) in ceph_clients::Weakening::ALL {
+        assert!(ceph_clients::check(Some(weakening)).broken.contains(promise), "{weakening:?}");
+    }
+}
+
 fn folder() -> PathBuf {
     std::env::current_dir().expect("tests run in their package").join("scenarios/model")
 }
