@@ -20,12 +20,12 @@ const DEVICE: &str = "dev/ipmi0";
 /// That driver may start the timer at any moment, and a restart by us would then keep a hung host alive.
 const WATCHDOG_MODULE: &str = "sys/module/ipmi_watchdog";
 
-/// The BMC has two seconds for one answer.
+/// The BMC has six seconds for one answer, which is longer than Linux waits for it.
 const POLL: Duration = Duration::from_millis(5);
-const POLLS_MAX: u32 = 400;
+const POLLS_MAX: u32 = 1200;
 
 /// Time for the requests of one restart.
-const TIMEOUT: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timer of this host's own BMC.
 #[derive(Debug)]

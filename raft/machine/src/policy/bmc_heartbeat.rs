@@ -6,7 +6,8 @@
 //! | is restarted | arrive | The timer works, and is trusted for a while. |
 //! | is restarted | have stopped | The kernel is still running. |
 //! | runs down | went on after its last restart | Only the feeder, which restarts it, has stopped. The trust ends. |
-//! | runs down | stopped with it, or earlier | The kernel hangs. |
+//! | runs down for some seconds | stopped with it, or earlier | None yet: the BMC may be busy. |
+//! | runs down for longer | stopped with it, or earlier | The kernel hangs. |
 //!
 //! Invariant: a timer says nothing about a silent host unless it was seen to work in the same boot.
 
@@ -15,8 +16,12 @@ use crate::{BootId, HostId, HostObservation, Millis, Settings, View};
 /// How often a host restarts the timer.
 pub const TIMER_INTERVAL: Millis = Millis(1000);
 
-/// A timer that has run down this far was not restarted twice in a row.
-pub const TIMER_STOPPED_AFTER: Millis = Millis(3000);
+/// A timer that has run down this far counts as stopped. A restart takes two requests, and Linux lets a BMC take 5 s
+/// for each.
+pub const TIMER_STOPPED_AFTER: Millis = Millis(TIMER_INTERVAL.0 + 10_000);
+
+/// A timer that has run down this far has missed two restarts, so it does not show that its host runs.
+const TIMER_LATE_AFTER: Millis = Millis(3000);
 
 /// For how long a timer counts after it was seen to work. Every controller reads it about once a minute.
 const TRUSTED_FOR: Millis = Millis(600_000);
@@ -79,7 +84,7 @@ impl View {
             return;
         };
         let last_restart = at - run_down;
-        if run_down < TIMER_STOPPED_AFTER {
+        if run_down < TIMER_LATE_AFTER {
             // A countdown that never moves would pass for a host that runs.
             if is_heard && run_down > Millis::ZERO {
                 timer.worked = Some((at, beat.boot));
@@ -87,10 +92,10 @@ impl View {
                 timer.restarted = Some(at);
                 timer.stopped = None;
             }
-        } else if beat.at - last_restart > TIMER_STOPPED_AFTER {
+        } else if beat.at - last_restart > TIMER_LATE_AFTER {
             // The heartbeats outlasted the restarts, so it is the feeder that has stopped.
             timer.worked = None;
-        } else {
+        } else if run_down >= TIMER_STOPPED_AFTER {
             timer.stopped = Some(at);
         }
     }
@@ -114,10 +119,10 @@ mod tests {
 
     #[test]
     fn a_timer_that_stops_with_the_heartbeats_or_later_shows_a_hang() {
-        assert_eq!(verdict(&[(50, Some(4)), (104, Some(45))]), TimerVerdict::Hung);
+        assert_eq!(verdict(&[(50, Some(4)), (111, Some(115))]), TimerVerdict::Hung);
         assert_eq!(verdict(&[(50, Some(4)), (110, Some(4))]), TimerVerdict::Running);
-        assert_eq!(verdict(&[(50, Some(4)), (110, Some(4)), (130, Some(60))]), TimerVerdict::Hung);
-        assert_eq!(verdict(&[(50, Some(4)), (104, Some(45)), (110, Some(2))]), TimerVerdict::Running);
+        assert_eq!(verdict(&[(50, Some(4)), (110, Some(4)), (130, Some(120))]), TimerVerdict::Hung);
+        assert_eq!(verdict(&[(50, Some(4)), (111, Some(115)), (120, Some(2))]), TimerVerdict::Running);
     }
 
     #[test]
@@ -125,9 +130,15 @@ mod tests {
         for before in
             [vec![], vec![(50, Some(0))], vec![(50, Some(4)), (90, None)], vec![(50, Some(4)), (90, Some(99))]]
         {
-            assert_eq!(verdict(&[before, vec![(104, Some(45))]].concat()), TimerVerdict::Unknown);
+            assert_eq!(verdict(&[before, vec![(111, Some(115))]].concat()), TimerVerdict::Unknown);
         }
         assert_eq!(verdict(&[(50, Some(4)), (104, Some(200))]), TimerVerdict::Unknown, "its feeder stopped earlier");
         assert_eq!(verdict(&[(50, Some(4)), (104, None)]), TimerVerdict::Unknown, "its BMC has restarted");
+    }
+
+    #[test]
+    fn a_bmc_that_is_busy_for_ten_seconds_shows_no_hang() {
+        assert_eq!(verdict(&[(50, Some(4)), (110, Some(109))]), TimerVerdict::Unknown);
+        assert_eq!(verdict(&[(50, Some(4)), (110, Some(4)), (120, Some(109))]), TimerVerdict::Running);
     }
 }

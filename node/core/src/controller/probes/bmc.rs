@@ -229,6 +229,13 @@ impl ProbeResult {
         known.or_else(|| levels.next_back())
     }
 
+    /// Returns the timer of the first BMC that reads the host On.
+    fn timer(&self) -> Option<TimerReading> {
+        let mut answered =
+            self.devices().filter(|(device, reading)| reading.believed(device) == Outcome::Observed(Power::On));
+        answered.find_map(|(_, reading)| reading.notes.timer.clone())
+    }
+
     /// Records what the BMC heartbeat showed. The probe ended just now.
     pub(crate) fn record_timer(&self, local: &mut LocalState, settings: &Settings, now: Millis) {
         let host = &self.request.host;
@@ -236,9 +243,7 @@ impl ProbeResult {
             local.timer_problems.remove(host);
             return;
         }
-        let answered =
-            self.devices().filter(|(device, reading)| reading.believed(device) == Outcome::Observed(Power::On));
-        let problem = match answered.filter_map(|(_, reading)| reading.notes.timer.clone()).next() {
+        let problem = match self.timer() {
             Some(TimerReading::RunDown(run_down)) => {
                 local.view.read_timer(host, now, Some(run_down), settings);
                 "its BMC's timer has not been seen to count down and be restarted".into()

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use quorumfence_drivers::order::TimerReading;
 use quorumfence_machine::{
     Host, HostId, HostState, Level, LogIndex, Millis, Outcome, PasswordRetry, Power, PowerReading, Refusal, State,
     TIMER_STOPPED_AFTER, Verdict,
@@ -27,8 +28,8 @@ const PAUSE_MIN: Millis = Millis(1000);
 /// Pause after a sweep probe, which runs once a minute. Short, so that a host failing just then is probed promptly.
 const PAUSE_AFTER_SWEEP: Millis = Millis(100);
 
-/// Pause while a BMC heartbeat is about to show whether a silent host hangs.
-const TIMER_PAUSE: Millis = Millis(500);
+/// A BMC's timer counts in steps of this length.
+const TIMER_STEP: Millis = Millis(100);
 
 /// Longest pause between probes of a host that stays suspect.
 const PAUSE_MAX: Millis = Millis(8000);
@@ -163,13 +164,14 @@ impl Scheduler {
     pub(crate) fn ended(&mut self, result: &ProbeResult, now: Millis) {
         self.in_flight.remove(&result.request.host);
         let Some(schedule) = self.hosts.get_mut(&result.request.host) else { return };
-        let is_new_suspect = schedule.suspect_since.is_some_and(|since| now - since < TIMER_STOPPED_AFTER);
         schedule.not_before = match result.request.trigger {
-            Trigger::Suspect if result.request.reads_timer && is_new_suspect => {
-                schedule.pause = Millis::ZERO;
-                now + TIMER_PAUSE
-            }
-            Trigger::Suspect => now + schedule.pause,
+            Trigger::Suspect => match result.timer() {
+                // The next reading comes just when the timer would count as stopped.
+                Some(TimerReading::RunDown(run_down)) if run_down < TIMER_STOPPED_AFTER => {
+                    now + schedule.pause.min(TIMER_STOPPED_AFTER - run_down + TIMER_STEP)
+                }
+                Some(_) | None => now + schedule.pause,
+            },
             Trigger::Sweep => now + PAUSE_AFTER_SWEEP,
         };
         schedule.next_sweep = now + SWEEP_INTERVAL;
