@@ -1,11 +1,13 @@
 //! Conversions of segments' fencing options, and of hosts' fallbacks with their steps and events.
 
 use quorumfence_machine::{
-    BlocklistReading, Blocklisting, BootId, CephAccess, CephClient, CephFencing, ClusterTime, ControllerId,
-    DrilledWatchdog, FallbackEvent, FallbackStep, Fallbacks, FencingOptions, FencingPatch, LogIndex, Millis,
-    WallMillis, WatchdogDrill, WatchdogFencing,
+    Added, BlocklistReading, Blocklisting, BootId, CephAccess, CephClient, CephFencing, ClusterTime, ControllerId,
+    DrilledWatchdog, FallbackEvent, FallbackEvidence, FallbackStep, Fallbacks, FencingOptions, FencingPatch, LogIndex,
+    Millis, WallMillis, WatchdogDrill, WatchdogFencing,
 };
 
+use super::guest::ids;
+use super::servers::bytes_of;
 use super::{Error, list, missing, number, optional, plain_enum, required, sorted, uuid};
 use crate::pb;
 
@@ -144,6 +146,7 @@ impl From<Fallbacks> for pb::Fallbacks {
                 .drilled
                 .map(|drilled| pb::fallbacks::Drilled { driver: drilled.driver, date_ms: drilled.date.0 }),
             drill: fallbacks.drill.map(Into::into),
+            evidence: fallbacks.evidence.into_set().map(Into::into),
         }
     }
 }
@@ -160,6 +163,37 @@ impl TryFrom<pb::Fallbacks> for Fallbacks {
                 .drilled
                 .map(|drilled| DrilledWatchdog { driver: drilled.driver, date: WallMillis(drilled.date_ms) }),
             drill: optional(message.drill, "drill")?,
+            evidence: Added(optional(message.evidence, "evidence")?.unwrap_or_default()),
+        })
+    }
+}
+
+impl From<FallbackEvidence> for pb::FallbackEvidence {
+    fn from(evidence: FallbackEvidence) -> Self {
+        Self {
+            guest_addresses: evidence.guest_addresses.into_iter().collect(),
+            movable_addresses: evidence.movable_addresses.into_iter().collect(),
+            blocked_guests: evidence
+                .blocked_guests
+                .map(|guests| pb::fallback_evidence::Guests { instances: bytes_of(guests) }),
+            lost_mounts: evidence.lost_mounts.into_iter().collect(),
+            drill_silent_since_ms: evidence.drill_silent_since.map(|time| time.0),
+            old_drills_ms: evidence.old_drills.into_iter().map(|date| date.0).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::FallbackEvidence> for FallbackEvidence {
+    type Error = Error;
+
+    fn try_from(message: pb::FallbackEvidence) -> Result<Self, Error> {
+        Ok(Self {
+            guest_addresses: message.guest_addresses.into_iter().collect(),
+            movable_addresses: message.movable_addresses.into_iter().collect(),
+            blocked_guests: message.blocked_guests.map(|guests| ids(guests.instances, "blocked_guests")).transpose()?,
+            lost_mounts: message.lost_mounts.into_iter().collect(),
+            drill_silent_since: message.drill_silent_since_ms.map(ClusterTime),
+            old_drills: message.old_drills_ms.into_iter().map(WallMillis).collect(),
         })
     }
 }

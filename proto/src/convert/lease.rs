@@ -1,8 +1,8 @@
 //! Conversions of watchdog leases, and of what feeders are told and report.
 
 use quorumfence_machine::{
-    BootId, ClusterTime, FeederOrders, FeederReport, Grant, Lease, LeaseAnswer, LeaseStanding, LogIndex, Mailbox,
-    Millis,
+    Added, BootId, ClusterTime, FeederOrders, FeederReport, Grant, Lease, LeaseAnswer, LeaseStanding, LogIndex,
+    Mailbox, Millis, WatchdogNotes,
 };
 
 use super::{Error, list, missing, name, number, plain_enum, required, sorted, uuid};
@@ -125,6 +125,8 @@ impl From<FeederReport> for pb::FeederReport {
             has_lost_mailbox: report.has_lost_mailbox,
             revoked: report.revoked.into_iter().map(|epoch| epoch.0).collect(),
             timer_problem: report.timer_problem,
+            has_pretimeout: report.notes.has_pretimeout,
+            has_crash_kernel: report.notes.has_crash_kernel,
         }
     }
 }
@@ -143,6 +145,10 @@ impl TryFrom<pb::FeederReport> for FeederReport {
             has_lost_mailbox: message.has_lost_mailbox,
             revoked: sorted(message.revoked, "revoked")?.into_iter().map(LogIndex).collect(),
             timer_problem: message.timer_problem,
+            notes: Added(WatchdogNotes {
+                has_pretimeout: message.has_pretimeout,
+                has_crash_kernel: message.has_crash_kernel,
+            }),
         })
     }
 }

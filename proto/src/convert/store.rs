@@ -1,12 +1,12 @@
 //! Conversions of stores and their readings.
 
 use quorumfence_machine::{
-    CephPool, HeartbeatSetting, HeartbeatStore, InstanceId, NetworkDisk, SegmentStorage, StartConditions,
-    StorageReport, Store, StoreNeed, StoreReading,
+    Added, CephPool, CephUsage, GuestClients, HeartbeatSetting, HeartbeatStore, InstanceId, NetworkDisk,
+    SegmentStorage, StartConditions, StorageReport, Store, StoreNeed, StoreReading,
 };
 
 use super::guest::ids;
-use super::{Error, each, list, missing, number, plain_enum, required, uuid};
+use super::{Error, each, list, missing, number, optional, plain_enum, required, uuid};
 use crate::pb;
 use crate::pb::heartbeat_setting::{Place, Rados};
 use crate::pb::segment_storage::Heartbeat;
@@ -115,6 +115,7 @@ impl From<StorageReport> for pb::StorageReport {
         Self {
             stores: report.stores.into_iter().map(Into::into).collect(),
             io_errors: report.io_errors.into_iter().map(|(id, disk)| IoError { instance: id.0.into(), disk }).collect(),
+            ceph: report.ceph.into_set().map(Into::into),
             lock_waits: report.lock_waits.into_iter().map(|id| id.0.into()).collect(),
             shared_links: report
                 .shared_links
@@ -134,8 +135,48 @@ impl TryFrom<pb::StorageReport> for StorageReport {
         Ok(Self {
             stores: list(message.stores, "stores")?.into_iter().collect(),
             io_errors: io_errors.into_iter().collect(),
+            ceph: Added(optional(message.ceph, "ceph")?.unwrap_or_default()),
             lock_waits: ids(message.lock_waits, "lock_waits")?,
             shared_links: message.shared_links.into_iter().map(|shared| (shared.heartbeat, shared.link)).collect(),
+        })
+    }
+}
+
+impl From<CephUsage> for pb::CephUsage {
+    fn from(usage: CephUsage) -> Self {
+        let guests = usage.guests.into_iter().map(|(id, clients)| pb::ceph_usage::Guest {
+            instance: id.0.into(),
+            is_seen: clients.is_seen,
+            problem: clients.problem,
+            addresses: clients.addresses.into_iter().collect(),
+            foreign_locks: clients.foreign_locks.into_iter().collect(),
+            second_writers: clients.second_writers.into_iter().collect(),
+        });
+        Self {
+            guests: guests.collect(),
+            movable: usage.movable.into_iter().collect(),
+            mounts: usage.mounts.into_iter().collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::CephUsage> for CephUsage {
+    type Error = Error;
+    fn try_from(message: pb::CephUsage) -> Result<Self, Error> {
+        let guests = each(message.guests, "guests", |guest| {
+            let clients = GuestClients {
+                is_seen: guest.is_seen,
+                problem: guest.problem,
+                addresses: guest.addresses.into_iter().collect(),
+                foreign_locks: guest.foreign_locks.into_iter().collect(),
+                second_writers: guest.second_writers.into_iter().collect(),
+            };
+            Ok((InstanceId(uuid(guest.instance, "instance")?), clients))
+        })?;
+        Ok(Self {
+            guests: guests.into_iter().collect(),
+            movable: message.movable.into_iter().collect(),
+            mounts: message.mounts.into_iter().collect(),
         })
     }
 }
@@ -200,6 +241,7 @@ impl From<StartConditions> for pb::StartConditions {
             dead_clients: conditions.dead_clients.into_iter().collect(),
             is_cancelled: conditions.is_cancelled,
             conflict: conditions.conflict,
+            refuses_other_locks: conditions.refuses_other_locks,
         }
     }
 }
@@ -212,6 +254,7 @@ impl TryFrom<pb::StartConditions> for StartConditions {
             dead_clients: message.dead_clients.into_iter().collect(),
             is_cancelled: message.is_cancelled,
             conflict: message.conflict,
+            refuses_other_locks: message.refuses_other_locks,
         })
     }
 }

@@ -81,6 +81,7 @@ fn fallbacks() -> Fallbacks {
         CephClient { store: Store::Ceph(CephPool::default()), identity: "Ceph".into(), address: "192.0.2.1".into() };
     Fallbacks {
         ceph_clients: [client].into(),
+        evidence: Added::default(),
         blocklisting: Some(Blocklisting {
             access: access(),
             addresses: ["192.0.2.1".into()].into(),
@@ -117,6 +118,7 @@ fn feeder() -> FeederReport {
         has_lost_mailbox: true,
         revoked: [LogIndex(5)].into(),
         timer_problem: "c".into(),
+        notes: Added::default(),
     }
 }
 
@@ -148,4 +150,35 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
         })
     });
     [Record::Host(row), Record::Segment(segment), Record::Fence(fence)].into_iter().chain(events).collect()
+}
+
+/// Returns a host with what cluster version 6 adds to fallbacks.
+pub(super) fn host_with_evidence(older: &[Record]) -> Record {
+    let Some(Record::Host(mut row)) = super::crashes::records(older).pop() else { panic!("a host") };
+    let one = |text: &str| [text.to_string()].into();
+    let evidence = FallbackEvidence {
+        guest_addresses: one("192.0.2.1"),
+        movable_addresses: one("192.0.2.2"),
+        blocked_guests: Some([INSTANCE].into()),
+        lost_mounts: one("/a"),
+        drill_silent_since: Some(ClusterTime(1)),
+        old_drills: [WallMillis(2)].into(),
+    };
+    *row.life.fallbacks = Some(Box::new(Fallbacks { evidence: Added(evidence), ..Fallbacks::default() }));
+    let clients = GuestClients {
+        is_seen: true,
+        problem: "why".into(),
+        addresses: one("192.0.2.3"),
+        foreign_locks: one("192.0.2.4"),
+        second_writers: one("192.0.2.5"),
+    };
+    let ceph = Added(CephUsage { guests: [(INSTANCE, clients)].into(), movable: one("192.0.2.6"), mounts: one("/b") });
+    let notes = Added(WatchdogNotes { has_pretimeout: true, has_crash_kernel: true });
+    let details = HostDetails {
+        feeder: Added(Some(Box::new(FeederReport { notes, ..FeederReport::default() }))),
+        storage: Added(Some(StorageReport { ceph, ..StorageReport::default() })),
+        ..HostDetails::default()
+    };
+    *row.agent.as_mut().expect("it has an agent").details = Some(Arc::new(details));
+    Record::Host(row)
 }

@@ -59,6 +59,7 @@ fn report() -> StorageReport {
         client_address: "192.0.2.1".into(),
     });
     StorageReport {
+        ceph: Added::default(),
         stores: stores().into_iter().zip(readings).collect(),
         io_errors: [(INSTANCE, "virtio-disk0".into())].into(),
         lock_waits: [INSTANCE].into(),

@@ -4,6 +4,7 @@
 //! (`deploy/docs/dark-hosts.md`).
 
 mod blocklist;
+mod clients;
 mod feeder;
 mod lease;
 mod options;
@@ -16,18 +17,19 @@ use serde::{Deserialize, Serialize};
 pub use self::blocklist::{
     BlocklistGoal, BlocklistReading, BlocklistStage, BlocklistWork, Blocklisting, CephClient, ceph_identity,
 };
+pub use self::clients::{CephUsage, GuestClients};
 pub use self::feeder::{Feeder, FeederDuty};
 pub use self::lease::{
     DrilledWatchdog, FeederOrders, FeederReport, Grant, Lease, LeaseAnswer, LeaseStage, LeaseStanding, Mailbox,
-    RENEWAL_INTERVAL, WATCHDOG_TIMEOUTS, WatchdogDrill,
+    RENEWAL_INTERVAL, WATCHDOG_TIMEOUTS, WatchdogDrill, WatchdogNotes,
 };
 pub use self::options::{CephAccess, CephFencing, FencingOptions, FencingPatch, WatchdogFencing};
-use crate::{ControllerId, LogIndex, Millis};
+use crate::{Added, ClusterTime, ControllerId, InstanceId, LogIndex, Millis, WallMillis};
 
 /// The part of a host's record that is about its fallbacks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Fallbacks {
-    /// Every address by which Ceph has known the boot that its agent reports.
+    /// Every client that its agent has had in the reported boot.
     pub ceph_clients: BTreeSet<CephClient>,
     /// Its entries in Ceph's blocklist.
     pub blocklisting: Option<Blocklisting>,
@@ -37,6 +39,37 @@ pub struct Fallbacks {
     pub drilled: Option<DrilledWatchdog>,
     /// The drill of its watchdog that is under way.
     pub drill: Option<WatchdogDrill>,
+    /// What the proofs and the drills rest on, from cluster version 6 on.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub evidence: Added<FallbackEvidence>,
+}
+
+/// What the log remembers about a host because its reports and votes do not keep it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct FallbackEvidence {
+    /// The addresses from which its guests have used Ceph in the reported boot.
+    pub guest_addresses: BTreeSet<String>,
+    /// The client addresses of that boot which could move to another host.
+    pub movable_addresses: BTreeSet<String>,
+    /// The guests that had no client beyond its entries in the blocklist. `None` if cluster version 5 ordered those.
+    pub blocked_guests: Option<BTreeSet<InstanceId>>,
+    /// The Ceph mounts that it has lacked since it booted with those entries in place.
+    pub lost_mounts: BTreeSet<String>,
+    /// When it fell silent in the drill of its watchdog that is under way.
+    pub drill_silent_since: Option<ClusterTime>,
+    /// The dates of the drills, of its watchdog and its outlets, that were judged before cluster version 6.
+    pub old_drills: BTreeSet<WallMillis>,
+}
+
+impl FallbackEvidence {
+    pub(crate) const NONE: Self = Self {
+        guest_addresses: BTreeSet::new(),
+        movable_addresses: BTreeSet::new(),
+        blocked_guests: None,
+        lost_mounts: BTreeSet::new(),
+        drill_silent_since: None,
+        old_drills: BTreeSet::new(),
+    };
 }
 
 /// A change to one host's fallbacks.
@@ -65,7 +98,7 @@ pub enum FallbackEvent {
     BlocklistFailed(String),
     /// An entry that a proof rests on is gone.
     BlocklistVanished,
-    /// It is back.
+    /// That entry is back.
     BlocklistRestored,
     /// The entries are removed.
     BlocklistCleared,

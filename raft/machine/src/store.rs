@@ -11,7 +11,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use self::heartbeat::{HeartbeatSetting, HeartbeatStore};
-use crate::{GuestDetails, GuestFile, InstanceId};
+use crate::{Added, CephUsage, GuestDetails, GuestFile, InstanceId};
 
 /// Most stores that one host checks in the background. Their readings must fit into its report.
 pub const STORES_MAX: usize = 1024;
@@ -97,6 +97,9 @@ pub struct StorageReport {
     pub lock_waits: BTreeSet<InstanceId>,
     /// The places of storage heartbeats and mailboxes that it reaches by the same link as the controllers, with the link.
     pub shared_links: BTreeMap<String, String>,
+    /// The host's clients and mounts of Ceph.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub ceph: Added<CephUsage>,
 }
 
 /// The identities that a guest's stores had when it last ran.
@@ -135,6 +138,9 @@ pub struct StartConditions {
     /// Why it must not start although it is ordered to: another guest writes one of its disks.
     #[serde(default)]
     pub conflict: Option<String>,
+    /// Its former host is only blocklisted, so a lock of any other client than `dead_clients` may be its old copy's.
+    #[serde(default)]
+    pub refuses_other_locks: bool,
 }
 
 impl StoreReading {

@@ -39,6 +39,7 @@
 //! | 5 | a segment's timing of guest checks; a guest's limit of restarts can be unset |
 //! | 6 | votes of silence do not interrupt the first attempts of a read-only fence; storage heartbeats refute `confirm-dead` |
 //! | 6 | guests: pauses, unknown elements, protection that outlasts a lost tag; an event for a second start |
+//! | 6 | the Ceph clients of guests; drills are judged by cause and time; an agent's stop releases its lease |
 
 mod change;
 mod guest;
@@ -124,6 +125,12 @@ impl Version {
     pub(crate) const HAS_GUEST_NOTES: Self = Self(6);
     /// From this one on a second start of a guest has an event of its own, which tells it from a live migration.
     pub const NAMES_SECOND_STARTS: Self = Self(6);
+    /// From this one on the log has the Ceph clients of guests, and the blocklist is a proof only for those that it lists.
+    pub(crate) const KNOWS_CEPH_CLIENTS: Self = Self(6);
+    /// From this one on a drill must show that its device stopped the host, and the log has [`crate::WatchdogNotes`].
+    pub const TIMES_DRILLS: Self = Self(6);
+    /// From this one on an agent that announces its stop has its watchdog's lease released.
+    pub(crate) const RELEASES_AT_AGENT_STOP: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

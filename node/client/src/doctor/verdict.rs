@@ -69,7 +69,7 @@ fn row_of(code: Code) -> &'static str {
         Code::NoFencingDevice | Code::Unfenceable | Code::DevicesUnread => "fencing",
         Code::OutletsFailing | Code::LevelFailing => "fencing",
         Code::DeviceDistrusted | Code::LevelUnconfirmed | Code::OffInDoubt => "devices",
-        Code::DeviceUnidentified | Code::OutletMissing | Code::NeverDrilled => "devices",
+        Code::DeviceUnidentified | Code::OutletMissing | Code::NeverDrilled | Code::DrillOutdated => "devices",
         Code::UnsafeTiming | Code::SlowHeartbeats | Code::HastySegment => "times",
         Code::EvacuationOff | Code::NoneProtected | Code::Unguarded | Code::GuardNotLoaded | Code::Autostarts => {
             "guests"

@@ -159,7 +159,8 @@ fn fallback_time(state: &State, host: &Host, faults: &FallbackFaults<'_>) -> Opt
     let options = state.fencing_options(host)?;
     let attempt = state.cluster()?.settings.permit_life + ATTEMPT_OVERHEAD;
     let name = host.id.as_str();
-    let by_ceph = (options.ceph.0.is_some() && !faults.ceph.contains(name)).then_some(attempt);
+    let is_blocklisted = options.ceph.0.is_some() && !faults.ceph.contains(name) && state.has_guest_for_blocklist(host);
+    let by_ceph = if is_blocklisted { Some(attempt) } else { None };
     let has_watchdog = options.watchdog.0.is_some() && host.has_drilled_watchdog() && !faults.watchdog.contains(name);
     // A device tells its timeout only when it is armed.
     let armed = host.lease().filter(|lease| lease.timeout > Millis::ZERO);

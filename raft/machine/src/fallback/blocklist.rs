@@ -43,7 +43,7 @@ pub struct Blocklisting {
     pub round: LogIndex,
     /// From when on no order can arrive.
     pub quiet_from: ClusterTime,
-    /// The same without the permit `as_of`, while that has no answer.
+    /// What `quiet_from` was before the permit `as_of`, while that permit has no answer.
     pub quiet_without_permit: Option<ClusterTime>,
     /// Attempts that failed in a row.
     pub failed: u32,
@@ -62,7 +62,7 @@ pub enum BlocklistStage {
     Ordered,
     /// A proof rests on them, and the host may still be running.
     Proof,
-    /// The same, and one of them was found missing.
+    /// A proof rests on them, and one of them was found missing.
     Vanished,
     /// The boot is over, so they are to be removed.
     Obsolete,
@@ -107,13 +107,19 @@ pub struct BlocklistWork {
     pub access: CephAccess,
     /// The addresses.
     pub addresses: BTreeSet<String>,
-    /// Not before this.
+    /// The attempt waits for this time.
     pub not_before: ClusterTime,
     /// Whether the log has the entries as intact, so that reading them is no news.
     pub is_intact: bool,
 }
 
 impl Blocklisting {
+    pub(crate) fn reset_backoff(&mut self) {
+        self.failed = 0;
+        self.trouble.clear();
+        self.not_before = ClusterTime::default();
+    }
+
     /// Returns whether a proof rests on the entries alone.
     pub fn is_only_proof(&self) -> bool {
         matches!(self.stage, BlocklistStage::Proof | BlocklistStage::Vanished)

@@ -1,6 +1,12 @@
 //! Feeder state machine: whether a host's watchdog may be fed now.
 //!
-//! Every renewal counts from the moment that it was asked for, so no delay can lengthen a lease.
+//! | it holds | the watchdog is |
+//! | --- | --- |
+//! | no lease, or only an offer whose mailbox has not worked yet | disarmed |
+//! | a lease that has time left | fed |
+//! | a lease that has run out | starved, until a renewal or the release arrives |
+//!
+//! Invariant: every renewal counts from the moment that it was asked for, so no delay can lengthen a lease.
 
 use crate::{BootId, Grant, LeaseAnswer, LeaseStanding, LogIndex, Mailbox, Millis};
 
@@ -41,11 +47,14 @@ impl Feeder {
         }
         self.as_of = answer.as_of;
         match &answer.standing {
-            LeaseStanding::Released => (self.held, self.offered) = (None, None),
+            LeaseStanding::Released => {
+                self.held = None;
+                self.offered = None;
+            }
             LeaseStanding::Granted(grant) if grant.mailbox.boot == self.boot => {
                 // If the log has gone on to another epoch, no proof rests on the held one any more.
                 self.renew(answer.asked);
-                self.offered = Some(grant.clone()).filter(|grant| self.held() != Some(grant));
+                self.offered = if self.held() == Some(grant) { None } else { Some(grant.clone()) };
             }
             LeaseStanding::Granted(_) | LeaseStanding::Revoked => self.offered = None,
         }

@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, ClusterTime, HostId, LogIndex, Millis, WallMillis};
+use crate::{Added, BootId, ClusterTime, HostId, LogIndex, Millis, WallMillis};
 
 /// How often a host renews its lease, on each channel.
 pub const RENEWAL_INTERVAL: Millis = Millis(5000);
@@ -68,7 +68,7 @@ pub enum LeaseStage {
     Armed,
     /// Controllers renew it no longer.
     Revoked,
-    /// Its mailbox does not either.
+    /// Neither the controllers nor its mailbox renew it.
     Closed,
 }
 
@@ -122,7 +122,7 @@ pub struct FeederReport {
     pub timeout: Millis,
     /// The identity of the mailbox directory; empty while that does not work.
     pub directory_id: String,
-    /// Why it does not.
+    /// Why the mailbox directory does not work.
     pub directory_problem: String,
     /// The directory works, and the mailbox of `epoch` is not in it.
     pub has_lost_mailbox: bool,
@@ -130,6 +130,19 @@ pub struct FeederReport {
     pub revoked: BTreeSet<LogIndex>,
     /// Why it cannot keep the BMC's timer running; empty if it does, or is not to.
     pub timer_problem: String,
+    /// What else it knows about the watchdog.
+    #[serde(skip_serializing_if = "Added::is_unset")]
+    pub notes: Added<WatchdogNotes>,
+}
+
+/// Facts about a watchdog that do not keep it from being used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WatchdogNotes {
+    /// The feeder found it set to panic the kernel some time before its timeout.
+    pub has_pretimeout: bool,
+    /// The host has loaded a crash kernel, whose dump the armed watchdog would cut short.
+    pub has_crash_kernel: bool,
 }
 
 /// A watchdog that has reset its host in a drill (rule 17 in deploy/docs/safety.md).
@@ -165,7 +178,7 @@ impl Lease {
         Self::wait_for(self.grant.length, self.timeout)
     }
 
-    /// The same for any values (rule 16 in deploy/docs/safety.md).
+    /// Returns that wait for a lease and a device with these values (rule 16 in deploy/docs/safety.md).
     pub fn wait_for(length: Millis, timeout: Millis) -> Millis {
         let longest = Self::longest_life(length, timeout);
         longest + Millis(longest.0.div_ceil(100)) + MARGIN

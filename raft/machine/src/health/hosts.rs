@@ -178,10 +178,10 @@ fn advise_on_fence(state: &State, host: &Host, stage: &Stage, finding: Finding) 
     }
 }
 
-/// A fallback that does not work counts too: it has a finding of its own, which says why.
+/// A watchdog that does not work counts too: it has a finding of its own, which says why.
 fn has_fallback(state: &State, host: &Host) -> bool {
     let Some(options) = state.fencing_options(host) else { return false };
-    options.ceph.0.is_some() || (options.watchdog.0.is_some() && host.has_drilled_watchdog())
+    state.blockable_addresses(host).is_ok() || (options.watchdog.0.is_some() && host.has_drilled_watchdog())
 }
 
 fn fenced(state: &State, host: &Host, clock: ClusterTime) -> Option<Finding> {

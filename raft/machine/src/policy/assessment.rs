@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | The cluster is allowed to fence the host. | `holds` |
 //! | A majority would vote it dead. | `voters` |
-//! | A device or a fallback would prove it off. | `fence`, with `devices` and `fallbacks` |
+//! | A device or a fallback would prove it off. | `fence`, with `devices`, `ceph` and `feeder` |
 //! | Another host would start the guest. | `plans` for libvirt, `nova` for OpenStack |
 //!
 //! The links ask the functions that decide a real fence and a real recovery. What all hosts have in common is worked out
@@ -14,8 +14,9 @@
 //!
 //! Invariant (L5): a guest counts as recovered only if every link is known to hold.
 
+mod ceph;
 mod devices;
-mod fallbacks;
+mod feeder;
 mod fence;
 mod holds;
 mod nova;
@@ -180,14 +181,14 @@ impl<'a> Assessor<'a> {
             self.add_guest(host, &fences, &evacuation, restart);
         }
         if !matches!(host.state, HostState::Fenced { .. }) {
-            self.result.hosts.insert(host.id.clone(), self.fences.for_all_guests(fences, host));
+            self.result.hosts.insert(host.id.clone(), fences.for_all_guests);
         }
     }
 
     fn add_guest(&mut self, host: &Host, fences: &Fences, evacuation: &Outlook, restart: Restart) {
         let Restart { id, name, target, outlook } = restart;
         let recovery = evacuation.then(&outlook).then(&self.secrets);
-        let fence = self.fences.for_guest(fences, host, id);
+        let fence = fences.for_guest(id);
         let forecast = Forecast::by(|failure| fence.of(failure).then(&recovery));
         self.result.guests.insert(id, GuestForecast { name, host: host.id.clone(), target, forecast });
     }

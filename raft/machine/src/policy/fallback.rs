@@ -2,7 +2,7 @@
 
 use super::quorum::SurvivingVoters;
 use super::report::{Decision, Reason};
-use crate::state::fallback::{self, lease};
+use crate::state::fallback::{self, Transition, lease};
 use crate::{
     Change, ClusterTime, FallbackStep, Hold, Host, HostState, HostStep, LeaseStage, Millis, State, Uncertainty,
     Verdict, View,
@@ -16,25 +16,29 @@ pub(super) fn decide(
     decision: &mut Decision,
 ) {
     let is_opted_in = state.segments().any(|segment| !segment.policy.fencing.is_unset());
-    let all = is_opted_in.then(|| state.hosts()).into_iter().flatten();
-    let leftovers = (!is_opted_in).then(|| state.hosts_with_fallback_work()).into_iter().flatten();
-    for host in all.chain(leftovers) {
-        let may_reset = || {
-            survivors
-                .reserve_power_off(state, host)
-                .inspect_err(|why| decision.report.note(&host.id, why.clone()))
-                .is_ok()
-        };
-        let step = if fallback::can_advance(state, host, clock, may_reset) {
-            Some(FallbackStep::Advance)
-        } else {
-            after_the_wait(state, host, view, now, clock)
+    let hosts: Vec<&Host> =
+        if is_opted_in { state.hosts().collect() } else { state.hosts_with_fallback_work().collect() };
+    for host in hosts {
+        let step = match fallback::next_transition(state, host, clock) {
+            // A drill resets a healthy host, so a quorum must be left without it.
+            Some(Transition::Lease(lease::Transition::Revoke)) if host.watchdog_drill().is_some() => {
+                if let Err(why) = survivors.reserve_power_off(state, host) {
+                    decision.report.note(&host.id, why);
+                    continue;
+                }
+                Some(FallbackStep::Advance)
+            }
+            Some(_) => Some(FallbackStep::Advance),
+            None => after_the_wait(state, host, view, now, clock),
         };
         if let Some(step) = step {
             decision.propose(Change::Host { host: host.id.clone(), step: HostStep::Fallback(step) });
         }
         let is_open = matches!(host.state, HostState::Fencing { .. }) || host.is_only_blocklisted();
-        match host.lease().map(|lease| lease.stage).filter(|_| is_open) {
+        if !is_open {
+            continue;
+        }
+        match host.lease().map(|lease| lease.stage) {
             Some(LeaseStage::Revoked) => decision.report.note(&host.id, Reason::Host(Hold::MailboxOpen)),
             Some(LeaseStage::Closed) => decision.report.note(&host.id, Reason::Host(Hold::LeaseRunsOut)),
             Some(LeaseStage::Offered | LeaseStage::Armed) | None => {}
@@ -46,7 +50,10 @@ pub(super) fn decide(
 fn after_the_wait(state: &State, host: &Host, view: &View, now: Millis, clock: ClusterTime) -> Option<FallbackStep> {
     let lease = lease::run_out(host, clock)?;
     // Only this leader's own clock counts, so a new leader waits again.
-    view.leading.filter(|(since, _)| now - *since >= lease.wait())?;
+    let (leading_since, _) = view.leading?;
+    if now - leading_since < lease.wait() {
+        return None;
+    }
     let epoch = lease.epoch();
     // The vote of a controller that does not answer may be from before the reset.
     let mut verdicts = view.answering.iter().filter_map(|voter| host.votes.get(voter)).map(|vote| vote.verdict);
@@ -56,5 +63,8 @@ fn after_the_wait(state: &State, host: &Host, view: &View, now: Millis, clock: C
     let may_run = verdicts.any(|verdict| {
         matches!(verdict, Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing))
     });
-    (!may_run && lease::is_awaited(state, host)).then_some(FallbackStep::Expire { epoch })
+    if may_run || !lease::is_awaited(state, host) {
+        return None;
+    }
+    Some(FallbackStep::Expire { epoch })
 }

@@ -183,6 +183,10 @@ codes! {
         "If its power cannot be switched, no lease proves it reset.";
     NotBlockable = "not_blockable", Host, "hosts cannot be blocklisted in Ceph",
         "If its power cannot be switched, Ceph fencing does not stand in.";
+    CephClientUnlisted = "ceph_client_unlisted", Guest, "guests have a Ceph client that would not be blocklisted",
+        "If its host goes dark, it waits until that host is proven off.";
+    MountLost = "mount_lost", Host, "hosts lack a Ceph mount since they booted while blocklisted",
+        "Whatever uses that path finds an empty directory.";
     CephUnusable = "ceph_unusable", Controller, "",
         "While that controller leads, no host is blocklisted in Ceph or taken out of the blocklist.";
     LowTolerance = "low_tolerance", Segment, "",
@@ -205,6 +209,12 @@ codes! {
         "Guests are being moved, or were left behind.";
     WatchdogStillArmed = "watchdog_still_armed", Host, "hosts have not confirmed that their watchdog is disarmed",
         "It resets if it reaches neither a quorum nor its mailbox for a whole lease.";
+    BlocklistBreaks = "blocklist_breaks", Host, "hosts have guests or mounts that Ceph fencing would break",
+        "An entry refuses every client at its address. If the host is dark and still runs, these fail and are not recovered.";
+    DumpCutShort = "dump_cut_short", Host, "hosts have a watchdog that would cut a crash dump short",
+        "The host resets some seconds after a panic, so its guests are recovered and the dump is lost.";
+    DrillOutdated = "drill_outdated", Host, "hosts have passed only a drill of an earlier release",
+        "It still counts, but any reboot passed that drill.";
     BmcHeartbeatUnused = "bmc_heartbeat_unused", Host, "hosts have a BMC heartbeat that does not count",
         "If it hangs, it gets the full wait.";
     NoOutlets = "no_outlets", Host, "hosts have no switched outlets",

@@ -97,6 +97,8 @@ pub struct ControllerObservation {
     pub delivery_failures: BTreeMap<String, String>,
     /// The Ceph clusters that it has checked, as segments name them, each with why it could not blocklist a host there.
     pub ceph_checks: BTreeMap<String, String>,
+    /// The addresses at which those clusters hear a metadata server.
+    pub metadata_servers: BTreeSet<String>,
     /// The hosts whose BMC heartbeat it has tried to read, each with why that does not count. Empty texts mean success.
     pub timers: BTreeMap<HostId, String>,
 }

@@ -291,7 +291,10 @@ pub(super) fn upgrade(state: &mut State, to: Version) -> Effect {
     if to <= cluster.version {
         return Ok((Reply::Done, Vec::new()));
     }
-    cluster.version = to;
+    let from = std::mem::replace(&mut cluster.version, to);
+    if from < Version::TIMES_DRILLS && to >= Version::TIMES_DRILLS {
+        fallback::old_drills::mark_all(state);
+    }
     Ok((Reply::Done, vec![Event::ClusterUpgraded { version: to }]))
 }
 

@@ -12,7 +12,7 @@
 //! its way (rules 21 and 42 in deploy/docs/safety.md).
 
 use super::apply::Effect;
-use super::{CastVote, Host, HostState, State, certificates, instance, lifecycle};
+use super::{CastVote, Host, HostState, State, certificates, fallback, instance, lifecycle};
 use crate::policy::VOTE_REFRESH;
 use crate::{BootId, ControllerId, Event, HostId, LogIndex, Millis, Rejected, Reply, Verdict, Vote};
 
@@ -38,6 +38,7 @@ pub(super) fn cast(state: &mut State, at: LogIndex, controller: ControllerId, vo
         if before.is_none_or(|before| before.verdict != vote.verdict) {
             events.push(Event::VoteCast { controller, host: vote.host.clone(), verdict: vote.verdict });
         }
+        fallback::watchdog_drill::note_votes(state, &vote.host);
         events.extend(recount(state, at, &vote.host));
     }
     Ok((Reply::Done, events))

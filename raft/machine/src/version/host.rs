@@ -104,6 +104,8 @@ fn of_details(details: &HostDetails) -> Version {
         if_set(servers, Version::FOLLOWS_SERVERS),
         if_set(writing, Version::RECORDS_FINDINGS),
         if_set(feeder, Version::HAS_FALLBACKS),
+        newest(storage.iter().map(|storage| if_set(&storage.ceph, Version::KNOWS_CEPH_CLIENTS))),
+        newest(feeder.iter().map(|feeder| if_set(&feeder.notes, Version::TIMES_DRILLS))),
     ])
 }
 

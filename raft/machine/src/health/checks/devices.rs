@@ -38,6 +38,7 @@ pub(super) fn check_host(
     if state.version() >= Version::GENERAL_DEVICES {
         found.extend(undrilled(host));
     }
+    found.extend(old_drills(host));
     // The devices of other hosts are not checked, or have a worse finding.
     if host.maintenance.is_none() && host.fence().is_none() && !findings.has(Code::Unfenceable, host) {
         found.extend(failing_levels(inputs, host, findings.has(Code::OutletsFailing, host)));
@@ -95,6 +96,23 @@ fn undrilled(host: &Host) -> Option<Finding> {
     let finding =
         Finding::hint(Code::NeverDrilled, host, format!("device {names} of host {} was never drilled", host.id));
     Some(finding.advise("Drain the host, then run {}.", [Op::Drill.plain()]))
+}
+
+fn old_drills(host: &Host) -> Vec<Finding> {
+    let mut drills = Vec::new();
+    if host.has_drilled_watchdog() && host.has_old_watchdog_drill() {
+        drills.push(("the watchdog".to_string(), Op::Drill.with("--watchdog")));
+    }
+    for (number, level) in (1..).zip(host.levels()) {
+        if host.has_old_outlet_drill(level) {
+            drills.push((format!("level {number}"), Op::Drill.with("--level").value(number)));
+        }
+    }
+    let outdated = |(what, drill)| {
+        let text = format!("{what} of host {} has passed only a drill of an earlier release", host.id);
+        Finding::note(Code::DrillOutdated, host, text).advise("Run {}, and then {}.", [Op::Drain.plain(), drill])
+    };
+    drills.into_iter().map(outdated).collect()
 }
 
 fn unconfirmed(state: &State, host: &Host, number: usize, level: &Level) -> Option<Finding> {

@@ -12,14 +12,15 @@
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
+use super::ceph::{CephForecast, CephForecaster};
 use super::devices::{Levels, Retries};
-use super::fallbacks::FallbackForecaster;
+use super::feeder::FeederForecaster;
 use super::voters::{Voter, Voters};
 use super::{AT_ONCE, Estimate, Gap, protected_guests};
 use crate::health::{Finding, Findings, Operation as Op, Subject};
 use crate::policy::recovery::loss;
 use crate::policy::verdict::{wait_by_storage_heartbeat, wait_for_hung_host};
-use crate::policy::{failure_timeout, guard};
+use crate::policy::{TIMER_STOPPED_AFTER, failure_timeout, guard};
 use crate::protection::{Code, Forecast, HostFailure, Observations, Outlook};
 use crate::{ConditionKind, Enrolment, Host, HostId, HostState, InstanceId, Millis, Settings, State};
 
@@ -33,15 +34,34 @@ const NO_SUCH_LEVEL: [Code; 2] = [Code::NoFencingDevice, Code::NoOutlets];
 const DEFECTS: [Code; 3] = [Code::Unfenceable, Code::ProbesNotSent, Code::OutletsFailing];
 
 /// These concern only a host's next failure, and are no news about one that has failed already.
-const ABOUT_NEXT_FAILURE: [Code; 5] =
-    [Code::TooFewVoters, Code::NoOutlets, Code::WatchdogUnusable, Code::NotBlockable, Code::BmcHeartbeatUnused];
+const ABOUT_NEXT_FAILURE: [Code; 6] = [
+    Code::TooFewVoters,
+    Code::CephClientUnlisted,
+    Code::NoOutlets,
+    Code::WatchdogUnusable,
+    Code::NotBlockable,
+    Code::BmcHeartbeatUnused,
+];
 
 /// The forecast of one host's fence.
 pub(super) struct Fences {
     /// By a proof that holds for every guest.
     for_any_guest: Forecast,
-    /// By that or by Ceph's blocklist; `None` if the segment has no Ceph fencing.
-    for_ceph_guests: Option<Forecast>,
+    /// By that or by Ceph's blocklist, for each guest that writes only to Ceph.
+    for_ceph_guests: BTreeMap<InstanceId, Forecast>,
+    /// By a proof that lets all of the host's protected guests be recovered.
+    pub(super) for_all_guests: Forecast,
+}
+
+impl Fences {
+    fn without_ceph(forecast: Forecast) -> Self {
+        Self { for_any_guest: forecast.clone(), for_ceph_guests: BTreeMap::new(), for_all_guests: forecast }
+    }
+
+    /// Returns whether the host would be fenced in a way that lets this guest be recovered.
+    pub(super) fn for_guest(&self, guest: InstanceId) -> &Forecast {
+        self.for_ceph_guests.get(&guest).unwrap_or(&self.for_any_guest)
+    }
 }
 
 pub(super) struct FenceForecaster<'a> {
@@ -49,7 +69,8 @@ pub(super) struct FenceForecaster<'a> {
     observations: &'a Observations,
     settings: Settings,
     voters: Voters<'a>,
-    fallbacks: FallbackForecaster<'a>,
+    ceph: CephForecaster<'a>,
+    feeder: FeederForecaster<'a>,
     /// How many hosts list each ping address.
     pinged: BTreeMap<&'a String, usize>,
     /// The hosts whose inventory may be out of date, each with the reason.
@@ -74,7 +95,8 @@ impl<'a> FenceForecaster<'a> {
             observations,
             settings: state.settings(),
             voters: Voters::of(state, observations, findings),
-            fallbacks: FallbackForecaster::new(state, observations),
+            ceph: CephForecaster::new(state, observations),
+            feeder: FeederForecaster::new(state),
             pinged,
             unheard: unheard.map(|(id, why)| (id.clone(), why)).collect(),
             conditions: conditions.map(|(host, condition)| (&host.id, condition.kind)).collect(),
@@ -94,19 +116,21 @@ impl<'a> FenceForecaster<'a> {
         permission: &Outlook,
         findings: &mut Findings,
     ) -> Fences {
-        self.fallbacks.report_present(host, findings);
+        self.ceph.report_present(host, findings);
+        self.feeder.report_present(host, findings);
         let before = permission.then(&self.check_reporting(host, findings));
         if host.enrolment.is_none() || matches!(host.state, HostState::Fenced { .. }) {
-            return Fences { for_any_guest: Forecast::by(|_| before.clone()), for_ceph_guests: None };
+            return Fences::without_ceph(Forecast::by(|_| before.clone()));
         }
         let surviving = self.voters.surviving(lost);
         // If every controller runs on this host, that is the finding, and not that nobody has checked its devices.
         let checkers = if surviving.is_empty() { self.voters.surviving(&[]) } else { surviving.clone() };
         let levels = Levels::of(host, &self.voters, &checkers, Retries::of(self.state, &self.settings, host));
-        let watchdog = self.fallbacks.watchdog(host, lost);
-        let blocklist = self.fallbacks.blocklist(host, &checkers);
-        let needs_no_level =
-            matches!(watchdog, Some(Ok(_))) || (matches!(blocklist, Some(Ok(_))) && self.fallbacks.covers_all(host));
+        let watchdog = self.feeder.watchdog(host, lost);
+        let ceph = self.ceph.forecast(host, &checkers, findings);
+        let is_ceph_enough =
+            ceph.as_ref().is_some_and(|ceph| ceph.has_no_other_guests && !matches!(ceph.estimate, Some(Err(_))));
+        let needs_no_level = matches!(watchdog, Some(Ok(_))) || is_ceph_enough;
 
         let probes = self.outlook(host, self.check_pings(host), findings);
         let votes = self.outlook(host, self.voters.vote_silent(host, lost), findings);
@@ -118,7 +142,6 @@ impl<'a> FenceForecaster<'a> {
         // A fallback begins once each level has failed.
         let levels_fail = Outlook::After(levels.until_exhausted());
         let watchdog = watchdog.map(|estimate| levels_fail.then(&self.outlook(host, estimate, findings)));
-        let blocklist = blocklist.map(|estimate| levels_fail.then(&self.outlook(host, estimate, findings)));
         let until_read_off = self.until_read_off(host, &levels, &surviving);
         let until_silent = self.until_silent(host);
         let until_hung = self.until_hung(host, &surviving, findings);
@@ -135,28 +158,27 @@ impl<'a> FenceForecaster<'a> {
                 before.then(&proof).then(&probes)
             })
         };
-        let for_ceph_guests = match (&blocklist, &watchdog) {
-            (None, _) => None,
-            (Some(blocklist), None) => Some(forecast_with(Some(blocklist))),
-            (Some(blocklist), Some(watchdog)) => Some(forecast_with(Some(&blocklist.or(watchdog)))),
+        let mut fences = Fences::without_ceph(forecast_with(watchdog.as_ref()));
+        let Some(CephForecast { estimate: Some(estimate), guests, has_no_other_guests }) = ceph else { return fences };
+
+        let forecast_with_ceph = |blocklist: &Outlook| match &watchdog {
+            Some(watchdog) => forecast_with(Some(&blocklist.or(watchdog))),
+            None => forecast_with(Some(blocklist)),
         };
-        Fences { for_any_guest: forecast_with(watchdog.as_ref()), for_ceph_guests }
-    }
-
-    /// Returns whether a host would be fenced in a way that lets this guest be recovered.
-    pub(super) fn for_guest<'f>(&self, fences: &'f Fences, host: &Host, guest: InstanceId) -> &'f Forecast {
-        match &fences.for_ceph_guests {
-            Some(forecast) if self.fallbacks.covers(host, guest) => forecast,
-            Some(_) | None => &fences.for_any_guest,
+        let blocklist = levels_fail.then(&self.outlook(host, estimate, findings));
+        let mut blocks_all = blocklist.clone();
+        for (id, gap) in guests {
+            let clients = match gap {
+                Some(gap) => self.outlook(host, Err(gap), findings),
+                None => AT_ONCE,
+            };
+            blocks_all = blocks_all.then(&clients);
+            fences.for_ceph_guests.insert(id, forecast_with_ceph(&blocklist.then(&clients)));
         }
-    }
-
-    /// Returns whether a host would be fenced in a way that lets all of its protected guests be recovered.
-    pub(super) fn for_all_guests(&self, fences: Fences, host: &Host) -> Forecast {
-        match fences.for_ceph_guests {
-            Some(forecast) if self.fallbacks.covers_all(host) => forecast,
-            Some(_) | None => fences.for_any_guest,
+        if has_no_other_guests {
+            fences.for_all_guests = forecast_with_ceph(&blocks_all);
         }
+        fences
     }
 
     /// Nothing is promised for a host that has trouble already.
@@ -217,13 +239,13 @@ impl<'a> FenceForecaster<'a> {
     /// Returns after how long a host would be voted dead whose kernel stops.
     fn until_hung(&self, host: &Host, surviving: &[&Voter<'_>], findings: &mut Findings) -> Millis {
         let usual = self.until_silent(host);
-        let Some((readers, finding)) = self.fallbacks.count_timer_readers(host, surviving) else { return usual };
+        let Some((readers, finding)) = self.feeder.count_timer_readers(host, surviving) else { return usual };
         if !self.voters.is_majority(readers) {
             // The fence only takes longer, so the gap is reported and breaks no link.
             self.outlook(host, Err(Gap::certain(finding)), findings);
             return usual;
         }
-        usual.min(wait_for_hung_host(&self.settings, usual, self.hears_dumps) + CONFIRM_TIME)
+        usual.min(wait_for_hung_host(&self.settings, usual, self.hears_dumps).max(TIMER_STOPPED_AFTER) + CONFIRM_TIME)
     }
 
     fn check_storm_limit(&self, power_offs: usize, findings: &mut Findings) -> Outlook {

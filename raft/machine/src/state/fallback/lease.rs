@@ -1,11 +1,26 @@
-//! Self-fencing in the state. [`crate::Lease`] has the stages.
+//! The lease that keeps a host's watchdog fed, and the proof by its end (rule 16 in deploy/docs/safety.md).
+//!
+//! | stage | ends when | next |
+//! | --- | --- | --- |
+//! | none | a drilled host gets a protected guest, or a drill begins | `Offered` |
+//! | `Offered` | the feeder reports that it has armed the watchdog | `Armed` |
+//! | `Armed` | the host's fence may use fallbacks, or its drill goes on | `Revoked` |
+//! | `Revoked` | a peer reports that it has overwritten the mailbox | `Closed` |
+//! | `Closed` | the watchdog must have fired | the proof |
+//!
+//! In any stage a lease is released once it is not needed. It is offered anew, in another epoch, if its terms change or
+//! a revoked host is spared.
+//!
+//! Invariant: the wait for the proof begins only when neither the controllers nor the mailbox renew the lease.
 
-use super::{event, is_due, open_fence, update};
+use std::collections::BTreeSet;
+
+use super::{event, may_act, open_fence, update};
 use crate::state::lifecycle::power;
 use crate::state::{Host, HostState, Proof, State, fence};
 use crate::{
-    BootId, ClusterTime, Event, FallbackEvent, FeederOrders, FeederReport, Grant, HostId, Lease, LeaseStage,
-    LeaseStanding, LogIndex, Mailbox, Millis, Rejected, StopKind, Verdict, WATCHDOG_TIMEOUTS,
+    BootId, ClusterTime, DrilledWatchdog, Event, FallbackEvent, FeederOrders, FeederReport, Grant, HostId, Lease,
+    LeaseStage, LeaseStanding, LogIndex, Mailbox, Millis, Rejected, StopKind, Verdict, Version, WATCHDOG_TIMEOUTS,
 };
 
 /// Peers that are asked to overwrite one mailbox.
@@ -16,9 +31,13 @@ const OVERDUE: Millis = Millis(60_000);
 
 /// The next change of a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Next {
-    /// Begin an epoch with this directory and length.
-    Offer(String, Millis),
+pub(crate) enum Transition {
+    /// Begin an epoch of this boot.
+    Offer {
+        boot: BootId,
+        directory: String,
+        length: Millis,
+    },
     Release,
     Revoke,
 }
@@ -34,10 +53,16 @@ impl Host {
         self.agent.as_ref()?.details.as_ref()?.feeder.as_deref()
     }
 
+    pub(super) fn drilled_watchdog(&self) -> Option<&DrilledWatchdog> {
+        self.fallbacks()?.drilled.as_ref()
+    }
+
     /// Returns whether the watchdog that its feeder reports has passed a drill.
     pub fn has_drilled_watchdog(&self) -> bool {
-        let drilled = self.fallbacks().and_then(|fallbacks| fallbacks.drilled.as_ref());
-        drilled.zip(self.feeder()).is_some_and(|(drilled, feeder)| drilled.driver == feeder.driver)
+        match (self.drilled_watchdog(), self.feeder()) {
+            (Some(drilled), Some(feeder)) => drilled.driver == feeder.driver,
+            _ => false,
+        }
     }
 
     /// Returns whether its feeder's last word is that its watchdog is armed, in a boot that may still run.
@@ -66,12 +91,17 @@ impl State {
     /// Returns what the log wants of a host's feeder.
     pub(in crate::state) fn feeder_orders(&self, host: &Host) -> FeederOrders {
         let options = self.fencing_options(host);
-        let revoked =
-            self.hosts_with_revoked_leases().filter(|other| self.revokers(other).any(|peer| peer.id == host.id));
+        let mut revocations = BTreeSet::new();
+        for other in self.hosts_with_revoked_leases() {
+            let Some(lease) = other.lease() else { continue };
+            if self.mailbox_peers(other, &lease.directory_id).take(REVOKERS).any(|peer| peer.id == host.id) {
+                revocations.insert(lease.grant.mailbox.clone());
+            }
+        }
         FeederOrders {
             directory: options.and_then(|options| options.watchdog.0.clone()),
             epoch: host.lease().map(Lease::epoch),
-            revocations: revoked.filter_map(|other| Some(other.lease()?.grant.mailbox.clone())).collect(),
+            revocations,
             bmc_heartbeat: options.is_some_and(|options| options.bmc_heartbeat),
         }
     }
@@ -86,10 +116,6 @@ impl State {
         })
     }
 
-    fn revokers<'a>(&'a self, host: &'a Host) -> impl Iterator<Item = &'a Host> {
-        host.lease().into_iter().flat_map(move |lease| self.mailbox_peers(host, &lease.directory_id)).take(REVOKERS)
-    }
-
     /// Returns whether a host's watchdog is to be armed, if it can be.
     pub(crate) fn wants_watchdog(&self, host: &Host) -> bool {
         if !self.is_armed_for(&host.id) {
@@ -98,108 +124,139 @@ impl State {
         if host.watchdog_drill().is_some() {
             return true;
         }
-        let has_servers =
-            host.agent.as_ref().and_then(|agent| agent.servers()).is_some_and(|all| !all.running.is_empty());
-        let has_guests = has_servers
-            || self.instances_of(&host.id).any(|guest| guest.ha_enabled && guest.state.dies_with_its_owner());
+        let is_stopping = match host.announced_stop() {
+            Some(StopKind::Host) => true,
+            // Without its agent only the mailbox renews the lease, so one stall of that storage would reset the host.
+            Some(StopKind::Agent) => self.version() >= Version::RELEASES_AT_AGENT_STOP,
+            None => false,
+        };
+        if is_stopping || host.maintenance.is_some() {
+            return false;
+        }
         // The guests of a host that is not up may have left, and its old copies must still end.
-        let is_needed = has_guests || host.up_boot().is_none();
-        is_needed && host.maintenance.is_none() && host.announced_stop() != Some(StopKind::Host)
+        host.up_boot().is_none() || self.runs_protected_guest(host)
+    }
+
+    fn runs_protected_guest(&self, host: &Host) -> bool {
+        if let Some(servers) = host.agent.as_ref().and_then(|agent| agent.servers())
+            && !servers.running.is_empty()
+        {
+            return true;
+        }
+        self.instances_of(&host.id).any(|guest| guest.ha_enabled && guest.state.dies_with_its_owner())
     }
 }
 
-fn is_trusted(host: &Host) -> bool {
-    host.fallbacks().is_some_and(|fallbacks| fallbacks.drilled.is_some())
+/// Returns a host's lease if its watchdog has passed a drill. Any other lease proves nothing.
+fn trusted_lease(host: &Host) -> Option<&Lease> {
+    host.drilled_watchdog()?;
+    host.lease()
 }
 
 /// Returns whether a fence could begin with a host's lease.
 pub(super) fn is_usable(host: &Host) -> bool {
-    is_trusted(host) && host.lease().is_some_and(|lease| lease.stage != LeaseStage::Offered)
+    trusted_lease(host).is_some_and(|lease| lease.stage != LeaseStage::Offered)
 }
 
-/// Returns whether a proof by a host's lease is on its way.
-pub(super) fn is_pending(host: &Host, clock: ClusterTime) -> bool {
-    host.lease().filter(|_| is_trusted(host)).is_some_and(|lease| match lease.stage {
+/// Returns whether a proof by a host's lease is on its way, and not overdue.
+pub(super) fn is_proof_expected(host: &Host, clock: ClusterTime) -> bool {
+    let Some(lease) = trusted_lease(host) else { return false };
+    match lease.stage {
         LeaseStage::Offered => false,
         LeaseStage::Armed => true,
         LeaseStage::Revoked => clock.since(lease.since) < OVERDUE,
         // A new leader begins the wait again.
         LeaseStage::Closed => clock.since(lease.since) < lease.wait().times(2) + OVERDUE,
-    })
-}
-
-/// Returns the change of a host's lease that follows from the state.
-pub(crate) fn next(state: &State, host: &Host) -> Option<Next> {
-    let options = state.fencing_options(host);
-    let terms = options.and_then(|options| Some((options.watchdog.0.as_ref()?, options.lease)));
-    let is_drilled = host.watchdog_drill().is_some();
-    let terms = terms.filter(|_| (is_trusted(host) || is_drilled) && state.wants_watchdog(host));
-    let boot = host.agent.as_ref()?.boot;
-    let Some(lease) = host.lease() else {
-        let (directory, length) = terms?;
-        let is_fit = host.feeder()?.problem.is_empty() && (host.has_drilled_watchdog() || is_drilled);
-        return (is_fit && host.up_boot() == Some(boot)).then(|| Next::Offer(directory.clone(), length));
-    };
-    let Some((directory, length)) = terms.filter(|_| lease.grant.mailbox.boot == boot) else {
-        return Some(Next::Release);
-    };
-    let offer = || Next::Offer(directory.clone(), length);
-    match lease.stage {
-        LeaseStage::Armed if is_drilled || is_due(state, host) => Some(Next::Revoke),
-        LeaseStage::Offered | LeaseStage::Armed => {
-            let has_changed = lease.grant.mailbox.directory != *directory || lease.grant.length != length;
-            // A mailbox is never created twice: its revocation might be undone.
-            let is_lost =
-                host.feeder().is_some_and(|feeder| feeder.has_lost_mailbox && feeder.epoch == Some(lease.epoch()));
-            ((has_changed || is_lost) && host.up_boot().is_some() && host.is_heard_by_some_voter(boot)).then(offer)
-        }
-        // It does not wait for the withdrawal of the fence: the lease might not last that long.
-        LeaseStage::Revoked | LeaseStage::Closed => {
-            let is_spared = match host.state {
-                HostState::Fencing { token } => {
-                    state.fence(&token).is_some_and(|fence| state.fence_hold(fence).is_some())
-                }
-                HostState::New | HostState::Up { .. } | HostState::Lost { .. } => !is_drilled,
-                HostState::Fenced { .. } => false,
-            };
-            (is_spared && host.is_heard_by_some_voter(boot)).then(offer)
-        }
     }
 }
 
-pub(super) fn take(state: &mut State, at: LogIndex, host: &Host, next: Next) -> Vec<Event> {
-    let since = state.clock();
-    match next {
-        Next::Release => release(state, &host.id),
-        Next::Offer(directory, length) => {
-            let Some(boot) = host.agent.as_ref().map(|agent| agent.boot) else { return Vec::new() };
-            let grant = Grant { mailbox: Mailbox { directory, host: host.id.clone(), boot, epoch: at }, length };
-            let lease =
-                Lease { grant, stage: LeaseStage::Offered, since, timeout: Millis::ZERO, directory_id: String::new() };
+/// Returns the mailbox directory and the length of the lease that a host should have, if it should have one.
+fn wanted_terms<'a>(state: &'a State, host: &Host) -> Option<(&'a String, Millis)> {
+    let options = state.fencing_options(host)?;
+    let directory = options.watchdog.0.as_ref()?;
+    let may_be_armed = host.drilled_watchdog().is_some() || host.watchdog_drill().is_some();
+    if may_be_armed && state.wants_watchdog(host) { Some((directory, options.lease)) } else { None }
+}
+
+/// Returns the change of a host's lease that follows from the state.
+pub(super) fn next_transition(state: &State, host: &Host) -> Option<Transition> {
+    let boot = host.reported_boot()?;
+    let Some((directory, length)) = wanted_terms(state, host) else {
+        return host.lease().and(Some(Transition::Release));
+    };
+    let is_in_drill = host.watchdog_drill().is_some();
+    let must_offer = match host.lease() {
+        None => {
+            let is_fit = host.feeder()?.problem.is_empty() && (host.has_drilled_watchdog() || is_in_drill);
+            is_fit && host.up_boot() == Some(boot)
+        }
+        Some(lease) if lease.grant.mailbox.boot != boot => return Some(Transition::Release),
+        // A new epoch gives up the proof by the old one, so only a host that is heard gets it.
+        Some(lease) => match lease.stage {
+            LeaseStage::Armed if is_in_drill || may_act(state, host) => return Some(Transition::Revoke),
+            LeaseStage::Offered | LeaseStage::Armed => {
+                let has_other_terms = lease.grant.mailbox.directory != *directory || lease.grant.length != length;
+                let is_outdated = has_other_terms || has_lost_mailbox(host, lease);
+                is_outdated && host.up_boot().is_some() && host.is_heard_by_some_voter(boot)
+            }
+            LeaseStage::Revoked | LeaseStage::Closed => is_spared(state, host) && host.is_heard_by_some_voter(boot),
+        },
+    };
+    if must_offer { Some(Transition::Offer { boot, directory: directory.clone(), length }) } else { None }
+}
+
+/// A lost mailbox needs a new epoch. Creating it again might undo its revocation.
+fn has_lost_mailbox(host: &Host, lease: &Lease) -> bool {
+    host.feeder().is_some_and(|feeder| feeder.has_lost_mailbox && feeder.epoch == Some(lease.epoch()))
+}
+
+/// Returns whether a host with a revoked lease is no longer meant to reset.
+fn is_spared(state: &State, host: &Host) -> bool {
+    match host.state {
+        // It does not wait for the withdrawal of the fence: the lease might not last that long.
+        HostState::Fencing { token } => state.fence(&token).is_some_and(|fence| state.fence_hold(fence).is_some()),
+        HostState::New | HostState::Up { .. } | HostState::Lost { .. } => host.watchdog_drill().is_none(),
+        HostState::Fenced { .. } => false,
+    }
+}
+
+pub(super) fn apply(state: &mut State, at: LogIndex, host: &Host, transition: Transition) -> Vec<Event> {
+    match transition {
+        Transition::Release => release(state, &host.id),
+        Transition::Offer { boot, directory, length } => {
+            let lease = Lease {
+                grant: Grant { mailbox: Mailbox { directory, host: host.id.clone(), boot, epoch: at }, length },
+                stage: LeaseStage::Offered,
+                since: state.clock(),
+                timeout: Millis::ZERO,
+                directory_id: String::new(),
+            };
             update(state, &host.id, |fallbacks| fallbacks.lease = Some(lease));
             Vec::new()
         }
-        Next::Revoke => {
+        Transition::Revoke => {
             enter(state, &host.id, LeaseStage::Revoked);
-            event(state, &host.id, FallbackEvent::LeaseRevoked)
+            vec![event(&host.id, FallbackEvent::LeaseRevoked)]
         }
     }
 }
 
 fn enter(state: &mut State, name: &HostId, stage: LeaseStage) {
-    let since = state.clock();
+    let now = state.clock();
     update(state, name, |fallbacks| {
-        fallbacks.lease = fallbacks.lease.take().map(|lease| Lease { stage, since, ..lease });
+        if let Some(lease) = &mut fallbacks.lease {
+            lease.stage = stage;
+            lease.since = now;
+        }
     });
 }
 
 pub(super) fn release(state: &mut State, name: &HostId) -> Vec<Event> {
-    let was_armed = state.host(name).is_some_and(|host| {
-        let boot = host.agent.as_ref().map(|agent| agent.boot);
-        host.lease().is_some_and(|lease| lease.stage != LeaseStage::Offered && Some(lease.grant.mailbox.boot) == boot)
-    });
+    let Some(host) = state.host(name) else { return Vec::new() };
+    let Some(lease) = host.lease() else { return Vec::new() };
+    let is_armed = lease.stage != LeaseStage::Offered && Some(lease.grant.mailbox.boot) == host.reported_boot();
     update(state, name, |fallbacks| fallbacks.lease = None);
-    if was_armed { event(state, name, FallbackEvent::WatchdogReleased) } else { Vec::new() }
+    if is_armed { vec![event(name, FallbackEvent::WatchdogReleased)] } else { Vec::new() }
 }
 
 /// Ends every lease. A restored cluster begins with a disarm, so no proof rests on a lease whose release it has lost.
@@ -210,30 +267,45 @@ pub(in crate::state) fn release_all(state: &mut State) -> Vec<Event> {
 
 /// Takes in what a feeder has done: armed its own watchdog, or overwritten the mailboxes of others.
 pub(super) fn reported(state: &mut State, name: &HostId) -> Vec<Event> {
-    let Some((host, feeder)) = state.host(name).and_then(|host| Some((host, host.feeder()?.clone()))) else {
-        return Vec::new();
-    };
-    let is_armed = host.lease().is_some_and(|lease| {
-        let is_its_boot = host.agent.as_ref().is_some_and(|agent| agent.boot == lease.grant.mailbox.boot);
-        lease.stage == LeaseStage::Offered && feeder.epoch == Some(lease.epoch()) && is_its_boot
-    });
+    let Some(host) = state.host(name) else { return Vec::new() };
+    let Some(feeder) = host.feeder().cloned() else { return Vec::new() };
     let mut events = Vec::new();
-    if is_armed && WATCHDOG_TIMEOUTS.contains(&feeder.timeout) && !feeder.directory_id.is_empty() {
-        enter(state, name, LeaseStage::Armed);
-        update(state, name, |fallbacks| {
-            if let Some(lease) = &mut fallbacks.lease {
-                (lease.timeout, lease.directory_id) = (feeder.timeout, feeder.directory_id.clone());
-            }
-        });
-        events.extend(event(state, name, FallbackEvent::WatchdogArmed(feeder.timeout)));
+    if let Some(offer) = host.lease()
+        && has_taken_offer(host, offer, &feeder)
+    {
+        let armed = Lease {
+            grant: offer.grant.clone(),
+            stage: LeaseStage::Armed,
+            since: state.clock(),
+            timeout: feeder.timeout,
+            directory_id: feeder.directory_id,
+        };
+        update(state, name, |fallbacks| fallbacks.lease = Some(armed));
+        events.push(event(name, FallbackEvent::WatchdogArmed(feeder.timeout)));
     }
-    let revoked = state.hosts_with_revoked_leases().filter_map(|other| Some((other.id.clone(), other.lease()?)));
-    let closed = revoked.filter(|(_, lease)| feeder.revoked.contains(&lease.epoch()));
-    for (other, wait) in Vec::from_iter(closed.map(|(other, lease)| (other, lease.wait()))) {
+
+    let mut closed = Vec::new();
+    for other in state.hosts_with_revoked_leases() {
+        if let Some(lease) = other.lease()
+            && feeder.revoked.contains(&lease.epoch())
+        {
+            closed.push((other.id.clone(), lease.wait()));
+        }
+    }
+    for (other, wait) in closed {
         enter(state, &other, LeaseStage::Closed);
-        events.extend(event(state, &other, FallbackEvent::MailboxClosed(wait)));
+        events.push(event(&other, FallbackEvent::MailboxClosed(wait)));
     }
     events
+}
+
+/// Returns whether a feeder has armed its watchdog under an offered lease, with values that a proof can rest on.
+fn has_taken_offer(host: &Host, lease: &Lease, feeder: &FeederReport) -> bool {
+    lease.stage == LeaseStage::Offered
+        && feeder.epoch == Some(lease.epoch())
+        && host.reported_boot() == Some(lease.grant.mailbox.boot)
+        && WATCHDOG_TIMEOUTS.contains(&feeder.timeout)
+        && !feeder.directory_id.is_empty()
 }
 
 /// Returns a host's lease if both its channels were closed long enough ago.
@@ -241,32 +313,46 @@ pub(crate) fn run_out(host: &Host, clock: ClusterTime) -> Option<&Lease> {
     host.lease().filter(|lease| lease.stage == LeaseStage::Closed && clock.since(lease.since) >= lease.wait())
 }
 
-/// Returns whether a lease that has run out would prove something that is not proven yet.
-pub(crate) fn is_awaited(state: &State, host: &Host) -> bool {
-    let boot = host.lease().map(|lease| lease.grant.mailbox.boot);
-    let is_open = open_fence(state, host).is_some_and(|fence| fence.boot == boot);
-    is_trusted(host)
-        && (is_open || host.blocklisting().is_some_and(|all| all.is_only_proof() && Some(all.boot) == boot))
+fn check_run_out<'a>(state: &State, host: &'a Host, epoch: LogIndex) -> Result<&'a Lease, Rejected> {
+    match run_out(host, state.clock()) {
+        Some(lease) if lease.epoch() == epoch => Ok(lease),
+        Some(_) | None => Err(Rejected::NoParent(epoch)),
+    }
 }
 
+/// Returns whether a lease that has run out would prove something that is not proven yet.
+pub(crate) fn is_awaited(state: &State, host: &Host) -> bool {
+    let Some(lease) = trusted_lease(host) else { return false };
+    let boot = lease.grant.mailbox.boot;
+    let is_fence_open = open_fence(state, host).is_some_and(|fence| fence.boot == Some(boot));
+    let is_only_blocklisted = host.blocklisting().is_some_and(|record| record.is_only_proof() && record.boot == boot);
+    is_fence_open || is_only_blocklisted
+}
+
+/// Takes the end of a lease as the proof that its boot is over.
 pub(super) fn expire(state: &mut State, at: LogIndex, host: &Host, epoch: LogIndex) -> Result<Vec<Event>, Rejected> {
-    let lease = run_out(host, state.clock()).filter(|lease| lease.epoch() == epoch && is_awaited(state, host));
-    let (lease, token) = lease.zip(host.fence()).ok_or(Rejected::NoParent(epoch))?;
+    let lease = check_run_out(state, host, epoch)?;
+    let token = host.fence().ok_or(Rejected::NoParent(epoch))?;
+    if !is_awaited(state, host) {
+        return Err(Rejected::NoParent(epoch));
+    }
     if host.is_only_blocklisted() {
         return Ok(power::proven_over(state, &host.id));
     }
     Ok(fence::prove(state, at, token, Proof::LeaseExpired { waited: lease.wait() }, LogIndex::default()))
 }
 
+/// Takes the leader's word that a host is still heard after the end of its lease.
 pub(super) fn refute(state: &mut State, host: &Host, epoch: LogIndex) -> Result<Vec<Event>, Rejected> {
-    run_out(host, state.clock()).filter(|lease| lease.epoch() == epoch).ok_or(Rejected::NoParent(epoch))?;
-    let mut events = distrust(state, &host.id);
-    events.extend(super::watchdog_drill::fail(state, &host.id, "the host ran on after its lease had run out"));
-    Ok(events)
+    check_run_out(state, host, epoch)?;
+    Ok(super::watchdog_drill::fail_as_late(state, &host.id))
 }
 
 /// Ends the trust in a watchdog that has not reset its host. Only another drill restores it.
 pub(in crate::state) fn distrust(state: &mut State, name: &HostId) -> Vec<Event> {
-    update(state, name, |fallbacks| (fallbacks.drilled, fallbacks.lease) = (None, None));
-    event(state, name, FallbackEvent::WatchdogDistrusted)
+    update(state, name, |fallbacks| {
+        fallbacks.drilled = None;
+        fallbacks.lease = None;
+    });
+    vec![event(name, FallbackEvent::WatchdogDistrusted)]
 }

@@ -1,14 +1,34 @@
-//! Watchdog drills: the lease of an empty host in maintenance is granted and revoked as in a fence, and the host must
-//! come back in a new boot.
+//! Watchdog drills: the lease of an empty host in maintenance is granted and revoked as in a fence.
+//!
+//! | the old boot ended | result, once the host is back |
+//! | --- | --- |
+//! | before its lease did | The drill fails, because something else has reset the host. |
+//! | after that, and within the time that a proof assumes | The drill passes. |
+//! | later | The drill fails, and the watchdog is distrusted. |
+//!
+//! Invariant (rule 17 in deploy/docs/safety.md): from cluster version 6 on, a reboot at another time passes no drill.
 
 use super::{event, lease, update};
 use crate::policy::access::{self, VoteCount};
 use crate::state::lifecycle::drill;
-use crate::state::{Host, State};
+use crate::state::{CastVote, Host, State};
 use crate::{
-    ClusterTime, DrilledWatchdog, Event, FallbackEvent, HostId, LeaseStage, LogIndex, ORDER_LIFE, Rejected, WallMillis,
-    WatchdogDrill,
+    ClusterTime, DrilledWatchdog, Event, FallbackEvent, HostId, Lease, LeaseStage, LogIndex, Millis, ORDER_LIFE,
+    RENEWAL_INTERVAL, Rejected, Uncertainty, Verdict, Version, WallMillis, WatchdogDrill,
 };
+
+/// The last renewal is at most this much older than the entry that closes the mailbox, with time for the peer's report.
+const LAST_RENEWAL_AGE_MAX: Millis = Millis(RENEWAL_INTERVAL.0 + 3000);
+
+/// How a drill ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Passed,
+    /// The watchdog did not reset the host in time.
+    Late,
+    /// The drill has shown nothing, for this reason.
+    Failed(&'static str),
+}
 
 impl Host {
     /// Returns the drill of its watchdog that is under way.
@@ -31,7 +51,10 @@ pub(super) fn start(state: &mut State, at: LogIndex, host: &Host) -> Result<Vec<
         return refuse("its segment has no self-fencing; run 'quorumfence segment set SEGMENT --watchdog-fencing DIR'");
     }
     let is_idle = host.life.power.is_none() && VoteCount::of(state, host, state.clock()).is_heard();
-    let Some(boot) = host.up_boot().filter(|_| is_idle) else { return refuse("it must be up and sending heartbeats") };
+    let boot = match host.up_boot() {
+        Some(boot) if is_idle => boot,
+        Some(_) | None => return refuse("it must be up and sending heartbeats"),
+    };
     let Some(feeder) = host.feeder() else {
         return refuse("its agent reaches no feeder; see 'systemctl status quorumfence-feeder' there");
     };
@@ -52,54 +75,137 @@ pub(super) fn start(state: &mut State, at: LogIndex, host: &Host) -> Result<Vec<
         return refuse(&format!("it is not in maintenance; run 'quorumfence host drain {name}'"));
     }
     let drill = WatchdogDrill { at, began: state.clock(), boot, driver: feeder.driver.clone() };
-    update(state, name, |fallbacks| (fallbacks.drill, fallbacks.lease) = (Some(drill), None));
-    Ok(event(state, name, FallbackEvent::DrillStarted))
+    update(state, name, |fallbacks| {
+        fallbacks.drill = Some(drill);
+        fallbacks.lease = None;
+    });
+    Ok(vec![event(name, FallbackEvent::DrillStarted)])
+}
+
+/// Notes when a drilled host fell silent. The votes say so only until they hear its next boot.
+pub(in crate::state) fn note_votes(state: &mut State, name: &HostId) {
+    let Some(host) = state.host(name) else { return };
+    let Some(drill) = host.watchdog_drill() else { return };
+    let Some(cluster) = state.cluster().filter(|cluster| cluster.version >= Version::TIMES_DRILLS) else { return };
+    let hearing = host.votes.values().filter(|vote| vote.verdict == Verdict::Alive { boot: drill.boot }).count();
+    let last_signs = Vec::from_iter(host.votes.values().filter_map(last_sign_of_life));
+    let silent_since = if hearing >= cluster.majority() {
+        None
+    } else if last_signs.len() >= cluster.majority() && host.fallback_evidence().drill_silent_since.is_none() {
+        last_signs.into_iter().max()
+    } else {
+        return;
+    };
+    update(state, name, |fallbacks| fallbacks.evidence.drill_silent_since = silent_since);
+}
+
+/// Returns when a voter last heard from a host that is silent to it now.
+fn last_sign_of_life(vote: &CastVote) -> Option<ClusterTime> {
+    if let Verdict::Alive { .. }
+    | Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing) = vote.verdict
+    {
+        return None;
+    }
+    let ages = [vote.evidence.heartbeat_age, vote.evidence.ping_age, vote.evidence.health_age];
+    Some(match ages.into_iter().flatten().min() {
+        Some(age) => ClusterTime(vote.clock.0.saturating_sub(age.0)),
+        // A voter that has restarted cannot show that the host lived for any time.
+        None => ClusterTime::default(),
+    })
 }
 
 /// Returns how a host's drill ends now, if it does.
-pub(super) fn ending(state: &State, host: &Host, clock: ClusterTime) -> Option<Result<(), &'static str>> {
+pub(super) fn ending(state: &State, host: &Host, clock: ClusterTime) -> Option<Ending> {
     let drill = host.watchdog_drill()?;
     let closed = host.lease().filter(|lease| lease.stage == LeaseStage::Closed);
-    let has_rebooted = host.agent.as_ref().is_some_and(|agent| agent.boot != drill.boot);
     if host.announced_stop().is_some() {
-        return Some(Err("its agent was stopped or the host shut down, so nothing shows that the watchdog works"));
+        return Some(Ending::Failed(
+            "its agent was stopped or the host shut down, so nothing shows that the watchdog works",
+        ));
     }
-    if has_rebooted {
-        return Some(closed.map(drop).ok_or("the host rebooted before its lease was revoked"));
+    if host.reports_another_boot_than(drill.boot) {
+        return Some(match closed {
+            None => Ending::Failed("the host rebooted before its lease was revoked"),
+            Some(_) if state.version() < Version::TIMES_DRILLS => Ending::Passed,
+            // A host that no majority has missed was alive until a moment ago.
+            Some(lease) => judge_time(lease, host.fallback_evidence().drill_silent_since.unwrap_or(clock)),
+        });
     }
     if !state.is_armed_for(&host.id) || !host.is_without_guests() {
-        return Some(Err("the cluster was disarmed, or the host got a guest"));
+        return Some(Ending::Failed("the cluster was disarmed, or the host got a guest"));
     }
-    let failure = match (closed, host.lease().map(|lease| lease.stage)) {
-        (Some(lease), _) if clock.since(lease.since) < lease.wait() + state.stop_grace(host) => return None,
-        (Some(_), _) => "the host did not come back in a new boot, so it may be off",
-        _ if clock.since(drill.began) < ORDER_LIFE => return None,
-        (None, Some(LeaseStage::Armed)) => "no quorum would be left without the host",
-        (None, Some(LeaseStage::Revoked)) => "no other host could overwrite its mailbox",
-        (None, _) => "its feeder did not arm the watchdog; 'journalctl -u quorumfence-feeder' there says why",
+
+    let deadline = match closed {
+        Some(lease) => lease.since.after(lease.wait() + state.stop_grace(host)),
+        None => drill.began.after(ORDER_LIFE),
     };
-    Some(Err(failure))
+    if clock < deadline {
+        return None;
+    }
+    Some(Ending::Failed(match host.lease().map(|lease| lease.stage) {
+        None | Some(LeaseStage::Offered) => {
+            "its feeder did not arm the watchdog; 'journalctl -u quorumfence-feeder' there says why"
+        }
+        Some(LeaseStage::Armed) => "no quorum would be left without the host",
+        Some(LeaseStage::Revoked) => "no other host could overwrite its mailbox",
+        Some(LeaseStage::Closed) => "the host did not come back in a new boot, so it may be off",
+    }))
 }
 
-pub(super) fn end(state: &mut State, date: WallMillis, host: &Host, ending: Result<(), &str>) -> Vec<Event> {
-    if let Err(why) = ending {
-        return fail(state, &host.id, why);
+/// Judges the time at which a host died, after the mailbox of its lease was closed.
+fn judge_time(lease: &Lease, died: ClusterTime) -> Ending {
+    let lived = died.since(lease.since);
+    let length = lease.grant.length;
+    // The lease is certainly over after its length. Only a device with a very short timeout may rightly fire sooner.
+    let shortest_life = length.min(length + lease.timeout - LAST_RENEWAL_AGE_MAX);
+    if lived < shortest_life {
+        Ending::Failed(
+            "the host was not heard until the end of its lease, so something else has reset it; see its kernel's and its BMC's logs",
+        )
+    } else if lived > Lease::longest_life(length, lease.timeout) {
+        Ending::Late
+    } else {
+        Ending::Passed
     }
-    let driver = host.watchdog_drill().map(|drill| drill.driver.clone()).unwrap_or_default();
-    update(state, &host.id, |fallbacks| {
-        (fallbacks.drill, fallbacks.lease) = (None, None);
-        fallbacks.drilled = Some(DrilledWatchdog { driver: driver.clone(), date });
-    });
-    event(state, &host.id, FallbackEvent::DrillPassed(driver))
+}
+
+pub(super) fn end(state: &mut State, date: WallMillis, host: &Host, ending: Ending) -> Vec<Event> {
+    match ending {
+        Ending::Failed(why) => fail(state, &host.id, why),
+        Ending::Late => fail_as_late(state, &host.id),
+        Ending::Passed => {
+            let Some(WatchdogDrill { driver, .. }) = take_drill(state, &host.id) else { return Vec::new() };
+            update(state, &host.id, |fallbacks| {
+                fallbacks.lease = None;
+                fallbacks.drilled = Some(DrilledWatchdog { driver: driver.clone(), date });
+            });
+            vec![event(&host.id, FallbackEvent::DrillPassed(driver))]
+        }
+    }
+}
+
+/// Distrusts the watchdog of a host that has outlived its lease, and ends its drill if it has one.
+pub(super) fn fail_as_late(state: &mut State, name: &HostId) -> Vec<Event> {
+    let mut events = lease::distrust(state, name);
+    events.extend(fail(state, name, "the host ran on after its lease had run out"));
+    events
 }
 
 /// Ends a host's drill, if it has one. The release spares the host if it is still running.
 pub(in crate::state) fn fail(state: &mut State, name: &HostId, why: &str) -> Vec<Event> {
-    if state.host(name).and_then(Host::watchdog_drill).is_none() {
+    if take_drill(state, name).is_none() {
         return Vec::new();
     }
-    update(state, name, |fallbacks| fallbacks.drill = None);
     let mut events = lease::release(state, name);
-    events.extend(event(state, name, FallbackEvent::DrillFailed(why.into())));
+    events.push(event(name, FallbackEvent::DrillFailed(why.into())));
     events
+}
+
+fn take_drill(state: &mut State, name: &HostId) -> Option<WatchdogDrill> {
+    let drill = state.host(name)?.watchdog_drill()?.clone();
+    update(state, name, |fallbacks| {
+        fallbacks.drill = None;
+        fallbacks.evidence.drill_silent_since = None;
+    });
+    Some(drill)
 }

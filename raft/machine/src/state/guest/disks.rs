@@ -81,6 +81,22 @@ impl State {
         None
     }
 
+    /// Returns what is wrong with each guest or server whose RBD image another machine writes, as Ceph's locks show.
+    pub(super) fn second_ceph_writers(&self) -> BTreeMap<InstanceId, String> {
+        let mut problems = BTreeMap::new();
+        for host in self.hosts().filter(|host| host.up_boot().is_some()) {
+            for (id, clients) in host.ceph_usage().into_iter().flat_map(|usage| &usage.guests) {
+                let Some(address) = clients.second_writers.first() else { continue };
+                let writer = match self.hosts().find(|other| other.has_used_ceph_address(address)) {
+                    Some(other) => format!("{} at {address}", other.id),
+                    None => format!("a machine at {address}"),
+                };
+                problems.insert(*id, format!("runs on {}, and {writer} writes its RBD image too", host.id));
+            }
+        }
+        problems
+    }
+
     /// Returns what is wrong with each running guest that writes a disk of another running guest.
     pub(super) fn double_writers(&self) -> BTreeMap<InstanceId, String> {
         let mut first_writers: BTreeMap<(Scope<'_>, &str), &Instance> = BTreeMap::new();

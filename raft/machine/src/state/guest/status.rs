@@ -106,7 +106,8 @@ impl State {
     pub fn guest_problems(&self) -> Vec<GuestProblem> {
         let running_copies = self.running_copies();
         let parked = parked_reasons(self);
-        let mut double_writers = self.double_writers();
+        let mut double_writers = self.second_ceph_writers();
+        double_writers.extend(self.double_writers());
         let mut cache = PeerObstacleCache::new();
 
         let mut problems = self.server_problems();
@@ -130,6 +131,17 @@ impl State {
                 if let Some(text) = text {
                     problems.push(GuestProblem { instance: guest.id, name: guest.name.clone(), kind, text });
                 }
+            }
+        }
+        // Those that are left are Nova's servers.
+        for (instance, text) in double_writers {
+            if !problems.iter().any(|known| known.instance == instance && known.kind == ProblemKind::RunsTwice) {
+                problems.push(GuestProblem {
+                    instance,
+                    name: instance.to_string(),
+                    kind: ProblemKind::RunsTwice,
+                    text,
+                });
             }
         }
         problems.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));

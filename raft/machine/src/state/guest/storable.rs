@@ -33,6 +33,9 @@ impl State {
                 Arc::make_mut(guest).notes = Added::default();
             }
         }
+        if !self.knows_ceph_clients() && report.has_fallback_evidence() {
+            report.to_mut().strip_fallback_evidence();
+        }
         report
     }
 }
@@ -66,6 +69,23 @@ impl AgentReport {
     /// Returns whether the report needs [`Version::HAS_FALLBACKS`].
     fn has_feeder_report(&self) -> bool {
         self.details.as_ref().is_some_and(|host| host.feeder.is_some())
+    }
+
+    /// Returns whether the report needs [`Version::KNOWS_CEPH_CLIENTS`], which is also [`Version::TIMES_DRILLS`].
+    fn has_fallback_evidence(&self) -> bool {
+        let Some(host) = self.details.as_ref() else { return false };
+        let has_ceph_usage = host.storage.iter().any(|storage| !storage.ceph.is_unset());
+        has_ceph_usage || host.feeder.iter().any(|feeder| !feeder.notes.is_unset())
+    }
+
+    fn strip_fallback_evidence(&mut self) {
+        let Some(host) = self.details.as_mut().map(Arc::make_mut) else { return };
+        if let Some(storage) = host.storage.as_mut() {
+            storage.ceph = Added::default();
+        }
+        if let Some(feeder) = host.feeder.as_mut() {
+            feeder.notes = Added::default();
+        }
     }
 
     fn details_of_guests(&self) -> impl Iterator<Item = &GuestDetails> {

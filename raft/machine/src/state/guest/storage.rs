@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl AgentFacts {
-    fn storage(&self) -> Option<&StorageReport> {
+    pub(in crate::state) fn storage(&self) -> Option<&StorageReport> {
         self.details.as_ref()?.storage.as_ref()
     }
 }
@@ -27,9 +27,12 @@ impl Host {
         self.agent.as_ref()?.storage()
     }
 
-    fn ceph_addresses(&self) -> impl Iterator<Item = &String> {
-        let readings = self.storage().into_iter().flat_map(|report| report.stores.values());
-        readings.map(|reading| &reading.client_address).filter(|address| !address.is_empty())
+    /// Returns the addresses whose clients a fence of this host has stopped.
+    fn fenced_ceph_addresses(&self) -> BTreeSet<String> {
+        match self.blocklisting() {
+            Some(record) if record.is_only_proof() => record.addresses.clone(),
+            Some(_) | None => self.fixed_ceph_addresses(),
+        }
     }
 }
 
@@ -98,6 +101,7 @@ impl State {
             dead_clients: self.dead_clients(guest),
             is_cancelled: guest.is_start_cancelled(),
             conflict: self.disk_conflict(guest),
+            refuses_other_locks: guest.recovery.is_some() && self.blocklisted_hosts_of(guest).next().is_some(),
         }
     }
 
@@ -107,7 +111,8 @@ impl State {
             return BTreeSet::new();
         };
         // The fence is not the owner's if a target died while it started the guest.
-        self.dead_addresses([&guest.owner, &fence.host].into_iter().filter_map(|id| self.host(id)))
+        let dead_hosts = [&guest.owner, &fence.host].into_iter().filter_map(|id| self.host(id));
+        self.dead_addresses(dead_hosts.chain(self.blocklisted_hosts_of(guest)))
     }
 
     /// Returns the addresses by which Ceph knows these hosts, except for those that a host which may be alive uses.
@@ -115,12 +120,12 @@ impl State {
         &self,
         former_hosts: impl Iterator<Item = &'a Host>,
     ) -> BTreeSet<String> {
-        let mut addresses: BTreeSet<String> = former_hosts.flat_map(Host::ceph_addresses).cloned().collect();
+        let mut addresses: BTreeSet<String> = former_hosts.flat_map(Host::fenced_ceph_addresses).collect();
         // A former host may have booted again, and hosts behind a NAT share one address.
         for host in self.hosts() {
             let Some(agent) = &host.agent else { continue };
             if !recovery::is_boot_over(self, host, agent.boot) {
-                for address in host.ceph_addresses() {
+                for address in host.all_ceph_addresses() {
                     addresses.remove(address);
                 }
             }

@@ -23,7 +23,7 @@ use crate::state::{Host, State, fence};
 use crate::{
     BootId, Change, ClusterTime, ControllerId, Drill, DrillFailure, DrillPhase, DrillRecord, Event, HostEvent,
     HostStep, LogIndex, Millis, ORDER_LIFE, Outcome, Power, PowerWork, Reason, Refusal, Rejected, Reply, Trust,
-    Verdict, WallMillis, Wiring,
+    Verdict, Version, WallMillis, Wiring,
 };
 
 /// Pause before each power-on through the BMC, which has to boot after its outlets came back.
@@ -309,7 +309,7 @@ fn late_delivery(state: &State, host: &Host, level: u8) -> Millis {
 pub(super) fn result(
     state: &mut State,
     at: LogIndex,
-    host: Host,
+    mut host: Host,
     mut drill: Drill,
     outcome: &Outcome<()>,
 ) -> Vec<Event> {
@@ -328,6 +328,11 @@ pub(super) fn result(
         DrillPhase::Ready | DrillPhase::Off => {
             drill.off_took = clock.since(drill.since);
             drill.failure = if succeeded { None } else { Some(DrillFailure::PowerOff) };
+            if *outcome == Outcome::Refused(Refusal::StillRuns) && state.version() >= Version::TIMES_DRILLS {
+                // The host's own BMC read On while the level was off.
+                drill.failure = Some(DrillFailure::StillRuns);
+                refute(state, at, &mut host, drill.level);
+            }
             // A power-off that failed may still have taken effect, so the power is restored either way.
             let drill = enter(state, at, drill, DrillPhase::On);
             store_drill(state, host, drill, Some(what))

@@ -249,7 +249,7 @@ pub(in crate::state) fn proven_over(state: &mut State, name: &HostId) -> Vec<Eve
         // Only heartbeats after this moment can refute the new proof.
         fence.control.proven = clock;
     }
-    fallback::boot_ended(state, name)
+    fallback::blocklist::boot_ended(state, name)
 }
 
 /// Returns whether the segment's policy wants a fenced host powered on now.

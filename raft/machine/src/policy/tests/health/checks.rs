@@ -253,3 +253,29 @@ fn two_hosts_need_a_witness_that_reaches_the_bmcs_and_serves_no_mailboxes() {
     site.break_bmc(3, 2);
     assert_eq!(site.texts(Code::WeakWitness), ["the witness controller-3 cannot read the power of host2"]);
 }
+
+#[test]
+fn old_drills_and_a_crash_kernel_are_named_and_need_nobody() {
+    use crate::{Added, DrillRecord, DrilledWatchdog, Fallbacks, FeederReport, Version, WallMillis, WatchdogNotes};
+    let mut site = Site::new();
+    site.edit_host(1, |row| {
+        let outlet = &mut row.enrolment.as_mut().unwrap().levels[0].devices[0];
+        outlet.identity = None;
+        *outlet.details.status.wiring = Wiring::Drilled;
+        outlet.details.status.drill =
+            Some(DrillRecord { at: WallMillis(1), off_took: Millis(1), boot_took: Millis(1) });
+        let drilled = Some(DrilledWatchdog { driver: "iTCO_wdt".into(), date: WallMillis(2) });
+        *row.life.fallbacks = Some(Box::new(Fallbacks { drilled, ..Fallbacks::default() }));
+    });
+    let notes = Added(WatchdogNotes { has_crash_kernel: true, ..WatchdogNotes::default() });
+    let feeder = FeederReport { driver: "iTCO_wdt".into(), notes, ..FeederReport::default() };
+    site.edit_details(1, |details| *details.feeder = Some(Box::new(feeder)));
+    assert_eq!(site.texts(Code::DrillOutdated), NONE);
+
+    site.edit_cluster(|cluster| cluster.version = Version(5));
+    site.rig.ok(crate::Change::ClusterUpgrade { to: Version::NEWEST });
+    let old = |what| format!("{what} of host host1 has passed only a drill of an earlier release");
+    assert_eq!(site.texts(Code::DrillOutdated), [old("the watchdog"), old("level 1")]);
+    assert_eq!(site.found(Code::DumpCutShort).len(), 1);
+    assert!(!site.health().needs_person());
+}

@@ -72,17 +72,23 @@ fn the_advice_names_a_cancelled_fence() {
 
 #[test]
 fn a_host_without_a_device_is_unfenceable_only_if_it_has_no_fallback_either() {
-    let is_unfenceable = |opt_in: fn(&mut crate::Segment)| {
+    const FSID: &str = "0a1b2c3d-0000-4000-8000-00000000abcd";
+    let is_unfenceable = |version, opt_in: fn(&mut crate::Segment)| {
         let mut site = unclear(Uncertainty::Waiting);
+        site.edit_cluster(|cluster| cluster.version = crate::Version(version));
+        let mut reading = crate::StoreReading::identified(crate::ceph_identity(FSID));
+        reading.client_address = "192.0.2.1".into();
+        let stores = [(crate::Store::Ceph(Default::default()), reading)].into();
+        site.edit_details(1, |details| *details.storage = Some(crate::StorageReport { stores, ..Default::default() }));
         site.edit_segment(opt_in);
         site.edit_host(1, |row| row.enrolment.as_mut().unwrap().levels.clear());
         advice(site.wait(2), Code::Silent).starts_with("The cluster cannot fence it")
     };
-    assert!(!is_unfenceable(
-        |segment| segment.policy.fencing.ceph = "0a1b2c3d-0000-4000-8000-00000000abcd".parse().unwrap()
-    ));
-    assert!(is_unfenceable(|segment| segment.policy.fencing.bmc_heartbeat = true));
-    assert!(is_unfenceable(|segment| segment.policy.fencing.watchdog.0 = Some("/srv/mailboxes".into())), "no drill");
+    let with_ceph = |segment: &mut crate::Segment| segment.policy.fencing.ceph = FSID.parse().unwrap();
+    assert!(!is_unfenceable(5, with_ceph));
+    assert!(is_unfenceable(6, with_ceph), "it has no guest on Ceph");
+    assert!(is_unfenceable(6, |segment| segment.policy.fencing.bmc_heartbeat = true));
+    assert!(is_unfenceable(6, |segment| segment.policy.fencing.watchdog.0 = Some("/srv/mailboxes".into())), "no drill");
 }
 
 #[test]

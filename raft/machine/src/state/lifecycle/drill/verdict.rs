@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | fell silent | runs on | The drill goes on. |
 //! | fell silent | fell silent | The level is distrusted, unless it names its machine by UUID, as a BMC does. |
+//! | announced a stop | | The drill fails, since it has shown nothing. |
 //! | runs on | runs on | The level is distrusted. |
 //! | runs on | fell silent | The level and the other host's outlets are distrusted. |
 //!
@@ -14,7 +15,7 @@ use crate::policy::access::VoteCount;
 use crate::policy::silence_min;
 use crate::state::lifecycle::wiring;
 use crate::state::{Host, State};
-use crate::{Drill, DrillFailure, Event, HostEvent, HostId, LogIndex, Trust};
+use crate::{Drill, DrillFailure, Event, HostEvent, HostId, LogIndex, Trust, Version};
 
 /// Finds out which hosts the power-off has stopped, before the power returns. The caller stores `host` and `drill`.
 pub(super) fn judge(state: &mut State, at: LogIndex, host: &mut Host, drill: &mut Drill) -> Vec<Event> {
@@ -22,6 +23,10 @@ pub(super) fn judge(state: &mut State, at: LogIndex, host: &mut Host, drill: &mu
     if survived {
         drill.failure = Some(DrillFailure::StillRuns);
         refute(state, at, host, drill.level);
+    }
+    if host.announced_stop().is_some() && state.version() >= Version::TIMES_DRILLS {
+        // A host that loses its power announces nothing, so this silence has another cause.
+        drill.failure.get_or_insert(DrillFailure::PowerOff);
     }
     if !state.confirms_levels() {
         return Vec::new();

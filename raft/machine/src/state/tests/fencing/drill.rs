@@ -1,11 +1,11 @@
 //! Fence drills: each fencing level switches an empty host off and on.
 
 use crate::policy::access;
-use crate::state::tests::hosts::lifecycle::lead;
+use crate::state::tests::hosts::lifecycle::{announce, lead};
 use crate::state::tests::rig::{Rig, boot, host};
 use crate::{
     Change, ControllerId, Doubt, DrillFailure, DrillPhase, DrillRecord, Event, Hold, Host, HostEvent, HostStep, Millis,
-    Outcome, Power, PowerWork, Reason, Rejected, Reply, Trust, Verdict, WallMillis, Wiring,
+    Outcome, Power, PowerWork, Reason, Refusal, Rejected, Reply, StopKind, Trust, Verdict, WallMillis, Wiring,
 };
 
 const DONE: Outcome<()> = Outcome::Observed(());
@@ -268,4 +268,24 @@ fn a_host_that_boots_after_a_power_on_without_a_result_passes_the_drill() {
     switch(&mut rig, Power::On, DONE);
     come_back(&mut rig, 11);
     assert_eq!((phase(&rig), first(&rig).levels()[1].wiring()), (None, Some(Wiring::Drilled)));
+}
+
+#[test]
+fn a_host_that_announced_its_stop_passes_no_level() {
+    let mut rig = started(Some(0));
+    switch(&mut rig, Power::Off, DONE);
+    announce(&mut rig, 1, Some(StopKind::Agent));
+    rig.vote_all(1, Verdict::Unreachable);
+    switch(&mut rig, Power::On, DONE);
+    assert_eq!(rig.last_event(), failed(0, DrillFailure::PowerOff));
+}
+
+#[test]
+fn a_level_is_distrusted_if_the_hosts_bmc_read_on_while_it_was_off() {
+    let mut rig = started(Some(1));
+    switch(&mut rig, Power::Off, Outcome::Refused(Refusal::StillRuns));
+    rig.vote_all(1, Verdict::Unreachable);
+    switch(&mut rig, Power::On, DONE);
+    assert_eq!(rig.last_event(), failed(1, DrillFailure::StillRuns));
+    assert!(first(&rig).levels()[1].is_distrusted());
 }

@@ -1,12 +1,36 @@
-//! Ceph fencing and self-fencing: what is refused. The scenarios under `chaos/scenarios/dark` show them at work.
+//! Ceph fencing and self-fencing. The scenarios under `chaos/scenarios/dark` show them at work.
 
-use crate::state::tests::rig::{Rig, host, operator};
+mod blocklist;
+mod watchdog;
+
+use crate::state::tests::hosts::lifecycle::lead;
+use crate::state::tests::rig::{Rig, boot, host, instance, operator};
 use crate::{
-    Added, CephPool, Change, FallbackStep, FencingPatch, HostDetails, HostStep, LogIndex, Millis, PolicyChange,
-    Rejected, Segment, SegmentPatch, StorageReport, Store, StoreReading, ceph_identity,
+    Added, CephPool, Change, ControllerId, Event, FallbackStep, FencingPatch, Host, HostDetails, HostStep, LogIndex,
+    Millis, PolicyChange, Rejected, Segment, SegmentPatch, StorageReport, Store, StoreReading, Version, ceph_identity,
 };
 
 const FSID: &str = "0a1b2c3d-0000-4000-8000-00000000abcd";
+
+fn rig_at(version: Version) -> Rig {
+    let mut rig = Rig::green();
+    rig.ok(Change::ClusterUpgrade { to: version });
+    rig
+}
+
+fn first(rig: &Rig) -> &Host {
+    rig.state.host(&host(1)).unwrap()
+}
+
+fn step(step: FallbackStep) -> Change {
+    Change::Host { host: host(1), step: HostStep::Fallback(step) }
+}
+
+fn advance(rig: &mut Rig) -> Vec<Event> {
+    let applied = rig.apply(step(FallbackStep::Advance));
+    applied.reply.unwrap();
+    applied.events
+}
 
 fn opt_in(fencing: FencingPatch) -> Change {
     let patch = SegmentPatch { fencing: Added(fencing), ..SegmentPatch::default() };
@@ -38,8 +62,8 @@ fn an_opt_in_needs_the_version_and_a_lease_of_several_renewals() {
 }
 
 #[test]
-fn every_address_of_a_boot_is_blocked_and_none_that_is_shared_or_in_another_cluster() {
-    let mut rig = Rig::green().upgraded();
+fn version_5_blocks_every_address_of_the_agent_and_none_that_is_shared_or_in_another_cluster() {
+    let mut rig = rig_at(Version(5));
     rig.ok(ceph_fencing());
     assert!(addresses(&rig, 1).unwrap_err().contains("has reported no address"));
     report_address(&mut rig, 1, FSID, "192.0.2.1");

@@ -51,8 +51,9 @@ pub(crate) fn lead(rig: &mut Rig, clock: u64) {
     rig.by = operator;
 }
 
-fn announce(rig: &mut Rig, sent: u64, stop: Option<StopKind>) {
-    let announcement = Added(Some(Box::new(Announcement { boot: boot(1), sent: Millis(sent), stop })));
+pub(crate) fn announce(rig: &mut Rig, sent: u64, stop: Option<StopKind>) {
+    let boot = rig.state.host(&host(1)).unwrap().up_boot().unwrap_or(boot(1));
+    let announcement = Added(Some(Box::new(Announcement { boot, sent: Millis(sent), stop })));
     let vote = Vote {
         host: host(1),
         verdict: Verdict::CannotTell(Uncertainty::Stopping),
