@@ -6,7 +6,10 @@
 //! ```
 //!
 //! It is a process of its own and reads its mailbox itself, so a host does not reset for the loss of its agent. Each
-//! duty has its own loop: a mount or a BMC that hangs never delays a feeding.
+//! duty has its own loop, so a mount or a BMC that hangs delays no renewal.
+//!
+//! Invariant (rule 60 in deploy/docs/safety.md): feeding starts no program, opens no file and writes no log. Nothing else
+//! does so either while it holds the state of an armed feeder.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,14 +19,16 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorumfence_drivers::order::{BmcTimer, FeederRequest, FeederStatus, MailboxContent, Mailboxes, WatchdogDevice};
 use quorumfence_machine::{
-    Feeder, FeederDuty, FeederOrders, FeederReport, LogIndex, Mailbox, Millis, RENEWAL_INTERVAL, TIMER_INTERVAL,
+    Added, Feeder, FeederDuty, FeederOrders, FeederReport, LogIndex, Mailbox, Millis, RENEWAL_INTERVAL, TIMER_INTERVAL,
+    WatchdogNotes,
 };
 use quorumfence_raft::{Clock, Runtime};
 use tokio::sync::watch;
 
 use crate::environment::AgentEnvironment;
 
-const FEED_INTERVAL: Millis = Millis(1000);
+/// How often [`FeederService::feed`] is called.
+pub const FEED_INTERVAL: Millis = Millis(1000);
 
 /// How often the watchdog and the host's settings are examined.
 const EXAMINE_INTERVAL: Millis = Millis(30_000);
@@ -66,6 +71,9 @@ struct FeederState {
     armed: Option<Millis>,
     /// The watchdog's driver, or why it cannot be used; `None` until it was examined.
     device: Option<Result<String, String>>,
+    notes: WatchdogNotes,
+    /// Why the last feeding failed, until that is logged.
+    feed_error: Option<String>,
     /// The last directory that was used, with its identity or its problem.
     directory: Option<(String, Result<String, String>)>,
     /// When the round in the directory began that has not ended yet.
@@ -78,6 +86,13 @@ struct FeederState {
 }
 
 impl FeederState {
+    fn duty(&self, now: Millis) -> FeederDuty {
+        match &self.lease {
+            Some(lease) => lease.duty(now),
+            None => FeederDuty::Disarm,
+        }
+    }
+
     fn held(&self) -> Option<Mailbox> {
         Some(self.lease.as_ref()?.held()?.mailbox.clone())
     }
@@ -94,12 +109,13 @@ impl FeederState {
     }
 
     fn report(&self, now: Millis) -> FeederReport {
-        let epoch = self.held().filter(|_| self.armed.is_some()).map(|mailbox| mailbox.epoch);
+        let epoch = if self.armed.is_some() { self.held().map(|mailbox| mailbox.epoch) } else { None };
         let mut report = FeederReport {
             epoch,
             timeout: self.armed.unwrap_or_default(),
             has_lost_mailbox: epoch.is_some() && self.lost_mailbox == epoch,
             revoked: self.revoked.clone(),
+            notes: Added(self.notes),
             timer_problem: self.timer_problem.clone(),
             ..FeederReport::default()
         };
@@ -144,13 +160,36 @@ impl<E: AgentEnvironment> FeederService<E> {
         }
         let has_lease = state.held().or(state.offered()).is_some();
         let is_in_use = has_lease || state.armed.is_some() || state.orders != FeederOrders::default();
-        FeederStatus { now, has_lease, report: is_in_use.then(|| state.report(now)) }
+        let report = if is_in_use { Some(state.report(now)) } else { None };
+        FeederStatus { now, has_lease, report }
     }
 
-    /// Does its duties. Never returns.
+    /// Feeds the watchdog once, if it is armed and the lease lasts.
+    pub fn feed(&self) {
+        let mut state = self.state();
+        if state.armed.is_some()
+            && state.duty(self.clock.now()) == FeederDuty::Feed
+            && let Err(why) = self.drivers.watchdog.feed()
+        {
+            state.feed_error = Some(why);
+        }
+    }
+
+    /// Does all its duties on one task. Never returns.
     pub async fn run(&self) {
+        let feeding = async {
+            loop {
+                self.feed();
+                E::Runtime::sleep(FEED_INTERVAL.into()).await;
+            }
+        };
+        join_all([feeding.boxed(), self.run_without_feeding().boxed()]).await;
+    }
+
+    /// Does every other duty, while a thread of the caller's calls [`Self::feed`]. Never returns.
+    pub async fn run_without_feeding(&self) {
         join_all([
-            self.feed_watchdog().boxed(),
+            self.follow_lease().boxed(),
             self.examine_watchdog().boxed(),
             self.read_own_mailbox().boxed(),
             self.revoke_mailboxes().boxed(),
@@ -190,11 +229,11 @@ impl<E: AgentEnvironment> FeederService<E> {
         }
     }
 
-    async fn feed_watchdog(&self) {
+    async fn follow_lease(&self) {
         let mut changes = self.changed.subscribe();
         let mut last_duty = FeederDuty::Disarm;
         loop {
-            let duty = self.do_duty();
+            let duty = self.arm_or_disarm();
             if duty == FeederDuty::Starve && last_duty != duty {
                 tracing::error!(
                     "neither the controllers nor the mailbox have renewed the lease; the watchdog resets this host"
@@ -206,12 +245,15 @@ impl<E: AgentEnvironment> FeederService<E> {
         }
     }
 
-    fn do_duty(&self) -> FeederDuty {
+    fn arm_or_disarm(&self) -> FeederDuty {
         let watchdog = &self.drivers.watchdog;
         let mut state = self.state();
-        let duty = state.lease.as_ref().map_or(FeederDuty::Disarm, |lease| lease.duty(self.clock.now()));
+        let duty = state.duty(self.clock.now());
         let done = match (duty, state.armed) {
-            (FeederDuty::Feed, Some(_)) => watchdog.feed(),
+            (FeederDuty::Feed, Some(_)) => match state.feed_error.take() {
+                Some(why) => Err(why),
+                None => Ok(()),
+            },
             (FeederDuty::Feed, None) if matches!(state.device, Some(Ok(_))) && !state.is_ending => {
                 watchdog.arm().map(|timeout| state.armed = Some(timeout))
             }
@@ -219,8 +261,9 @@ impl<E: AgentEnvironment> FeederService<E> {
             (FeederDuty::Starve, _) | (FeederDuty::Feed | FeederDuty::Disarm, None) => Ok(()),
         };
         if let Err(why) = done {
+            state.device = Some(Err(why.clone()));
+            drop(state);
             tracing::error!("{why}");
-            state.device = Some(Err(why));
         }
         duty
     }
@@ -230,7 +273,9 @@ impl<E: AgentEnvironment> FeederService<E> {
         loop {
             let is_wanted = self.state().wanted_directory().is_some();
             let device = if is_wanted { Some(self.drivers.watchdog.examine().await) } else { None };
+            let notes = self.drivers.watchdog.notes();
             self.state().device = device;
+            self.state().notes = notes;
             Self::pause(&mut changes, is_wanted.then_some(EXAMINE_INTERVAL)).await;
         }
     }
@@ -286,15 +331,19 @@ impl<E: AgentEnvironment> FeederService<E> {
 
     async fn revoke_mailboxes(&self) {
         let mut changes = self.changed.subscribe();
+        // A log that stalls takes only so many lines before it blocks the renewals too.
+        let mut logged = BTreeSet::new();
         loop {
             let mut open = self.state().orders.revocations.clone();
             open.retain(|mailbox| !self.state().revoked.contains(&mailbox.epoch));
             for mailbox in &open {
                 match self.drivers.mailboxes.revoke(mailbox).await {
                     Ok(()) => drop(self.state().revoked.insert(mailbox.epoch)),
+                    Err(_) if logged.contains(mailbox) => {}
                     Err(why) => tracing::warn!(host = %mailbox.host, "cannot revoke a lease: {why}"),
                 }
             }
+            logged.clone_from(&open);
             Self::pause(&mut changes, (!open.is_empty()).then_some(REVOKE_PAUSE)).await;
         }
     }
@@ -314,7 +363,10 @@ impl<E: AgentEnvironment> FeederService<E> {
             }
             was_wanted = is_wanted;
             failures = if restarted.is_ok() { 0 } else { failures.saturating_add(1) };
-            self.state().timer_problem = restarted.err().filter(|_| failures >= TIMER_FAILURES_MIN).unwrap_or_default();
+            self.state().timer_problem = match restarted {
+                Err(why) if failures >= TIMER_FAILURES_MIN => why,
+                Ok(()) | Err(_) => String::new(),
+            };
             Self::pause(&mut changes, is_wanted.then_some(TIMER_INTERVAL)).await;
         }
     }

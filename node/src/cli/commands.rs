@@ -157,7 +157,10 @@ impl Command {
             self,
             Self::Controller(controller::Verb::Run(_))
                 | Self::Agent(
-                    agent::Verb::Run(_) | agent::Verb::StateService | agent::Verb::Feeder | agent::Verb::CephClient
+                    agent::Verb::Run(_)
+                        | agent::Verb::StateService
+                        | agent::Verb::Feeder { .. }
+                        | agent::Verb::CephClient
                 )
                 | Self::Bench(_)
                 | Self::Demo(_)

@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(20);
 
 impl<E: AgentEnvironment> Agent<E> {
     /// Announces a stop, and waits until every connected controller knows of it and the log has it, for two seconds at
-    /// most. A host that shuts down also waits that long for the release of its watchdog. Returns how many controllers
+    /// most. It also waits that long for the release of the host's watchdog. Returns how many controllers
     /// acknowledged it. [`Self::shutdown`] MUST follow.
     pub async fn announce_stop(&self, kind: StopKind) -> usize {
         let shared = &self.shared;
@@ -31,8 +31,13 @@ impl<E: AgentEnvironment> Agent<E> {
                 .map(|handle| handle.stop_logged)
                 .collect();
             let is_logged = answers.contains(&Some(true)) && !answers.contains(&None);
-            let awaits_release = kind == StopKind::Host && shared.has_armed_watchdog();
+            let awaits_release = shared.has_armed_watchdog();
             if (is_logged && !awaits_release) || shared.clock.now() >= until {
+                if awaits_release {
+                    tracing::warn!(
+                        "the watchdog is still armed, and only the mailbox renews its lease now; a stall of that storage resets this host"
+                    );
+                }
                 return answers.iter().flatten().count();
             }
             E::Runtime::sleep(POLL).await;

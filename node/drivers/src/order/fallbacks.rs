@@ -1,10 +1,12 @@
 //! Interfaces of Ceph fencing, self-fencing and the BMC heartbeat. Errors are texts for operators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use async_trait::async_trait;
-use quorumfence_machine::{BootId, CephAccess, FeederOrders, FeederReport, LeaseAnswer, Mailbox, Millis};
+use quorumfence_machine::{
+    BootId, CephAccess, FeederOrders, FeederReport, LeaseAnswer, Mailbox, Millis, WatchdogNotes,
+};
 use serde::{Deserialize, Serialize};
 
 /// The Ceph clusters that a controller can reach.
@@ -23,6 +25,11 @@ pub trait BlocklistSession: Send {
 
     /// Returns the entries for whole IP addresses.
     async fn list(&mut self) -> Result<BTreeMap<String, Listing>, String>;
+
+    /// Returns the addresses at which the monitors hear a metadata server. The default is for a cluster without CephFS.
+    async fn metadata_servers(&mut self) -> Result<BTreeSet<String>, String> {
+        Ok(BTreeSet::new())
+    }
 
     /// Gives an address an entry that lasts for years.
     async fn add(&mut self, address: &str) -> Result<(), String>;
@@ -43,14 +50,19 @@ pub enum Listing {
 /// A host's hardware watchdog. Only `examine` may wait for anything.
 #[async_trait]
 pub trait WatchdogDevice: Debug + Send + Sync {
-    /// Returns the name of its driver, or why it cannot be relied on. MUST NOT open it.
+    /// Returns the name of its driver, or why it cannot be relied on. MUST NOT open it, or block the runtime.
     async fn examine(&self) -> Result<String, String>;
+
+    /// Returns what else the examinations have shown.
+    fn notes(&self) -> WatchdogNotes {
+        WatchdogNotes::default()
+    }
 
     /// Arms it, and returns its timeout. MUST refuse if an earlier process has left it armed in this boot, because opening
     /// it would feed it.
     fn arm(&self) -> Result<Millis, String>;
 
-    /// Feeds it.
+    /// Feeds it. MUST NOT open a file, write a log, or wait for an examination.
     fn feed(&self) -> Result<(), String>;
 
     /// Disarms it. After an error it is still armed.

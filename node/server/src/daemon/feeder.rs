@@ -2,12 +2,12 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use std::{fs, io};
+use std::{fs, io, thread};
 
 use quorumfence_drivers::feeder::{FeederSocket, InBandTimer, LinuxWatchdog, MailboxFiles, lock_memory};
-use quorumfence_node_core::feeder::{FeederDrivers, FeederService};
+use quorumfence_node_core::feeder::{FEED_INTERVAL, FeederDrivers, FeederService};
 use quorumfence_raft::SystemClock;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -19,6 +19,11 @@ const UPGRADE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs the feeder until it has been told to stop or its program was replaced, and its watchdog is disarmed.
 pub async fn run() -> io::Result<()> {
+    run_with("").await
+}
+
+/// Does as [`run`], with the watchdog that has this file or identity. An empty text leaves the choice to the feeder.
+pub async fn run_with(watchdog: &str) -> io::Result<()> {
     let root = Path::new("/");
     let socket = FeederSocket::listen(root)?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -29,11 +34,12 @@ pub async fn run() -> io::Result<()> {
         tracing::warn!(%error, "cannot lock the feeder's memory, so heavy swapping could reset this host");
     }
     let drivers = FeederDrivers {
-        watchdog: Arc::new(LinuxWatchdog::new(root)),
+        watchdog: Arc::new(LinuxWatchdog::new(root).choosing(watchdog)),
         mailboxes: Arc::new(MailboxFiles),
         timer: Arc::new(InBandTimer::new(root)),
     };
-    let feeder = FeederService::<Production>::new(drivers, SystemClock);
+    let feeder = Arc::new(FeederService::<Production>::new(drivers, SystemClock));
+    spawn_feeding_thread(Arc::downgrade(&feeder))?;
     notify_ready();
     let ended = async {
         tokio::select! {
@@ -44,11 +50,22 @@ pub async fn run() -> io::Result<()> {
         feeder.prepare_to_end().await;
     };
     tokio::select! {
-        () = feeder.run() => {}
+        () = feeder.run_without_feeding() => {}
         () = socket.serve(|request| feeder.exchange(request)) => {}
         () = ended => {}
     }
     Ok(())
+}
+
+/// The thread does nothing else, and ends with the feeder.
+fn spawn_feeding_thread(feeder: Weak<FeederService<Production>>) -> io::Result<()> {
+    let feeding = move || {
+        while let Some(feeder) = feeder.upgrade() {
+            feeder.feed();
+            thread::sleep(FEED_INTERVAL.into());
+        }
+    };
+    thread::Builder::new().name("feeding".into()).spawn(feeding).map(drop)
 }
 
 /// Waits until another program is installed in the place of this one, and the watchdog is not armed. Only systemd would

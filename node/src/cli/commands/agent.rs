@@ -7,6 +7,7 @@ mod run;
 mod state_service;
 
 use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::daemon::feeder;
 
 use crate::cli::Globals;
 
@@ -25,7 +26,11 @@ pub enum Verb {
     /// Read and restore guests' TPM state and UEFI variables for this host's agent. Needs root; the package starts it.
     StateService,
     /// Feed this host's watchdog and restart its BMC's timer, if its segment asks for that. Needs root; the package starts it.
-    Feeder,
+    Feeder {
+        /// The watchdog to use: its file, or its identity in /sys/class/watchdog. By default the first that can reset the host.
+        #[arg(long, value_name = "DEVICE", env = "QUORUMFENCE_WATCHDOG")]
+        watchdog: Option<String>,
+    },
     /// Talk to Ceph for an agent or a controller, which starts this command itself.
     #[command(hide = true)]
     CephClient,
@@ -39,7 +44,7 @@ impl Verb {
             Self::Release(args) => release::run(args, globals).await,
             Self::Guard(verb) => verb.run(globals),
             Self::StateService => state_service::run(),
-            Self::Feeder => quorumfence_node_server::daemon::feeder::run().await.map_err(|error| {
+            Self::Feeder { watchdog } => feeder::run_with(&watchdog.unwrap_or_default()).await.map_err(|error| {
                 Failure::new(
                     Exit::Failed,
                     "cannot open the socket in /run/quorumfence-feeder; run this once, and as root",
