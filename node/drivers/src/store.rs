@@ -18,9 +18,11 @@ use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use quorumfence_machine::{HeartbeatStore, HostId, NetworkDisk, Store, StoreNeed, StoreReading, StoreStatus};
 
+use self::ceph::addresses::{self, AddressKind};
 use self::ceph::{Connection, Keys, PoolCheck, RadosHeartbeats};
+use crate::hypervisor::mounts::Mounts;
 use crate::monitor::heartbeat_files::HeartbeatFiles;
-use crate::order::{HeartbeatDirectory, StartPlan, StorageAccess};
+use crate::order::{HeartbeatDirectory, ImageClient, StartPlan, StorageAccess};
 use crate::single_flight::{SingleFlight, lock};
 
 /// A store that takes longer for one request does not answer.
@@ -29,7 +31,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A start waits this long for the removal of locks. Ceph breaks them by itself after 30 s.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Most Ceph pools that are checked in the background. Each has a process.
+/// Most Ceph pools that are checked in the background. Each has one or two processes.
 const POOLS_MAX: usize = 32;
 
 /// The stores that this host can see.
@@ -64,7 +66,10 @@ impl Stores {
 
     /// Verifies the stores of a guest, and then removes dead hosts' locks from its RBD images.
     pub(crate) async fn prepare(&self, plan: &StartPlan) -> Result<(), String> {
-        let connections = self.verify(&plan.conditions.stores).await?;
+        let mut connections = self.verify(&plan.conditions.stores).await?;
+        if plan.conditions.refuses_other_locks {
+            check_locks(&mut connections, plan).await?;
+        }
         unlock(connections, &plan.network_disks, &plan.conditions.dead_clients).await;
         Ok(())
     }
@@ -103,6 +108,20 @@ impl StorageAccess for Stores {
         }
     }
 
+    async fn image_clients(&self, disk: &NetworkDisk) -> Result<Vec<ImageClient>, String> {
+        let Store::Ceph(pool) = &disk.store else { return Err("it is no RBD image".into()) };
+        let check = self.pool_check(&disk.store).ok_or("its host uses too many Ceph pools and logins")?;
+        check.clients(pool, &*self.keys, &disk.image).await
+    }
+
+    fn is_movable(&self, address: &str) -> Option<bool> {
+        Some(addresses::kind_of(address).ok()? == AddressKind::Movable)
+    }
+
+    fn ceph_mounts(&self) -> Option<BTreeSet<String>> {
+        Some(Mounts::read().ok()?.points_in_ceph().collect())
+    }
+
     async fn remove_locks(&self, disks: &[NetworkDisk], dead_clients: &BTreeSet<String>) {
         let stores = BTreeSet::from_iter(disks.iter().map(|disk| disk.store.clone()));
         let needs = Vec::from_iter(stores.into_iter().map(|store| StoreNeed {
@@ -131,14 +150,38 @@ impl StorageAccess for Stores {
     }
 }
 
+/// Refuses a guest whose image is locked by a client that is not blocklisted. A dark host may have opened that client
+/// after its last report (rule 56 in deploy/docs/safety.md).
+async fn check_locks(connections: &mut [(&Store, Connection)], plan: &StartPlan) -> Result<(), String> {
+    for disk in plan.network_disks.iter().filter(|disk| disk.is_written) {
+        let image = &disk.image;
+        let Some((_, connection)) = connections.iter_mut().find(|(store, _)| **store == disk.store) else {
+            return Err(format!("cannot log in to the {} to read the locks of {image}", disk.store));
+        };
+        let clients =
+            connection.clients(image).await.map_err(|why| format!("cannot read the locks of {image}: {why}"))?;
+        // A lock of this host is that of an earlier attempt here.
+        for ImageClient { address, .. } in clients.iter().filter(|client| client.holds_lock && !client.is_local) {
+            if !plan.conditions.dead_clients.contains(address) {
+                return Err(format!(
+                    "finds the image {image} locked by a client at {address}, which is not blocklisted"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// A lock that stays only delays the guest's first write, so that is no error.
 async fn unlock(connections: Vec<(&Store, Connection)>, disks: &[NetworkDisk], dead: &BTreeSet<String>) {
     let each = async {
         for (store, mut connection) in connections {
             for disk in disks.iter().filter(|disk| disk.store == *store && disk.is_written) {
                 match connection.unlock(&disk.image, dead).await {
-                    Ok(locks) => tracing::info!(%store, image = disk.image, locks, "removed a dead host's locks"),
-                    Err(why) => tracing::warn!(%store, image = disk.image, why, "cannot remove a dead host's locks"),
+                    Ok(locks) => tracing::info!(%store, image = disk.image, locks, "removed the locks of dead clients"),
+                    Err(why) => {
+                        tracing::warn!(%store, image = disk.image, why, "cannot remove the locks of dead clients")
+                    }
                 }
             }
         }

@@ -100,7 +100,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     shared.guests.listed(&domains, shared.hypervisor.guard_table().enforced);
     monitors::guests::listed(shared, &mut domains);
     let mut details = host_details(shared, &domains, results);
-    monitors::stores::listed(shared, &domains).await;
+    monitors::listed_storage(shared, &domains).await;
     let must_report = shared.guests.must_report.swap(false, Ordering::SeqCst);
     let mut instances: Vec<InstanceReport> = domains.into_iter().map(row).collect();
     instances.sort_by_key(|row| row.id);

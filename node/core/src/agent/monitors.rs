@@ -2,6 +2,7 @@
 //!
 //! They only report. Every restart comes back from the log, as a request or in the custody.
 
+mod ceph_clients;
 mod feeder;
 pub(super) mod guests;
 mod locks;
@@ -17,9 +18,9 @@ use std::sync::{Arc, MutexGuard};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorumfence_drivers::order::{
-    FeederLink, GuestProbe, HeartbeatDirectory, StateReader, StorageAccess, UnitControl, UnitGroup,
+    Domain, FeederLink, GuestProbe, HeartbeatDirectory, StateReader, StorageAccess, UnitControl, UnitGroup,
 };
-use quorumfence_machine::{AgentReport, InstanceId, Millis, MonitorReport, StorageReport, UnitFault};
+use quorumfence_machine::{Added, AgentReport, InstanceId, Millis, MonitorReport, StorageReport, UnitFault};
 
 use super::Shared;
 use crate::environment::AgentEnvironment;
@@ -61,6 +62,7 @@ pub struct GuestChecks {
 /// What the monitors have found.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
+    ceph_clients: ceph_clients::Findings,
     feeder: feeder::Findings,
     guests: guests::Findings,
     state_copies: state_copies::Findings,
@@ -83,6 +85,12 @@ impl Monitors {
     }
 }
 
+/// Gives an inventory to the monitors of stores and of Ceph's clients.
+pub(super) async fn listed_storage<E: AgentEnvironment>(shared: &Shared<E>, domains: &[Domain]) {
+    stores::listed(shared, domains).await;
+    ceph_clients::listed(shared, domains).await;
+}
+
 /// Runs the monitors until the agent stops.
 pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     let (stop, Monitors { guests, services, directories, .. }) = (shared.stop.clone(), &shared.monitors);
@@ -96,6 +104,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     if let Some(access) = &shared.monitors.storage {
         loops.push(stores::run(&shared, &**access).boxed());
         loops.push(stores::stop_cut_off_guests(&shared).boxed());
+        loops.push(ceph_clients::run(&shared, &**access).boxed());
         loops.push(locks::run(&shared, &**access).boxed());
         loops.push(storage::follow_segment(&shared, &**access).boxed());
         loops.extend(directories.iter().map(|directory| storage::watch_link(&shared, &**directory).boxed()));
@@ -137,6 +146,7 @@ impl<E: AgentEnvironment> Shared<E> {
         let found = self.findings();
         Some(StorageReport {
             stores: found.stores.readings.clone(),
+            ceph: Added(found.ceph_clients.report()),
             shared_links: found.storage.shared_links(),
             ..of_hypervisor.unwrap_or_default()
         })

@@ -35,6 +35,8 @@ pub(crate) struct Mount {
     /// Equal on hosts that have the same storage at the same place.
     name: String,
     is_remote: bool,
+    /// Whether it is CephFS, or on a mapped RBD image.
+    is_in_ceph: bool,
     /// Whether hosts compare it. The root file system and the system's own mounts are not.
     is_offered: bool,
     /// The number of its file system, and the directory of it that is mounted.
@@ -63,6 +65,10 @@ impl Mounts {
     /// Returns the names of all mounts.
     pub fn names(&self) -> impl Iterator<Item = String> {
         self.0.iter().filter(|mount| mount.is_offered).map(|mount| mount.name.clone())
+    }
+
+    pub(crate) fn points_in_ceph(&self) -> impl Iterator<Item = String> {
+        self.0.iter().filter(|mount| mount.is_in_ceph).map(|mount| mount.point.to_string_lossy().into())
     }
 
     /// Returns where a path leads.
@@ -152,6 +158,8 @@ impl Mount {
             // What this host exports itself dies with it.
             is_remote: is_export && !server.is_some_and(route::is_own),
             is_offered: point != "/" && !IGNORED_TYPES.contains(&kind.as_str()) && (is_export || !is_systems),
+            is_in_ceph: !is_systems
+                && (["ceph", "fuse.ceph-fuse"].contains(&kind.as_str()) || source.starts_with("/dev/rbd")),
             is_read_only: options.split(',').any(|option| option == "ro"),
             server: server.and_then(|address| address.parse().ok()).or_else(|| ceph_monitor(&source, &options)),
             origin: (number, root.into()),

@@ -22,6 +22,11 @@ pub trait GuestProbe: Debug + Send + Sync {
     async fn has_written(&self, _instance: InstanceId) -> bool {
         false
     }
+
+    /// Returns whether a guest is known to have no process on this host. MUST return in bounded time.
+    async fn has_no_process(&self, _instance: InstanceId) -> bool {
+        false
+    }
 }
 
 /// The host's service manager. Both methods MUST return in bounded time.
@@ -77,6 +82,21 @@ pub struct StateReading {
     pub copy: StateCopy,
 }
 
+/// A client of an RBD image.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct ImageClient {
+    /// Ceph's name for this one session: `ADDRESS:0/NONCE`.
+    pub name: String,
+    /// Its IP address.
+    pub address: String,
+    /// Whether that address is this host's.
+    pub is_local: bool,
+    /// Whether it has the image open, or had it less than 30 s ago.
+    pub watches: bool,
+    /// Whether it holds a lock on the image.
+    pub holds_lock: bool,
+}
+
 /// This host's access to the storage of guests.
 #[async_trait]
 pub trait StorageAccess: Debug + Send + Sync {
@@ -84,8 +104,23 @@ pub trait StorageAccess: Debug + Send + Sync {
     /// the others.
     async fn check(&self, store: &Store) -> StoreReading;
 
-    /// Removes the locks that the clients at these addresses hold on RBD images. The clients MUST be proven dead. MUST
-    /// return in bounded time.
+    /// Returns the clients that watch or lock an RBD image, without becoming one. MUST return in bounded time.
+    async fn image_clients(&self, _disk: &NetworkDisk) -> Result<Vec<ImageClient>, String> {
+        Err("this storage driver cannot list the clients of an image".into())
+    }
+
+    /// Returns whether this host has an address that could move to another; `None` if that is unknown.
+    fn is_movable(&self, _address: &str) -> Option<bool> {
+        None
+    }
+
+    /// Returns the mount points that depend on Ceph; `None` if they are unknown. MUST NOT touch them.
+    fn ceph_mounts(&self) -> Option<BTreeSet<String>> {
+        None
+    }
+
+    /// Removes the locks that some clients hold on RBD images. They are given by their address or their
+    /// [`ImageClient::name`], and MUST be proven dead. MUST return in bounded time.
     async fn remove_locks(&self, disks: &[NetworkDisk], dead_clients: &BTreeSet<String>);
 
     /// Closes what is kept open for any other stores than these.

@@ -7,6 +7,7 @@
 //! The library runs in a child process, so it can be killed when it hangs and takes nothing along when it crashes. Keys
 //! reach it through its standard input.
 
+pub(super) mod addresses;
 mod blocklist;
 mod client;
 mod connection;
@@ -25,7 +26,7 @@ use tokio::time::Instant;
 pub use self::blocklist::CephBlocklists;
 pub use self::client::{BLOCKLISTED, serve};
 pub(crate) use self::connection::Connection;
-use crate::order::HeartbeatDirectory;
+use crate::order::{HeartbeatDirectory, ImageClient};
 use crate::route::LinkFinder;
 use crate::secret::Secret;
 use crate::single_flight::lock;
@@ -45,7 +46,11 @@ pub(crate) trait Keys: Debug + Send + Sync {
 
 /// The periodic check of one pool.
 #[derive(Debug, Default)]
-pub(super) struct PoolCheck(Mutex<Option<LastCheck>>);
+pub(super) struct PoolCheck {
+    last: Mutex<Option<LastCheck>>,
+    /// Images have a session of their own, so that one which hangs does not fail the check of its pool.
+    images: Mutex<Option<Connection>>,
+}
 
 #[derive(Debug, Clone)]
 struct LastCheck {
@@ -56,7 +61,7 @@ struct LastCheck {
 
 impl PoolCheck {
     pub(super) async fn run(&self, pool: &CephPool, keys: &dyn Keys) -> StoreReading {
-        let last = lock(&self.0).clone();
+        let last = lock(&self.last).clone();
         let repeated = match last {
             Some(last) => last.repeat(pool, keys).await,
             None => None,
@@ -65,11 +70,26 @@ impl PoolCheck {
             Some(check) => check,
             None => LastCheck::log_in(pool, keys).await,
         };
-        lock(&self.0).insert(check).reading.clone()
+        lock(&self.last).insert(check).reading.clone()
+    }
+
+    pub(super) async fn clients(
+        &self,
+        pool: &CephPool,
+        keys: &dyn Keys,
+        image: &str,
+    ) -> Result<Vec<ImageClient>, String> {
+        let mut connection = take_or_open(&self.images, pool, keys).await?;
+        let clients = connection.clients(image).await?;
+        *lock(&self.images) = Some(connection);
+        Ok(clients)
     }
 
     pub(super) fn last_failure(&self) -> Option<StoreReading> {
-        lock(&self.0).as_ref().map(|last| last.reading.clone()).filter(|reading| reading.status == StoreStatus::Failed)
+        lock(&self.last)
+            .as_ref()
+            .map(|last| last.reading.clone())
+            .filter(|reading| reading.status == StoreStatus::Failed)
     }
 }
 
@@ -116,6 +136,19 @@ impl LastCheck {
     }
 }
 
+/// Returns a kept connection, or a new one. The caller puts it back only after a success.
+async fn take_or_open(
+    kept: &Mutex<Option<Connection>>,
+    pool: &CephPool,
+    keys: &dyn Keys,
+) -> Result<Connection, String> {
+    let kept = lock(kept).take();
+    match kept {
+        Some(connection) => Ok(connection),
+        None => Connection::open(pool, keys).await.map_err(|reading| reading.problem),
+    }
+}
+
 /// The heartbeat objects in one pool.
 #[derive(Debug)]
 pub(super) struct RadosHeartbeats {
@@ -151,13 +184,9 @@ impl HeartbeatDirectory for RadosHeartbeats {
     }
 
     async fn exchange(&self, own: Stamp, peers: Vec<HostId>) -> Result<BTreeMap<HostId, Stamp>, String> {
-        // A connection that fails is not put back. There is no pause before the next login: a silent host that comes
-        // back to Ceph later than its witnesses would be fenced.
-        let kept = lock(&self.connection).take();
-        let mut connection = match kept {
-            Some(connection) => connection,
-            None => Connection::open(&self.pool, &*self.keys).await.map_err(|reading| reading.problem)?,
-        };
+        // There is no pause before the next login: a silent host that comes back to Ceph later than its witnesses would
+        // be fenced.
+        let mut connection = take_or_open(&self.connection, &self.pool, &*self.keys).await?;
         let stamps = connection.exchange(&self.host, own, peers).await.map_err(|reading| reading.problem)?;
         *lock(&self.address) = connection.reading().client_address.parse().ok();
         *lock(&self.connection) = Some(connection);

@@ -85,17 +85,40 @@ impl GuestProbe for GuestAgents {
     }
 
     async fn has_written(&self, instance: InstanceId) -> bool {
-        let Ok(Ok(slot)) = timeout(DEADLINE, Arc::clone(&self.slots[0]).acquire_owned()).await else { return false };
-        let (uri, checks, (sender, receiver)) = (self.uri.clone(), Arc::clone(&self.checks), oneshot::channel());
-        let started = thread::Builder::new().name("guest-writes".into()).spawn(move || {
-            // QEMU counts only the requests that have succeeded. An empty name stands for all disks.
-            let writes = with_guest(&uri, &checks, instance, |guest| Ok(guest.block_stats("")?.wr_req));
-            if let Err(error) = &writes {
-                tracing::debug!(%instance, %error, "a guest's writes cannot be counted");
+        // QEMU counts only the requests that have succeeded. An empty name stands for all disks.
+        matches!(self.ask_libvirt(instance, |guest| Ok(guest.block_stats("")?.wr_req)).await, Ok(Some(1..)))
+    }
+
+    async fn has_no_process(&self, instance: InstanceId) -> bool {
+        matches!(self.ask_libvirt(instance, |guest| Ok(guest.is_active()?)).await, Ok(None | Some(false)))
+    }
+}
+
+impl GuestAgents {
+    /// Asks libvirt about a guest on a thread of its own; `None` if there is no such guest.
+    async fn ask_libvirt<T: Send + 'static>(
+        &self,
+        instance: InstanceId,
+        ask: fn(&Guest) -> Result<T, Failure>,
+    ) -> Result<Option<T>, Failure> {
+        let Ok(Ok(slot)) = timeout(DEADLINE, Arc::clone(&self.slots[0]).acquire_owned()).await else {
+            return Err(Failure::Ambiguous);
+        };
+        let uri = self.uri.clone();
+        let checks = Arc::clone(&self.checks);
+        let (sender, receiver) = oneshot::channel();
+        let asking = move || {
+            let answer = with_guest(&uri, &checks, instance, ask);
+            if let Err(error) = &answer {
+                tracing::debug!(%instance, %error, "libvirt does not answer about a guest");
             }
-            drop((slot, sender.send(matches!(writes, Ok(Some(1..))))));
-        });
-        started.is_ok() && matches!(timeout(DEADLINE, receiver).await, Ok(Ok(true)))
+            drop((slot, sender.send(answer)));
+        };
+        thread::Builder::new().name("guest-query".into()).spawn(asking).map_err(|_| Failure::Ambiguous)?;
+        match timeout(DEADLINE, receiver).await {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(_)) | Err(_) => Err(Failure::Ambiguous),
+        }
     }
 }
 

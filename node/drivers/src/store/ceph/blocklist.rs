@@ -3,7 +3,7 @@
 //! An entry cannot be renewed: a second `add` keeps the first end. But an address can have two, a plain one and a range,
 //! so one can cover it while the other is replaced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use async_trait::async_trait;
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-use super::client::{LOGIN_TIMEOUT, Login, monitors_silent};
+use super::client::{LOGIN_TIMEOUT, Login, ip_of, monitors_silent};
 use super::connection::Process;
 use crate::order::{BlocklistSession, Blocklists, Listing};
 
@@ -36,6 +36,38 @@ struct Session {
 enum Form {
     Plain,
     Range,
+}
+
+/// One document of `osd blocklist ls`. Older releases print two lists in a row, and newer ones an object with both.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Document {
+    List(Vec<Row>),
+    Lists(BTreeMap<String, Vec<Row>>),
+}
+
+/// The parts of `fs dump` that name metadata servers.
+#[derive(Deserialize)]
+struct FileSystems {
+    standbys: Vec<MetadataServer>,
+    filesystems: Vec<FileSystem>,
+}
+
+#[derive(Deserialize)]
+struct FileSystem {
+    mdsmap: MdsMap,
+}
+
+#[derive(Deserialize)]
+struct MdsMap {
+    info: BTreeMap<String, MetadataServer>,
+}
+
+#[derive(Deserialize)]
+struct MetadataServer {
+    addr: String,
+    /// Present once the monitors miss it.
+    laggy_since: Option<String>,
 }
 
 /// One row of `osd blocklist ls`.
@@ -76,7 +108,7 @@ impl Session {
     }
 
     async fn run(&mut self, command: &Value) -> Result<String, String> {
-        self.send(command).await?.map_err(|error| format!("the monitors refuse 'osd blocklist': {error}"))
+        self.send(command).await?.map_err(|error| format!("the monitors refuse {}: {error}", command["prefix"]))
     }
 
     async fn entries(&mut self) -> Result<BTreeMap<(IpAddr, Form), Listing>, String> {
@@ -121,6 +153,10 @@ impl BlocklistSession for Session {
         Ok(longest)
     }
 
+    async fn metadata_servers(&mut self) -> Result<BTreeSet<String>, String> {
+        parse_metadata_servers(&self.run(&json!({"prefix": "fs dump", "format": "json"})).await?)
+    }
+
     async fn add(&mut self, address: &str) -> Result<(), String> {
         let address = ip(address)?;
         let entries = self.entries().await?;
@@ -152,12 +188,28 @@ fn bits(address: IpAddr) -> u8 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 
-/// Returns the entries that cover exactly one IP address. The output is two JSON arrays in a row.
+/// A standby counts too: it may become the active one at any time.
+fn parse_metadata_servers(output: &str) -> Result<BTreeSet<String>, String> {
+    let map: FileSystems = serde_json::from_str(output).map_err(|_| "the output of 'fs dump' is malformed")?;
+    let ranked = map.filesystems.into_iter().flat_map(|system| system.mdsmap.info.into_values());
+    let heard = ranked.chain(map.standbys).filter(|server| server.laggy_since.is_none());
+    Ok(heard.filter_map(|server| ip_of(&server.addr)).collect())
+}
+
+/// Returns the entries that cover exactly one IP address.
 fn parse(output: &str, this_year: i32) -> Result<BTreeMap<(IpAddr, Form), Listing>, String> {
-    let arrays: Result<Vec<Vec<Row>>, _> = serde_json::Deserializer::from_str(output).into_iter().collect();
-    let arrays =
-        arrays.ok().filter(|arrays| !arrays.is_empty()).ok_or("the output of 'osd blocklist ls' is malformed")?;
-    let entries = arrays.into_iter().flatten().filter_map(|row| {
+    const MALFORMED: &str = "the output of 'osd blocklist ls' is malformed";
+    let mut lists = Vec::new();
+    for document in serde_json::Deserializer::from_str(output).into_iter() {
+        match document.map_err(|_| MALFORMED)? {
+            Document::List(list) => lists.push(list),
+            Document::Lists(named) => lists.extend(named.into_values()),
+        }
+    }
+    if lists.is_empty() {
+        return Err(MALFORMED.into());
+    }
+    let entries = lists.into_iter().flatten().filter_map(|row| {
         let year: Option<i32> = row.until.split('-').next().and_then(|year| year.parse().ok());
         let listing = if year > Some(this_year + YEARS_MIN) { Listing::Lasting } else { Listing::Brief };
         Some((row.whole_address()?, listing))
@@ -193,9 +245,20 @@ mod tests {
             (("192.0.2.4".parse().unwrap(), Form::Range), Listing::Lasting),
         ];
         assert_eq!(parse(output, 2026), Ok(expected.into()));
+        let object = format!(r#"{{"blocklist":{}}}"#, output.replace("}][", r#"}],"range_blocklist":["#));
+        assert_eq!(parse(&object, 2026), Ok(expected.into()));
         assert_eq!(parse("[]\n", 2026), Ok(BTreeMap::new()));
-        for malformed in ["", "[", "listed 0 entries"] {
+        for malformed in ["", "[", "{}", "listed 0 entries"] {
             assert!(parse(malformed, 2026).is_err(), "{malformed}");
         }
+    }
+
+    #[test]
+    fn a_standby_metadata_server_is_heard_and_a_laggy_one_is_not() {
+        let output = r#"{"standbys":[{"addr":"192.0.2.1:6801/7"}],"filesystems":[{"mdsmap":{"info":{
+            "gid_1":{"addr":"192.0.2.2:6801/8"},
+            "gid_2":{"addr":"192.0.2.3:6801/9","laggy_since":"2027-01-01T00:00:00.0+0000"}}}}]}"#;
+        assert_eq!(parse_metadata_servers(output), Ok(["192.0.2.1".into(), "192.0.2.2".into()].into()));
+        assert!(parse_metadata_servers("{}").is_err());
     }
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::library::{Cluster, Library, Pool};
 use crate::hypervisor::mounts::Mounts;
 use crate::monitor::stamps::{self, PeerReads};
+use crate::order::ImageClient;
 use crate::store::{failed, unchecked};
 
 /// Time for a login. It outlasts the election that follows the death of a monitor's host.
@@ -48,6 +49,7 @@ pub(super) enum Request {
     Examine,
     Ping,
     TryWrite,
+    Clients { image: String },
     Unlock { image: String, addresses: BTreeSet<String> },
     Heartbeat { host: HostId, stamp: String, peers: Vec<HostId> },
 }
@@ -76,6 +78,9 @@ pub fn serve() -> io::Result<()> {
             Request::Examine => answer(&session.examine()),
             Request::Ping => answer(&session.ping()),
             Request::TryWrite => answer(&session.try_write()),
+            Request::Clients { image } => {
+                answer(&session.clients(&image).map_err(|error| session.login.explain(error)))
+            }
             Request::Unlock { image, addresses } => {
                 answer(&session.unlock(&image, &addresses).map_err(|error| session.login.explain(error)))
             }
@@ -229,6 +234,22 @@ impl Session {
         Ok(reading)
     }
 
+    /// The caller finds out which of them are local.
+    fn clients(&self, image: &str) -> Result<Vec<ImageClient>, Errno> {
+        let image = self.pool.read_only_image(image)?;
+        let watchers = BTreeSet::from_iter(image.watchers()?);
+        let lockers = BTreeSet::from_iter(image.locks()?.into_iter().map(|lock| lock.address));
+        let clients = watchers.union(&lockers).map(|name| ImageClient {
+            name: name.clone(),
+            // An address that we cannot read matches no entry of the blocklist.
+            address: ip_of(name).unwrap_or_else(|| name.clone()),
+            is_local: false,
+            watches: watchers.contains(name),
+            holds_lock: lockers.contains(name),
+        });
+        Ok(clients.collect())
+    }
+
     fn unlock(&self, image: &str, addresses: &BTreeSet<String>) -> Result<usize, Errno> {
         // The library blocklists a holder first, so that none of its writes can arrive late. A key that may not do that
         // must still get the lock: the holder is proven off.
@@ -237,7 +258,9 @@ impl Session {
         }
         let image = self.pool.image(image)?;
         let mut stale = image.locks()?;
-        stale.retain(|lock| ip_of(&lock.address).is_some_and(|address| addresses.contains(&address)));
+        stale.retain(|lock| {
+            addresses.contains(&lock.address) || ip_of(&lock.address).is_some_and(|ip| addresses.contains(&ip))
+        });
         stale.iter().try_for_each(|lock| image.break_lock(lock))?;
         Ok(stale.len())
     }
@@ -259,7 +282,7 @@ fn heartbeat_object(host: &HostId) -> String {
 }
 
 /// Returns the IP address of a client, which Ceph writes as `[v1:]ADDRESS:PORT/NONCE`.
-fn ip_of(client: &str) -> Option<String> {
+pub(super) fn ip_of(client: &str) -> Option<String> {
     let (socket, _) = client.split_once('/')?;
     let socket = ["v1:", "v2:", "[v1:", "[v2:"].iter().find_map(|kind| socket.strip_prefix(kind)).unwrap_or(socket);
     let address = socket.parse::<SocketAddr>().ok()?.ip();

@@ -14,8 +14,10 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use zeroize::Zeroizing;
 
 use super::Keys;
+use super::addresses::{self, AddressKind};
 use super::client::{Answer, LOGIN_TIMEOUT, Login, Request, monitors_silent};
 use crate::monitor::stamps;
+use crate::order::ImageClient;
 use crate::secret::Secret;
 use crate::store::{ANSWER_TIMEOUT, failed, unchecked};
 
@@ -86,6 +88,18 @@ impl Connection {
 
     pub(super) async fn ping(&mut self) -> Answer<()> {
         self.ask(&Request::Ping).await
+    }
+
+    pub(crate) async fn clients(&mut self, image: &str) -> Result<Vec<ImageClient>, String> {
+        let request = Request::Clients { image: image.into() };
+        let mut clients: Vec<ImageClient> = self.ask(&request).await.map_err(|reading| reading.problem)?;
+        for client in &mut clients {
+            let kind = addresses::kind_of(&client.address)
+                .map_err(|error| format!("the host's addresses cannot be read: {error}"))?;
+            // Behind NAT, Ceph knows this host by an address that it does not have.
+            client.is_local = kind != AddressKind::Foreign || client.address == self.reading.client_address;
+        }
+        Ok(clients)
     }
 
     /// Removes the locks that clients at these addresses hold on an image, and returns their number.

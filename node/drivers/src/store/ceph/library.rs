@@ -15,6 +15,18 @@ const SMALL_BYTES: usize = 128;
 /// Room for each list about the locks of one image. Past it the call fails.
 const LIST_BYTES: usize = 16 << 10;
 
+/// Room for the watchers of one image. Past it the call fails.
+const WATCHERS_MAX: usize = 256;
+
+/// `rbd_image_watcher_t`.
+#[repr(C)]
+#[derive(Clone, Copy)]
+struct Watcher {
+    address: Buffer,
+    id: i64,
+    cookie: u64,
+}
+
 type Handle = *mut c_void;
 type Text = *const c_char;
 type Buffer = *mut c_char;
@@ -58,6 +70,9 @@ functions! {
     rados_remove(Handle, Text) -> c_int;
     rados_rmxattr(Handle, Text, Text) -> c_int;
     rbd_open(Handle, Text, *mut Handle, Text) -> c_int;
+    rbd_open_read_only(Handle, Text, *mut Handle, Text) -> c_int;
+    rbd_watchers_list(Handle, *mut Watcher, Length) -> c_int;
+    rbd_watchers_list_cleanup(*mut Watcher, usize) -> ();
     rbd_close(Handle) -> c_int;
     rbd_list_lockers(Handle, *mut c_int, Buffer, Length, Buffer, Length, Buffer, Length, Buffer, Length) -> isize;
     rbd_break_lock(Handle, Text, Text) -> c_int;
@@ -221,9 +236,33 @@ impl Pool {
         checked(unsafe { (self.library.rbd_open)(self.handle, text(name)?.as_ptr(), &raw mut handle, null()) })?;
         Ok(Image { library: self.library, handle })
     }
+
+    /// Opens an image without a watch, so that nobody takes this client for one of its users.
+    pub(super) fn read_only_image(self, name: &str) -> Result<Image, Errno> {
+        let mut handle = null_mut();
+        // SAFETY: the name outlives the call; null stands for no snapshot.
+        checked(unsafe {
+            (self.library.rbd_open_read_only)(self.handle, text(name)?.as_ptr(), &raw mut handle, null())
+        })?;
+        Ok(Image { library: self.library, handle })
+    }
 }
 
 impl Image {
+    /// Returns the address of each watcher.
+    pub(super) fn watchers(&self) -> Result<Vec<String>, Errno> {
+        let mut watchers = [Watcher { address: null_mut(), id: 0, cookie: 0 }; WATCHERS_MAX];
+        let mut count = WATCHERS_MAX;
+        // SAFETY: the array has the given length. On success its first `count` items have strings that are ours to free.
+        unsafe {
+            checked((self.library.rbd_watchers_list)(self.handle, watchers.as_mut_ptr(), &raw mut count))?;
+            let address = |watcher: &Watcher| CStr::from_ptr(watcher.address).to_string_lossy().into_owned();
+            let addresses = watchers[..count].iter().map(address).collect();
+            (self.library.rbd_watchers_list_cleanup)(watchers.as_mut_ptr(), count);
+            Ok(addresses)
+        }
+    }
+
     pub(super) fn locks(&self) -> Result<Vec<Lock>, Errno> {
         let mut is_exclusive = 0;
         let [mut tag, mut clients, mut cookies, mut addresses] = [[0_u8; LIST_BYTES]; 4];
