@@ -290,6 +290,17 @@ impl<E: Environment> Controller<E> {
         self.shared.local().local_counters.clone()
     }
 
+    /// Returns the hosts whose watchdog has a pretimeout and has passed a drill. Before cluster version 6 the log does
+    /// not know of pretimeouts, so this asks the agents' own reports.
+    pub fn hosts_drilled_with_pretimeout(&self) -> Vec<HostId> {
+        self.shared.replica.read(|state| {
+            let local = self.shared.local();
+            let feeder = |host: &HostId| local.whole_report(host)?.details.as_ref()?.feeder.as_deref();
+            let hosts = state.hosts().filter(|host| host.was_drilled_with_pretimeout(feeder(&host.id)));
+            hosts.map(|host| host.id.clone()).collect()
+        })
+    }
+
     /// Returns whether another host has just seen the storage heartbeat of a silent host advance.
     pub fn sees_writes_of(&self, host: &HostId) -> bool {
         self.shared.local().view.sees_writes_of(host, self.shared.clock.now())

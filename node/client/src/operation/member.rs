@@ -96,10 +96,18 @@ impl UpgradeCluster {
         if context.only_previews(Wish::Upgrade(pb::Unit {})).await? {
             return Ok((context.done("")?, None));
         }
-        let consequences = "This enables the features of the installed release. From then on no controller can go \
-                            back to an older release.";
+        let mut consequences = "This enables the features of the installed release. From then on no controller can go \
+                                back to an older release."
+            .to_string();
+        let wish = Some(Wish::Upgrade(pb::Unit {}));
+        let preview =
+            pb::ForeseeRequest { wish, known_version: quorumfence_machine::Version::NEWEST.0, after: Vec::new() };
+        // If the preview is refused, the change itself says why, or repeats its earlier result.
+        for step in rpc!(context.client.read, foresee, preview).map(|reply| reply.steps).unwrap_or_default() {
+            consequences += &format!("\nAfterwards {step}.");
+        }
         let cluster = context.client.cluster_name().to_string();
-        context.confirm(cluster, consequences)?;
+        context.confirm(cluster, &consequences)?;
         let mutation = context.mutation("upgrade").await?;
         let reply = rpc!(context.client.change, upgrade, mutation)?;
         context.at = reply.at.unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Periodic check of this controller's access to the Ceph clusters in which segments blocklist their hosts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +11,25 @@ use super::Shared;
 use super::executor::blocklist;
 use crate::environment::Environment;
 
-/// Ceph's audit log notes each check.
-const INTERVAL: Millis = Millis(300_000);
+/// How often the metadata servers are read, which an orchestrator may move at any time.
+const INTERVAL: Millis = Millis(30_000);
 
-/// The same after a failure, which an operator may be repairing.
+/// How often the key is tried. Ceph's audit log notes each time.
+const KEY_INTERVAL: Millis = Millis(300_000);
+
+/// The interval of both after a failure, which an operator may be repairing.
 const RETRY_INTERVAL: Millis = Millis(15_000);
+
+/// What this controller knows about one cluster.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CephCheck {
+    /// Why it could not blocklist a host there; empty if it could.
+    pub(crate) problem: String,
+    /// The addresses of the metadata servers, as they were last read.
+    pub(crate) metadata_servers: BTreeSet<String>,
+    next: Millis,
+    next_key_check: Millis,
+}
 
 /// How often the segments are searched for new clusters.
 const TICK: Duration = Duration::from_secs(1);
@@ -31,21 +45,20 @@ pub(super) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
 
 async fn check_regularly<E: Environment>(shared: &Shared<E>) {
     let mut events = shared.replica.events();
-    let mut next_checks: BTreeMap<CephAccess, Millis> = BTreeMap::new();
     loop {
         let wanted: BTreeSet<CephAccess> = shared
             .replica
             .read(|state| state.segments().filter_map(|segment| segment.policy.fencing.ceph.0.clone()).collect());
-        next_checks.retain(|access, _| wanted.contains(access));
         shared.local().ceph_checks.retain(|access, _| wanted.contains(access));
         for access in &wanted {
-            if next_checks.get(access).is_some_and(|next| shared.clock.now() < *next) {
+            let mut known = shared.local().ceph_checks.get(access).cloned().unwrap_or_default();
+            if shared.clock.now() < known.next {
                 continue;
             }
-            let result = check(shared, access).await;
-            next_checks
-                .insert(access.clone(), shared.clock.now() + if result.is_ok() { INTERVAL } else { RETRY_INTERVAL });
-            shared.local().ceph_checks.insert(access.clone(), result.err().unwrap_or_default());
+            let result = check(shared, access, &mut known).await;
+            known.next = shared.clock.now() + if result.is_ok() { INTERVAL } else { RETRY_INTERVAL };
+            known.problem = result.err().unwrap_or_default();
+            shared.local().ceph_checks.insert(access.clone(), known);
         }
         if !wanted.is_empty() {
             E::Runtime::sleep(TICK).await;
@@ -55,6 +68,12 @@ async fn check_regularly<E: Environment>(shared: &Shared<E>) {
     }
 }
 
-async fn check<E: Environment>(shared: &Shared<E>, access: &CephAccess) -> Result<(), String> {
-    blocklist::open(shared, access).await?.check().await
+async fn check<E: Environment>(shared: &Shared<E>, access: &CephAccess, known: &mut CephCheck) -> Result<(), String> {
+    let mut session = blocklist::open(shared, access).await?;
+    if shared.clock.now() >= known.next_key_check || !known.problem.is_empty() {
+        session.check().await?;
+        known.next_key_check = shared.clock.now() + KEY_INTERVAL;
+    }
+    known.metadata_servers = session.metadata_servers().await?;
+    Ok(())
 }

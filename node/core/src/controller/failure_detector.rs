@@ -18,8 +18,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{
-    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, Power, Settings, State, Verdict, Vote,
-    judge_changes, outage, storage_witnesses, suspects,
+    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, Power, Settings, State, Verdict, Version,
+    Vote, judge_changes, outage, storage_witnesses, suspects,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, Members, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
@@ -116,6 +116,8 @@ struct FailureDetector<E: Environment> {
     suspected: Vec<HostId>,
     /// The applied index at the last search for missing inventories.
     unlisted_at: Option<LogIndex>,
+    /// The cluster version under which the reports were last compared with the state.
+    compared_under: Version,
     /// Earliest time of the next inventory check.
     next_inventory_check: Millis,
     leader: Option<ControllerId>,
@@ -155,6 +157,7 @@ impl<E: Environment> FailureDetector<E> {
             network_probes: FuturesUnordered::new(),
             suspected: Vec::new(),
             unlisted_at: None,
+            compared_under: Version::FIRST,
             next_inventory_check: now,
             leader,
             last_judgement: now,
@@ -224,6 +227,9 @@ impl<E: Environment> FailureDetector<E> {
             let mut local = shared.local();
             if let Some(unlisted) = unlisted {
                 local.request_inventories(unlisted);
+            }
+            if std::mem::replace(&mut self.compared_under, state.version()) != state.version() {
+                local.requeue_reports();
             }
             local.reconcile_reports(
                 state.cluster().map(|cluster| cluster.applied).unwrap_or_default(),

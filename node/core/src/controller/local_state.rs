@@ -44,8 +44,8 @@ pub struct LocalState {
     /// Result of the periodic check of each host's fencing devices.
     pub readiness: BTreeMap<HostId, Readiness>,
     pub(crate) level_checks: LevelChecks,
-    /// Why each Ceph cluster's blocklist cannot be used; empty if it can.
-    pub(crate) ceph_checks: BTreeMap<CephAccess, String>,
+    /// The last check of each Ceph cluster in which a segment blocklists.
+    pub(crate) ceph_checks: BTreeMap<CephAccess, super::ceph_checks::CephCheck>,
     /// Why the last reading of each host's BMC heartbeat did not count; empty if it did.
     pub(crate) timer_problems: BTreeMap<HostId, String>,
     /// How fast each host's fencing devices are, by name.
@@ -215,6 +215,18 @@ impl LocalState {
         self.reports.remove(host);
         self.compared = None;
         self.settled.insert(host.clone(), Settled { report, listed });
+    }
+
+    /// Returns the newest report of a connected host, also the parts that the cluster version in force does not store.
+    pub(crate) fn whole_report(&self, host: &HostId) -> Option<&Arc<AgentReport>> {
+        self.reports.get(host).or_else(|| Some(&self.settled.get(host)?.report))
+    }
+
+    /// Has every report compared with the state again, because a new cluster version stores more of it.
+    pub(crate) fn requeue_reports(&mut self) {
+        for (host, row) in std::mem::take(&mut self.settled) {
+            self.reports.entry(host).or_insert(row.report);
+        }
     }
 
     /// Sets aside reports that the state now holds, and requeues those that an older inventory has overwritten: it may

@@ -115,7 +115,12 @@ impl<E: Environment> Controller<E> {
                 unprobed: state.hosts().filter(|host| local.cannot_probe(host)).map(|host| host.id.clone()).collect(),
                 never_heard: state.hosts().filter(|host| !local.has_heard(host)).map(|host| host.id.clone()).collect(),
                 hypervisors_down,
-                ceph_checks: local.ceph_checks.iter().map(|(access, why)| (access.to_string(), why.clone())).collect(),
+                ceph_checks: local
+                    .ceph_checks
+                    .iter()
+                    .map(|(access, check)| (access.to_string(), check.problem.clone()))
+                    .collect(),
+                metadata_servers: local.ceph_checks.values().flat_map(|check| check.metadata_servers.clone()).collect(),
                 timers: local.timer_problems.clone(),
                 ..ControllerObservation::default()
             }

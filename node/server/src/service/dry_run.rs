@@ -39,6 +39,7 @@ async fn dispatch<E: Environment>(
     earlier: Vec<Change>,
     wish: Option<Wish>,
 ) -> Result<pb::ForeseeReply, Error> {
+    let mut steps = Vec::new();
     let change: Change = match wish {
         Some(Wish::Change(change)) => change.try_into()?,
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
@@ -48,7 +49,10 @@ async fn dispatch<E: Environment>(
         Some(Wish::AuthorityRotate(request)) => authority::begin_rotation(node, request.brought)?,
         Some(Wish::Member(pb::MemberWish { wish: Some(wish) })) => return members::dry_run(node, by, wish).await,
         Some(Wish::Upgrade(_)) => match upgrade::next(node).await? {
-            Some(to) => Change::ClusterUpgrade { to },
+            Some(to) => {
+                steps = upgrade::consequences(node, to);
+                Change::ClusterUpgrade { to }
+            }
             None => return Ok(pb::ForeseeReply::default()),
         },
         Some(Wish::LeaderTransfer(pb::LeaderTransferRequest { wish: Some(wish), .. })) => {
@@ -78,8 +82,8 @@ async fn dispatch<E: Environment>(
     if let Change::Host { step, .. } = &change {
         lifecycle::check_step(step)?;
     }
-    evaluate(node, enrolment::steps(node, &change), move |controller| controller.dry_run_after(by, earlier, change))
-        .await
+    steps.extend(enrolment::steps(node, &change));
+    evaluate(node, steps, move |controller| controller.dry_run_after(by, earlier, change)).await
 }
 
 /// Refuses a request id that was used before, and reports its outcome.

@@ -30,6 +30,19 @@ pub async fn upgrade<E: Environment>(
     Ok(pb::UpgradeReply { version: to.0, at: Some(reply.at) })
 }
 
+/// Returns what an operator should know before the cluster is raised to a version, a sentence each.
+pub(super) fn consequences<E: Environment>(node: &Node<E>, to: Version) -> Vec<String> {
+    if node.controller.replica().version() >= Version::TIMES_DRILLS || to < Version::TIMES_DRILLS {
+        return Vec::new();
+    }
+    let voided = |host| {
+        format!(
+            "the watchdog of host {host} has a pretimeout, so it proves nothing until 'quorumfence fence drill {host} --watchdog' passes again"
+        )
+    };
+    node.controller.hosts_drilled_with_pretimeout().into_iter().map(voided).collect()
+}
+
 /// Returns the version to activate, or `None` if no member supports a newer one.
 ///
 /// Every member must answer: an unreachable one may run an older release, and would stop at the first entry that it

@@ -17,6 +17,9 @@ use crate::environment::{Devices, Environment};
 /// How often the entries are read that a proof rests on.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Ceph misses a dead metadata server after 15 s. An attempt asks once a second, this often, before it fails.
+const METADATA_READINGS: u32 = 25;
+
 /// Carries out one attempt. Ends early, and changes nothing, when a permit is not granted.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: BlocklistWork) {
     log::wait_for_cluster_time(&shared, work.not_before).await;
@@ -63,6 +66,9 @@ impl<E: Environment> Attempt<'_, E> {
         if is_settled {
             return Ok(found);
         }
+        if *goal == BlocklistGoal::Add && found != Some(BlocklistReading::Listed) {
+            self.wait_until_no_metadata_server(&mut *session).await?;
+        }
         let Some(until) = self.obtain_permit().await else { return Ok(None) };
         let adds = matches!(goal, BlocklistGoal::Add | BlocklistGoal::Keep);
         for address in addresses {
@@ -77,6 +83,18 @@ impl<E: Environment> Attempt<'_, E> {
         let wanted = if adds { BlocklistReading::Listed } else { BlocklistReading::Absent };
         let found = self.read(&mut *session).await?.filter(|found| *found == wanted);
         found.map(Some).ok_or_else(|| "Ceph accepted the change, and its blocklist does not show it".into())
+    }
+
+    /// A listed metadata server restarts and takes its rank again without end, which keeps CephFS down for everybody.
+    async fn wait_until_no_metadata_server(&self, session: &mut dyn BlocklistSession) -> Result<(), String> {
+        for _ in 0..METADATA_READINGS {
+            if session.metadata_servers().await?.is_disjoint(&self.work.addresses) {
+                return Ok(());
+            }
+            E::Runtime::sleep(Duration::from_secs(1)).await;
+        }
+        Err("Ceph still hears a metadata server on the host, which an entry would cut off; power the host off by hand"
+            .into())
     }
 
     /// Returns `None` if only some of the addresses are listed, or not for long.

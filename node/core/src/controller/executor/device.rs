@@ -74,7 +74,7 @@ pub(super) async fn still_runs<E: Environment>(shared: &Arc<Shared<E>>, host: &H
 }
 
 /// Returns whether a BMC that names the host's machine contradicts a level's Off (rule 51 in deploy/docs/safety.md).
-async fn bmc_reads_on<E: Environment>(shared: &Shared<E>, host: &HostId, level: &Level) -> bool {
+pub(super) async fn bmc_reads_on<E: Environment>(shared: &Shared<E>, host: &HostId, level: &Level) -> bool {
     let Some(host) = shared.replica.read(|state| state.host(host).cloned()) else { return false };
     let names = level.names();
     let is_first_bmc = level.names_its_machine() && host.levels().first().is_some_and(|first| first.names() == names);

@@ -51,13 +51,16 @@ async fn switch_level<E: Environment>(shared: &Arc<Shared<E>>, work: &PowerWork,
         Outcome::Refused(_) => 2,
     });
     let outcome = worst.expect("a level has a device");
-    // The state machine judges a drill by the votes, before the power returns.
-    let is_proof = outcome == Outcome::Observed(()) && work.power == Power::Off && !work.is_drill;
-    if is_proof && device::still_runs(shared, &work.host, &level).await {
-        Outcome::Refused(Refusal::StillRuns)
-    } else {
-        outcome
+    if outcome != Outcome::Observed(()) || work.power != Power::Off {
+        return outcome;
     }
+    let still_runs = if work.is_drill {
+        // The state machine judges the rest by the votes, before the power returns.
+        device::bmc_reads_on(shared, &work.host, &level).await
+    } else {
+        device::still_runs(shared, &work.host, &level).await
+    };
+    if still_runs { Outcome::Refused(Refusal::StillRuns) } else { outcome }
 }
 
 async fn switch<E: Environment>(
