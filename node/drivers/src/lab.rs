@@ -22,7 +22,7 @@ use std::time::Duration;
 
 pub use bmc::LaboratoryBmc;
 pub use fact::{Cause, Fact, FactKind, GuestChange, Versions};
-pub use fallbacks::{CEPH_FSID, LaboratoryCeph, LaboratoryFeeder};
+pub use fallbacks::{CEPH_FSID, CephHabits, CephSource, LaboratoryCeph, LaboratoryFeeder};
 pub use mode::{BmcMode, Feed, GuestMode, HypervisorMode, ServiceMode};
 pub use monitors::{LaboratoryMonitors, SERVICE};
 use quorumfence_machine::{BootId, HostId, InstanceId, Millis, Power, SystemUuid, TagChange};

@@ -61,6 +61,16 @@ pub enum HostAction {
     CephWorks,
     /// Somebody removes that entry, unless the host has power.
     CephUnlists,
+    /// Orders about that entry arrive late, until `CephWorks`.
+    CephLate,
+    /// The guests that the cluster starts on it reach Ceph from a second address.
+    SecondAddress,
+    /// Those guests reach Ceph from an address that can move to another host.
+    FloatingAddress,
+    /// It runs a metadata server of CephFS, until it loses its power.
+    MetadataServer,
+    /// Its BMC refuses its requests for 8 s.
+    BmcBusy,
 }
 
 impl HostAction {
@@ -91,6 +101,11 @@ impl HostAction {
             ["lose-mailbox"] => Some(Self::LoseMailbox),
             ["ceph-fails"] => Some(Self::CephFails),
             ["ceph-works"] => Some(Self::CephWorks),
+            ["ceph-late"] => Some(Self::CephLate),
+            ["second-address"] => Some(Self::SecondAddress),
+            ["floating-address"] => Some(Self::FloatingAddress),
+            ["metadata-server"] => Some(Self::MetadataServer),
+            ["bmc-busy"] => Some(Self::BmcBusy),
             ["ceph-unlists"] => Some(Self::CephUnlists),
             _ => None,
         }
@@ -125,6 +140,11 @@ impl fmt::Display for HostAction {
             Self::LoseMailbox => f.write_str("lose-mailbox"),
             Self::CephFails => f.write_str("ceph-fails"),
             Self::CephWorks => f.write_str("ceph-works"),
+            Self::CephLate => f.write_str("ceph-late"),
+            Self::SecondAddress => f.write_str("second-address"),
+            Self::FloatingAddress => f.write_str("floating-address"),
+            Self::MetadataServer => f.write_str("metadata-server"),
+            Self::BmcBusy => f.write_str("bmc-busy"),
             Self::CephUnlists => f.write_str("ceph-unlists"),
         }
     }

@@ -16,6 +16,16 @@ impl Nemesis {
             self.pending.push((now, Fault::Bmc(host.clone(), BmcTrouble::Silent)));
             self.pending.push((now + lasts, Fault::Bmc(host.clone(), BmcTrouble::Works)));
         }
+        match self.rng.below(6) {
+            0 => self.pending.push((now, act(HostAction::BmcBusy))),
+            1 => self.pending.extend([(now, act(HostAction::CephLate)), (now + lasts, act(HostAction::CephWorks))]),
+            // This shows when that other host gets a guest, and goes dark later.
+            2 | 3 => {
+                let other = super::host(&mut self.rng, sight)?;
+                self.pending.push((now, Fault::Lifecycle(other, HostAction::SecondAddress)));
+            }
+            _ => {}
+        }
         Some(match choice {
             0..=3 => {
                 (Fault::Isolate(Place::Host(host.clone())), Some((lasts, Fault::Rejoin(Place::Host(host.clone())))))

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::Laboratory;
 use super::monitors::MOUNT_RETRY;
 use crate::order::{
-    BmcTimer, HeartbeatDirectory, MailboxContent, Mailboxes, StorageAccess, TimerReading, WatchdogDevice,
+    BmcTimer, HeartbeatDirectory, ImageClient, MailboxContent, Mailboxes, StorageAccess, TimerReading, WatchdogDevice,
 };
 use crate::store::ceph::BLOCKLISTED;
 
@@ -21,6 +21,51 @@ use crate::store::ceph::BLOCKLISTED;
 pub const CEPH_FSID: &str = "cef00000-0000-4000-8000-000000000000";
 
 const WATCHDOG_TIMEOUT: Millis = Millis(10_000);
+
+/// A BMC is busy for this long, and then answers for at least as long.
+const BUSY_TIME: Millis = Millis(8000);
+
+/// What a host's further addresses add to its name.
+pub(super) const SECOND_ADDRESS: &str = "-second";
+const FLOATING_ADDRESS: &str = "-floating";
+
+/// How a host and Ceph get along.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CephHabits {
+    /// From where the guests that the cluster starts on it connect.
+    pub source: CephSource,
+    /// It runs a metadata server, until it loses its power.
+    pub has_metadata_server: bool,
+    /// Orders about its entries take effect only after their sender has given up.
+    pub are_orders_late: bool,
+}
+
+/// An address of a host.
+#[derive(Debug, Clone, Copy, Default)]
+pub enum CephSource {
+    /// That of its agent.
+    #[default]
+    First,
+    /// Another one that stays with it.
+    Second,
+    /// One that can move to another host.
+    Floating,
+}
+
+impl CephSource {
+    pub(super) fn suffix(self) -> &'static str {
+        match self {
+            Self::First => "",
+            Self::Second => SECOND_ADDRESS,
+            Self::Floating => FLOATING_ADDRESS,
+        }
+    }
+}
+
+/// Returns the host that has an address.
+pub(super) fn host_at(address: &HostId) -> HostId {
+    address.as_str().trim_end_matches(SECOND_ADDRESS).trim_end_matches(FLOATING_ADDRESS).parse().expect("it is a name")
+}
 
 /// The watchdog, the mailboxes and the BMC's timer, as one feeder process has them.
 #[derive(Debug)]
@@ -76,7 +121,27 @@ impl Laboratory {
         self.world().timer(host)
     }
 
-    /// Returns the hosts that Ceph refuses.
+    /// Makes a host's BMC refuse that host's requests for some seconds.
+    pub fn keep_bmc_busy(&self, host: &HostId) {
+        let now = self.now();
+        let mut world = self.world();
+        let hardware = world.hardware(host);
+        if now >= hardware.bmc_busy_until + BUSY_TIME {
+            hardware.bmc_busy_until = now + BUSY_TIME;
+        }
+    }
+
+    /// Reads or changes the habits of the host that has an address.
+    pub fn with_ceph_habits<T>(&self, address: &HostId, access: impl FnOnce(&mut CephHabits) -> T) -> T {
+        access(&mut self.world().hardware(&host_at(address)).ceph)
+    }
+
+    /// Returns the addresses at which Ceph hears a metadata server.
+    pub fn metadata_servers(&self) -> BTreeSet<String> {
+        self.world().metadata_servers()
+    }
+
+    /// Returns the addresses that Ceph refuses.
     pub fn blocklist(&self) -> BTreeSet<HostId> {
         self.world().blocklist().clone()
     }
@@ -84,7 +149,7 @@ impl Laboratory {
     /// Adds or removes a host's entry. Returns false if Ceph refuses that.
     pub fn set_blocklisted(&self, host: &HostId, is_listed: bool) -> bool {
         let mut world = self.world();
-        let is_accepted = !world.hardware(host).is_entry_stuck;
+        let is_accepted = !world.hardware(&host_at(host)).is_entry_stuck;
         if is_accepted {
             world.set_blocklisted(host, is_listed);
         }
@@ -186,7 +251,13 @@ impl Mailboxes for LaboratoryFeeder {
 #[async_trait]
 impl BmcTimer for LaboratoryFeeder {
     async fn restart(&self) -> Result<(), String> {
-        self.laboratory.world().hardware(&self.host).timer_restarted = Some(self.laboratory.now());
+        let now = self.laboratory.now();
+        let mut world = self.laboratory.world();
+        let hardware = world.hardware(&self.host);
+        if now < hardware.bmc_busy_until {
+            return Err("its BMC is busy".into());
+        }
+        hardware.timer_restarted = Some(now);
         Ok(())
     }
 
@@ -205,6 +276,21 @@ impl StorageAccess for LaboratoryCeph {
         } else {
             StoreReading { client_address: self.host.to_string(), ..StoreReading::identified(ceph_identity(CEPH_FSID)) }
         }
+    }
+
+    async fn image_clients(&self, disk: &NetworkDisk) -> Result<Vec<ImageClient>, String> {
+        let watcher = |address: HostId| ImageClient {
+            name: address.to_string(),
+            address: address.to_string(),
+            is_local: host_at(&address) == self.host,
+            watches: true,
+            holds_lock: false,
+        };
+        Ok(self.laboratory.world().watchers(disk).into_iter().map(watcher).collect())
+    }
+
+    fn is_movable(&self, address: &str) -> Option<bool> {
+        Some(address.ends_with(FLOATING_ADDRESS))
     }
 
     /// Simulated volumes have no locks.

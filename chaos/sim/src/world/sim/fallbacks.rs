@@ -147,10 +147,15 @@ impl Sim {
         feeders.values().any(|feeder| feeder.devices.examine().now_or_never().is_some_and(|device| device.is_err()))
     }
 
+    pub(super) fn repair_ceph(&self, host: &HostId) {
+        self.laboratory().set_entry_stuck(host, false);
+        self.laboratory().with_ceph_habits(host, |ceph| ceph.are_orders_late = false);
+    }
+
     /// Repairs Ceph, and presses the reset button of each host that hangs.
     pub(super) fn heal_fallbacks(&mut self) {
         for host in Vec::from_iter(self.hosts.keys().cloned()) {
-            self.laboratory().set_entry_stuck(&host, false);
+            self.repair_ceph(&host);
             if self.laboratory().is_hung(&host) {
                 self.cut_power(&host);
                 self.restore_power(&host);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorumfence_drivers::order::{
-    GuestProbe, HeartbeatDirectory, StateReader, StateReading, StorageAccess, UnitControl, UnitStatus,
+    GuestProbe, HeartbeatDirectory, ImageClient, StateReader, StateReading, StorageAccess, UnitControl, UnitStatus,
 };
 use quorumfence_machine::{
     HeartbeatStore, HostId, InstanceId, NetworkDisk, Pulse, Stamp, StateFileId, Store, StoreReading, StoreStatus,
@@ -112,6 +112,15 @@ impl<D: StorageAccess> StorageAccess for Faulty<D> {
     async fn check(&self, store: &Store) -> StoreReading {
         let answer = self.answer(self.driver.check(store), StoreReading::identified("nonsense".into())).await;
         answer.unwrap_or_else(|why| StoreReading::with_problem(StoreStatus::Failed, why))
+    }
+
+    async fn image_clients(&self, disk: &NetworkDisk) -> Result<Vec<ImageClient>, String> {
+        let nonsense = ImageClient { address: "nonsense".into(), holds_lock: true, ..ImageClient::default() };
+        self.answer(self.driver.image_clients(disk), Ok(vec![nonsense])).await?
+    }
+
+    fn is_movable(&self, address: &str) -> Option<bool> {
+        self.driver.is_movable(address)
     }
 
     async fn remove_locks(&self, disks: &[NetworkDisk], dead_clients: &BTreeSet<String>) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorumfence_drivers::lab::ServiceMode;
+use quorumfence_drivers::lab::{CephSource, ServiceMode};
 use quorumfence_machine::health::{Health, Subject};
 use quorumfence_machine::protection::Code;
 use quorumfence_machine::{
@@ -87,7 +87,18 @@ impl Sim {
             HostAction::WatchdogBreaks => self.laboratory().set_watchdog_broken(host, true),
             HostAction::LoseMailbox => self.laboratory().lose_mailboxes(host),
             HostAction::CephFails => self.laboratory().set_entry_stuck(host, true),
-            HostAction::CephWorks => self.laboratory().set_entry_stuck(host, false),
+            HostAction::CephWorks => self.repair_ceph(host),
+            HostAction::CephLate => self.laboratory().with_ceph_habits(host, |ceph| ceph.are_orders_late = true),
+            HostAction::SecondAddress => {
+                self.laboratory().with_ceph_habits(host, |ceph| ceph.source = CephSource::Second)
+            }
+            HostAction::FloatingAddress => {
+                self.laboratory().with_ceph_habits(host, |ceph| ceph.source = CephSource::Floating)
+            }
+            HostAction::MetadataServer => {
+                self.laboratory().with_ceph_habits(host, |ceph| ceph.has_metadata_server = true)
+            }
+            HostAction::BmcBusy => self.laboratory().keep_bmc_busy(host),
             HostAction::CephUnlists => drop(self.laboratory().set_blocklisted(host, false)),
         }
     }

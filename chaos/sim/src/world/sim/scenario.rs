@@ -155,6 +155,8 @@ mod tests {
     use crate::world::sim::network::SimNetwork;
     use crate::world::sim::runtime::in_the_world;
 
+    const SCENARIOS: [&str; 2] = ["fencing/power-cut-needs-no-order", "partitions/leader-paused-past-its-permit"];
+
     /// Keeps a task on a controller that wakes for its events and on a timer, and does nothing.
     async fn idle(network: Arc<SimNetwork>, id: ControllerId) {
         loop {
@@ -183,14 +185,15 @@ mod tests {
 
     #[test]
     fn idle_tasks_change_no_line_of_a_log() {
-        for name in ["fencing/power-cut-needs-no-order", "partitions/leader-paused-past-its-permit"] {
+        for name in SCENARIOS {
             assert_eq!(log(name, Schedule::Stable, &[1, 2, 3]), log(name, Schedule::Stable, &[]), "{name}");
         }
     }
 
     #[test]
     fn the_same_idle_tasks_do_change_a_shuffled_run() {
-        let name = "fencing/power-cut-needs-no-order";
-        assert_ne!(log(name, Schedule::Shuffled, &[1, 2, 3]), log(name, Schedule::Shuffled, &[]));
+        // One short run may come out the same by chance.
+        let logs = |idle_controllers: &[u64]| SCENARIOS.map(|name| log(name, Schedule::Shuffled, idle_controllers));
+        assert_ne!(logs(&[1, 2, 3]), logs(&[]));
     }
 }

@@ -106,6 +106,7 @@ impl World {
                 return self.changed(host, instance, GuestChange::StartRefused);
             }
         }
+        self.connect_to_ceph(host, domain.instance, "");
         // QEMU does not start without its disks.
         if !self.is_refused_disks(host, &domain) {
             self.boot_guest(host, domain, None);
@@ -139,6 +140,8 @@ impl World {
         if domain.details.files.iter().any(|file| file.kind == StateKind::Disk) {
             self.changed(host, domain.instance, GuestChange::StartedOnLocalDisk);
         }
+        let suffix = self.hardware(host).ceph.source.suffix();
+        self.connect_to_ceph(host, domain.instance, suffix);
         self.boot_guest(host, domain, token);
     }
 

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{HostId, InstanceId, Mailbox, Millis, Store};
+use quorumfence_machine::{HostId, InstanceId, Mailbox, Millis, NetworkDisk, Store};
 
 use super::{Due, World};
+use crate::lab::fallbacks::{CephHabits, SECOND_ADDRESS, host_at};
 use crate::lab::{FactKind, GuestChange};
 use crate::order::{Domain, TimerReading};
 
@@ -18,6 +19,11 @@ pub(in crate::lab) struct Hardware {
     /// Ceph refuses changes of its entry.
     pub(in crate::lab) is_entry_stuck: bool,
     pub(in crate::lab) timer_restarted: Option<Millis>,
+    /// Until when its BMC refuses requests from the host itself.
+    pub(in crate::lab) bmc_busy_until: Millis,
+    pub(in crate::lab) ceph: CephHabits,
+    /// The address of each guest's Ceph client, unless that is the host's name.
+    ceph_clients: BTreeMap<InstanceId, HostId>,
 }
 
 impl Hardware {
@@ -25,6 +31,8 @@ impl Hardware {
         self.is_hung = false;
         self.is_armed = false;
         self.timer_restarted = None;
+        self.ceph.has_metadata_server = false;
+        self.ceph_clients.clear();
     }
 }
 
@@ -69,14 +77,48 @@ impl World {
         &self.blocklist
     }
 
-    pub(in crate::lab) fn set_blocklisted(&mut self, host: &HostId, is_listed: bool) {
-        let has_changed = if is_listed { self.blocklist.insert(host.clone()) } else { self.blocklist.remove(host) };
+    /// Gives a guest that is about to start a client at an address with this suffix.
+    pub(super) fn connect_to_ceph(&mut self, host: &HostId, guest: InstanceId, suffix: &str) {
+        if let Some(machine) = self.hosts.get_mut(host).filter(|machine| !machine.running.contains_key(&guest)) {
+            machine.fallbacks.ceph_clients.insert(guest, format!("{host}{suffix}").parse().expect("it is a name"));
+        }
+    }
+
+    fn ceph_address<'a>(&'a self, host: &'a HostId, guest: InstanceId) -> &'a HostId {
+        self.hosts.get(host).and_then(|machine| machine.fallbacks.ceph_clients.get(&guest)).unwrap_or(host)
+    }
+
+    /// Returns the address of each client that has an image open.
+    pub(in crate::lab) fn watchers(&self, disk: &NetworkDisk) -> Vec<HostId> {
+        let mut addresses = Vec::new();
+        for (host, machine) in &self.hosts {
+            for domain in machine.running.values().filter(|domain| domain.details.network_disks.contains(disk)) {
+                addresses.push(self.ceph_address(host, domain.instance).clone());
+            }
+        }
+        addresses
+    }
+
+    pub(in crate::lab) fn metadata_servers(&self) -> BTreeSet<String> {
+        let hosts =
+            self.hosts.iter().filter(|(host, machine)| machine.fallbacks.ceph.has_metadata_server && self.is_up(host));
+        hosts.map(|(host, _)| host.to_string()).collect()
+    }
+
+    pub(in crate::lab) fn set_blocklisted(&mut self, address: &HostId, is_listed: bool) {
+        let has_changed =
+            if is_listed { self.blocklist.insert(address.clone()) } else { self.blocklist.remove(address) };
         if !has_changed {
             return;
         }
-        self.note(FactKind::Blocklist { host: host.clone(), is_listed });
+        // A second address is listed along with its host. A floating one stands for whoever has it next.
+        if !address.as_str().ends_with(SECOND_ADDRESS) {
+            self.note(FactKind::Blocklist { host: address.clone(), is_listed });
+        }
+        let host = &host_at(address);
         let running = self.hosts.get(host).into_iter().flat_map(|machine| machine.running.values());
-        let guests = Vec::from_iter(running.filter(|domain| is_only_in_ceph(domain)).map(|domain| domain.instance));
+        let mut guests = Vec::from_iter(running.filter(|domain| is_only_in_ceph(domain)).map(|domain| domain.instance));
+        guests.retain(|guest| self.ceph_address(host, *guest) == address);
         if is_listed {
             return self.block_writes(host, &guests);
         }
@@ -88,7 +130,7 @@ impl World {
 
     /// Returns whether Ceph refuses a host all disks of a guest.
     pub(super) fn is_refused_disks(&self, host: &HostId, domain: &Domain) -> bool {
-        self.blocklist.contains(host) && is_only_in_ceph(domain)
+        self.blocklist.contains(self.ceph_address(host, domain.instance)) && is_only_in_ceph(domain)
     }
 
     /// Takes their volumes from those of these guests that have no other disks, if Ceph refuses their host.
