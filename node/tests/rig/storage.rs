@@ -5,9 +5,11 @@
 mod agent;
 mod blocklist;
 mod ceph;
+mod ceph_clients;
 mod counting_bmc;
 mod devices;
 mod emulated_host;
+mod feeder;
 mod feeds;
 mod folders;
 mod heartbeats;

@@ -15,7 +15,7 @@ impl Site {
     }
 }
 
-fn entries(ceph: &Ceph) -> String {
+pub(super) fn entries(ceph: &Ceph) -> String {
     ceph.run("ceph", &["osd", "blocklist", "ls"]).unwrap()
 }
 

@@ -80,8 +80,11 @@ impl<'a> EmulatedHost<'a> {
         );
         site.says("finding list -o json", "host host2 cannot fence itself: its watchdog has not passed a drill");
         site.run("host maintenance on host2 --reason drill");
+        // The namespace around the machine would answer pings for it, as a host does that has not been reset.
+        site.block(2, "1", true);
         let drill = || site.attempt("fence drill host2 --watchdog").1;
         until(drill, |said| said.contains("passed the drill of its watchdog 'i6300ESB timer'"));
+        site.sh(2, "nft delete table ip test");
         site.run("host maintenance off host2");
         self.wait_for_boot(2);
         assert_eq!(self.resets(), 1);

@@ -39,12 +39,12 @@ fn a_forced_fence_lets_nobody_confirm_a_host_dead_that_still_writes() {
     site.host(2).bmc().silence();
     site.block(2, "7421-7423", true);
     site.says("explain host host2", "writes to shared storage");
-    site.attempt("host fence host2 --force --reason test --yes --timeout 5s");
+    site.attempt("host fence host2 --force --reason test --timeout 5s");
 
-    let confirm = || site.attempt("host confirm-dead host2 --reason test --yes");
+    let confirm = || site.attempt("host confirm-dead host2 --reason test");
     until(confirm, |(_, said)| said.contains("wrote a storage heartbeat a moment ago"));
     assert_eq!(site.output(1, "db"), "");
-    site.kill(2);
+    site.host(2).power_off().unwrap();
     until(confirm, |(code, _)| *code == 0);
     site.writes(1, "db", '2');
 }

@@ -32,14 +32,16 @@ impl Site {
         ceph.import(Path::new(&self.image("new")), image).unwrap()
     }
 
+    pub(crate) fn mount_cephfs(&self, ceph: &Ceph, host: u8) {
+        let mount = format!("ceph-fuse --conf {} --admin-socket= {IMAGES} >/dev/null 2>&1", ceph.config().display());
+        self.sh(host, &format!("mkdir -p {IMAGES}; mknod /dev/fuse c 10 229; {mount}"));
+    }
+
     /// Mounts CephFS on each host, with the disk `vms/db` and the folder `beats`.
     pub(crate) fn cephfs(&self) -> Ceph {
         let mut ceph = self.ceph();
         ceph.add_file_system().unwrap();
-        let mount = format!("ceph-fuse --conf {} --admin-socket= {IMAGES} >/dev/null 2>&1", ceph.config().display());
-        for host in 1..=3 {
-            self.sh(host, &format!("mkdir {IMAGES}; mknod /dev/fuse c 10 229; {mount}"));
-        }
+        (1..=3).for_each(|host| self.mount_cephfs(&ceph, host));
         self.declare(IMAGES);
         self.fill_file_system();
         ceph

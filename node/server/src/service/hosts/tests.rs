@@ -65,5 +65,9 @@ fn ceph_fencing_adds_one_permit_to_the_bound() {
     let patch = SegmentPatch { fencing: Added(fencing), ..SegmentPatch::default() };
     let opt_in = Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch });
     log.apply(Actor::Controller(ME), opt_in).expect("the values are valid");
+    assert_eq!(time(&log), None, "it has no guest on Ceph");
+    let mut older = log.state.cluster().unwrap().clone();
+    older.version = quorumfence_machine::Version(5);
+    log.state = State::from_records(log.state.records().into_iter().chain([Record::Cluster(older)]));
     assert_eq!(time(&log), Some(log.state.settings().permit_life + Millis(4000)));
 }
