@@ -81,7 +81,7 @@ impl<'a> EmulatedHost<'a> {
         site.says("finding list -o json", "host host2 cannot fence itself: its watchdog has not passed a drill");
         site.run("host maintenance on host2 --reason drill");
         // The namespace around the machine would answer pings for it, as a host does that has not been reset.
-        site.block(2, "1", true);
+        site.host(2).drop_packets("1", true).unwrap();
         let drill = || site.attempt("fence drill host2 --watchdog").1;
         until(drill, |said| said.contains("passed the drill of its watchdog 'i6300ESB timer'"));
         site.sh(2, "nft delete table ip test");
