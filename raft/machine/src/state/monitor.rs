@@ -68,6 +68,20 @@ impl<'a> StorageCensus<'a> {
         false
     }
 
+    /// Returns the hosts that are not degraded yet, and would be once a peer that lacks the same directory has failed.
+    pub(crate) fn hosts_close_to_degraded(state: &'a State) -> Vec<&'a HostId> {
+        let census = Self::count(state, state.clock());
+        let mut hosts = Vec::new();
+        for host in state.hosts().filter(|host| !host.life.monitors.degraded) {
+            let Some(report) = host.monitors() else { continue };
+            let mut counts = report.lost_directories().filter_map(|(path, _)| census.get(&(host.segment(), path)));
+            if counts.any(|count| count.lost > 1 && count.lost - 1 <= count.working) {
+                hosts.push(&host.id);
+            }
+        }
+        hosts
+    }
+
     fn count(state: &'a State, clock: ClusterTime) -> BTreeMap<SegmentDirectory<'a>, HostCount> {
         let mut census: BTreeMap<_, HostCount> = BTreeMap::new();
         for host in state.hosts().filter(|host| host.up_boot().is_some()) {

@@ -10,6 +10,7 @@ use crate::policy::eligibility::{Obstacle, pinned, store_needs};
 use crate::policy::planner::{Goal, Layout, Planner};
 use crate::policy::recovery::loss;
 use crate::protection::Code;
+use crate::state::monitor::StorageCensus;
 use crate::{
     Destination, GuestFile, Host, HostId, Instance, InstanceId, Millis, Parking, Segment, SegmentId, State, StateKind,
     Store,
@@ -84,10 +85,13 @@ fn plan(state: &State, together: Option<&BTreeSet<HostId>>, unusable_targets: &B
             by_segment.entry(&segment.id).or_default().push(guest);
         }
     }
-    let unheard = loss::unheard_hosts(state, unusable_targets);
+    let mut no_targets = loss::unheard_hosts(state, unusable_targets);
+    for host in StorageCensus::hosts_close_to_degraded(state) {
+        no_targets.entry(host).or_insert("cannot write its storage heartbeats");
+    }
     for (segment, guests) in by_segment.into_iter().filter_map(|(id, guests)| Some((state.segment(id)?, guests))) {
         let requests = Vec::from_iter(guests.into_iter().map(loss::request));
-        let excluded = |host: &Host| unheard.get(&host.id).copied();
+        let excluded = |host: &Host| no_targets.get(&host.id).copied();
         let planner = Planner::new(state, segment, &requests, &excluded, loss::eligibility(state, segment));
         plan_segment(state, &planner, together, &mut plans);
     }
