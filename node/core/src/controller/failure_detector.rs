@@ -228,7 +228,9 @@ impl<E: Environment> FailureDetector<E> {
             if let Some(unlisted) = unlisted {
                 local.request_inventories(unlisted);
             }
-            if std::mem::replace(&mut self.compared_under, state.version()) != state.version() {
+            // After an upgrade from an older version than this, the agents report again by themselves.
+            let before = std::mem::replace(&mut self.compared_under, state.version());
+            if before >= Version::IDENTIFIES_STORAGE && before != state.version() {
                 local.requeue_reports();
             }
             local.reconcile_reports(
