@@ -91,13 +91,7 @@ impl Globals {
         if let Some(ended) = identity.validity().ended(identity.peer(), SystemTime::now()) {
             return Err(Failure::of(Exit::Failed, &ended));
         }
-        // A context may lie where this user cannot write, such as in a mounted secret.
-        if path
-            .parent()
-            .is_some_and(|folder| rustix::fs::access(folder.join("."), rustix::fs::Access::WRITE_OK).is_ok())
-        {
-            quorumfence_drivers::names::NAMES.keep_in(path.with_added_extension("addresses"));
-        }
+        quorumfence_drivers::names::NAMES.keep_in(path.with_added_extension("addresses"));
         Ok(Client::new(context, path, self.timeout))
     }
 }

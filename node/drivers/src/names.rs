@@ -54,7 +54,10 @@ impl Resolver {
                 tracing::warn!(?file, %error, "cannot read the last known addresses; they are collected anew")
             }
         }
-        *lock(&self.known.file) = Some(file);
+        // An operator's context may lie where this user cannot write, such as in a mounted secret.
+        if rustix::fs::access(file.with_file_name("."), rustix::fs::Access::WRITE_OK).is_ok() {
+            *lock(&self.known.file) = Some(file);
+        }
     }
 
     /// Returns the addresses of a host, or the last known ones if the name server fails or is slow.
