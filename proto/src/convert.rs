@@ -41,6 +41,7 @@ mod segment;
 mod servers;
 mod service;
 mod settings;
+mod start_check;
 mod state_copy;
 mod store;
 mod vote;

@@ -29,6 +29,7 @@ mod services;
 mod state_copies;
 mod stores;
 mod tags;
+mod targets;
 mod wiring;
 
 use std::collections::BTreeSet;

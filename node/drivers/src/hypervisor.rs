@@ -5,6 +5,7 @@
 //! reading at [`libvirt`]; [`definition`] is the pure part, and every driver must pass [`conformance`].
 
 pub mod conformance;
+pub mod correction;
 pub mod definition;
 pub mod describe;
 pub mod guard;
@@ -15,9 +16,11 @@ pub mod mounts;
 pub mod needs;
 mod network_disk;
 pub mod nova;
+pub mod record;
 mod sizes;
 pub mod state_files;
 mod unknown_elements;
+mod xml;
 
 #[doc(hidden)]
 pub use self::host_dependencies as ties;

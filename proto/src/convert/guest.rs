@@ -136,6 +136,7 @@ impl From<GuestDetails> for pb::GuestDetails {
             is_paused: details.notes.0.is_paused,
             is_undecided: details.notes.0.is_undecided,
             unknown_element: details.notes.0.unknown_element,
+            record: details.notes.0.record.0.map(|facts| (*facts).into()),
         }
     }
 }
@@ -167,6 +168,7 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
                 is_paused: message.is_paused,
                 is_undecided: message.is_undecided,
                 unknown_element: message.unknown_element,
+                record: Added(optional(message.record, "record")?.map(Box::new)),
             }),
         })
     }
@@ -217,6 +219,7 @@ impl From<HostDetails> for pb::HostDetails {
             hardware: details.hardware.into_set().map(Into::into),
             feeder: details.feeder.0.map(|feeder| (*feeder).into()),
             writing: super::servers::bytes_of(details.writing.0),
+            start_checks: details.start_checks.0.map(Into::into),
         }
     }
 }
@@ -238,6 +241,7 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             hardware: Added(message.hardware.map(Into::into).unwrap_or_default()),
             feeder: Added(optional(message.feeder, "feeder")?.map(Box::new)),
             writing: Added(ids(message.writing, "writing")?),
+            start_checks: Added(optional(message.start_checks, "start_checks")?),
         })
     }
 }
@@ -346,6 +350,7 @@ impl From<GuestAction> for pb::GuestAction {
             GuestAction::AfterCrash(delay) => Kind::AfterCrashMs(delay.0),
             GuestAction::Reset => Kind::Reset(pb::Unit {}),
             GuestAction::ConfirmDisks => Kind::ConfirmDisks(pb::Unit {}),
+            GuestAction::Correct(correction) => Kind::Correct((*correction).into()),
             GuestAction::Evict => Kind::Evict(pb::Unit {}),
             GuestAction::Shutdown => Kind::Shutdown(pb::Unit {}),
             GuestAction::Destroy => Kind::Destroy(pb::Unit {}),
@@ -367,6 +372,7 @@ impl TryFrom<pb::GuestAction> for GuestAction {
             Kind::AfterCrashMs(delay) => Self::AfterCrash(Millis(delay)),
             Kind::Reset(pb::Unit {}) => Self::Reset,
             Kind::ConfirmDisks(pb::Unit {}) => Self::ConfirmDisks,
+            Kind::Correct(correction) => Self::Correct(Box::new(required(Some(correction), "correct")?)),
             Kind::Evict(pb::Unit {}) => Self::Evict,
             Kind::Shutdown(pb::Unit {}) => Self::Shutdown,
             Kind::Destroy(pb::Unit {}) => Self::Destroy,
@@ -409,6 +415,8 @@ impl From<Tracking> for pb::Tracking {
             queued_for: tracking.queued_for.0.map(Into::into),
             lost_protection: tracking.lost_protection.0,
             dead_sessions: tracking.dead_sessions.0.into_iter().collect(),
+            refusals: tracking.refusals.0.into_iter().map(Into::into).collect(),
+            tries_every_host: tracking.tries_every_host.0,
             runs_once_confirmed: tracking.unconfirmed.map(|unconfirmed| unconfirmed.is_to_run),
             was_evicted: tracking.crashes.was_evicted,
             proven_stopped: tracking.crashes.stopped.map(|token| token.0.0),
@@ -434,6 +442,8 @@ impl TryFrom<pb::Tracking> for Tracking {
             queued_for: Added(message.queued_for.map(|host| name(host, "queued_for")).transpose()?),
             lost_protection: Added(message.lost_protection),
             dead_sessions: Added(message.dead_sessions.into_iter().collect()),
+            refusals: Added(list(message.refusals, "refusals")?.into_iter().collect()),
+            tries_every_host: Added(message.tries_every_host),
             unconfirmed: Added(message.runs_once_confirmed.map(|is_to_run| Unconfirmed { is_to_run })),
             crashes: Crashes {
                 restarts: message.crash_restarts,

@@ -144,6 +144,7 @@ impl From<HostStep> for pb::HostStep {
                 Kind::Vouch(Vouch { devices: devices.into_iter().collect(), reason })
             }
             HostStep::RecoveryDrill { guest } => Kind::RecoveryDrill(guest.0.into()),
+            HostStep::RecoveryTour { guest } => Kind::RecoveryTour(guest.0.into()),
             HostStep::RecoveryDrillAdvance => Kind::RecoveryDrillAdvance(pb::Unit {}),
             HostStep::Fallback(step) => Kind::Fallback(step.into()),
             HostStep::Declare => Kind::Declare(pb::Unit {}),
@@ -184,6 +185,7 @@ impl TryFrom<pb::HostStep> for HostStep {
                 Self::Vouch { devices: sorted(devices, "vouch.devices")?.into_iter().collect(), reason }
             }
             Kind::RecoveryDrill(guest) => Self::RecoveryDrill { guest: InstanceId(uuid(guest, "recovery_drill")?) },
+            Kind::RecoveryTour(guest) => Self::RecoveryTour { guest: InstanceId(uuid(guest, "recovery_tour")?) },
             Kind::RecoveryDrillAdvance(pb::Unit {}) => Self::RecoveryDrillAdvance,
             Kind::Fallback(step) => Self::Fallback(required(Some(step), "fallback")?),
             Kind::Declare(pb::Unit {}) => Self::Declare,

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    Added, GuestCheckTiming, Inheritable, LocationPolicy, Millis, PolicyChange, PolicyEvent, PolicyField, SegmentPatch,
-    SegmentPolicy,
+    Added, GuestCheckTiming, Inheritable, LocationPolicy, Millis, OnByDefault, PolicyChange, PolicyEvent, PolicyField,
+    SegmentPatch, SegmentPolicy,
 };
 
 use super::segment::platform;
@@ -32,6 +32,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             stop_grace,
             storage_heartbeat,
             recover_after_shutdown,
+            announce,
             planning,
             fencing,
             guest_checks,
@@ -44,6 +45,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             stop_grace_ms: stop_grace.0,
             storage_heartbeat: storage_heartbeat.into_set().map(Into::into),
             recover_after_shutdown: *recover_after_shutdown,
+            announces_nothing: !announce.is_on,
             fencing: fencing.into_set().map(Into::into),
             guest_checks: guest_checks.into_set().map(Into::into),
             planning: planning.into_set().map(Into::into),
@@ -63,6 +65,7 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             stop_grace: Millis(policy.stop_grace_ms),
             storage_heartbeat: Added(policy.storage_heartbeat.map(Into::into).unwrap_or_default()),
             recover_after_shutdown: Added(policy.recover_after_shutdown),
+            announce: Added(OnByDefault { is_on: !policy.announces_nothing }),
             fencing: Added(policy.fencing.map(Into::into).unwrap_or_default()),
             guest_checks: Added(policy.guest_checks.map(Into::into).unwrap_or_default()),
             planning: Added(optional(policy.planning, "planning")?.unwrap_or_default()),
@@ -123,6 +126,7 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             recover_after_shutdown: patch.recover_after_shutdown,
             fencing: patch.fencing.into_set().map(Into::into),
+            announce: patch.announce.0,
             guest_check_interval_ms: patch.guest_check_interval.map(|time| time.0),
             guest_check_threshold: patch.guest_check_threshold,
             planning: patch.planning.into_set().map(Into::into),
@@ -148,6 +152,7 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             storage_heartbeat: patch.storage_heartbeat.map(Into::into),
             recover_after_shutdown: patch.recover_after_shutdown,
             fencing: Added(patch.fencing.map(Into::into).unwrap_or_default()),
+            announce: Added(patch.announce),
             guest_check_interval: patch.guest_check_interval_ms.map(Millis),
             guest_check_threshold: patch.guest_check_threshold,
             planning: Added(optional(patch.planning, "planning")?.unwrap_or_default()),

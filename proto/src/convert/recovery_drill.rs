@@ -1,11 +1,12 @@
 //! Conversions of recovery drills.
 
-use quorumfence_machine::{ClusterTime, InstanceId, Millis, RecoveryDrill, WallMillis};
+use quorumfence_machine::{Added, ClusterTime, InstanceId, Millis, RecoveryDrill, Tour, WallMillis};
 
-use super::{Error, name, number, plain_enum, uuid};
+use super::{Error, each, name, number, optional, plain_enum, uuid};
 use crate::pb;
 
-plain_enum!(RecoveryDrillPhase { Fencing, Recovering, Writing, Returning, Ended });
+plain_enum!(RecoveryDrillPhase { Fencing, Recovering, Writing, Returning, Ended, Touring });
+plain_enum!(TourStep { Stopping, Moving, Starting });
 
 impl From<RecoveryDrill> for pb::RecoveryDrill {
     fn from(drill: RecoveryDrill) -> Self {
@@ -22,6 +23,7 @@ impl From<RecoveryDrill> for pb::RecoveryDrill {
             wrote_after_ms: drill.wrote_after.map(|time| time.0),
             back_after_ms: drill.back_after.map(|time| time.0),
             failure: drill.failure,
+            tour: drill.tour.0.map(Into::into),
         }
     }
 }
@@ -43,6 +45,29 @@ impl TryFrom<pb::RecoveryDrill> for RecoveryDrill {
             wrote_after: message.wrote_after_ms.map(Millis),
             back_after: message.back_after_ms.map(Millis),
             failure: message.failure,
+            tour: Added(optional(message.tour, "tour")?),
+        })
+    }
+}
+
+impl From<Tour> for pb::Tour {
+    fn from(tour: Tour) -> Self {
+        Self {
+            remaining: tour.remaining.into_iter().map(Into::into).collect(),
+            step: pb::TourStep::from(tour.step).into(),
+            passed: tour.passed.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::Tour> for Tour {
+    type Error = Error;
+
+    fn try_from(message: pb::Tour) -> Result<Self, Error> {
+        Ok(Self {
+            remaining: each(message.remaining, "remaining", |host| name(host, ""))?,
+            step: number::<pb::TourStep, _>(message.step, "step")?,
+            passed: each(message.passed, "passed", |host| name(host, ""))?,
         })
     }
 }

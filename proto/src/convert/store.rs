@@ -244,6 +244,7 @@ impl From<StartConditions> for pb::StartConditions {
             is_cancelled: conditions.is_cancelled,
             conflict: conditions.conflict,
             refuses_other_locks: conditions.refuses_other_locks,
+            announces: conditions.announces,
         }
     }
 }
@@ -257,6 +258,7 @@ impl TryFrom<pb::StartConditions> for StartConditions {
             is_cancelled: message.is_cancelled,
             conflict: message.conflict,
             refuses_other_locks: message.refuses_other_locks,
+            announces: message.announces,
         })
     }
 }

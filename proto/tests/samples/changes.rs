@@ -130,6 +130,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::masakari::changes());
     changes.push(Change::Host { host: host(), step: quorumfence_machine::HostStep::Declare });
     changes.extend(of_version_5());
+    changes.extend(super::targets::changes());
     named(changes, change_name)
 }
 

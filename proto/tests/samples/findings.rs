@@ -21,7 +21,7 @@ fn recipients() -> BTreeMap<String, RecipientProgress> {
         .into()
 }
 
-fn drill() -> Box<RecoveryDrill> {
+pub(super) fn drill() -> Box<RecoveryDrill> {
     Box::new(RecoveryDrill {
         guest: INSTANCE,
         name: "db".into(),
@@ -34,6 +34,7 @@ fn drill() -> Box<RecoveryDrill> {
         started_after: Some(Millis(4)),
         wrote_after: Some(Millis(5)),
         back_after: Some(Millis(6)),
+        tour: Default::default(),
         failure: Some("why".into()),
     })
 }

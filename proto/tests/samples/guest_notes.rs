@@ -8,7 +8,12 @@ use quorumfence_machine::{
 
 pub(super) fn records(older: &[Record]) -> [Record; 2] {
     let Record::Instance(mut guest) = super::crashes::records(older).remove(0) else { panic!("a guest comes first") };
-    let notes = Added(GuestNotes { is_paused: true, is_undecided: true, unknown_element: "pstore".into() });
+    let notes = Added(GuestNotes {
+        is_paused: true,
+        is_undecided: true,
+        unknown_element: "pstore".into(),
+        record: Added(None),
+    });
     *guest.details = Some(Arc::new(GuestDetails { notes, ..GuestDetails::default() }));
     *guest.tracking.lost_protection = true;
     let event = Event::InstanceChanged { instance: guest.id, host: super::host(), what: GuestEvent::StartedTwice };

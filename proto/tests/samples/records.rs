@@ -108,6 +108,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::guest_notes::records(&records));
     records.extend(super::guest_notes::restored(&records));
     records.push(super::fallbacks::host_with_evidence(&records));
+    records.extend(super::targets::records(&records));
     named(records, record_name)
 }
 

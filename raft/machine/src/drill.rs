@@ -12,7 +12,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::recovery::{RecoveryDrill, RecoveryDrillPhase};
+pub use self::recovery::{RecoveryDrill, RecoveryDrillPhase, Tour, TourStep};
 use crate::{BootId, ClusterTime, LogIndex, Millis};
 
 /// A drill that is under way.

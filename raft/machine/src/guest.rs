@@ -5,7 +5,9 @@
 
 mod guard;
 mod migration;
+mod record;
 mod request;
+mod start_check;
 mod state_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +18,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
 pub use self::migration::Migration;
+pub use self::record::{Correction, RecordFacts, RecordOrigin, Uplink};
 pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange};
+pub use self::start_check::{CanStart, START_QUESTIONS_MAX, StartAnswer, StartChecks};
 pub use self::state_copy::{
     CopySummary, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateDigest, StateFileId, StateRestore, StateUpload,
 };
@@ -96,6 +100,9 @@ pub struct GuestNotes {
     pub is_undecided: bool,
     /// An element of its definition that names storage or state, and that the agent does not know. Empty if it has none.
     pub unknown_element: String,
+    /// The facts about its record, if it is protected.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub record: Added<Option<Box<RecordFacts>>>,
 }
 
 /// A kind of state that may exist on one host only.
@@ -191,6 +198,9 @@ pub struct HostDetails {
     /// The report of the process that feeds its watchdog, if its segment has a use for one or the watchdog is armed.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub feeder: Added<Option<Box<FeederReport>>>,
+    /// Whether it could start other hosts' guests; `None` from an agent that does not check that.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub start_checks: Added<Option<StartChecks>>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.
@@ -237,6 +247,12 @@ pub struct Tracking {
     /// Its Ceph sessions that have ended with a host's boot, until it runs again. They may still hold locks.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub dead_sessions: Added<BTreeSet<String>>,
+    /// The hosts on which a start has really failed, each with the reason, until the cause may have changed.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub refusals: Added<BTreeMap<HostId, String>>,
+    /// An operator has ordered its recovery, so even the hosts that answer no are tried.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub tries_every_host: Added<bool>,
 }
 
 /// A restored guest that does not start until an operator has confirmed its disks.

@@ -106,7 +106,7 @@ fn is_up_to_date(known: &Instance, listed: &InstanceReport, as_of: Option<LogInd
     known.name == listed.name
         && known.ha_enabled == listed.ha_enabled
         && known.priority == listed.priority
-        && known.memory_mib == listed.memory_mib
+        && (known.memory_mib == listed.memory_mib || known.keeps_record(listed))
         && known.state == known.state_after(listed.state, as_of)
         && known.has_definition_of(listed, version)
 }

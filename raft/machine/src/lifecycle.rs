@@ -214,6 +214,8 @@ pub enum HostStep {
     RecoveryDrillAdvance,
     /// Changes its lease or its entries in Ceph's blocklist.
     Fallback(FallbackStep),
+    /// An operator starts a recovery drill, whose guest is then started on every other target too.
+    RecoveryTour { guest: InstanceId },
 }
 
 impl HostStep {
@@ -221,7 +223,8 @@ impl HostStep {
     pub fn is_for_operators(&self) -> bool {
         match self {
             Self::Fence { .. } | Self::Cancel { .. } | Self::PowerOn | Self::EndQuarantine | Self::Remove => true,
-            Self::Drill { .. } | Self::Declare | Self::Vouch { .. } | Self::RecoveryDrill { .. } => true,
+            Self::Drill { .. } | Self::Declare | Self::Vouch { .. } => true,
+            Self::RecoveryDrill { .. } | Self::RecoveryTour { .. } => true,
             Self::Fallback(step) => *step == FallbackStep::Drill,
             Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
             Self::DrillAdvance { .. } | Self::DeviceRead { .. } | Self::Monitor | Self::RecoveryDrillAdvance => false,

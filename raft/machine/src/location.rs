@@ -49,6 +49,23 @@ pub struct SegmentPolicy {
     /// How its agents check guests for hangs.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub guest_checks: Added<GuestCheckTiming>,
+    /// Whether a guest that starts on another host announces its addresses.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub announce: Added<OnByDefault>,
+}
+
+/// A switch that is on until an operator sets it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct OnByDefault {
+    /// Its position.
+    pub is_on: bool,
+}
+
+impl Default for OnByDefault {
+    fn default() -> Self {
+        Self { is_on: true }
+    }
 }
 
 impl Default for SegmentPolicy {
@@ -62,6 +79,7 @@ impl Default for SegmentPolicy {
             stop_grace: Millis(900_000),
             storage_heartbeat: Added::default(),
             recover_after_shutdown: Added(false),
+            announce: Added::default(),
             planning: Added::default(),
             fencing: Added::default(),
             guest_checks: Added::default(),
@@ -120,6 +138,9 @@ pub struct SegmentPatch {
     /// Whether a host that was shut down is treated as dead once it reads Off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recover_after_shutdown: Option<bool>,
+    /// Whether a guest that starts on another host announces its addresses.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub announce: Added<Option<bool>>,
     /// Its settings for the planner.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub planning: Added<PlanningPatch>,
@@ -194,6 +215,9 @@ impl fmt::Display for PolicyEvent {
                 )?;
                 if !policy.storage_heartbeat.is_unset() {
                     write!(f, ", storage heartbeats in {}", *policy.storage_heartbeat)?;
+                }
+                if !policy.announce.is_on {
+                    f.write_str(", announcements off")?;
                 }
                 if *policy.recover_after_shutdown {
                     f.write_str(", recovery after a shutdown on")?;

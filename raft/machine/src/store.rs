@@ -141,6 +141,9 @@ pub struct StartConditions {
     /// Its former host is only blocklisted, so a lock of any other client than `dead_clients` may be its old copy's.
     #[serde(default)]
     pub refuses_other_locks: bool,
+    /// It may have changed hosts, so its addresses are to be announced once it runs.
+    #[serde(default)]
+    pub announces: bool,
 }
 
 impl StoreReading {

@@ -140,6 +140,8 @@ impl Version {
     pub(crate) const RELEASES_AT_TIMED_DISARM: Self = Self(6);
     /// From this one on a recovery drill that fails cancels its fence.
     pub(crate) const CANCELS_FAILED_DRILLS: Self = Self(6);
+    /// Targets say whether they could start a guest, records can be corrected, and recovered guests are announced.
+    pub const ASKS_TARGETS: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.
@@ -195,6 +197,7 @@ impl Event {
                 HostEvent::Labelled(_) | HostEvent::RelocationBegan(_) | HostEvent::RelocationEnded { .. } => {
                     Version::PLANS_PLACEMENT
                 }
+                HostEvent::RecoveryDrill(drill) if drill.tour.is_some() => Version::ASKS_TARGETS,
                 HostEvent::RecoveryDrill(_) => Version::RECORDS_FINDINGS,
                 HostEvent::Fallback(_) => Version::HAS_FALLBACKS,
                 _ => Version::PROTECTS_HOSTS,
@@ -204,6 +207,7 @@ impl Event {
                 GuestEvent::EvacuationFailed(_) | GuestEvent::MigrationAsked => Version::FOLLOWS_SERVERS,
                 GuestEvent::StartedTwice => Version::NAMES_SECOND_STARTS,
                 GuestEvent::Done(GuestAction::ConfirmDisks) => Version::KEEPS_RESTORED_GUESTS,
+                GuestEvent::Done(GuestAction::Correct(_)) => Version::ASKS_TARGETS,
                 GuestEvent::WaitTimedOut(_) => Version::PLANS_PLACEMENT,
                 _ => Version::GUARDS_GUESTS,
             },

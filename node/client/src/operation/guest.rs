@@ -7,7 +7,8 @@ use crate::client::{Client, from_proto};
 use crate::view::instance::InstanceView;
 use crate::view::server;
 use crate::{Exit, Failure, rpc};
-use quorumfence_machine::{Change, GuestAction, Instance, InstanceId};
+use quorumfence_drivers::hypervisor::correction::removed_paths;
+use quorumfence_machine::{Change, Correction, GuestAction, Instance, InstanceId};
 use quorumfence_proto::pb;
 
 /// A guest's name is part of a file's name.
@@ -68,6 +69,32 @@ impl GuestRequest<'_> {
         let message = format!("requested {action} for {}", guest.name);
         context.commit(Change::InstanceRequest { instance: guest.id, action }).await?;
         context.done(message)
+    }
+}
+
+/// Corrects the stored definition of a guest that is down with its host.
+#[derive(Debug, Clone)]
+pub struct Define {
+    pub guest: Guest,
+    pub definition: String,
+}
+
+impl Define {
+    pub async fn run(self, context: &mut Context) -> Result<Outcome, Failure> {
+        let client = &mut context.client;
+        let request = self.guest.request(false);
+        let guest: Instance = from_proto(rpc!(client.read, instance_export, request)?)?;
+        let Instance { name, owner, .. } = &guest;
+        let definition = self.definition.trim().to_string();
+        // The controller checks this again, except in a dry run.
+        let removed = removed_paths(&guest.definition, &definition).map_err(|why| {
+            let message = format!("{name} cannot get this definition: {why}. Begin with 'quorumfence instance export'");
+            Failure::new(Exit::Usage, message)
+        })?;
+        let replaces = guest.details.as_ref().map_or(0, |details| details.digest);
+        let action = GuestAction::Correct(Box::new(Correction { definition, replaces, removed }));
+        context.commit(Change::InstanceRequest { instance: guest.id, action }).await?;
+        context.done(format!("the cluster starts {name} with the new definition; the old one stays on {owner}"))
     }
 }
 

@@ -30,6 +30,8 @@ pub enum HostOperation {
     /// Takes it out of its segment.
     Release,
     Remove,
+    /// A recovery drill, after which the guest is started on every other target.
+    RecoveryTour(InstanceId),
 }
 
 async fn is_drilled(client: &mut Client, name: &HostId) -> Result<bool, Failure> {
@@ -38,6 +40,10 @@ async fn is_drilled(client: &mut Client, name: &HostId) -> Result<bool, Failure>
 }
 
 impl HostOperation {
+    pub fn recovery_drill(guest: InstanceId, on_every_target: bool) -> Self {
+        if on_every_target { Self::RecoveryTour(guest) } else { Self::RecoveryDrill(guest) }
+    }
+
     pub async fn run(self, context: &mut Context, host: &HostId) -> Result<Outcome, Failure> {
         if let Some(consequences) = self.consequences(host) {
             if context.asks() && matches!(self, Self::Remove) {
@@ -63,6 +69,7 @@ impl HostOperation {
                 Change::Host { host, step: HostStep::Drill { level: level.map(|level| level.get() - 1), assume_empty } }
             }
             Self::RecoveryDrill(guest) => Change::Host { host, step: HostStep::RecoveryDrill { guest } },
+            Self::RecoveryTour(guest) => Change::Host { host, step: HostStep::RecoveryTour { guest } },
             Self::WatchdogDrill => Change::Host { host, step: HostStep::Fallback(FallbackStep::Drill) },
             Self::Release => Change::HostRelease { host },
             Self::Remove => Change::Host { host, step: HostStep::Remove },
@@ -75,7 +82,7 @@ impl HostOperation {
                 "The power of host {host} will be cut without a shutdown. A device that belongs to another machine \
                  cuts that one's instead."
             )),
-            Self::RecoveryDrill(_) => Some(format!(
+            Self::RecoveryDrill(_) | Self::RecoveryTour(_) => Some(format!(
                 "The power of host {host} will be cut without a shutdown. Its test guest crashes, and starts on another host."
             )),
             Self::WatchdogDrill => Some(format!("The watchdog of host {host} will reset it without a shutdown.")),
@@ -107,7 +114,7 @@ impl HostOperation {
                 "fence of host {host} cancelled: no new attempt starts, but one that has begun may still power it off"
             ),
             Self::Drill { .. } => format!("drill of host {host} begun"),
-            Self::RecoveryDrill(_) => format!("recovery drill of host {host} begun"),
+            Self::RecoveryDrill(_) | Self::RecoveryTour(_) => format!("recovery drill of host {host} begun"),
             Self::WatchdogDrill => format!("drill of the watchdog of host {host} begun"),
             Self::Release => format!("host {host} is in no segment, and is no longer monitored"),
             Self::Remove => format!("host {host} removed; stop and disable its agent"),

@@ -45,6 +45,9 @@ pub struct InstanceView {
     pub state_copies: Vec<StateCopyView>,
     pub disk_lock: Option<&'static str>,
     pub pending: Vec<String>,
+    /// The parts in which its persistent definition differs from the one that it runs with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pending_edits: Option<String>,
     pub problem: Option<String>,
     pub last_failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,6 +103,7 @@ impl InstanceView {
             state_copies,
             disk_lock: disk_lock(&instance.definition),
             pending: instance.tracking.requests.iter().map(|request| request.action.to_string()).collect(),
+            pending_edits: details.and_then(|details| text(&details.record()?.pending_edits)),
             problem: details.and_then(|details| text(&details.problem)),
             last_failure: text(&instance.tracking.failure),
             targets: None,
@@ -205,6 +209,9 @@ pub fn instance_facts(instance: &InstanceView) -> String {
         (true, persistent) => persistent.map(|is| if is { "persistent" } else { "transient" }),
     };
     lines.extend(definition.map(|kind| ("definition", kind.into())));
+    if let Some(parts) = &instance.pending_edits {
+        lines.push(("pending edits", format!("{parts}; they apply after a clean stop, and not in a recovery")));
+    }
     lines.extend(instance.cluster_autostart.then(|| ("autostart", "by the cluster".into())));
     lines.extend((!instance.may_lose.is_empty()).then(|| ("may lose", instance.may_lose.join(", "))));
     lines.extend(instance.max_restart_attempts.map(|most| ("restart attempts", most.to_string())));
@@ -217,8 +224,7 @@ pub fn instance_facts(instance: &InstanceView) -> String {
     lines.extend(instance.forecast.iter().flat_map(ForecastView::facts));
     if let Some(targets) = &instance.targets {
         lines.extend(targets.waits.clone().map(|what| ("start order", what)));
-        lines.push(("could run on", targets.summary()));
-        lines.extend(targets.obstacles().filter(|_| !targets.hosts.is_empty()).map(|why| ("not on", why)));
+        lines.extend(targets.facts());
     }
     facts(&lines)
 }

@@ -97,6 +97,7 @@ impl InstanceView {
             state_copies: Vec::new(),
             disk_lock: None,
             pending: Vec::new(),
+            pending_edits: None,
             problem: text(row.problem),
             last_failure: None,
             targets: None,

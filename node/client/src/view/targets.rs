@@ -27,6 +27,10 @@ pub struct TargetsView {
     /// What its start waits for under a start order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits: Option<String>,
+    /// Those of the hosts that have not said yes, and why.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(required = false)]
+    pub unknown: BTreeMap<String, String>,
 }
 
 impl TargetsView {
@@ -51,6 +55,7 @@ impl TargetsView {
                 hosts: row.targets,
                 obstacles: row.obstacles.into_iter().map(|obstacle| (obstacle.host, obstacle.why)).collect(),
                 has_more: row.has_more,
+                unknown: row.unknown.into_iter().map(|doubt| (doubt.host, doubt.why)).collect(),
                 waits: Some(row.waits).filter(|what| !what.is_empty()),
             });
         }
@@ -67,6 +72,33 @@ impl TargetsView {
             None if self.obstacles.is_empty() => "no other host: its segment has none".into(),
             None => format!("no other host: {}{more}", Vec::from_iter(self.obstacles()).join("; ")),
         }
+    }
+
+    /// Returns the lines of `instance show`: the hosts that have said yes, and then each other host with its reason.
+    pub(super) fn facts(&self) -> Vec<(&'static str, String)> {
+        let sure =
+            Vec::from_iter(self.hosts.iter().filter(|host| !self.unknown.contains_key(*host)).map(String::as_str));
+        let summary = if !sure.is_empty() {
+            sure.join(", ")
+        } else if !self.unknown.is_empty() {
+            "no other host has said yes".into()
+        } else if self.obstacles.is_empty() {
+            self.summary()
+        } else {
+            "no other host".into()
+        };
+        let mut lines = vec![("could run on", summary)];
+        // In a large segment most hosts are not asked, and all for the same reason.
+        let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (host, why) in &self.unknown {
+            by_reason.entry(why).or_default().push(host);
+        }
+        for (why, hosts) in by_reason {
+            let each = if hosts.len() > 1 { "each of " } else { "" };
+            lines.push(("perhaps on", format!("{each}{} {why}", hosts.join(", "))));
+        }
+        lines.extend(self.obstacles().map(|why| ("not on", why)));
+        lines
     }
 
     pub fn obstacles(&self) -> impl Iterator<Item = String> {

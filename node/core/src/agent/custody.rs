@@ -61,13 +61,19 @@ impl Guests {
             if as_of < known.0 {
                 return false;
             }
-            let has_changed = known.1 != *custody && (has_work(&known.1) || has_work(custody));
+            // Questions about other hosts' guests are no reason for a new inventory.
+            let before = Custody { start_questions: custody.start_questions.clone(), ..Custody::clone(&known.1) };
+            let has_changed = before != **custody && (has_work(&known.1) || has_work(custody));
             *known = (as_of, Arc::clone(custody));
             has_changed
         });
         if has_changed {
             self.report_again();
         }
+    }
+
+    pub(crate) fn has_process(&self, id: InstanceId) -> bool {
+        self.local.borrow().as_ref().and_then(|local| local.get(&id)).is_some_and(|guest| guest.state.is_here())
     }
 
     pub(crate) fn report_again(&self) {

@@ -108,10 +108,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     let (running, moving) = (are(InstanceState::Running), are(InstanceState::Moving));
     shared.handle(Input::Inventory(Inventory { as_of, running, moving }));
     shared.report.send_if_modified(|last| {
-        details.monitors = shared.monitor_report();
-        *details.feeder = shared.feeder_report();
-        *details.writing = shared.writing_guests();
-        *details.storage = shared.storage_report(details.storage.take());
+        shared.add_findings(&mut details);
         let report = AgentReport {
             boot: shared.boot,
             system_uuid: shared.system_uuid,

@@ -61,6 +61,7 @@ fn refuse(domain: &mut Domain, why: String) {
     domain.details.notes.is_undecided = true;
     domain.details.network_disks.clear();
     domain.details.copied_state.clear();
+    *domain.details.notes.record = None;
     (domain.details.problem, domain.details.files, domain.details.needs) = (why, Vec::new(), Vec::new());
 }
 
@@ -71,7 +72,8 @@ fn size(domain: &Domain) -> usize {
     // The debug form holds every text of a disk, and is longer than its encoding.
     let disks = domain.details.network_disks.iter().map(|disk| format!("{disk:?}").len());
     let copies = domain.details.copied_state.values().map(|failure| failure.len() + ITEM_BYTES);
-    let items: usize = files.chain(needs).chain(disks).chain(copies).sum();
+    let record = domain.details.record().map(|facts| format!("{facts:?}").len());
+    let items: usize = files.chain(record).chain(needs).chain(disks).chain(copies).sum();
     ROW_BYTES + domain.name.len() + domain.details.problem.len() + domain.details.notes.unknown_element.len() + items
 }
 

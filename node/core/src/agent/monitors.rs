@@ -7,6 +7,7 @@ mod feeder;
 pub(super) mod guests;
 mod locks;
 mod services;
+mod start_checks;
 pub(super) mod state_copies;
 pub(super) mod storage;
 pub(super) mod stores;
@@ -18,9 +19,13 @@ use std::sync::{Arc, MutexGuard};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorumfence_drivers::order::{
-    Domain, FeederLink, GuestProbe, HeartbeatDirectory, StateReader, StorageAccess, UnitControl, UnitGroup,
+    Domain, FeederLink, GuestProbe, HeartbeatDirectory, StartChecker, StateReader, StorageAccess, UnitControl,
+    UnitGroup,
 };
-use quorumfence_machine::{Added, AgentReport, InstanceId, Millis, MonitorReport, StorageReport, UnitFault};
+use quorumfence_machine::{
+    Added, AgentReport, HostDetails, InstanceId, Millis, MonitorReport, StartAnswer, StartChecks, StorageReport,
+    UnitFault,
+};
 
 use super::Shared;
 use crate::environment::AgentEnvironment;
@@ -40,6 +45,8 @@ pub struct Monitors {
     pub state: Option<Arc<dyn StateReader>>,
     /// The feeder of the host's watchdog.
     pub feeder: Option<Arc<dyn FeederLink>>,
+    /// Whether this host could start other hosts' guests.
+    pub starts: Option<Arc<dyn StartChecker>>,
     /// The agent has died several times in a row, and says so until this time.
     pub crash_looping_until: Option<Millis>,
     /// What is wrong with the configuration of these.
@@ -65,6 +72,7 @@ pub(super) struct Findings {
     ceph_clients: ceph_clients::Findings,
     feeder: feeder::Findings,
     guests: guests::Findings,
+    start_answers: BTreeMap<InstanceId, StartAnswer>,
     state_copies: state_copies::Findings,
     storage: storage::Findings,
     stores: stores::Findings,
@@ -81,6 +89,7 @@ impl Monitors {
             || self.services.is_some()
             || self.state.is_some()
             || self.feeder.is_some()
+            || self.starts.is_some()
             || watches_storage
     }
 }
@@ -101,6 +110,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     loops.extend(services.iter().map(|(control, groups)| services::run(&shared, &**control, groups).boxed()));
     loops.extend(shared.monitors.state.iter().map(|reader| state_copies::run(&shared, &**reader).boxed()));
     loops.extend(shared.monitors.feeder.iter().map(|link| feeder::run(&shared, &**link).boxed()));
+    loops.extend(shared.monitors.starts.iter().map(|checker| start_checks::run(&shared, &**checker).boxed()));
     if let Some(access) = &shared.monitors.storage {
         loops.push(stores::run(&shared, &**access).boxed());
         loops.push(stores::stop_cut_off_guests(&shared).boxed());
@@ -125,7 +135,16 @@ impl<E: AgentEnvironment> Shared<E> {
         self.findings.lock().expect("nothing panics while it holds the findings")
     }
 
-    pub(super) fn monitor_report(&self) -> MonitorReport {
+    /// Completes what the hypervisor has said about the host.
+    pub(super) fn add_findings(&self, details: &mut HostDetails) {
+        details.monitors = self.monitor_report();
+        *details.feeder = self.feeder_report();
+        *details.writing = self.findings().writing.clone();
+        *details.start_checks = self.start_checks(details.start_checks.take());
+        *details.storage = self.storage_report(details.storage.take());
+    }
+
+    fn monitor_report(&self) -> MonitorReport {
         let found = self.findings();
         let errors = self.monitors.errors.iter().chain(&found.unit_errors).chain(found.storage.errors.values());
         MonitorReport {
@@ -136,12 +155,8 @@ impl<E: AgentEnvironment> Shared<E> {
         }
     }
 
-    pub(super) fn writing_guests(&self) -> BTreeSet<InstanceId> {
-        self.findings().writing.clone()
-    }
-
     /// Completes what the hypervisor has said about storage; `None` if this agent checks none.
-    pub(super) fn storage_report(&self, of_hypervisor: Option<StorageReport>) -> Option<StorageReport> {
+    fn storage_report(&self, of_hypervisor: Option<StorageReport>) -> Option<StorageReport> {
         self.monitors.storage.as_ref()?;
         let found = self.findings();
         Some(StorageReport {
@@ -152,7 +167,13 @@ impl<E: AgentEnvironment> Shared<E> {
         })
     }
 
-    /// Updates services, storage and the feeder in the last report. A new inventory would wait for libvirt, which may
+    /// Adds the answers to what the hypervisor has said about starts; `None` if this agent gives none.
+    fn start_checks(&self, of_hypervisor: Option<StartChecks>) -> Option<StartChecks> {
+        self.monitors.starts.as_ref()?;
+        Some(StartChecks { answers: self.findings().start_answers.clone(), ..of_hypervisor.unwrap_or_default() })
+    }
+
+    /// Updates what the monitors have found in the last report. A new inventory would wait for libvirt, which may
     /// be what has failed.
     fn amend_report(&self) {
         self.report.send_if_modified(|last| {
@@ -161,7 +182,12 @@ impl<E: AgentEnvironment> Shared<E> {
             let monitors = MonitorReport { guests: details.monitors.guests.clone(), ..self.monitor_report() };
             let storage = self.storage_report(details.storage.0.clone());
             let feeder = self.feeder_report();
-            if monitors == details.monitors && storage == *details.storage && feeder == *details.feeder {
+            let starts = self.start_checks(details.start_checks.0.clone());
+            if monitors == details.monitors
+                && storage == *details.storage
+                && feeder == *details.feeder
+                && starts == *details.start_checks
+            {
                 return false;
             }
             // The later time keeps a delayed copy of the earlier report from replacing this one in the log.
@@ -170,6 +196,7 @@ impl<E: AgentEnvironment> Shared<E> {
                 details.monitors = monitors;
                 *details.storage = storage;
                 *details.feeder = feeder;
+                *details.start_checks = starts;
             }
             *report = Arc::new(amended);
             true

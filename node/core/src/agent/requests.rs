@@ -196,7 +196,7 @@ async fn confirmed<E: AgentEnvironment>(
     let action = &record.requests.iter().find(|request| request.token == token)?.action;
     let operation = match (action, &record.ownership.location) {
         (GuestAction::Tag(change), _) => Operation::Tag(change.clone()),
-        (GuestAction::ConfirmDisks, _) => return None,
+        (GuestAction::ConfirmDisks | GuestAction::Correct(_), _) => return None,
         (GuestAction::Shutdown, _) => Operation::Shutdown,
         (GuestAction::Destroy | GuestAction::Evict, _) => Operation::Destroy,
         (GuestAction::Migrate(_), _) if action.is_offline_migration() && record.is_owner => Operation::Release,

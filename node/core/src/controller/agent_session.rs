@@ -38,6 +38,8 @@ pub struct AgentSession<E: Environment> {
     listed: Vec<InstanceId>,
     /// The entry as of which its custody was computed, if that was since its last report.
     custody_at: Option<LogIndex>,
+    /// The number of the plans that its custody was computed with.
+    plans_made: u64,
     /// The hash of the custody that it was sent last.
     custody_hash: Option<u64>,
 }
@@ -86,6 +88,7 @@ impl<E: Environment> AgentSession<E> {
             overdue,
             listed: Vec::new(),
             custody_at: None,
+            plans_made: 0,
             custody_hash: None,
         }
     }
@@ -217,13 +220,17 @@ impl<E: Environment> AgentSession<E> {
 
     /// Returns the host's custody, unless the agent has it already.
     fn changed_custody(&mut self, boot: BootId, applied: LogIndex) -> Option<Arc<Custody>> {
-        if self.custody_at == Some(applied) {
+        let plans_made = self.shared.local().plans_made;
+        if self.custody_at == Some(applied) && self.plans_made == plans_made {
             return None;
         }
+        self.plans_made = plans_made;
+        let plans = Arc::clone(&self.shared.local().plans);
         let now = self.shared.clock.now();
         let (custody, as_of) = self.shared.replica.read(|state| {
             let (storage, as_of) = self.shared.local().segment_storage.of_host(state, &self.host, applied, now);
-            (Custody { storage, ..state.custody(&self.host, boot, &self.listed) }, as_of)
+            let start_questions = state.start_questions(&self.host, plans.questions_for(&self.host));
+            (Custody { storage, start_questions, ..state.custody(&self.host, boot, &self.listed) }, as_of)
         });
         self.custody_at = Some(as_of);
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&custody);

@@ -2,11 +2,12 @@
 //! report reaches another.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use quorumfence_drivers::fencing::agent::is_outlet;
 use quorumfence_drivers::fencing::identity::is_placeholder;
 use quorumfence_machine::health::{ControllerChecks, HostChecks, Inputs, ProbeFailure};
-use quorumfence_machine::protection::{ControllerObservation, Observations};
+use quorumfence_machine::protection::{ControllerObservation, LossPlans, Observations};
 use quorumfence_machine::{ClusterTime, ControllerId, Host, Level, Millis, Settings, State};
 use quorumfence_raft::Clock;
 
@@ -48,6 +49,16 @@ impl<E: Environment> Controller<E> {
         });
         let at = self.shared.clock.now();
         SelfReport { at, observation: self.observation(), checks: Some(checks), clock: replica.cluster_time() }
+    }
+
+    /// Has the agents check the guests for which these plans count on their hosts.
+    pub fn ask_targets(&self, plans: Arc<LossPlans>) {
+        let mut local = self.shared.local();
+        local.plans_made += u64::from(!Arc::ptr_eq(&local.plans, &plans));
+        let earlier = std::mem::replace(&mut local.plans, plans);
+        // Freeing a large fleet's plans must not hold heartbeats up.
+        drop(local);
+        drop(earlier);
     }
 
     /// Puts the reports of all controllers together, this one's among them. [`add_device_facts`] completes the result.

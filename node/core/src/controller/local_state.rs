@@ -60,6 +60,9 @@ pub struct LocalState {
     /// The hosts whose last heartbeat said that their agent keeps dying.
     pub(crate) crash_looping: BTreeSet<HostId>,
     pub(crate) segment_storage: SegmentStorageCache,
+    /// The last plans, which say which guests each host is asked about, and how many came before them.
+    pub(crate) plans: Arc<quorumfence_machine::protection::LossPlans>,
+    pub(crate) plans_made: u64,
     /// When this controller last offered the leadership because its own host was lost, and the pause before it does so
     /// again.
     pub(crate) handover: Option<(Millis, Millis)>,

@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use quorumfence_machine::{Added, GuestDetails, GuestFile, InstanceState, StateKind, Store};
+use quorumfence_machine::{Added, GuestDetails, GuestFile, InstanceState, RecordFacts, RecordOrigin, StateKind, Store};
 use roxmltree::Node;
 use sha2::{Digest, Sha256};
 
@@ -14,8 +14,9 @@ use super::definition::{self, DEFINITION_BYTES_MAX, Error, TAG_NAMESPACE, child,
 use super::metadata::{self, Protection};
 use super::mounts::Mount;
 use super::needs::{HostView, Needs, exclusive_disks};
+use super::record::{self, Record};
 use super::state_files::Place;
-use super::{sizes, unknown_elements};
+use super::{sizes, unknown_elements, xml};
 use crate::order::Domain;
 
 /// What the XML namespace of Nova's metadata begins with, in every version.
@@ -24,10 +25,31 @@ const NOVA_NAMESPACES: &str = "http://openstack.org/xmlns/libvirt/nova/";
 /// Longest text about one guest that enters the log. A longer one ends with a mark that says so.
 const MESSAGE_CHARACTERS_MAX: usize = 1000;
 
+/// A guest's definitions in the form that older versions of libvirt accept.
+#[derive(Debug, Clone)]
+pub(super) struct Migratable {
+    pub(super) persistent: String,
+    pub(super) live: Option<String>,
+}
+
 /// Returns the row of a stopped, persistent guest; the caller sets what only the hypervisor knows.
 ///
-/// Its definition is the persistent one, with the tag that is in effect and with the disks that the guest is really writing.
+/// The definition of a protected guest is its [record](super::record), with the tag that is in effect.
 pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result<Domain, Error> {
+    let as_given = || Ok::<_, Error>(Migratable { persistent: persistent.into(), live: live.map(String::from) });
+    let mut row = describe_with(persistent, live, host, as_given)?;
+    // Only libvirt's QEMU driver can complete these facts, and answer for a target.
+    *row.details.notes.record = None;
+    Ok(row)
+}
+
+/// Describes a guest. Its migratable forms take libvirt long, and are asked for only if it is protected.
+pub(super) fn describe_with<E: From<Error>>(
+    persistent: &str,
+    live: Option<&str>,
+    host: &HostView,
+    migratable: impl FnOnce() -> Result<Migratable, E>,
+) -> Result<Domain, E> {
     let document = document_of_any_length(persistent)?;
     let live = live.map(document_of_any_length).transpose()?;
     let (domain, live) = (document.root_element(), live.as_ref().map(|live| live.root_element()));
@@ -40,15 +62,25 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         problems.insert("its live and its persistent tag differ".into());
     }
     let mut protection = Protection::combine(stored.clone(), running);
-    let mut text = live.map_or_else(|| persistent.into(), |live| with_live_disks(domain, live));
-    if protection.enabled && text != persistent {
+    if protection.enabled && live.is_some_and(|live| sources(live) != sources(domain)) {
         problems.insert("it runs on other disks than its persistent definition names".into());
     }
     if protection.enabled && protection.heartbeat && definition::agent_channel(live.unwrap_or(domain)).is_none() {
         problems.insert("a hang would go unnoticed: its heartbeat needs a channel to the QEMU guest agent".into());
     }
+    let mut forms =
+        if protection.enabled { migratable()? } else { Migratable { persistent: persistent.into(), live: None } };
     if protection != stored.unwrap_or_default() {
-        text = metadata::with_element(&text, TAG_NAMESPACE, Some(&protection.element()))?;
+        forms.persistent = metadata::with_element(&forms.persistent, TAG_NAMESPACE, Some(&protection.element()))?;
+    }
+    let record = match &forms.live {
+        Some(live) => Record::of_running(&forms.persistent, live)?,
+        None => Record { started: forms.persistent, persistent: None },
+    };
+    let mut text = record.text()?;
+    if text.len() > DEFINITION_BYTES_MAX && record.started.len() <= DEFINITION_BYTES_MAX {
+        problems.insert("its definition is so large that edits with --config would not follow it".into());
+        text.clone_from(&record.started);
     }
     let digest = fingerprint(&text);
     if text.len() > DEFINITION_BYTES_MAX {
@@ -71,19 +103,7 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
     details.notes.is_undecided =
         !protection.enabled && !metadata::opts_out(domain) && !live.is_some_and(metadata::opts_out);
     if protection.enabled {
-        let changed = (text != persistent).then(|| document_of_any_length(&text)).transpose()?;
-        let recovered = changed.as_ref().unwrap_or(&document).root_element();
-        *details.disks_digest = Some(disks_digest(recovered));
-        let mut needs = Needs::of(recovered, &guest, host);
-        live.into_iter().for_each(|live| needs.backing_files(live));
-        let unknown = [Some(recovered), live].into_iter().flatten().find_map(unknown_elements::first);
-        details.notes.unknown_element = unknown.unwrap_or_default();
-        details.files = Vec::from_iter(needs.files);
-        details.needs = Vec::from_iter(needs.resources);
-        *details.network_disks = Vec::from_iter(needs.network_disks);
-        if protection.copies_state {
-            *details.copied_state = copied_state(&Place::all(domain, &guest), &details.files, host);
-        }
+        add_record(&mut details, &record, live, host)?;
     } else if let Some(live) = live.filter(|live| is_novas(*live)) {
         let disks = Needs::of(live, &guest, host).network_disks.into_iter();
         *details.network_disks = disks.filter(|disk| matches!(disk.store, Store::Ceph(_))).collect();
@@ -95,10 +115,54 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
         definition: text,
         ha_enabled: protection.enabled,
         priority: protection.priority,
-        memory_mib: guest.memory_mib,
+        memory_mib: definition::read(live.unwrap_or(domain))?.memory_mib,
         autostart: false,
         details,
     })
+}
+
+/// Adds what a start of the record needs. Only the plain live definition has the backing chains that libvirt has found.
+fn add_record(
+    details: &mut GuestDetails,
+    record: &Record,
+    live: Option<Node<'_, '_>>,
+    host: &HostView,
+) -> Result<(), Error> {
+    let started = document_of_any_length(&record.started)?;
+    let started = started.root_element();
+    let guest = definition::read(started)?;
+    let mut needs = Needs::of(started, &guest, host);
+    if let Some(live) = live {
+        needs.backing_files(live);
+    }
+    details.files = Vec::from_iter(needs.files);
+    details.needs = Vec::from_iter(needs.resources);
+    *details.network_disks = Vec::from_iter(needs.network_disks);
+    *details.exclusive_disks = exclusive_disks(started, host);
+    *details.disks_digest = Some(disks_digest(started));
+    let unknown = [Some(started), live].into_iter().flatten().find_map(unknown_elements::first);
+    details.notes.unknown_element = unknown.unwrap_or_default();
+    if !*details.refuses_copies {
+        *details.copied_state = copied_state(&Place::all(started, &guest), &details.files, host);
+    }
+
+    let digest = record::digest(started);
+    let mut facts = RecordFacts {
+        origin: if live.is_some() { RecordOrigin::Running } else { RecordOrigin::Persistent },
+        fingerprint: digest,
+        persistent_digest: digest,
+        metadata_digest: fingerprint(child(started, "metadata").map_or("", xml::text_of)),
+        ..RecordFacts::default()
+    };
+    if let Some(persistent) = &record.persistent {
+        let persistent = document_of_any_length(persistent)?;
+        facts.persistent_digest = record::digest(persistent.root_element());
+        facts.pending_edits = one_line(&record::pending_edits(started, persistent.root_element()));
+        facts.dormant_disks = exclusive_disks(persistent.root_element(), host);
+        facts.dormant_disks.retain(|disk| !details.exclusive_disks.contains(disk));
+    }
+    *details.notes.record = Some(Box::new(facts));
+    Ok(())
 }
 
 /// Returns whether Nova has written a definition. The locks on such a guest's RBD images are removed if its host dies.
@@ -135,25 +199,12 @@ pub(super) fn disks_digest(domain: Node<'_, '_>) -> u64 {
     fingerprint(&Vec::from_iter(words.map(Option::unwrap_or_default)).join("\0"))
 }
 
-fn fingerprint(text: &str) -> u64 {
+pub(super) fn fingerprint(text: &str) -> u64 {
     Sha256::digest(text).first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
 fn sources<'a>(domain: Node<'a, '_>) -> BTreeMap<&'a str, [Option<&'a str>; 5]> {
     disks(domain).into_iter().map(|(target, disk)| (target, source(disk))).collect()
-}
-
-/// Returns the persistent definition, in which each disk that has another source at run time is replaced by the live one.
-fn with_live_disks(persistent: Node<'_, '_>, live: Node<'_, '_>) -> String {
-    let mut text = persistent.document().input_text().to_string();
-    // From the end, so that the ranges before stay valid.
-    for (target, disk) in disks(persistent).into_iter().rev() {
-        let used = disks(live).into_iter().find(|(other, used)| *other == target && source(*used) != source(disk));
-        if let Some((_, used)) = used {
-            text.replace_range(disk.range(), &live.document().input_text()[used.range()]);
-        }
-    }
-    text
 }
 
 fn disks<'a, 'input>(domain: Node<'a, 'input>) -> Vec<(&'a str, Node<'a, 'input>)> {

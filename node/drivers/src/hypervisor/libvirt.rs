@@ -18,12 +18,15 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Outcome, Refusal, StorageReport};
+use quorumfence_machine::{
+    Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Location, Outcome, Refusal, StartChecks, StorageReport,
+};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::describe::one_line;
 use super::guard::GuardFiles;
+use super::record::Record;
 use crate::monitor::systemd::Systemd;
 use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
 use crate::single_flight::lock;
@@ -31,35 +34,44 @@ use crate::store::Stores;
 
 mod arrival;
 mod attempts;
+mod chains;
 mod events;
 mod guest_agents;
 mod host;
+mod in_flight;
 mod incoming;
 mod inventory;
 mod last_known;
 mod leftovers;
 mod memory;
 mod migration;
+mod networks;
 mod operations;
 mod pools;
+mod records;
 mod secrets;
 mod session;
 mod stalls;
 mod stamp;
 mod start;
+mod start_check;
 mod state;
 
 use attempts::Attempts;
 use events::EventState;
 pub use guest_agents::GuestAgents;
 use host::HostReader;
+use in_flight::StartInFlight;
+pub use in_flight::Starts;
 use memory::InventoryCache;
 use pools::PoolLister;
+use records::RecordReader;
 use secrets::Secrets;
 use session::{Call, ConnectionManager, Session};
 use stalls::StallDetector;
 use stamp::DirectoryTimes;
 use start::Start;
+pub use start_check::TargetChecker;
 
 /// Most libvirt calls at a time, hung ones included. Four hung calls mean that libvirt is gone: the fifth is `Busy`.
 pub const CALLS_MAX: usize = 4;
@@ -81,6 +93,8 @@ pub struct Libvirt {
     event_state: Arc<EventState>,
     memory: InventoryCache,
     host: Arc<HostReader>,
+    /// `None` unless libvirt's driver is QEMU.
+    records: Option<Arc<RecordReader>>,
     systemd: Box<Systemd>,
     pools: Box<PoolLister>,
     stalls: StallDetector,
@@ -103,17 +117,10 @@ struct DriverState {
     autostarts: BTreeSet<InstanceId>,
     /// The guests that an operator has stopped since they crashed. libvirt lists them as crashed until their next start.
     dismissed_crashes: BTreeSet<InstanceId>,
-}
-
-/// The starts that are under way, each with whether it may resume a saved image; `None` until its storage has passed.
-#[derive(Debug, Clone, Default)]
-pub struct Starts(Arc<Mutex<BTreeMap<InstanceId, Option<bool>>>>);
-
-impl Starts {
-    /// Returns whether the driver's own start of a guest may resume a saved image; `None` if it is not starting the guest.
-    pub fn resumes(&self, instance: InstanceId) -> Option<bool> {
-        lock(&self.0).get(&instance).copied().flatten()
-    }
+    /// The guests whose last live migration failed because its target could not start them.
+    refused_migrations: BTreeSet<InstanceId>,
+    /// The persistent definitions that the cluster's live migrations bring here, where they have pending edits.
+    arriving: BTreeMap<InstanceId, String>,
 }
 
 impl Libvirt {
@@ -131,6 +138,7 @@ impl Libvirt {
             event_state,
             memory: InventoryCache::default(),
             host: Arc::new(HostReader::new(uri)),
+            records: uri.starts_with("qemu").then(|| Arc::new(RecordReader::new(uri))),
             systemd: Box::default(),
             pools: Box::new(PoolLister::new(Arc::clone(&storage_link))),
             stores: Arc::new(Stores::new(Arc::new(Secrets::new(storage_link)))),
@@ -170,8 +178,12 @@ impl Libvirt {
     /// Forgets a guest's last failure, and returns a function that records the next.
     fn failure_recorder(&self, instance: InstanceId) -> impl FnOnce(&Failure) + Send + use<> {
         lock(&self.seen).failures.remove(&instance);
+        lock(&self.seen).refused_migrations.remove(&instance);
         let seen = Arc::clone(&self.seen);
         move |failure: &Failure| {
+            if matches!(failure, Failure::RefusedByTarget(_)) {
+                lock(&seen).refused_migrations.insert(instance);
+            }
             let failures = &mut lock(&seen).failures;
             if failures.len() >= FAILURES_MAX {
                 failures.pop_first();
@@ -191,9 +203,23 @@ impl Libvirt {
         }
     }
 
-    fn start_of(&self, instance: InstanceId, definition: String, plan: StartPlan) -> Start {
+    /// Returns what the driver itself knows about starts. The agent adds its answers.
+    fn start_checks(&self, listed: &[Domain]) -> StartChecks {
+        let refused = &mut lock(&self.seen).refused_migrations;
+        refused.retain(|id| listed.iter().any(|domain| domain.instance == *id && domain.state.is_here()));
+        StartChecks { libvirt_run: stamp::libvirt_run(), refused_migrations: refused.clone(), answers: BTreeMap::new() }
+    }
+
+    fn start_of(&self, instance: InstanceId, definition: &str, plan: StartPlan) -> Start {
         lock(&self.seen).dismissed_crashes.remove(&instance);
-        Start { instance, definition, plan, files: self.files.clone(), obstacle: None, refreshes_pools: true }
+        Start {
+            instance,
+            record: Record::read(definition),
+            plan,
+            files: self.files.clone(),
+            obstacle: None,
+            refreshes_pools: true,
+        }
     }
 
     /// Runs `order` on its own thread and waits until the deadline. A change is sent within `send_within` or not at
@@ -248,13 +274,15 @@ impl Hypervisor for Libvirt {
         let files = self.files.clone();
         let table = lock(&self.seen).table.clone();
         let reader = Arc::clone(&self.host);
+        let records = self.records.clone();
+        let arriving = lock(&self.seen).arriving.clone();
         let list = move |session: &Session| {
             let mut host = reader.view(session, &pools, files.as_ref())?;
             host.details.monitors.errors.extend(pools_error);
-            let mut domains = inventory::list(session.connect(), &host)?;
+            let mut domains = inventory::list(session.connect(), &host, records.as_deref())?;
             // This comes before the report, which would make an old definition the cluster's.
-            if files.as_ref().is_some_and(|files| arrival::define_all(session, &domains, &table, files)) {
-                domains = inventory::list(session.connect(), &host)?;
+            if files.as_ref().is_some_and(|files| arrival::define_all(session, &domains, &table, &arriving, files)) {
+                domains = inventory::list(session.connect(), &host, records.as_deref())?;
             }
             host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
             if let Some(files) = files {
@@ -264,14 +292,19 @@ impl Hypervisor for Libvirt {
                     .for_each(|domain| domain.details.start_deferred = files.is_deferred(domain.instance));
             }
             let steady = stalls::steady(session.connect(), &domains);
-            Ok((domains, host.details, steady))
+            Ok((domains, host, steady))
         };
-        let listed = self.call(Call::Read, deadline, deadline, list).await;
+        let mut listed = self.call(Call::Read, deadline, deadline, list).await;
+        if let (Outcome::Observed((domains, host, _)), Some(records)) = (&mut listed, &self.records) {
+            records.complete(domains, host).await;
+            *host.details.start_checks = Some(self.start_checks(domains));
+        }
         let ending_with_host = match &listed {
             Outcome::Observed((domains, ..)) => self.ending_with_host(domains).await,
             Outcome::Refused(_) | Outcome::Unknown(_) => BTreeSet::new(),
         };
-        listed.map(|(mut domains, mut host, steady)| {
+        listed.map(|(mut domains, view, steady)| {
+            let mut host = view.details;
             self.stalls.mark(&mut domains, &steady, &mut host.monitors.guests);
             let mut seen = lock(&self.seen);
             seen.host = host;
@@ -301,7 +334,7 @@ impl Hypervisor for Libvirt {
     }
 
     async fn start(&self, order: StartOrder, deadline: Duration) -> Outcome<InstanceState> {
-        let start = self.start_of(order.instance, order.definition, order.plan);
+        let start = self.start_of(order.instance, &order.definition, order.plan);
         self.start_guest(start, Some(order.token), deadline, order.send_within).await
     }
 
@@ -341,7 +374,7 @@ impl GuestControl for Libvirt {
         let order: Order = match operation {
             Operation::Start { definition, plan } => {
                 let started =
-                    self.start_guest(self.start_of(instance, definition, plan), None, deadline, REQUEST_LIFE).await;
+                    self.start_guest(self.start_of(instance, &definition, plan), None, deadline, REQUEST_LIFE).await;
                 let has_crashed = started == Outcome::Observed(InstanceState::Crashed);
                 return if has_crashed { Outcome::Refused(Refusal::Hypervisor) } else { started.map(drop) };
             }
@@ -351,6 +384,10 @@ impl GuestControl for Libvirt {
                     self.failure_recorder(instance)(&Failure::Refused(format!("{} {objection}", plan.migration.to)));
                     return Outcome::Refused(Refusal::Hypervisor);
                 }
+                match Record::read(&plan.definition).persistent {
+                    Some(persistent) => lock(&self.seen).arriving.insert(instance, persistent),
+                    None => lock(&self.seen).arriving.remove(&instance),
+                };
                 let files = self.files.clone();
                 Box::new(move |session, instance| incoming::prepare(session.connect(), instance, &plan, files.as_ref()))
             }
@@ -359,7 +396,7 @@ impl GuestControl for Libvirt {
                     self.failure_recorder(instance)(&Failure::Refused(format!("the target {objection}")));
                     return Outcome::Refused(Refusal::Hypervisor);
                 }
-                let start = self.start_of(instance, definition, plan);
+                let start = self.start_of(instance, &definition, plan);
                 Box::new(move |session, _| start.define_only(session))
             }
             Operation::DestroyIncomplete => Box::new(operations::destroy_incomplete),
@@ -405,37 +442,11 @@ impl GuestControl for Libvirt {
             tracing::error!(%error, "the start guard's table cannot be written; check the disk of the agent's directory");
             return false;
         }
-        lock(&self.seen).table = table;
+        let mut seen = lock(&self.seen);
+        // Once a guest has arrived, its definition here may become a leftover like any other.
+        seen.arriving.retain(|id, _| !table.guests.get(id).is_some_and(|known| known.location == Location::Here));
+        seen.table = table;
         true
-    }
-}
-
-/// Marks an instance's start as in flight until the libvirt call returns, however late.
-#[derive(Debug)]
-struct StartInFlight {
-    starting: Starts,
-    instance: InstanceId,
-}
-
-impl StartInFlight {
-    /// Returns `None` while another start of the instance is under way.
-    fn take(starting: &Starts, instance: InstanceId) -> Option<Self> {
-        let mut under_way = lock(&starting.0);
-        (!under_way.contains_key(&instance)).then(|| {
-            under_way.insert(instance, None);
-            Self { starting: starting.clone(), instance }
-        })
-    }
-
-    /// Lets the start guard pass the instance. The guard cannot tell whose start it sees, so this comes last.
-    fn open_guard(&self, resumes: bool) {
-        lock(&self.starting.0).insert(self.instance, Some(resumes));
-    }
-}
-
-impl Drop for StartInFlight {
-    fn drop(&mut self) {
-        lock(&self.starting.0).remove(&self.instance);
     }
 }
 
@@ -443,11 +454,14 @@ impl Drop for StartInFlight {
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     /// An error from libvirt or its transport.
-    #[error("{}", .0.message())]
+    #[error("{}", session::reason(.0.message()))]
     Libvirt(#[from] virt::error::Error),
     /// The order cannot be carried out, and libvirt was asked: the instance does not run.
     #[error("{0}")]
     Refused(String),
+    /// A live migration has failed because its target cannot start the guest, which runs on.
+    #[error("{0}")]
+    RefusedByTarget(String),
     /// The instance is not in the state that the order asked for.
     #[error("the instance is in another state than ordered")]
     Ambiguous,

@@ -1,4 +1,7 @@
 //! Guest requirements: the files, devices, pools, networks, secrets and CPU that a definition needs on a host.
+//!
+//! The names of networks and secrets serve clusters before version 6 and targets with an older agent. Otherwise the
+//! target checks the whole definition: see `libvirt/start_check.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -211,11 +214,16 @@ pub(super) fn copyable_disks(xml: &str, host: &HostView) -> Result<BTreeMap<Stri
         is_image && child(*disk, "shareable").is_none()
     };
     let entry = |disk: Node<'_, '_>| {
-        let mut needs = Needs::none(host);
-        needs.source(StateKind::Disk, child(disk, "source")?);
-        Some((needs.files.pop_first()?.path, child(disk, "target")?.attribute("dev")?.to_string()))
+        Some((file_of(child(disk, "source")?, host)?.path, child(disk, "target")?.attribute("dev")?.to_string()))
     };
     Ok(devices(document.root_element()).filter(is_copyable).filter_map(entry).collect())
+}
+
+/// Returns the file or the device that the source of a disk names; `None` if a server provides it.
+pub(super) fn file_of(source: Node<'_, '_>, host: &HostView) -> Option<GuestFile> {
+    let mut needs = Needs::none(host);
+    needs.source(StateKind::Disk, source);
+    needs.files.pop_first()
 }
 
 /// Returns the disks that a guest writes and that no other guest may. A network disk has its address as its path.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorumfence_machine::{
-    GuardTable, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration, NetworkDisk, Outcome,
-    StartConditions, StateRestore, StoreNeed, TagChange,
+    GuardTable, GuestDetails, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration, NetworkDisk,
+    Outcome, RecordOrigin, StartConditions, StateRestore, StoreNeed, TagChange,
 };
 use serde::{Deserialize, Serialize};
 
@@ -120,6 +120,9 @@ pub struct StartPlan {
     pub conditions: StartConditions,
     /// The state copies to put in place.
     pub restores: Vec<StateRestore>,
+    /// It was lost while it ran, so even its own host starts the record and not the persistent definition.
+    #[serde(default)]
+    pub was_lost: bool,
 }
 
 impl StartPlan {
@@ -127,10 +130,12 @@ impl StartPlan {
     pub fn of(record: &GuestRecord) -> Self {
         let details = record.details.as_deref();
         let checked = details.filter(|details| !details.may_lose.contains(&quorumfence_machine::StateKind::Disk));
+        let origin = details.and_then(GuestDetails::record).map(|facts| facts.origin);
         Self {
             // Without details there is no start guard either, and a definition that stayed behind could be started.
             persistent: details.is_some_and(|details| !details.transient),
-            keeps_definition: record.is_owner && !*record.died_on_arrival,
+            keeps_definition: record.is_owner && !*record.died_on_arrival && origin != Some(RecordOrigin::Corrected),
+            was_lost: origin == Some(RecordOrigin::Running),
             restores: record.restores.0.clone(),
             network_disks: details.map(|details| details.network_disks.to_vec()).unwrap_or_default(),
             conditions: record.conditions.0.clone(),

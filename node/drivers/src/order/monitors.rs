@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorumfence_machine::{
-    HeartbeatStore, HostId, InstanceId, NetworkDisk, Pulse, Stamp, StateCopy, StateFileId, Store, StoreReading,
-    UnitFault,
+    CanStart, GuestDetails, HeartbeatStore, HostId, InstanceId, NetworkDisk, Pulse, Stamp, StateCopy, StateFileId,
+    Store, StoreReading, UnitFault,
 };
 
 /// Checks guests through their guest agents.
@@ -27,6 +27,13 @@ pub trait GuestProbe: Debug + Send + Sync {
     async fn has_no_process(&self, _instance: InstanceId) -> bool {
         false
     }
+}
+
+/// Tells whether this host could start a guest of another host.
+#[async_trait]
+pub trait StartChecker: Debug + Send + Sync {
+    /// Checks a guest's record. MUST return in bounded time, and MUST NOT run or open anything that the record names.
+    async fn check(&self, record: &str, details: &GuestDetails) -> CanStart;
 }
 
 /// The host's service manager. Both methods MUST return in bounded time.

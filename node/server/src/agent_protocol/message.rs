@@ -184,6 +184,7 @@ mod tests {
                 })),
                 feeder: FeederOrders::default(),
                 behind_blocklist: [InstanceId([6; 16])].into(),
+                start_questions: [(InstanceId([7; 16]), 8)].into(),
                 guest_checks: quorumfence_machine::GuestCheckTiming { interval: Millis(5000), threshold: 4 },
                 mode: CustodyMode::Guard,
                 takes_details: true,

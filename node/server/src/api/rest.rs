@@ -97,6 +97,7 @@ fn of_policy(api: &mut Api) {
     api.change(PATCH, "/instances/{instance}", "Change an instance's policy", instances::set);
     api.change(DELETE, "/instances/{instance}", "Forget an instance", instances::forget);
     api.change(POST, "/disk-confirmations", "Confirm the disks of restored instances", instances::confirm_disks);
+    api.change(POST, "/instances/{instance}/define", "Correct the definition of an instance", instances::define);
     api.change(POST, "/instances/{instance}/start", "Start an instance", instances::start);
     api.change(POST, "/instances/{instance}/stop", "Stop an instance", instances::stop);
     api.change(POST, "/instances/{instance}/move", "Move an instance to another host", instances::migrate);

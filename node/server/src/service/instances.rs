@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use futures_util::stream;
 use futures_util::stream::BoxStream;
+use quorumfence_drivers::hypervisor::correction::removed_paths;
 use quorumfence_drivers::hypervisor::definition;
+use quorumfence_drivers::hypervisor::record::Record;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::health::GuestState;
 use quorumfence_machine::{
-    Change, DrainStep, HostId, Instance, InstanceId, InstanceState, Obstacle, Parking, Rejected, State, obstacle,
-    pinned, plan_drain, plan_move,
+    Change, Correction, DrainStep, GuestAction, HostId, Instance, InstanceId, InstanceState, Obstacle, Parking,
+    Rejected, State, obstacle, pinned, plan_drain, plan_move,
 };
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::Presence;
@@ -59,8 +61,26 @@ pub async fn act<E: Environment>(
     let by = caller.authorize_change()?;
     let pb::InstanceActRequest { mutation, instance, action } = request;
     let instance = InstanceId(convert::uuid(instance, "instance")?);
-    let change = Change::InstanceRequest { instance, action: convert::required(action, "action")? };
+    let mut action = convert::required(action, "action")?;
+    if let GuestAction::Correct(correction) = &mut action {
+        check_and_seal(node, instance, correction).await?;
+    }
+    let change = Change::InstanceRequest { instance, action };
     propose_with_reason(node, by, mutation.as_ref(), change).await
+}
+
+/// The log cannot read definitions, so it relies on this check.
+async fn check_and_seal<E: Environment>(
+    node: &Node<E>,
+    id: InstanceId,
+    correction: &mut Correction,
+) -> Result<(), Error> {
+    node.read_barrier(false).await?;
+    let row = node.controller.replica().read(|state| state.instance(&id).cloned());
+    let old = started_definition(&node.cluster_key, &row.ok_or_else(|| unknown(&id.to_string()))?)?;
+    correction.removed = removed_paths(&old, &correction.definition).map_err(Rejected::Invalid)?;
+    correction.definition = node.cluster_key.compress_and_seal_definition(id, &correction.definition);
+    Ok(())
 }
 
 /// Removes an instance from the cluster's records.
@@ -91,17 +111,22 @@ pub async fn export<E: Environment>(
     let by = caller.authorize_change()?;
     node.read_barrier(request.local).await?;
     let row = node.controller.replica().read(|state| find(state, &request).cloned())?;
-    let Instance { name, owner, .. } = &row;
+    let definition = started_definition(&node.cluster_key, &row)?;
+    let guest = pb::Instance { definition, ..row.into() };
+    tracing::info!(%by, guest.name, "exported a definition");
+    Ok(guest)
+}
+
+fn started_definition(key: &ClusterKey, row: &Instance) -> Result<String, Error> {
+    let Instance { name, owner, .. } = row;
     if row.tracking.definition_outdated {
         let why = format!("the cluster lacks the present definition of {name}; use 'virsh dumpxml' on {owner}");
         return Err(Error::FailedPrecondition(why));
     }
-    let definition = node.cluster_key.open_definition(row.id, &row.definition).map_err(|error| {
+    let definition = key.open_definition(row.id, &row.definition).map_err(|error| {
         Error::Internal(format!("the cluster.key of this controller does not open the definition of {name}: {error}"))
     })?;
-    let guest = pb::Instance { definition, ..row.into() };
-    tracing::info!(%by, guest.name, "exported a definition");
-    Ok(guest)
+    Ok(Record::read(&definition).started)
 }
 
 fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Instance, Error> {
@@ -162,7 +187,8 @@ pub(super) fn reported_state(row: &Instance, presence: Presence) -> InstanceStat
 /// Returns an instance without the passwords in its definition, or without a definition if that cannot be read.
 pub(super) fn redacted(key: &ClusterKey, row: Instance, presence: Presence) -> pb::Instance {
     let opened = key.open_definition(row.id, &row.definition);
-    let definition = opened.ok().and_then(|xml| definition::without_passwords(&xml).ok()).unwrap_or_default();
+    let definition =
+        opened.ok().and_then(|xml| definition::without_passwords(&Record::read(&xml).started).ok()).unwrap_or_default();
     let row = Instance { definition: definition.into(), state: reported_state(&row, presence), ..row };
     pb::Instance { presence: presence.into(), ..row.into() }
 }
@@ -222,7 +248,12 @@ pub(super) fn targets_of(
         };
         let why = why.map(|why| why.to_string());
         match why.or_else(|| forbidding_rule(state, guest, &host.id)) {
-            None => reply.targets.push(host.id.to_string()),
+            None => {
+                reply.targets.push(host.id.to_string());
+                if let Some(why) = host.why_start_is_unknown(guest) {
+                    reply.unknown.push(pb::instance_targets_reply::Obstacle { host: host.id.to_string(), why });
+                }
+            }
             Some(_) if reply.obstacles.len() >= most => reply.has_more = true,
             Some(why) => reply.obstacles.push(pb::instance_targets_reply::Obstacle { host: host.id.to_string(), why }),
         }

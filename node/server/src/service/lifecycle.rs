@@ -29,7 +29,7 @@ pub async fn act<E: Environment>(
     if is_new && let HostStep::Drill { level, .. } = step {
         check_drill(node, &by, &host, level, &step).await?;
     }
-    if is_new && matches!(step, HostStep::RecoveryDrill { .. }) {
+    if is_new && matches!(step, HostStep::RecoveryDrill { .. } | HostStep::RecoveryTour { .. }) {
         check_recovery_drill(node, &by, &host, &step).await?;
     }
     let at = propose_with_reason(node, by, mutation.as_ref(), Change::Host { host: host.clone(), step }).await?.at;

@@ -137,6 +137,7 @@ impl Protection {
             Arc::new(Self { began: Some(began), listing, ..Self::of(state, inputs, &plans, &earlier.health.history) })
         });
         let protection = made.await.map_err(|error| Error::Internal(format!("the assessment failed: {error}")))?;
+        node.controller.ask_targets(assessor.plans.last());
         assessor.latest.send_replace(Arc::clone(&protection));
         Ok(protection)
     }

@@ -1,6 +1,7 @@
 //! `quorumfence instance`: libvirt guests and Nova servers.
 
 mod confirm_disks;
+mod define;
 mod explain;
 mod export;
 mod forget;
@@ -37,6 +38,8 @@ pub enum Verb {
     Set(set::Args),
     /// Print the definition with which a libvirt guest would be recovered, with its passwords.
     Export(export::Args),
+    /// Correct that definition for a guest whose host is fenced, when no other host accepts it.
+    Define(define::Args),
     /// Remove a libvirt guest from the cluster's registry, once no host has it, or dismiss a Nova server that is down.
     Forget(forget::Args),
     /// After a restore of the cluster, check and confirm the disks of libvirt guests. Those that ran before then start.
@@ -54,6 +57,7 @@ impl Verb {
             Self::Move(args) => migrate::run(args, globals).await,
             Self::Set(args) => set::run(args, globals).await,
             Self::Export(args) => export::run(args, globals).await,
+            Self::Define(args) => define::run(args, globals).await,
             Self::ConfirmDisks(args) => confirm_disks::run(args, globals).await,
             Self::Forget(args) => forget::run(args, globals).await,
         }

@@ -37,6 +37,8 @@ fn targets_are_checked_beforehand_and_a_namesake_disk_is_never_used() {
     site.says(&format!("instance show {twin}"), "host3 has another guest of the same name");
     site.says("instance show twin", "3 guests are named twin");
     site.says("instance show wired", "host2 lacks the network 'lan'");
+    site.says("instance show wired", "host3 cannot start it: the interface br7 is missing");
+    site.sh(3, "ip link add br7 type bridge");
     crate::site::until(|| site.show("wired"), |row| row["targets"]["hosts"] == serde_json::json!(["host3"]));
     site.kill(1);
     site.says("event list", "0 started, 3 parked");

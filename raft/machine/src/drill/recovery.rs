@@ -10,7 +10,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterTime, HostId, InstanceId, Millis, WallMillis, span};
+use crate::{Added, ClusterTime, HostId, InstanceId, Millis, WallMillis, span};
 
 /// A host's last recovery drill. Its times count from its start.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -39,6 +39,43 @@ pub struct RecoveryDrill {
     pub back_after: Option<Millis>,
     /// The first thing that went wrong.
     pub failure: Option<String>,
+    /// Present if the guest is then to be started on every other target.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub tour: Added<Option<Tour>>,
+}
+
+/// The starts of a drill's test guest on the targets that its recovery did not choose.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Tour {
+    /// The targets that are left, the present one first.
+    pub remaining: Vec<HostId>,
+    /// How far the present one is.
+    pub step: TourStep,
+    /// The targets on which the guest has written to a disk.
+    pub passed: Vec<HostId>,
+}
+
+/// What a tour waits for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TourStep {
+    /// The guest stops where it is.
+    #[default]
+    Stopping,
+    /// The target defines it.
+    Moving,
+    /// The target starts it, and sees it write.
+    Starting,
+}
+
+impl Tour {
+    fn describe_step(&self, guest: &str) -> String {
+        let target = self.remaining.first().map_or("no host", HostId::as_str);
+        match self.step {
+            TourStep::Stopping => format!("{guest} is stopped for its start on {target}"),
+            TourStep::Moving => format!("{guest} is moved to {target}"),
+            TourStep::Starting => format!("{guest} is started on {target}"),
+        }
+    }
 }
 
 /// How far a recovery drill is.
@@ -54,6 +91,8 @@ pub enum RecoveryDrillPhase {
     Returning,
     /// It has passed or failed.
     Ended,
+    /// The host is back, and the guest is started on one target after the other.
+    Touring,
 }
 
 impl RecoveryDrill {
@@ -70,7 +109,13 @@ impl fmt::Display for RecoveryDrill {
         let target = self.target.as_ref().map_or("another host", HostId::as_str);
         let [fenced, started, wrote, back] = [self.fenced_after, self.started_after, self.wrote_after, self.back_after]
             .map(|time| span(time.unwrap_or_default()));
+        let tour = self.tour.0.clone().unwrap_or_default();
+        let mut others = Vec::from_iter(tour.passed.iter().map(HostId::as_str)).join(", ");
+        if !others.is_empty() {
+            others = format!("; {name} also wrote on {others}");
+        }
         match (self.phase, &self.failure) {
+            (RecoveryDrillPhase::Touring, _) => write!(f, "is in a recovery drill: {}", tour.describe_step(name)),
             (RecoveryDrillPhase::Ended, Some(why)) => write!(f, "failed its recovery drill: {why}"),
             (_, Some(why)) => write!(f, "is being powered on after its recovery drill went wrong: {why}"),
             (RecoveryDrillPhase::Fencing, None) => write!(f, "is being fenced in a recovery drill with {name}"),
@@ -84,7 +129,7 @@ impl fmt::Display for RecoveryDrill {
             (RecoveryDrillPhase::Ended, None) => write!(
                 f,
                 "passed its recovery drill: proven off after {fenced}, {name} started on {target} after {started} and \
-                 wrote after {wrote}, back after {back}"
+                 wrote after {wrote}, back after {back}{others}"
             ),
         }
     }

@@ -65,6 +65,8 @@ pub struct Custody {
     pub behind_blocklist: BTreeSet<InstanceId>,
     /// The timing of guest checks in the host's segment.
     pub guest_checks: GuestCheckTiming,
+    /// The guests of other hosts that this one is to check, each with the fingerprint of its record.
+    pub start_questions: BTreeMap<InstanceId, u64>,
 }
 
 /// Where a guest belongs, seen from one host.
@@ -124,7 +126,8 @@ pub struct GuestRecord {
     pub details: Option<Arc<GuestDetails>>,
     /// The requests that are due on the asking host.
     pub requests: Vec<GuestRequest>,
-    /// The guest's definition if one of the requests is a start or a migration, and empty otherwise.
+    /// The guest's definition if one of the requests is a start or a migration. A possible target gets it without
+    /// its passwords, and any other host gets none.
     pub definition: String,
     /// What to check and clear before a start.
     #[serde(default, skip_serializing_if = "Added::is_unset")]

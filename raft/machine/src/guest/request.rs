@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, FaultKind, InstanceId, Migration, Millis, RuleId, StateKind, Token};
+use crate::{Added, Correction, FaultKind, InstanceId, Migration, Millis, RuleId, StateKind, Token};
 
 /// A request that the agent of a guest's owner has yet to carry out.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -41,6 +41,8 @@ pub enum GuestAction {
     Migrate(Box<Migration>),
     /// Take its restored record as the newest. The log carries this out, and no agent sees it.
     ConfirmDisks,
+    /// Replace its record while it is down. The log carries this out too.
+    Correct(Box<Correction>),
 }
 
 /// A change of a guest's metadata; `None` leaves a value as it is.
@@ -121,7 +123,7 @@ impl GuestAction {
                 Some(true)
             }
             Self::Shutdown | Self::Destroy => Some(false),
-            Self::Tag(_) | Self::Migrate(_) | Self::ConfirmDisks => None,
+            Self::Tag(_) | Self::Migrate(_) | Self::ConfirmDisks | Self::Correct(_) => None,
         }
     }
 
@@ -232,6 +234,7 @@ impl fmt::Display for GuestAction {
             Self::Migrate(migration) if *migration.is_offline => write!(f, "offline migration to {}", migration.to),
             Self::Migrate(migration) => write!(f, "live migration to {}", migration.to),
             Self::ConfirmDisks => f.write_str("confirmation of its restored disks"),
+            Self::Correct(_) => f.write_str("correction of its definition"),
             Self::Tag(change) => f.write_str(&change.describe()),
         }
     }

@@ -75,6 +75,11 @@ pub(super) fn check(state: &State, problems: &[GuestProblem], assessment: &Asses
             }
             ProblemKind::RunsTwice => runs_twice(Finding::new(Code::RunsTwice, subject, text), guest),
             ProblemKind::Down => down(state, Finding::new(Code::Down, subject, text), guest),
+            ProblemKind::Misconfigured if has_pending_edits(guest) => Finding::note(Code::Misconfigured, subject, text)
+                .advise(
+                    "{} says where its two definitions differ. Repeat each change with --config.",
+                    [Op::ShowGuest.plain()],
+                ),
             ProblemKind::Misconfigured => Finding::note(Code::Misconfigured, subject, text).advise(
                 "Correct its definition; {} (or off) rewrites both of its tags.",
                 [Op::SetGuest.with("--protection on")],
@@ -105,6 +110,10 @@ fn may_be_migrating(state: &State, guest: Option<&Instance>) -> bool {
     is_listed_twice
         && !since_last_move
             .any(|record| matches!(record.event, Event::InstanceChanged { instance, what: GuestEvent::StartedTwice, .. } if instance == guest.id))
+}
+
+fn has_pending_edits(guest: Option<&Instance>) -> bool {
+    guest.and_then(Instance::record).is_some_and(|record| !record.pending_edits.is_empty())
 }
 
 fn has_no_target(assessment: &Assessment, id: InstanceId) -> bool {

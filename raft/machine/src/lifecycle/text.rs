@@ -25,6 +25,7 @@ impl fmt::Display for HostStep {
             Self::Fallback(step) => step.fmt(f),
             Self::Monitor => f.write_str("act on its monitors"),
             Self::RecoveryDrill { guest } => write!(f, "drill the recovery of {guest}"),
+            Self::RecoveryTour { guest } => write!(f, "drill the recovery of {guest} on every target"),
             Self::DrillAdvance { .. } | Self::RecoveryDrillAdvance => f.write_str("go on with its drill"),
             Self::DeviceRead { device, power, .. } => write!(f, "device {device} read {power} while it was running"),
         }

@@ -21,6 +21,7 @@ mod fence;
 mod holds;
 mod nova;
 pub(super) mod plans;
+mod questions;
 mod quorum;
 mod voters;
 

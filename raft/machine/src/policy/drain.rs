@@ -392,6 +392,11 @@ pub(crate) fn target_obstacle(state: &State, segment: &Segment, guest: &Instance
     if !host.takes_guest_requests() {
         return Some("has an agent that is too old".into());
     }
+    // A host's answer is about a start, which would not bring the local disks along.
+    let copies_disks = local.iter().any(|file| file.kind == StateKind::Disk);
+    if !copies_disks && let Some(objection) = host.objection(guest) {
+        return Some(objection.to_string());
+    }
     for file in local.into_iter().filter(|file| file.kind != StateKind::Media) {
         // The copy would overwrite the other guest's file.
         if let Some(other) = other_user_of(state, &host.id, file, guest) {

@@ -37,6 +37,10 @@ pub enum Obstacle {
     Unavailable(&'static str),
     /// The host has too little memory left.
     NoRoom,
+    /// The host has checked the guest's record, and could not start it for this reason.
+    SaysNo(String),
+    /// A start has really failed there, for this reason.
+    HasRefused(String),
 }
 
 /// Returns what keeps a guest on its owner, whatever other hosts offer.
@@ -180,7 +184,7 @@ pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host)
     if let Some(obstacle) = obstacle_for_files(state, segment, guest, host, files, goes_home) {
         return Some(obstacle);
     }
-    restore_obstacle(guest, &segment.placement, host)
+    restore_obstacle(guest, &segment.placement, host).or_else(|| answer_obstacle(guest, host))
 }
 
 /// Returns why a host could not take a guest that needs the mounts of `files`. Copies of its state are not checked.
@@ -253,7 +257,20 @@ pub(super) fn recovery_obstacle(state: &State, segment: &Segment, guest: &Instan
     if let Some(obstacle) = unmet_need(state, guest, host, needed_files(guest, placement)) {
         return Some(obstacle);
     }
-    restore_obstacle(guest, placement, host)
+    if let Some(obstacle) = restore_obstacle(guest, placement, host) {
+        return Some(obstacle);
+    }
+    match guest.recovery {
+        None => answer_obstacle(guest, host),
+        Some(_) if *guest.tracking.tries_every_host => None,
+        // A guest that is down loses nothing by another attempt. The planner takes a host that has refused it last.
+        Some(_) => host.objection(guest),
+    }
+}
+
+/// Returns what the host itself has said against a guest, in a check or at a real start.
+fn answer_obstacle(guest: &Instance, host: &Host) -> Option<Obstacle> {
+    host.objection(guest).or_else(|| host.refusal(guest))
 }
 
 /// All that [`unmet_need`] and [`restore_obstacle`] ask of a host for a guest, apart from a free name. Guests with
@@ -289,6 +306,8 @@ impl fmt::Display for Obstacle {
             Self::Storage(why) => f.write_str(why),
             Self::NameConflict => f.write_str("has another guest of the same name"),
             Self::Unavailable(why) => f.write_str(why),
+            Self::SaysNo(why) => write!(f, "cannot start it: {why}"),
+            Self::HasRefused(why) => write!(f, "has refused to start it: {why}"),
             Self::NoRoom => f.write_str("has too little free memory"),
         }
     }

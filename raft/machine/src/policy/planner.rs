@@ -9,6 +9,7 @@
 //!
 //! In the planner, a `host` or a `guest` of type `usize` is an index into `Planner::hosts` or `Planner::guests`.
 
+mod answers;
 mod constraint;
 mod explain;
 mod plan;

@@ -15,6 +15,7 @@ mod recovery_drill;
 mod relocation;
 mod scale;
 mod start_order;
+mod targets;
 
 use crate::state::tests_rig::{Rig, boot, host, instance};
 use crate::{

@@ -149,6 +149,8 @@ codes! {
         "Every write of a guest that is restarted after a crash may fail.";
     StorageUnchecked = "storage_unchecked", Guest, "guests would start on storage that is not checked",
         "The cluster would start it there, even if that is other storage or does not work.";
+    StartUnchecked = "start_unchecked", Guest, "guests would start on a host that has not said yes",
+        "The cluster would try to start it there, and that may fail.";
     NotPlanned = "not_planned", Guest, "guests have no plan yet",
         "Whether it would find a place is not known.";
     DrillFailed = "drill_failed", Host, "hosts failed their last recovery drill",
@@ -199,6 +201,8 @@ codes! {
         "The cluster moves no running guest for the sake of a rule.";
     Misconfigured = "misconfigured", Guest, "guests are misconfigured",
         "It may not be recovered as its owner intends.";
+    HostOnlyNetwork = "host_only_network", Guest, "guests are on a network that ends at their host",
+        "After a recovery it is on another host's network of that name, where its clients may not reach it.";
     NotifyFailing = "notify_failing", Target, "",
         "Its notifications are kept, and nobody gets them.";
     NotifyRefused = "notify_refused", Target, "",

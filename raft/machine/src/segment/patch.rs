@@ -22,6 +22,7 @@ impl Segment {
             platform,
             storage_heartbeat,
             recover_after_shutdown,
+            announce,
             planning,
             fencing,
             guest_check_interval,
@@ -39,6 +40,7 @@ impl Segment {
         set_if_given(&mut policy.stop_grace, stop_grace);
         set_if_given(&mut policy.storage_heartbeat.0, storage_heartbeat);
         set_if_given(&mut policy.recover_after_shutdown.0, recover_after_shutdown);
+        set_if_given(&mut policy.announce.is_on, announce);
         *policy.planning = policy.planning.patched(planning);
         *policy.fencing = policy.fencing.patched(fencing);
         *policy.guest_checks = policy.guest_checks.patched(*guest_check_interval, *guest_check_threshold);

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `request`, `migration` | requests to start, stop, tag or move a guest |
 //! | `custody` | the permissions and requests that an agent is sent |
+//! | `record`, `targets` | the text that is started, and whether other hosts could start it |
 //! | `crash` | guests that fail on a healthy host |
 //! | `boot`, `outage`, `copies` | guests of a host that reboots or returns from a fence |
 //! | `storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
@@ -24,12 +25,14 @@ mod forgotten;
 pub(super) mod lost_settings;
 mod migration;
 mod outage;
+pub(super) mod record;
 pub(super) mod request;
 mod restored;
 pub(super) mod state_copy;
 mod status;
 mod storable;
 pub(super) mod storage;
+pub(super) mod targets;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -97,14 +100,21 @@ impl Instance {
         if *self.details != self.details_after(listing, version) {
             return false;
         }
-        if listing.omits_definition() {
+        if listing.omits_definition() || self.keeps_record(listing) {
             return true;
         }
         !self.tracking.definition_outdated && *self.definition == *listing.definition
     }
 
-    /// Stores the definition and the details that the guest's owner has listed.
+    /// Stores the definition, the memory and the details that the guest's owner has listed.
     pub(super) fn store_definition(&mut self, listing: &InstanceReport, version: Version) {
+        self.forget_refusals_after_edit(listing);
+        let details = self.details_after(listing, version);
+        if self.keeps_record(listing) {
+            *self.details = details;
+            return;
+        }
+        self.memory_mib = listing.memory_mib;
         if listing.omits_definition() {
             let stored_digest = self.details.as_ref().map(|details| details.digest);
             let listed_digest = listing.details.as_ref().map(|details| details.digest);
@@ -118,7 +128,6 @@ impl Instance {
                 self.definition = Arc::clone(&listing.definition);
             }
         }
-        let details = self.details_after(listing, version);
         if *self.details != details {
             *self.details = details;
         }
@@ -161,6 +170,8 @@ impl Instance {
         let requests = &mut self.tracking.requests;
         requests.retain(|request| !request.action.wants_running() && !request.action.is_offline_migration());
         self.tracking.refused_by.clear();
+        self.tracking.refusals.remove(&self.owner);
+        *self.tracking.tries_every_host = false;
         self.tracking.dead_sessions.clear();
         self.tracking.failure.clear();
         self.tracking.ordered_elsewhere = false;

@@ -65,6 +65,7 @@ fn end_maintenance(state: &mut State, at: LogIndex, name: &HostId) -> Effect {
     // The command also says that a drained or failed host of Nova may return, even if it is not in maintenance.
     servers::drain::set_drained(state, at, name, false);
     let service_returns = service::repaired(state, at, name);
+    guest::targets::forget_refusals_of(state, name);
 
     let clock = state.clock();
     let host = host_mut(state, name)?;
@@ -126,6 +127,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     } else if boot_before != Some(report.boot) {
         events.push(Event::HostBooted { host: name.clone(), boot: report.boot });
     }
+    guest::targets::forget_outdated_refusals(state, name, before.as_ref());
     events.extend(instance::apply_inventory(state, at, name, report, before.as_ref()));
     events.extend(monitor::record_new_failures(state, at, name, report, before.as_ref()));
     events.extend(guest::storage::change_events(state, name, before.as_ref()));
@@ -255,6 +257,9 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     }
     let has_rebooted = host.state != HostState::New;
     let is_unfenced = host.fence().is_none();
+    if is_unfenced && host.announced_stop().is_some() {
+        guest::record::end_with_clean_shutdown(state, name);
+    }
     // This comes first, because it reads the host's old state and the guests of its earlier boots, which are dropped next.
     recovery::store_claims(state, at, name);
     let host = host_mut(state, name)?;

@@ -36,7 +36,7 @@ pub struct Instance {
     pub priority: u16,
     /// Memory that it needs, in MiB.
     pub memory_mib: u64,
-    /// Its inactive definition (libvirt XML).
+    /// Its record (libvirt XML); see `state/guest/record.rs`.
     pub definition: Arc<str>,
     /// The only host that may run it.
     pub owner: HostId,
@@ -278,6 +278,8 @@ pub(super) enum Group {
     MigratingTo(HostId),
     /// A drain or a recovery has taken it from its home.
     Away,
+    /// Some host has refused to start it.
+    Refused,
 }
 
 impl Grouped<Group> for Instance {
@@ -294,6 +296,9 @@ impl Grouped<Group> for Instance {
         }
         if self.tracking.home.is_some() {
             groups.push(Group::Away);
+        }
+        if !self.tracking.refusals.is_empty() {
+            groups.push(Group::Refused);
         }
         groups.into_iter()
     }

@@ -157,6 +157,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         | HostStep::Remove
         | HostStep::Drill { .. }
         | HostStep::RecoveryDrill { .. }
+        | HostStep::RecoveryTour { .. }
         | HostStep::Declare
         | HostStep::Vouch { .. }
             if !by_operator =>
@@ -173,7 +174,10 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         HostStep::PowerResult { permit, outcome } => power::result(state, at, host, *permit, outcome)?,
         HostStep::Drill { level, assume_empty } => drill::start(state, at, host, *level, *assume_empty)?,
         HostStep::DrillAdvance { after } => drill::advance(state, at, command.wall, host, *after),
-        HostStep::RecoveryDrill { guest } => recovery_drill::start(state, at, command.wall, host, *guest)?,
+        HostStep::RecoveryDrill { guest } => recovery_drill::start(state, at, command.wall, host, *guest, None)?,
+        HostStep::RecoveryTour { guest } => {
+            recovery_drill::start(state, at, command.wall, host, *guest, Some(crate::Tour::default()))?
+        }
         HostStep::RecoveryDrillAdvance => recovery_drill::advance(state, at, host),
         HostStep::DeviceRead { device, power, as_of } => record_device_reading(state, at, host, device, *power, *as_of),
         HostStep::EndQuarantine => end_quarantine(state, host, by_operator),

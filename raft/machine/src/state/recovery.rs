@@ -311,6 +311,9 @@ pub(super) fn record_refusal(
     refusal: Refusal,
     reason: &str,
 ) -> Vec<Event> {
+    if refusal == Refusal::Hypervisor {
+        guest::targets::remember_refusal(state, id, &assignment.host, reason);
+    }
     // If an operator has stopped the guest meanwhile, the refusal ends the whole recovery.
     if let Some(events) = guest::request::end_cancelled_start(state, id) {
         return events;

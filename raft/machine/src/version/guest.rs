@@ -63,6 +63,7 @@ pub(super) fn of_action(action: &GuestAction) -> Version {
         | GuestAction::Shutdown
         | GuestAction::Destroy => Version::GUARDS_GUESTS,
         GuestAction::ConfirmDisks => Version::KEEPS_RESTORED_GUESTS,
+        GuestAction::Correct(_) => Version::ASKS_TARGETS,
         GuestAction::Tag(change) => of_tag_change(change),
         GuestAction::Migrate(migration) => of_migration(migration),
     }

@@ -40,6 +40,7 @@ pub(super) fn of_step(step: &HostStep) -> Version {
         | HostStep::Monitor
         | HostStep::Declare => Version::PROTECTS_HOSTS,
         HostStep::Vouch { devices: _, reason: _ } => Version::CONFIRMS_LEVELS,
+        HostStep::RecoveryTour { guest: _ } => Version::ASKS_TARGETS,
         HostStep::RecoveryDrill { guest: _ } | HostStep::RecoveryDrillAdvance => Version::RECORDS_FINDINGS,
         HostStep::Fallback(
             FallbackStep::Advance
@@ -95,6 +96,7 @@ fn of_details(details: &HostDetails) -> Version {
         hardware,
         writing,
         feeder,
+        start_checks,
     } = details;
     newest([
         Version::GUARDS_GUESTS,
@@ -103,6 +105,7 @@ fn of_details(details: &HostDetails) -> Version {
         if_set(hardware, Version::RECORDS_GUESTS),
         if_set(servers, Version::FOLLOWS_SERVERS),
         if_set(writing, Version::RECORDS_FINDINGS),
+        if_set(start_checks, Version::ASKS_TARGETS),
         if_set(feeder, Version::HAS_FALLBACKS),
         newest(storage.iter().map(|storage| if_set(&storage.ceph, Version::KNOWS_CEPH_CLIENTS))),
         newest(feeder.iter().map(|feeder| if_set(&feeder.notes, Version::TIMES_DRILLS))),

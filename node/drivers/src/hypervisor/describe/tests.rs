@@ -89,7 +89,7 @@ fn the_disk_that_the_guest_writes_replaces_the_persistent_one() {
     let live =
         protected(&disk("/overlay").replace("<target", "<backingStore><source file='/base'/></backingStore><target"));
     let row = describe(&protected(&disk("/base")), Some(&live), &host()).unwrap();
-    assert_eq!(row.definition, live);
+    assert_eq!(Record::read(&row.definition).started, live);
     assert_eq!(needs(&row.definition), ["disk /overlay", "image /base"]);
 }
 

@@ -3,6 +3,8 @@
 //! A live migration without `--persistent` leaves the target's old definition in place, or none at all. The old one may
 //! name a disk that is a backing file by now. Without one, libvirt deletes the guest's TPM when its QEMU ends.
 
+use std::collections::BTreeMap;
+
 use quorumfence_machine::{GuardTable, InstanceId, InstanceState, Location};
 use virt::domain::Domain as Guest;
 use virt::sys;
@@ -18,10 +20,16 @@ use crate::order::Domain;
 
 /// Returns whether any of the listed guests has got a definition. A failure must not hide the host's other guests, and a
 /// guest that runs on other disks than its definition names is shown as misconfigured.
-pub(super) fn define_all(session: &Session, domains: &[Domain], table: &GuardTable, files: &GuardFiles) -> bool {
+pub(super) fn define_all(
+    session: &Session,
+    domains: &[Domain],
+    table: &GuardTable,
+    arriving: &BTreeMap<InstanceId, String>,
+    files: &GuardFiles,
+) -> bool {
     let mut has_changed = false;
     for Domain { instance, name, .. } in domains.iter().filter(|domain| is_due(domain, table)) {
-        match define(session, *instance, files) {
+        match define(session, *instance, arriving.get(instance), files) {
             Ok(false) => {}
             Ok(true) => {
                 tracing::info!(%instance, name, "defined a guest as it runs");
@@ -47,10 +55,21 @@ fn is_due(domain: &Domain, table: &GuardTable) -> bool {
     !domain.details.booted && known.is_some_and(|known| known.location != Location::Here)
 }
 
-/// Returns whether the guest has got a definition.
-fn define(session: &Session, instance: InstanceId, files: &GuardFiles) -> Result<bool, Failure> {
+/// Returns whether the guest has got a definition. `brought` is the persistent one that came with it, if that is known.
+fn define(
+    session: &Session,
+    instance: InstanceId,
+    brought: Option<&String>,
+    files: &GuardFiles,
+) -> Result<bool, Failure> {
     let Some(guest) = find(session.before_deadline()?, instance)? else { return Ok(false) };
     if guest.is_persistent()? {
+        // Its other disks are pending edits then, and no leftover.
+        if let Some(brought) = brought
+            && has_same_disks(brought, &inactive_definition(&guest)?)?
+        {
+            return Ok(false);
+        }
         replace_leftover(session, instance, &guest, files)
     } else {
         operations::keep_state(session.connect(), &guest).map(|()| true)

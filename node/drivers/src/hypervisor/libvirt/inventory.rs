@@ -9,6 +9,7 @@ use virt::error::ErrorNumber;
 use virt::sys;
 
 use super::Failure;
+use super::records::RecordReader;
 use super::session::Fault;
 use super::state::{is_suspended, state, was_booted};
 use crate::hypervisor::definition::PRIORITY_DEFAULT;
@@ -17,7 +18,7 @@ use crate::hypervisor::needs::HostView;
 use crate::order::Domain;
 
 /// Lists every domain that libvirt knows, running or not, in the order of their UUIDs.
-pub(super) fn list(connect: &Connect, host: &HostView) -> Result<Vec<Domain>, Failure> {
+pub(super) fn list(connect: &Connect, host: &HostView, records: Option<&RecordReader>) -> Result<Vec<Domain>, Failure> {
     let uuids = |flags| connect.list_all_domains(flags)?.iter().map(Guest::uuid).collect::<Result<BTreeSet<_>, _>>();
     let guests = connect.list_all_domains(0)?;
     let transient = uuids(sys::VIR_CONNECT_LIST_DOMAINS_TRANSIENT)?;
@@ -25,7 +26,7 @@ pub(super) fn list(connect: &Connect, host: &HostView) -> Result<Vec<Domain>, Fa
     let mut domains = Vec::new();
     for guest in guests {
         let uuid = guest.uuid()?;
-        let mut domain = match read(&guest, host) {
+        let mut domain = match read(&guest, host, records) {
             Ok(domain) => domain,
             Err(Failure::Libvirt(error)) if error.code() == ErrorNumber::NoDomain.into() => continue,
             Err(Failure::Libvirt(error)) if Fault::of(&error) != Fault::Permission && connect.is_alive()? => {
@@ -58,13 +59,20 @@ pub(super) fn inactive_definition(guest: &Guest) -> Result<String, Failure> {
     Ok(guest.xml_desc(sys::VIR_DOMAIN_XML_INACTIVE | sys::VIR_DOMAIN_XML_SECURE)?)
 }
 
+/// Returns a domain's persistent definition in the form that older versions of libvirt accept.
+pub(super) fn migratable_definition(guest: &Guest) -> Result<String, Failure> {
+    Ok(guest.xml_desc(sys::VIR_DOMAIN_XML_INACTIVE | sys::VIR_DOMAIN_XML_SECURE | sys::VIR_DOMAIN_XML_MIGRATABLE)?)
+}
+
 /// Reads one domain.
-pub(super) fn read(guest: &Guest, host: &HostView) -> Result<Domain, Failure> {
+pub(super) fn read(guest: &Guest, host: &HostView, records: Option<&RecordReader>) -> Result<Domain, Failure> {
     let persistent = inactive_definition(guest)?;
     let state = state(guest)?;
     let live = state.is_here().then(|| guest.xml_desc(sys::VIR_DOMAIN_XML_SECURE)).transpose()?;
-    let mut domain =
-        describe(&persistent, live.as_deref(), host).map_err(|error| Failure::Refused(error.to_string()))?;
+    let mut domain = match records {
+        Some(records) => records.describe(guest, &persistent, live.as_deref(), host)?,
+        None => describe(&persistent, live.as_deref(), host)?,
+    };
     domain.state = state;
     domain.details.booted = state == InstanceState::Running && was_booted(guest)?;
     domain.details.notes.is_paused = state == InstanceState::Running && is_suspended(guest)?;

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use virt::connect::Connect;
 use virt::domain::{Domain as Guest, MigrateParameters};
+use virt::error::ErrorDomain;
 use virt::sys;
 
 use super::session::{Call, ConnectionManager, Session};
@@ -61,6 +62,7 @@ fn run(
         let has_left = plan.has_begun || find(session.connect(), instance)?.is_some();
         return if has_left { Ok(()) } else { Err(Failure::Refused("libvirt does not know it on this host".into())) };
     };
+    let mut is_targets_fault = false;
     let reason = match (plan.has_begun, has_job(&guest)) {
         (true, true) => {
             supervise(&guest, is_over, || !has_job(&guest));
@@ -72,7 +74,10 @@ fn run(
         (true, false) => return Err(Failure::Ambiguous),
         (false, false) => match send(session, instance, &guest, plan, is_over) {
             Ok(()) => return Ok(()),
-            Err(failure) => failure.to_string(),
+            Err(failure) => {
+                is_targets_fault = is_failed_start(&failure);
+                failure.to_string()
+            }
         },
     };
     let Some(guest) = still_here(session.connect(), instance)? else { return Ok(()) };
@@ -80,9 +85,24 @@ fn run(
         format!("{reason}. libvirt has left it paused: if it does not run on {}, use 'virsh resume'", plan.migration.to)
     } else if is_over() {
         TIMED_OUT.into()
+    } else if is_targets_fault {
+        return Err(Failure::RefusedByTarget(reason));
     } else {
         reason
     }))
+}
+
+/// Recognises the errors of a target that would refuse a cold start too. libvirt does not say which side has failed.
+fn is_failed_start(failure: &Failure) -> bool {
+    let Failure::Libvirt(error) = failure else { return false };
+    let parts =
+        [ErrorDomain::Hook, ErrorDomain::Network, ErrorDomain::Nwfilter, ErrorDomain::Secret, ErrorDomain::Security];
+    let words =
+        ["process exited while connecting to monitor", "unexpectedly closed the monitor", "virtlogd", "virtlockd"];
+    // A QEMU that cannot load the guest's memory has started well enough.
+    !error.message().contains("load of migration failed")
+        && (parts.into_iter().any(|part| error.domain() == part.into())
+            || words.iter().any(|sign| error.message().contains(sign)))
 }
 
 /// Returns the guest, or `None` if it has left.
@@ -136,7 +156,7 @@ fn send(
     sent
 }
 
-/// Returns the devices to copy. The plan and the target's check cover only the persistent definition, so the live one must agree.
+/// Returns the devices to copy. The plan and the target's check cover only the record, so the live definition must agree.
 fn disks_to_copy(connect: &Connect, guest: &Guest, plan: &MigrationPlan) -> Result<Vec<String>, Failure> {
     let live = guest.xml_desc(0)?;
     let host = host::storage(connect, &live)?;

@@ -55,7 +55,7 @@ pub(super) fn release(session: &Session, instance: InstanceId) -> Result<(), Fai
 
 pub(super) fn tag(session: &Session, instance: InstanceId, change: &TagChange) -> Result<(), Failure> {
     let guest = defined(session, instance)?;
-    if let Some(protection) = Protection::changed(&inventory::read(&guest, &HostView::default())?, change) {
+    if let Some(protection) = Protection::changed(&inventory::read(&guest, &HostView::default(), None)?, change) {
         set_metadata(&guest, TAG_NAMESPACE, Some(&protection.element()))?;
     }
     // If the guest is protected, the agent takes its autostart over afterwards.

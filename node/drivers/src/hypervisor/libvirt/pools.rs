@@ -109,6 +109,28 @@ pub(super) fn discover_volumes(connect: &Connect, definition: &str) {
     }
 }
 
+/// Returns libvirt's description of a file, if it exists.
+///
+/// It looks through the directory's storage pool, or through a transient one. Stopping a pool leaves its files alone.
+pub(super) fn volume_at(connect: &Connect, path: &str) -> Result<Option<String>, Error> {
+    let (directory, name) = path.rsplit_once('/').unwrap_or_default();
+    let describe = |pool: &StoragePool| match pool.lookup_storage_vol_by_name(name) {
+        Err(error) if error.code() == ErrorNumber::NoStorageVolume.into() => Ok(None),
+        found => found?.xml_desc(0).map(Some),
+    };
+    if let Ok(pool) = connect.lookup_storage_pool_by_target_path(directory) {
+        pool.refresh(0)?;
+        return describe(&pool);
+    }
+    let id = crate::hypervisor::describe::fingerprint(directory);
+    let path = directory.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let xml = format!("<pool type='dir'><name>quorumfence-{id:x}</name><target><path>{path}</path></target></pool>");
+    let pool = connect.create_storage_pool_xml(&xml, 0)?;
+    let found = describe(&pool);
+    pool.destroy()?;
+    found
+}
+
 fn all(connect: &Connect) -> Result<Pools, Error> {
     let handles = none_if_unsupported(connect.list_all_storage_pools(0))?;
     handles.iter().filter_map(|handle| read(handle).transpose()).collect()

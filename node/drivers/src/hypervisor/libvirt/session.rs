@@ -111,7 +111,7 @@ impl ConnectionManager {
         let session = Session { connection, send_until };
         match order(&session) {
             Ok(seen) => Outcome::Observed(seen),
-            Err(Failure::Refused(_)) => Outcome::Refused(Refusal::Hypervisor),
+            Err(Failure::Refused(_) | Failure::RefusedByTarget(_)) => Outcome::Refused(Refusal::Hypervisor),
             Err(Failure::Ambiguous) => Outcome::Unknown(Doubt::Ambiguous),
             Err(Failure::Late) => Outcome::Unknown(Doubt::Timeout),
             Err(Failure::Libvirt(error)) => {
@@ -197,6 +197,14 @@ pub(super) fn none_if_unsupported<T>(listed: Result<Vec<T>, Error>) -> Result<Ve
         Err(error) if error.code() == ErrorNumber::NoSupport.into() => Ok(Vec::new()),
         listed => listed,
     }
+}
+
+/// Returns a message of libvirt without the environment of a program that has failed, which would bury its words.
+pub(super) fn reason(message: &str) -> String {
+    const START: &str = "Child process (";
+    let Some((before, command)) = message.split_once(START) else { return message.into() };
+    let words = Vec::from_iter(command.split(' ').skip_while(|word| word.contains('=')));
+    format!("{before}{START}{}", words.join(" "))
 }
 
 impl Fault {
@@ -290,5 +298,11 @@ mod tests {
         ] {
             assert_eq!((outcome(Call::Read, fault), outcome(Call::Change, fault)), (poll, order), "{fault:?}");
         }
+    }
+
+    #[test]
+    fn the_reason_for_a_failed_hook_has_no_environment() {
+        let said = super::reason("Child process (LC_ALL=C PATH=/bin /hook web) unexpected exit status 1: a=b");
+        assert_eq!(said, "Child process (/hook web) unexpected exit status 1: a=b");
     }
 }

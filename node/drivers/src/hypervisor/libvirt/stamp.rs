@@ -20,3 +20,9 @@ impl DirectoryTimes {
         Self(DIRECTORIES.map(|path| std::fs::metadata(path).and_then(|directory| directory.modified()).ok()))
     }
 }
+
+/// Returns a number that changes whenever libvirt's QEMU driver starts; 0 if that cannot be seen.
+pub(super) fn libvirt_run() -> u64 {
+    use std::os::unix::fs::MetadataExt;
+    std::fs::metadata("/run/libvirt/qemu/driver.pid").map_or(0, |file| file.mtime().unsigned_abs())
+}

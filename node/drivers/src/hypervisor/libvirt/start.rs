@@ -8,12 +8,13 @@ use virt::connect::Connect;
 use virt::domain::Domain as Guest;
 use virt::sys;
 
-use super::inventory::inactive_definition;
+use super::inventory::{inactive_definition, migratable_definition};
 use super::session::{Fault, Session};
 use super::state::{ProcessState, find, process_state, runs, state};
-use super::{Failure, host, leftovers, operations, pools};
-use crate::hypervisor::describe::describe;
+use super::{Failure, host, leftovers, networks, operations, pools};
+use crate::hypervisor::describe::{describe, has_same_disks};
 use crate::hypervisor::guard::GuardFiles;
+use crate::hypervisor::record::Record;
 use crate::hypervisor::{definition, needs};
 use crate::order::StartPlan;
 
@@ -25,7 +26,7 @@ const KEEP_TPM_SINCE: u32 = 8_009_000;
 #[derive(Debug)]
 pub(super) struct Start {
     pub(super) instance: InstanceId,
-    pub(super) definition: String,
+    pub(super) record: Record,
     pub(super) plan: StartPlan,
     pub(super) files: Option<GuardFiles>,
     /// Why it is refused unless the guest runs already.
@@ -40,6 +41,15 @@ enum Undo {
     Define(String),
 }
 
+/// Which definition is booted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Text {
+    /// The persistent one on this host.
+    Defined,
+    /// The record. The persistent one stays for the start after the next clean stop.
+    Record,
+}
+
 impl Start {
     /// Starts the guest, and reads back that it runs.
     pub(super) fn run(&self, session: &Session) -> Result<InstanceState, Failure> {
@@ -51,13 +61,14 @@ impl Start {
         let mut undo = Undo::Nothing;
         let started = self.send(session, &mut undo);
         if self.runs(connect)? {
+            self.announce(connect);
             return Ok(InstanceState::Running);
         }
         let reason = match started {
             Ok(()) => return Ok(InstanceState::Crashed),
             // The connection has just answered, so a connection error is about one of libvirt's own: to virtlogd or virtlockd.
             Err(Failure::Libvirt(error)) if matches!(Fault::of(&error), Fault::Answer | Fault::Connection) => {
-                error.message().into()
+                super::session::reason(error.message())
             }
             Err(Failure::Refused(reason)) => reason,
             Err(failure) => return Err(failure),
@@ -98,16 +109,58 @@ impl Start {
         }
         let present = find(session.connect(), self.instance)?;
         if let Some(guest) = present.as_ref().filter(|_| self.plan.keeps_definition) {
-            let own = inactive_definition(guest)?;
-            self.check_mounts(session.connect(), &own)?;
-            self.discover_volumes(session.connect(), &own);
-            return self.boot(session, guest);
+            let own = migratable_definition(guest)?;
+            let text = if self.restarts_as_it_ran(&own)? { Text::Record } else { Text::Defined };
+            let started = if text == Text::Record { &self.record.started } else { &own };
+            self.check_mounts(session.connect(), started)?;
+            networks::require_free_taps(started)?;
+            self.discover_volumes(session.connect(), started);
+            self.restore_state()?;
+            return self.boot(session, guest, text);
         }
         self.prepare(session)?;
-        if present.is_none() && !self.plan.persistent && !needs::has_managed_state(&self.definition) {
-            return Ok(session.before_deadline()?.create_domain_xml(&self.definition, 0).map(drop)?);
+        networks::require_free_taps(&self.record.started)?;
+        if present.is_none() && !self.plan.persistent && !needs::has_managed_state(&self.record.started) {
+            return Ok(session.before_deadline()?.create_domain_xml(&self.record.started, 0).map(drop)?);
         }
-        self.boot(session, &self.define(session, undo)?)
+        let guest = self.define(session, undo)?;
+        self.restore_state()?;
+        self.boot(session, &guest, self.define_pending_edits(session)?)
+    }
+
+    /// Returns whether a guest's own host starts the record, and not the persistent definition that it has.
+    fn restarts_as_it_ran(&self, own: &str) -> Result<bool, Failure> {
+        let Some(persistent) = &self.record.persistent else { return Ok(false) };
+        // Other disks may be a snapshot that the log has missed.
+        if !self.plan.was_lost || !has_same_disks(own, persistent)? {
+            return Ok(false);
+        }
+        // Any other edit counts too, unless it would bring back a disk that another guest may have by now.
+        Ok(own.trim() == persistent.trim() || !has_same_disks(own, &self.record.started)?)
+    }
+
+    /// Gives the defined guest its persistent definition, and returns which text is to be booted then.
+    fn define_pending_edits(&self, session: &Session) -> Result<Text, Failure> {
+        let Some(persistent) = &self.record.persistent else { return Ok(Text::Defined) };
+        let Err(error) = session.before_deadline()?.define_domain_xml(persistent) else { return Ok(Text::Record) };
+        // An edit for later must not keep the guest down now.
+        self.keep(persistent)?;
+        tracing::warn!(instance = %self.instance, %error, "libvirt refuses a guest's pending edits; they are in replaced/");
+        Ok(Text::Defined)
+    }
+
+    fn keep(&self, definition: &str) -> Result<(), Failure> {
+        let kept = self.files.iter().try_for_each(|files| files.keep_definition(self.instance, definition));
+        kept.map_err(|error| Failure::Refused(format!("the agent cannot keep the definition that is there: {error}")))
+    }
+
+    fn announce(&self, connect: &Connect) {
+        if self.plan.conditions.announces
+            && let Ok(Some(guest)) = find(connect, self.instance)
+            && let Err(error) = networks::announce(&guest, &self.record.started)
+        {
+            tracing::warn!(instance = %self.instance, %error, "cannot announce the addresses of a guest");
+        }
     }
 
     /// Does all that a start on a new host does, except to boot the guest.
@@ -117,7 +170,10 @@ impl Start {
         }
         self.prepare(session)?;
         let mut undo = Undo::Nothing;
-        let defined = self.define(session, &mut undo).and_then(|_| self.restore_state());
+        let defined = self.define(session, &mut undo).and_then(|_| {
+            self.restore_state()?;
+            self.define_pending_edits(session).map(drop)
+        });
         if defined.is_err()
             && let Err(error) = self.undo(session.connect(), undo)
         {
@@ -128,9 +184,9 @@ impl Start {
 
     fn prepare(&self, session: &Session) -> Result<(), Failure> {
         self.check(session.connect())?;
-        self.discover_volumes(session.connect(), &self.definition);
+        self.discover_volumes(session.connect(), &self.record.started);
         let table = self.files.as_ref().map(GuardFiles::table).unwrap_or_default();
-        leftovers::make_way(session.before_deadline()?, &self.definition, &table)
+        leftovers::make_way(session.before_deadline()?, &self.record.started, &table)
     }
 
     /// Makes the cluster's definition this host's, and keeps the one that it replaces.
@@ -140,17 +196,15 @@ impl Start {
             None => Undo::Undefine,
             Some(guest) => {
                 let old = inactive_definition(&guest)?;
-                if old == self.definition {
-                    return Ok(guest);
+                // Older agents recorded the plain form.
+                if old != self.record.started && migratable_definition(&guest)?.trim() != self.record.to_define().trim()
+                {
+                    self.keep(&old)?;
                 }
-                let kept = self.files.iter().try_for_each(|files| files.keep_definition(self.instance, &old));
-                kept.map_err(|error| {
-                    Failure::Refused(format!("the agent cannot keep the definition that is there: {error}"))
-                })?;
                 Undo::Define(old)
             }
         };
-        let guest = session.before_deadline()?.define_domain_xml(&self.definition)?;
+        let guest = session.before_deadline()?.define_domain_xml(&self.record.started)?;
         *undo = before;
         Ok(guest)
     }
@@ -163,18 +217,18 @@ impl Start {
 
     /// Refuses a definition that is not this guest's, or whose disks would be other files here than on its owner.
     fn check(&self, connect: &Connect) -> Result<(), Failure> {
-        if self.definition.is_empty() {
+        if self.record.started.is_empty() {
             return Err(Failure::Refused("neither the host nor the cluster has its definition".into()));
         }
         let refused = |error: definition::Error| Failure::Refused(error.to_string());
-        let named = definition::parse(&self.definition).map_err(refused)?.instance;
+        let named = definition::parse(&self.record.started).map_err(refused)?.instance;
         if named != self.instance {
             return Err(Failure::Refused(format!("the definition is that of instance {named}")));
         }
         if self.plan.files.is_empty() {
             return Ok(());
         }
-        let here = describe(&self.definition, None, &host::storage(connect, &self.definition)?)
+        let here = describe(&self.record.started, None, &host::storage(connect, &self.record.started)?)
             .map_err(refused)?
             .details
             .files;
@@ -200,11 +254,13 @@ impl Start {
         client.map_or(Ok(()), |client| client.restore_all(&self.plan.restores)).map_err(Failure::Refused)
     }
 
-    fn boot(&self, session: &Session, guest: &Guest) -> Result<(), Failure> {
-        self.restore_state()?;
-        let has_stale_image = !self.plan.resumes && guest.has_managed_save(0)?;
+    fn boot(&self, session: &Session, guest: &Guest, text: Text) -> Result<(), Failure> {
+        let has_image = guest.has_managed_save(0)?;
         session.before_deadline()?;
-        if has_stale_image {
+        if has_image && self.plan.resumes {
+            return Ok(guest.create()?);
+        }
+        if has_image {
             // The agent may not move the image. The start guard does so when a start is tried, and fails that start. It is
             // tried paused, so that the stale memory writes to no disk even if the guard lets it through.
             if self.files.as_ref().is_some_and(GuardFiles::is_loaded)
@@ -212,17 +268,32 @@ impl Start {
             {
                 guest.destroy()?;
             }
-            return Ok(guest.create_with_flags(sys::VIR_DOMAIN_START_FORCE_BOOT)?);
+            if text == Text::Defined {
+                return Ok(guest.create_with_flags(sys::VIR_DOMAIN_START_FORCE_BOOT)?);
+            }
+            // That fails if the guard has moved it.
+            if let Err(error) = guest.managed_save_remove(0)
+                && !self.files.as_ref().is_some_and(GuardFiles::is_loaded)
+            {
+                return Err(error.into());
+            }
         }
-        Ok(guest.create()?)
+        match text {
+            Text::Defined => Ok(guest.create()?),
+            Text::Record => Ok(session.connect().create_domain_xml(&self.record.started, 0).map(drop)?),
+        }
     }
 
     fn undo(&self, connect: &Connect, undo: Undo) -> Result<(), Failure> {
+        let texts = [self.record.started.as_str(), self.record.to_define()];
         match (undo, find(connect, self.instance)?) {
             (Undo::Nothing, _) | (_, None) => {}
             (Undo::Define(old), Some(_)) => drop(connect.define_domain_xml(&old)?),
-            (Undo::Undefine, Some(guest)) if needs::has_managed_state(&self.definition) => {
-                guest.undefine_flags(flags_to_keep_state(connect.lib_version()?, needs::has_tpm(&self.definition))?)?;
+            (Undo::Undefine, Some(guest)) if texts.into_iter().any(needs::has_managed_state) => {
+                guest.undefine_flags(flags_to_keep_state(
+                    connect.lib_version()?,
+                    texts.into_iter().any(needs::has_tpm),
+                )?)?;
             }
             (Undo::Undefine, Some(guest)) => guest.undefine()?,
         }

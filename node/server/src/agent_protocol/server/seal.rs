@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorumfence_drivers::hypervisor::definition::without_passwords;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{Action, AgentReport, Holding, InstanceId, StateData, StateUpload, Version};
 use quorumfence_node_core::environment::{self, Environment};
@@ -87,6 +88,10 @@ pub(super) fn unseal_order(key: &ClusterKey, message: ControllerMessage) -> Opti
 pub(super) fn unseal_holding(key: &ClusterKey, instance: InstanceId, mut holding: Holding) -> Holding {
     if let Some(guest) = holding.guest.as_mut() {
         guest.definition = key.open_definition(instance, &guest.definition).unwrap_or_default();
+        // Without a request, the host only checks the definition.
+        if guest.requests.is_empty() {
+            guest.definition = without_passwords(&guest.definition).unwrap_or_default();
+        }
         for restore in guest.restores.iter_mut() {
             restore.copy.data = key.open_state(&restore.copy).map_or_else(|_| StateData::default(), |copy| copy.data);
         }

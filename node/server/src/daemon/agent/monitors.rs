@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorumfence_drivers::feeder::FeederClient;
-use quorumfence_drivers::hypervisor::libvirt::GuestAgents;
+use quorumfence_drivers::hypervisor::libvirt::{GuestAgents, TargetChecker};
 use quorumfence_drivers::monitor::heartbeat_files::HeartbeatFiles;
 use quorumfence_drivers::monitor::services;
 use quorumfence_drivers::monitor::systemd::Systemd;
@@ -36,6 +36,7 @@ pub(super) fn configured(config: &config::Agent, hypervisor: &HostHypervisor, is
             threshold: config.instance_check_threshold.unwrap_or(CHECK_THRESHOLD),
             checks_all: config.check_all_instances,
         }),
+        starts: config.hypervisor.starts_with("qemu").then(|| Arc::new(TargetChecker::new(&config.hypervisor)) as _),
         services: (!groups.is_empty()).then(|| (Arc::new(Systemd::default()) as _, groups)),
         directories: paths.into_iter().map(files).collect(),
         storage: match hypervisor {

@@ -43,6 +43,10 @@ impl Planner {
         if self.0.borrow().took <= QUICK {
             self.update(state, unusable_targets);
         }
+        self.last()
+    }
+
+    pub(super) fn last(&self) -> Arc<LossPlans> {
         Arc::clone(&self.0.borrow().plans)
     }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use quorumfence_drivers::hypervisor::record::Record;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{ClusterId, HostId, Version};
 use quorumfence_node_client::output::Printed;
@@ -248,7 +249,7 @@ fn save_instances(data_dir: &Path, backup: &Backup, key: &ClusterKey) -> Result<
     for row in backup.state.instances() {
         let folder = place.join(row.owner.to_string());
         file::create_directory(&folder)?;
-        let (name, text) = match key.open_definition(row.id, &row.definition) {
+        let (name, text) = match key.open_definition(row.id, &row.definition).map(|text| Record::read(&text).started) {
             Ok(clear) => (format!("{}.xml", row.id), clear),
             Err(error) => {
                 tracing::warn!(instance = %row.id, %error, "cannot decrypt a definition with this cluster key");

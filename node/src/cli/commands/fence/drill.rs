@@ -44,6 +44,9 @@ pub struct Args {
     /// Drill the whole recovery with this test guest or server of Nova, which crashes.
     #[arg(long, value_name = "GUEST", conflicts_with_all = ["level", "assume_empty"])]
     recover: Option<Guest>,
+    /// With --recover: then stop the test guest and start it on every other target in turn. For libvirt.
+    #[arg(long, requires = "recover")]
+    every_target: bool,
     /// Drill its watchdog: let its lease run out, and wait for its next boot. Self-fencing needs that once for each host.
     #[arg(long, conflicts_with_all = ["level", "assume_empty", "recover"])]
     watchdog: bool,
@@ -63,7 +66,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let host = &args.host;
     let mut context = args.change.context(globals, args.why.as_str())?.patient();
     let drill = match &args.recover {
-        Some(guest) => HostOperation::RecoveryDrill(read::instance_view(&mut context.client, guest, false).await?.id),
+        Some(guest) => HostOperation::recovery_drill(
+            read::instance_view(&mut context.client, guest, false).await?.id,
+            args.every_target,
+        ),
         None if args.watchdog => HostOperation::WatchdogDrill,
         None => HostOperation::Drill { level: args.level.and_then(NonZeroU8::new), assume_empty: args.assume_empty },
     };

@@ -2,7 +2,7 @@
 
 use crate::health::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, named};
 use crate::protection::Code;
-use crate::{Host, HostDetails, State, StateKind};
+use crate::{Host, HostDetails, State, StateKind, Uplink};
 
 pub(super) fn check(state: &State, findings: &mut Findings) {
     if let Some(first) = state.instances().next()
@@ -13,6 +13,13 @@ pub(super) fn check(state: &State, findings: &mut Findings) {
             .push(finding.advise("Opt each guest in, as with {}.", [Op::SetGuest.with("--protection on").on(first)]));
     }
     for guest in state.instances().filter(|guest| guest.ha_enabled && !guest.tracking.undefined) {
+        if let Some(record) = guest.record()
+            && let Some((network, _)) = record.uplinks.iter().find(|(_, uplink)| **uplink == Uplink::Absent)
+        {
+            let text = format!("{} is on the {network}, which does not reach across hosts", guest.name);
+            let advice = "Put it on a bridge with an uplink, or accept this finding.";
+            findings.push(Finding::note(Code::HostOnlyNetwork, guest, text).advise(advice, []));
+        }
         if let Some(details) = guest.details.as_ref()
             && details.transient
             && details.files.iter().any(|file| file.kind == StateKind::Tpm)

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use super::questions::{self, Questions};
 use super::{Estimate, Gap};
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
 use crate::policy::eligibility::{Obstacle, pinned, store_needs};
@@ -29,6 +30,7 @@ const SEARCH_STEPS: u64 = 500_000_000;
 #[derive(Debug, Clone, Default)]
 pub struct LossPlans {
     guests: BTreeMap<InstanceId, Plan>,
+    questions: Questions,
     /// Some losses were not planned, because the steps ran out.
     pub(super) is_cut_short: bool,
 }
@@ -44,6 +46,12 @@ pub(in crate::policy) struct Plan {
 }
 
 impl LossPlans {
+    /// Returns the guests that a host should be asked about.
+    pub fn questions_for(&self, host: &HostId) -> &BTreeSet<InstanceId> {
+        static NONE: BTreeSet<InstanceId> = BTreeSet::new();
+        self.questions.get(host).unwrap_or(&NONE)
+    }
+
     /// Returns a guest's plan, unless it has moved since.
     pub(in crate::policy) fn of(&self, guest: &Instance) -> Option<&Plan> {
         self.guests.get(&guest.id).filter(|plan| plan.from == guest.owner)
@@ -54,7 +62,9 @@ impl LossPlans {
 ///
 /// It takes up to seconds, so it MUST NOT run where a fence or an entry could wait for it.
 pub fn plan_losses(state: &State, unusable_targets: &BTreeSet<HostId>) -> LossPlans {
-    plan(state, None, unusable_targets)
+    let mut plans = plan(state, None, unusable_targets);
+    questions::ask_small_segments(state, &mut plans.questions);
+    plans
 }
 
 /// Plans the loss of these hosts at once.
@@ -144,6 +154,7 @@ fn record(state: &State, planner: &Planner<'_>, layout: &Layout, mut guests: Vec
     guests.sort_by_key(|guest| Reverse(planner.guests[*guest].row.priority));
     for index in guests {
         let guest = planner.guests[index].row;
+        questions::ask_planned(planner, layout, index, &mut plans.questions);
         let mut lack = None;
         let estimate = match planner.host_of(layout, index) {
             Some(target) => {
@@ -151,13 +162,15 @@ fn record(state: &State, planner: &Planner<'_>, layout: &Layout, mut guests: Vec
                 let earlier = starts.entry(&target.id).or_default();
                 let time = START_TIME.times(1 + *earlier / starts_max) + waits.of(guest.id) + lock_time(guest);
                 *earlier += 1;
-                check_storage(state, planner.segment, guest, target).map(|()| time)
+                check_storage(state, planner.segment, guest, target)
+                    .and(questions::check_answer(guest, target))
+                    .map(|()| time)
             }
             None => {
                 let lack = lack.insert(loss::explain_unplaced(planner, layout, index));
                 Err(Gap::certain(match pinned(guest, &planner.segment.placement) {
                     Some(why) => stays(guest, planner.segment, &why),
-                    None => left_over(guest, planner.parking(layout, index), lack),
+                    None => left_over(state, guest, planner.parking(layout, index), lack),
                 }))
             }
         };
@@ -256,14 +269,21 @@ fn shareable_path(file: &GuestFile) -> Option<&str> {
     Some(if path.starts_with("/dev") || folder == "/" { &file.path } else { folder })
 }
 
-fn left_over(guest: &Instance, why: Parking, lack: &str) -> Finding {
+fn left_over(state: &State, guest: &Instance, why: Parking, lack: &str) -> Finding {
     let Instance { name, owner, .. } = guest;
     if why == Parking::NoRoom {
         return Finding::new(Code::NoRoom, guest, format!("{name} would find no room if {owner} died: {lack}"))
             .advise("Add a host or bring one back, or switch protection off for guests of low priority.", []);
     }
-    Finding::new(Code::NoTarget, guest, format!("{name} would find no host that can start it if {owner} died: {lack}"))
-        .advise("{} says what each host lacks.", [Op::ShowGuest.plain()])
+    let text = format!("{name} would find no host that can start it if {owner} died: {lack}");
+    let finding = Finding::new(Code::NoTarget, guest, text);
+    match guest.tracking.refusals.keys().find_map(|host| state.host(host)) {
+        Some(refuser) => finding.advise(
+            "{} says what each host lacks. Once a host that has refused it is repaired, say so with {}.",
+            [Op::ShowGuest.plain(), Op::EndMaintenance.with_reason().on(refuser)],
+        ),
+        None => finding.advise("{} says what each host lacks.", [Op::ShowGuest.plain()]),
+    }
 }
 
 /// Checks that a guest's target is known to have its storage. The planner passes a store that a host cannot check.

@@ -5,7 +5,7 @@
 //! fill, the guest finds a place, in whatever order hosts die and guests are placed.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::State;
 use crate::policy::eligibility::Requirements;
@@ -70,6 +70,11 @@ fn classes(state: &State, planner: &Planner<'_>, layout: &Layout) -> Option<Vec<
     for guest in planner.hosts.iter().flat_map(|host| state.instances_of(&host.row.id)) {
         *count_by_name.entry(&guest.name).or_default() += 1;
     }
+    let mut declined = BTreeSet::new();
+    for checks in planner.hosts.iter().filter_map(|host| host.row.start_checks()) {
+        let noes = checks.answers.iter().filter(|(_, answer)| matches!(answer.can_start, crate::CanStart::No(_)));
+        declined.extend(noes.map(|(guest, _)| *guest));
+    }
     let mut alike: BTreeMap<(Requirements<'_>, u64), Class> = BTreeMap::new();
     let mut special = Vec::new();
     for index in (0..planner.guests.len()).filter(|index| layout.place_of(*index).is_some()) {
@@ -78,6 +83,8 @@ fn classes(state: &State, planner: &Planner<'_>, layout: &Layout) -> Option<Vec<
         // The hosts of such a guest depend on more than its requirements, so it needs a class of its own.
         let is_special = planner.has_hard_rule(index)
             || shares_its_name
+            || declined.contains(&guest.id)
+            || !guest.tracking.refusals.is_empty()
             || guest.recovery.is_some()
             || crate::pinned(guest, placement).is_some();
         if is_special {

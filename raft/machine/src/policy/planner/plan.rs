@@ -12,6 +12,7 @@
 
 use std::cmp::Reverse;
 
+use super::answers::Prospect;
 use super::search::{Candidates, Search};
 use super::{Layout, Planner, Undo};
 use crate::InstanceId;
@@ -33,6 +34,8 @@ pub(in crate::policy) enum Goal {
 pub(super) struct Rank {
     /// The host has just refused the guest.
     pub(super) is_shunned: bool,
+    /// What the host has said about the guest.
+    pub(super) prospect: Prospect,
     /// The host is not the target that an earlier plan chose.
     pub(super) leaves_queue: bool,
     /// The host cannot also take the guests that must run with this one.
@@ -242,6 +245,7 @@ impl Planner<'_> {
         let free_mib = if guest.demand.page_kib == 0 { self.hosts[host].most_free_mib } else { u64::MAX };
         Rank {
             is_shunned: false,
+            prospect: Prospect::Good,
             leaves_queue: guest.queued.is_none(),
             splits_group: false,
             breaches: 0,
@@ -262,6 +266,7 @@ impl Planner<'_> {
         }
         Some(Rank {
             is_shunned: guest.shunned == Some(host),
+            prospect: Prospect::of(guest.row, self.hosts[host].row),
             leaves_queue: guest.queued != Some(host),
             splits_group: false,
             breaches: 0,

@@ -25,7 +25,7 @@ impl RecoveryMethod {
 
     /// Ranks a host as a target for the guests of `dead`: by the position of its pool, and then within that pool. The
     /// lowest rank is tried first. Returns `None` if the method does not use the host.
-    pub(in crate::policy) fn rank(self, reserve: &Reserve, dead: &HostId) -> Option<(usize, u8)> {
+    pub(crate) fn rank(self, reserve: &Reserve, dead: &HostId) -> Option<(usize, u8)> {
         for (position, pool) in self.pools().iter().enumerate() {
             if let Some(rank_in_pool) = pool.rank(reserve, dead) {
                 return Some((position, rank_in_pool));

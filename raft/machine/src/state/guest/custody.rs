@@ -9,7 +9,7 @@
 //! guests, and never while it is being recovered, evicted or moved offline (rule 34 in deploy/docs/safety.md).
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{crash, is_in_service};
 use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery};
@@ -22,7 +22,7 @@ impl State {
     /// Returns what a controller sends to an agent that lists these guests.
     ///
     /// It looks at other hosts only during an evacuation or a migration. It therefore leaves out the
-    /// [storage of the segment](Self::segment_storage), which depends on every guest.
+    /// [storage of the segment](Self::segment_storage) and the [questions](Self::start_questions), which depend on every guest.
     pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
         let Some(host) = self.host(name) else { return Custody::default() };
         if self.platform(name).is_nova() {
@@ -101,6 +101,7 @@ fn libvirt_custody(state: &State, host: &Host, boot: BootId, listed: &[InstanceI
         feeder: state.feeder_orders(host),
         behind_blocklist: state.guests_behind_blocklist(host, listed),
         guest_checks: guest_check_timing(state, host),
+        start_questions: BTreeMap::new(),
     }
 }
 
@@ -156,7 +157,8 @@ fn fill_record(state: &State, host: &Host, guest: &Instance, record: &mut GuestR
 
     let is_asked_to_start = record.requests.iter().any(|request| request.action.wants_running());
     let is_asked_to_migrate = record.requests.iter().any(|request| request.action.migration().is_some());
-    if (is_asked_to_start || is_asked_to_migrate) && !guest.tracking.definition_outdated {
+    if (is_asked_to_start || is_asked_to_migrate || state.may_check(host, guest)) && !guest.tracking.definition_outdated
+    {
         record.definition = guest.definition.to_string();
     }
 
@@ -209,6 +211,7 @@ fn is_held_back(state: &State, host: &Host, guest: &Instance, action: &GuestActi
         | GuestAction::Destroy
         | GuestAction::Tag(_)
         | GuestAction::ConfirmDisks
+        | GuestAction::Correct(_)
         | GuestAction::Migrate(_) => false,
     }
 }

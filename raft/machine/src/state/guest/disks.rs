@@ -47,14 +47,12 @@ impl State {
 
     /// Returns the first exclusive disk of `guest` that is also an exclusive disk of `other`.
     fn common_disk<'a>(&self, guest: &'a Instance, other: &Instance) -> Option<&'a GuestFile> {
-        for disk in guest.exclusive_disks() {
-            for theirs in other.exclusive_disks() {
-                if disk.path == theirs.path && self.disk_scope(guest, disk) == self.disk_scope(other, theirs) {
-                    return Some(disk);
-                }
-            }
-        }
-        None
+        guest.exclusive_disks().find(|disk| self.has_disk_too(other, guest, disk))
+    }
+
+    fn has_disk_too(&self, other: &Instance, guest: &Instance, disk: &GuestFile) -> bool {
+        let mut namesakes = other.exclusive_disks().filter(|theirs| theirs.path == disk.path);
+        namesakes.any(|theirs| self.disk_scope(guest, disk) == self.disk_scope(other, theirs))
     }
 
     /// Returns whether a guest may be writing to its disks. That includes a guest whose host is silent.
@@ -76,6 +74,17 @@ impl State {
             {
                 let writer = name_on_host(other);
                 return Some(format!("{writer} writes its {disk} too; stop that guest, or mark the disk shareable"));
+            }
+        }
+        None
+    }
+
+    /// Says which running guest writes a disk that only this guest's persistent definition names.
+    pub(super) fn dormant_disk_conflict(&self, guest: &Instance) -> Option<String> {
+        for disk in &guest.record()?.dormant_disks {
+            let mut writers = self.instances().filter(|other| other.id != guest.id && self.may_write(other));
+            if let Some(writer) = writers.find(|other| self.has_disk_too(other, guest, disk)) {
+                return Some(format!("{} writes the {disk} of that definition", name_on_host(writer)));
             }
         }
         None

@@ -16,13 +16,13 @@
 
 use std::sync::Arc;
 
-use super::{ForgottenGuest, is_in_service, migration, restored};
+use super::{ForgottenGuest, is_in_service, migration, restored, targets};
 use crate::state::apply::Effect;
 use crate::state::openstack::servers;
 use crate::state::{Host, HostState, Instance, State, may_run_on, placement, recovery};
 use crate::{
-    Crashes, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, PRIORITY_MAX,
-    RESTARTS_MAX, Rejected, Reply, RequestResult, TagChange, Token, Version,
+    Correction, Crashes, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex,
+    PRIORITY_MAX, RESTARTS_MAX, Rejected, Reply, RequestResult, TagChange, Token, Version,
 };
 
 impl Instance {
@@ -60,10 +60,36 @@ pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId,
         check_no_other_copy(state, guest)?;
         return restored::confirm(state, at, &guest.clone());
     }
+    if let GuestAction::Correct(correction) = action {
+        return correct(state, at, id, correction);
+    }
     if guest.is_unconfirmed() && !action.is_tag() {
         return restored::request_unconfirmed(state, id, action);
     }
     carry_out(state, at, id, action)
+}
+
+/// Corrects the record of a guest that is proven down, and lets its recovery begin afresh.
+fn correct(state: &mut State, at: LogIndex, id: InstanceId, correction: &Correction) -> Effect {
+    let guest = known_guest(state, id)?;
+    check_no_start_in_flight(guest)?;
+    check_no_other_copy(state, guest)?;
+    let Some(fence) = state.host(&guest.owner).and_then(|owner| fence_that_proves_down(guest, owner)) else {
+        let Instance { name, owner, .. } = guest;
+        return Err(Rejected::Conflict(format!(
+            "{name} belongs to {owner}, which is not fenced; change it there with 'virsh edit {id}'"
+        )));
+    };
+    let guest = state.instances.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
+    guest.correct(at, correction)?;
+    // Events are not sealed, and do not need the text.
+    let event = guest.event(GuestEvent::Done(GuestAction::Correct(Box::default())));
+    if guest.recovery.take().is_some() {
+        guest.tracking.failure.clear();
+        guest.tracking.refused_by.clear();
+        recovery::wait_for_target(state, id, fence);
+    }
+    Ok((Reply::Done, vec![event]))
 }
 
 /// Passes a valid request to the guest's owner, or applies it at once if the guest is proven down.
@@ -216,6 +242,8 @@ fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: 
     if action.wants_running() {
         // The recovery begins afresh, so that earlier refusals do not count.
         guest.state = InstanceState::Crashed;
+        // A check can be wrong, and must not keep a guest down against an operator's word.
+        *guest.tracking.tries_every_host = guest.recovery.is_some() && guest.record().is_some();
         guest.recovery = None;
         guest.tracking.refused_by.clear();
         recovery::wait_for_target(state, id, fence);
@@ -277,6 +305,10 @@ pub(super) fn apply_result(state: &mut State, at: LogIndex, host: &HostId, resul
     let guest = state.instance(&result.instance)?;
     let requests = &guest.tracking.requests;
     let position = requests.iter().position(|open| open.token == result.token && guest.addressee(open) == host)?;
+    if !result.failure.is_empty() {
+        let action = requests[position].action.clone();
+        targets::remember_failed_request(state, host, &action, result);
+    }
     let guest = state.instances.get_mut(&result.instance)?;
     if result.failure.is_empty() {
         apply_success(guest, position, host, at)

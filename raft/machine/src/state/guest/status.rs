@@ -124,7 +124,7 @@ impl State {
             let checks = [
                 (ProblemKind::RunsTwice, runs_twice),
                 (ProblemKind::Down, down),
-                (ProblemKind::Misconfigured, why_misconfigured(guest)),
+                (ProblemKind::Misconfigured, why_misconfigured(self, guest)),
                 (ProblemKind::Pinned, self.why_pinned(guest, &mut cache)),
             ];
             for (kind, text) in checks {
@@ -323,11 +323,15 @@ fn why_running_twice(guest: &Instance, hosts: &[&HostId]) -> Option<String> {
     Some(format!("is running on {}; it belongs to {}", names.join(" and "), guest.owner))
 }
 
-fn why_misconfigured(guest: &Instance) -> Option<String> {
+fn why_misconfigured(state: &State, guest: &Instance) -> Option<String> {
     let details = guest.details.as_ref()?;
     if details.problem.is_empty() || guest.tracking.undefined {
         return None;
     }
     let effect = if guest.ha_enabled { "is protected, but" } else { "is not protected:" };
-    Some(format!("on {} {effect} {}", guest.owner, details.problem))
+    let problem = format!("on {} {effect} {}", guest.owner, details.problem);
+    match state.dormant_disk_conflict(guest) {
+        Some(conflict) => Some(format!("{problem}; {conflict}")),
+        None => Some(problem),
+    }
 }

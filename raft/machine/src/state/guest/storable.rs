@@ -36,6 +36,12 @@ impl State {
         if !self.knows_ceph_clients() && report.has_fallback_evidence() {
             report.to_mut().strip_fallback_evidence();
         }
+        if self.version() < Version::ASKS_TARGETS
+            && report.details.as_ref().is_some_and(|host| host.start_checks.is_some())
+            && let Some(host) = report.to_mut().details.as_mut()
+        {
+            *Arc::make_mut(host).start_checks = None;
+        }
         report
     }
 }

@@ -43,6 +43,9 @@ impl Instance {
     /// the same paths then lead to whatever lies below the mount points.
     pub(super) fn details_after(&self, listing: &InstanceReport, version: Version) -> Option<Arc<GuestDetails>> {
         let listed = listing.details.as_ref()?;
+        if let Some(kept) = self.details_with_kept_record(listing) {
+            return Some(Arc::new(kept));
+        }
         if version >= Version::IDENTIFIES_STORAGE
             && listing.state != InstanceState::Running
             && let Some(stored) = self.details.as_ref()
@@ -101,6 +104,7 @@ impl State {
             dead_clients: &self.dead_clients(guest) | &*guest.tracking.dead_sessions,
             is_cancelled: guest.is_start_cancelled(),
             conflict: self.disk_conflict(guest),
+            announces: self.announces(guest),
             refuses_other_locks: guest.recovery.is_some() && self.blocklisted_hosts_of(guest).next().is_some(),
         }
     }

@@ -269,7 +269,6 @@ fn update_record(state: &mut State, at: LogIndex, listed: &InstanceReport, as_of
     guest.name.clone_from(&listed.name);
     guest.ha_enabled = listed.ha_enabled;
     guest.priority = listed.priority;
-    guest.memory_mib = listed.memory_mib;
     guest.store_definition(listed, version);
     guest.state = guest.state_after(listed.state, as_of);
     guest::state_copy::drop_unwanted(state, listed.id);

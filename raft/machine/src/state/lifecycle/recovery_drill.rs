@@ -5,11 +5,14 @@
 //! | `Fencing` | the host is proven off | `Recovering` | `Ended`, and the fence is cancelled |
 //! | `Recovering` | the guest runs on another host | `Writing` | `Returning` |
 //! | `Writing` | that host sees the guest write to a disk | `Returning` | `Returning` |
-//! | `Returning` | the drilled host is admitted again | `Ended` | `Ended` |
+//! | `Returning` | the drilled host is admitted again | `Ended`, or `Touring` if that was asked for | `Ended` |
+//! | `Touring` | the guest has been tried on [every other target](tour) | `Ended` | the next target |
 //!
 //! The fence is an operator's order and the recovery is the usual one. The drill only watches and times them.
 //!
 //! Invariant: a drill that has seen its host proven off ends through `Returning`, which powers the host on.
+
+mod tour;
 
 use std::collections::BTreeSet;
 
@@ -18,8 +21,8 @@ use super::power::{self, RequestedBy};
 use crate::policy::access::VoteCount;
 use crate::state::{EvacuationStage, Fence, Host, HostState, RecoveryStage, Stage, State, recovery};
 use crate::{
-    Change, ClusterTime, Event, HostEvent, HostId, HostStep, InstanceId, LogIndex, Millis, RecoveryDrill,
-    RecoveryDrillPhase as Phase, Rejected, Version, WallMillis, span,
+    Added, Change, ClusterTime, Event, HostEvent, HostId, HostStep, InstanceId, LogIndex, Millis, RecoveryDrill,
+    RecoveryDrillPhase as Phase, Rejected, Tour, Version, WallMillis, span,
 };
 
 /// Time for each phase. The host's return has its segment's stop grace besides.
@@ -52,8 +55,17 @@ impl State {
     /// Returns the test guests whose first write a host's agent is to report.
     pub(in crate::state) fn drilled_guests(&self, host: &HostId) -> BTreeSet<InstanceId> {
         let drills = self.hosts_in_recovery_drill().filter_map(Host::open_recovery_drill);
-        let here = drills.filter(|drill| drill.phase == Phase::Writing && drill.target.as_ref() == Some(host));
+        let here = drills.filter(|drill| awaited_writer(drill) == Some(host));
         here.map(|drill| drill.guest).collect()
+    }
+}
+
+/// Returns the host on which a drill waits for its guest's first write.
+fn awaited_writer(drill: &RecoveryDrill) -> Option<&HostId> {
+    match drill.phase {
+        Phase::Writing => drill.target.as_ref(),
+        Phase::Touring => drill.tour.as_ref()?.remaining.first(),
+        Phase::Fencing | Phase::Recovering | Phase::Returning | Phase::Ended => None,
     }
 }
 
@@ -61,7 +73,10 @@ impl State {
 pub(in crate::state) fn check_undisturbed(state: &State, change: &Change) -> Result<(), Rejected> {
     let (Change::HostRelease { host }
     | Change::HostMaintenance { host, reason: None }
-    | Change::Host { host, step: HostStep::Remove | HostStep::Drill { .. } | HostStep::RecoveryDrill { .. } }) = change
+    | Change::Host {
+        host,
+        step: HostStep::Remove | HostStep::Drill { .. } | HostStep::RecoveryDrill { .. } | HostStep::RecoveryTour { .. },
+    }) = change
     else {
         return Ok(());
     };
@@ -80,7 +95,11 @@ pub(super) fn start(
     date: WallMillis,
     mut host: Host,
     guest: InstanceId,
+    tour: Option<Tour>,
 ) -> Result<Vec<Event>, Rejected> {
+    if tour.is_some() && state.platform(&host.id).is_nova() {
+        return Err(Rejected::Conflict("Nova chooses the target itself; leave out --every-target".into()));
+    }
     let name = state.guest_name(&guest);
     check_start(state, &host, guest, &name)
         .map_err(|why| Rejected::Conflict(format!("host {} cannot be drilled: {why}", host.id)))?;
@@ -97,6 +116,7 @@ pub(super) fn start(
         wrote_after: None,
         back_after: None,
         failure: None,
+        tour: Added(tour),
     };
     let mut events = vec![host.event(HostEvent::RecoveryDrill(drill.clone().into()))];
     *host.life.recovery_drill = Some(drill.into());
@@ -146,6 +166,9 @@ fn check_start(state: &State, host: &Host, guest: InstanceId, name: &str) -> Res
 /// Returns a host's drill in its next phase, if this one is over.
 pub(crate) fn next(state: &State, host: &Host, clock: ClusterTime) -> Option<RecoveryDrill> {
     let drill = host.open_recovery_drill()?;
+    if drill.phase == Phase::Touring {
+        return tour::next(state, drill, clock);
+    }
     let elapsed = Some(clock.since(drill.began));
     let next = RecoveryDrill { since: clock, ..drill.clone() };
     match progress(state, host, drill) {
@@ -154,7 +177,7 @@ pub(crate) fn next(state: &State, host: &Host, clock: ClusterTime) -> Option<Rec
             Some(RecoveryDrill { phase: Phase::Writing, target: Some(target), started_after: elapsed, ..next })
         }
         Progress::GuestWrote => Some(RecoveryDrill { phase: Phase::Returning, wrote_after: elapsed, ..next }),
-        Progress::HostBack => Some(RecoveryDrill { phase: Phase::Ended, back_after: elapsed, ..next }),
+        Progress::HostBack => Some(tour::begin_or_end(state, host, RecoveryDrill { back_after: elapsed, ..next })),
         Progress::Failed(why) => Some(failed(next, why)),
         Progress::Pending => {
             let grace = if drill.phase == Phase::Returning { state.stop_grace(host) } else { Millis::ZERO };
@@ -174,7 +197,7 @@ fn progress(state: &State, host: &Host, drill: &RecoveryDrill) -> Progress {
         Phase::Recovering => recovery_progress(state, host, fence, drill.guest),
         Phase::Writing if has_written(state, drill) => Progress::GuestWrote,
         Phase::Returning if host.up_boot().is_some() => Progress::HostBack,
-        Phase::Writing | Phase::Returning | Phase::Ended => Progress::Pending,
+        Phase::Writing | Phase::Returning | Phase::Touring | Phase::Ended => Progress::Pending,
     }
 }
 
@@ -184,7 +207,7 @@ fn describe_timeout(drill: &RecoveryDrill) -> String {
         Phase::Fencing => "the host was not proven off".into(),
         Phase::Recovering => format!("{} was not started", drill.name),
         Phase::Writing => format!("{} was started, but was not seen to write to a disk", drill.name),
-        Phase::Returning | Phase::Ended => "the host may be off: it was not admitted again".into(),
+        Phase::Returning | Phase::Touring | Phase::Ended => "the host may be off: it was not admitted again".into(),
     }
 }
 
@@ -192,7 +215,7 @@ fn describe_timeout(drill: &RecoveryDrill) -> String {
 fn failed(mut drill: RecoveryDrill, why: String) -> RecoveryDrill {
     drill.phase = match drill.phase {
         Phase::Recovering | Phase::Writing => Phase::Returning,
-        Phase::Fencing | Phase::Returning | Phase::Ended => Phase::Ended,
+        Phase::Fencing | Phase::Returning | Phase::Touring | Phase::Ended => Phase::Ended,
     };
     drill.failure.get_or_insert(why);
     drill
@@ -240,17 +263,19 @@ fn evacuation_progress(state: &State, host: &Host, fence: Option<&Fence>, guest:
 
 /// Returns whether the agent of the guest's new host has seen it write to a disk.
 fn has_written(state: &State, drill: &RecoveryDrill) -> bool {
-    let Some(target) = drill.target.as_ref().and_then(|name| state.host(name)) else { return false };
+    let Some(target) = awaited_writer(drill).and_then(|name| state.host(name)) else { return false };
     let Some(agent) = &target.agent else { return false };
     agent.details.as_ref().is_some_and(|details| details.writing.contains(&drill.guest))
 }
 
 /// Ends the phase of a host's drill, if that is due.
 pub(super) fn advance(state: &mut State, at: LogIndex, host: Host) -> Vec<Event> {
-    let Some(drill) = next(state, &host, state.clock()) else { return Vec::new() };
+    let Some(mut drill) = next(state, &host, state.clock()) else { return Vec::new() };
+    let requests = tour::request_step(state, at, &mut drill);
     let name = host.id.clone();
     let has_failed_to_fence = drill.phase == Phase::Ended && drill.fenced_after.is_none();
     let mut events = enter(state, at, host, drill);
+    events.extend(requests);
     // The fence would go on trying, and power the healthy host off when nobody watches any more.
     if has_failed_to_fence
         && state.version() >= Version::CANCELS_FAILED_DRILLS

@@ -72,7 +72,8 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
         "recovery-drill" => Form::new(format!("Drill a recovery from {name}"), back, hosts::drill)
             .says(cut + " It must be in maintenance, and run one protected test guest and nothing else.")
             .says("It is powered on once that guest has written to a disk on another host.")
-            .fields([Field::new("recover", "Test guest", Kind::Text).required().help("Its name or UUID. It crashes.")]),
+            .fields([Field::new("recover", "Test guest", Kind::Text).required().help("Its name or UUID. It crashes.")])
+            .fields([Field::new("everyTarget", "Then start it on every other target", Kind::Checkbox)]),
         "watchdog-drill" => Form::new(format!("Drill the watchdog of {name}"), back, hosts::drill_watchdog)
             .says("Its lease runs out, and its watchdog resets it without a shutdown. It must be empty and in maintenance."),
         "cancel" => Form::new(format!("Cancel the fence of {name}"), back, hosts::cancel)

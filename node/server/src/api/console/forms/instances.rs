@@ -83,6 +83,9 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
                 reason(),
             ])
             .based_on(Vec::from_iter(row.tracking.requests.iter().map(|request| request.token))),
+        "define" => Form::new(format!("Correct the definition of {name}"), back, instances::define)
+            .says("Paste what 'quorumfence instance export' prints, with your corrections. It may drop storage, and add none.")
+            .fields([Field::new("definition", "Definition", Kind::Lines).required(), reason()]),
         "start" => Form::new(format!("Start {name}"), back, instances::start).fields([reason()]),
         "stop" => Form::new(format!("Stop {name}"), back, instances::stop)
             .says("It is shut down, and stays down until somebody starts it.")

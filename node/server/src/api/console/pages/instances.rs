@@ -211,18 +211,12 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
             if copy.problem.is_some() { Tone::Warn.cell(copy.description()) } else { text(copy.description()) },
         )
     }));
+    facts.extend(view.pending_edits.iter().map(|parts| ("Changes after a clean stop", text(parts))));
     facts.extend(view.pending.iter().map(|request| ("Pending", Tone::Idle.cell(request))));
     facts.extend(view.last_failure.iter().map(|failure| ("Last failure", Tone::Warn.cell(failure))));
     let targets = snapshot.targets(row, ROWS_MAX / 2);
     facts.extend((!targets.waits.is_empty()).then(|| ("Start order", Tone::Idle.cell(&targets.waits))));
-    let places = targets.targets.iter().map(|host| vec![link("hosts", host), Tone::Ok.cell("can take it")]);
-    let places =
-        places.chain(targets.obstacles.iter().map(|no| vec![link("hosts", &no.host), Tone::Warn.cell(&no.why)]));
-    let nowhere = format!(
-        "On no other host: {}.",
-        if targets.pinned.is_empty() { "its segment has none" } else { &targets.pinned }
-    );
-    let places = Block::table("Where it could run", &["Host", "Result"], places, &nowhere);
+    let places = target_table(&targets);
     let own = Vec::from_iter(snapshot.state.events_from(0).filter(|record| instance_of(&record.event) == Some(row.id)));
     let problems = snapshot.protection.health.guest_problems.iter().filter(|guest| guest.instance == row.id);
     let notes =
@@ -243,6 +237,9 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
     };
     let mut actions = vec![ActionKind::Form.to("Edit", format!("{path}/edit"))];
     actions.extend(row.ha_enabled.then(|| ActionKind::Form.to("Move", format!("{path}/move"))));
+    if row.recovery.is_some() {
+        actions.push(ActionKind::Form.to("Correct definition", format!("{path}/define")));
+    }
     actions.push(power);
     actions.extend(
         request
@@ -252,4 +249,18 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
             .map(|_| ActionKind::Post.to("Demo: kill", format!("/demo/kill-guest/{}", row.id))),
     );
     Ok(Page { badges: vec![condition(snapshot, row)], actions, ..Page::new(&row.name, blocks) })
+}
+
+fn target_table(targets: &quorumfence_proto::pb::InstanceTargetsReply) -> Block {
+    let places = targets.targets.iter().map(|host| match targets.unknown.iter().find(|doubt| doubt.host == *host) {
+        Some(doubt) => vec![link("hosts", host), Tone::Idle.cell(&doubt.why)],
+        None => vec![link("hosts", host), Tone::Ok.cell("can take it")],
+    });
+    let places =
+        places.chain(targets.obstacles.iter().map(|no| vec![link("hosts", &no.host), Tone::Warn.cell(&no.why)]));
+    let nowhere = format!(
+        "On no other host: {}.",
+        if targets.pinned.is_empty() { "its segment has none" } else { &targets.pinned }
+    );
+    Block::table("Where it could run", &["Host", "Result"], places, &nowhere)
 }

@@ -109,6 +109,9 @@ pub(crate) struct Drill {
     assume_empty: bool,
     /// Drills the whole recovery with this test guest, by name or UUID. It is the only one that the host runs.
     recover: Option<String>,
+    /// With `recover`: then starts that guest on every other target.
+    #[serde(default)]
+    every_target: bool,
     /// Drills its watchdog instead of its fencing levels.
     #[serde(default)]
     watchdog: bool,
@@ -116,18 +119,20 @@ pub(crate) struct Drill {
 
 pub(crate) async fn drill(
     mut call: Call,
-    Drill { reason, level, assume_empty, recover, watchdog }: Drill,
+    Drill { reason, level, assume_empty, recover, every_target, watchdog }: Drill,
 ) -> Result<Outcome, Failure> {
     if watchdog && (recover.is_some() || level.is_some() || assume_empty) {
         return Err(invalid("watchdog", "it uses no fencing level and no guest"));
     }
     let drill = match recover {
+        None if every_target => return Err(invalid("everyTarget", "it needs a test guest in 'recover'")),
         None if watchdog => HostOperation::WatchdogDrill,
         Some(_) if level.is_some() || assume_empty => {
             return Err(invalid("recover", "it uses every level, on a host that is not empty"));
         }
-        Some(guest) => HostOperation::RecoveryDrill(
+        Some(guest) => HostOperation::recovery_drill(
             read::instance_view(&mut call.client, &parse("recover", &guest)?, false).await?.id,
+            every_target,
         ),
         None => HostOperation::Drill { level, assume_empty },
     };
@@ -135,7 +140,8 @@ pub(crate) async fn drill(
 }
 
 pub(crate) async fn drill_watchdog(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
-    drill(call, Drill { reason, level: None, assume_empty: false, recover: None, watchdog: true }).await
+    drill(call, Drill { reason, level: None, assume_empty: false, recover: None, every_target: false, watchdog: true })
+        .await
 }
 
 pub(crate) async fn confirm_dead(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {

@@ -2,7 +2,7 @@
 
 use quorumfence_machine::{Added, GuestAction, Millis, StateKind, TagChange};
 use quorumfence_node_client::operation::Outcome;
-use quorumfence_node_client::operation::guest::{Forget, Guest, GuestRequest};
+use quorumfence_node_client::operation::guest::{Define, Forget, Guest, GuestRequest};
 use quorumfence_node_client::operation::migration::{DEFAULT_URI, LiveOptions, Move};
 use quorumfence_node_client::operation::restored::ConfirmDisks;
 use quorumfence_node_client::{Failure, view};
@@ -163,4 +163,18 @@ pub(crate) struct RestoredGuests {
 pub(crate) async fn confirm_disks(call: Call, given: RestoredGuests) -> Result<Outcome, Failure> {
     let guests = given.guests.iter().map(|name| parse("guests", name)).collect::<Result<_, _>>()?;
     ConfirmDisks::Of(guests).run(&mut call.context(&given.reason)).await
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CorrectedDefinition {
+    /// The domain's XML. It may drop storage, and add none.
+    definition: String,
+    /// For the audit trail.
+    #[serde(default)]
+    reason: String,
+}
+
+pub(crate) async fn define(call: Call, given: CorrectedDefinition) -> Result<Outcome, Failure> {
+    Define { guest: call.path("instance")?, definition: given.definition }.run(&mut call.context(&given.reason)).await
 }

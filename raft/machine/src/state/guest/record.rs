@@ -1,0 +1,107 @@
+//! Which text is a guest's record, with which the cluster starts it.
+//!
+//! | the guest | its record |
+//! | --- | --- |
+//! | runs | Its definition as it runs. |
+//! | crashed, left, or ended with its host | That one stays, unless its owner edits the persistent definition. |
+//! | was stopped, or its host announced its shutdown | Its persistent definition. |
+//! | is down, and its owner cannot be asked | An operator may correct it. |
+//!
+//! Invariant: the details in the log describe the text that would be started (rule 66 in deploy/docs/safety.md).
+
+use std::sync::Arc;
+
+use crate::state::{Instance, State};
+use crate::{
+    Correction, GuestAction, GuestDetails, HostId, InstanceReport, InstanceState, LogIndex, RecordFacts, RecordOrigin,
+    Rejected, Resource, Version,
+};
+
+impl Instance {
+    /// Returns the facts about its record, if its agent reports them.
+    pub fn record(&self) -> Option<&RecordFacts> {
+        self.details.as_ref()?.record()
+    }
+
+    /// Returns whether the record from the guest's last run stays in force, although its owner lists it without a process.
+    pub(crate) fn keeps_record(&self, listing: &InstanceReport) -> bool {
+        let Some(stored) = self.record() else { return false };
+        let Some(listed) = listing.details.as_deref().and_then(GuestDetails::record) else { return false };
+        // If the text of that run never arrived, there is nothing to keep.
+        if stored.origin != RecordOrigin::Running || self.tracking.definition_outdated {
+            return false;
+        }
+        // An edit may be the cure for the crash, or a snapshot that must not be undone.
+        if listed.persistent_digest != stored.persistent_digest || listed.metadata_digest != stored.metadata_digest {
+            return false;
+        }
+        match listing.state {
+            InstanceState::Running | InstanceState::Moving => false,
+            InstanceState::Crashed | InstanceState::Migrated => true,
+            // libvirt also lists a guest as stopped after a reboot, and in the middle of a reset.
+            InstanceState::Stopped => self.request_to_run().is_some_and(|start| start.action != GuestAction::Start),
+        }
+    }
+
+    /// Returns the details to store if the record stays: those of the record, with the listing's news about the process.
+    pub(super) fn details_with_kept_record(&self, listing: &InstanceReport) -> Option<GuestDetails> {
+        if !self.keeps_record(listing) {
+            return None;
+        }
+        let listed = listing.details.as_deref()?;
+        let mut kept = self.details.as_deref()?.clone();
+        kept.booted = listed.booted;
+        kept.start_deferred = listed.start_deferred;
+        kept.answers = listed.answers;
+        kept.notes.is_paused = listed.notes.is_paused;
+        kept.stall.clone_from(&listed.stall);
+        kept.copied_state.clone_from(&listed.copied_state);
+        Some(kept)
+    }
+
+    /// Replaces the record. The caller has made sure that the guest is down.
+    pub(super) fn correct(&mut self, at: LogIndex, correction: &Correction) -> Result<(), Rejected> {
+        let details = match self.details.as_mut() {
+            Some(details) if details.digest == correction.replaces => Arc::make_mut(details),
+            Some(_) | None => {
+                let why = format!("the definition of {} has changed meanwhile; export it again", self.name);
+                return Err(Rejected::Conflict(why));
+            }
+        };
+        details.files.retain(|file| !correction.removed.contains(&file.path));
+        details.exclusive_disks.retain(|file| !correction.removed.contains(&file.path));
+        // Only the owner could read the other needs anew, and the targets check the new text anyway.
+        details.needs.retain(|need| need.resource == Resource::Pool);
+        details.digest = at.0;
+        let uplinks = details.notes.record.take().unwrap_or_default().uplinks;
+        let facts = RecordFacts { origin: RecordOrigin::Corrected, fingerprint: at.0, uplinks, ..Default::default() };
+        *details.notes.record = Some(Box::new(facts));
+        self.definition = correction.definition.as_str().into();
+        self.tracking.refusals.clear();
+        Ok(())
+    }
+}
+
+impl State {
+    /// Returns whether the next start of a guest is to announce its addresses. That taints the domain, so a guest that
+    /// stays on its host is left alone.
+    pub(super) fn announces(&self, guest: &Instance) -> bool {
+        let Some(segment) = self.segment_of(&guest.owner) else { return false };
+        self.version() >= Version::ASKS_TARGETS && segment.policy.announce.is_on && guest.tracking.ordered_elsewhere
+    }
+}
+
+/// Lets the persistent definitions count again on a host that has shut its guests down before a planned reboot.
+pub(in crate::state) fn end_with_clean_shutdown(state: &mut State, host: &HostId) {
+    let guests = state.instances_of(host).filter(|guest| guest.recovery.is_none() && guest.record().is_some());
+    for id in Vec::from_iter(guests.map(|guest| guest.id)) {
+        if let Some(guest) = state.instances.get_mut(&id)
+            && let Some(details) = guest.details.as_mut().map(Arc::make_mut)
+            && let Some(record) = details.notes.record.as_mut()
+        {
+            record.origin = RecordOrigin::Persistent;
+            // The start may come before the host's next report, and must not make a second writer either.
+            details.exclusive_disks.append(&mut record.dormant_disks);
+        }
+    }
+}
