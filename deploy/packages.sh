@@ -7,7 +7,7 @@
 #   deploy/packages.sh web          test its notifications with nginx, Prometheus and Alertmanager
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
 #   deploy/packages.sh ceph         run that demo on Ceph
-#   deploy/packages.sh guests       test it with libvirt's modular daemons
+#   deploy/packages.sh guests       test it with libvirt's modular daemons, and beside Debian 13
 #   deploy/packages.sh storage      test and measure it on Ceph, NFS and iSCSI
 #   deploy/packages.sh cloud        test it on OpenStack with real compute hosts
 #   deploy/packages.sh package      compile it and make its Debian package
@@ -103,7 +103,7 @@ take_full_kernel() {
     touch "$place/complete"
 }
 
-# The files of a hypervisor with Debian 13, which a test boots in a container.
+# The files of a hypervisor with Debian 13, which tests run in namespaces.
 make_debian_13() {
     place="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/debian-13"
     if [ -e "$place/complete" ]; then
@@ -209,7 +209,8 @@ ceph)
     install_packages $ceph_packages
     ;;
 guests)
-    install_packages $libvirt_build_packages dnsmasq-base
+    install_packages $libvirt_build_packages dnsmasq-base binutils mmdebstrap xorriso
+    make_debian_13
     ;;
 storage)
     install_packages $ceph_packages $storage_packages

@@ -33,6 +33,8 @@ use quorumfence_drivers::secret::Secret;
 
 pub mod bmc;
 pub mod ceph;
+#[doc(hidden)]
+pub mod fleet;
 pub mod guests;
 pub mod host;
 mod image;

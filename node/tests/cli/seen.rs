@@ -22,7 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 27] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 28] = [
     (
         "site schema",
         "it is for an editor to read",
@@ -54,6 +54,12 @@ const ELSEWHERE: [(&str, &str, &str, &str); 27] = [
         NO_END,
         "package/state_copies",
         "a_guest_reads_its_uefi_variable_and_its_tpm_on_another_host",
+    ),
+    (
+        "instance define",
+        LIBVIRT,
+        "rig/guests/fleet",
+        "guests_of_virt_install_return_from_debian_13_and_a_newer_machine_type_is_corrected",
     ),
     ("instance move", LIBVIRT, "rig/guests/moves", "a_running_guest_moves_live_and_a_stopped_one_with_its_state"),
     ("host restore", LIBVIRT, "rig/guests/placement", "guests_go_back_on_request_and_by_themselves"),
