@@ -73,6 +73,26 @@ pub(crate) fn run(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
     })
 }
 
+/// Checks the forecast on hosts that differ.
+pub(crate) fn forecast(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
+    let program = args.program.clone().map_or_else(hosts::program, Ok)?;
+    let ended = hosts::forecast::play(seed, &program).with_context(|| format!("seed {seed}"))?;
+    if args.json {
+        say(&(serde_json::to_string(&ended)? + "\n"))?;
+    } else {
+        say(&(ended.hosts.join("\n") + "\n"))?;
+        for judged in &ended.guests {
+            let fate = if judged.works { "works" } else { "does not work" };
+            say(&format!("{} {fate}; its forecast: {}\n", judged.guest, judged.red.as_deref().unwrap_or("green")))?;
+        }
+        if let Some(kept) = &ended.kept {
+            say(&format!("L5 is broken; the files of the run are kept in {}\n", kept.display()))?;
+        }
+        say(&format!("seed {seed}: {} false green(s), {} false red(s)\n", ended.false_greens(), ended.false_reds()))?;
+    }
+    Ok(ExitCode::from(u8::from(ended.false_greens() > 0)))
+}
+
 /// Plays a scenario, and prints its timeline and how it differs from what is written.
 pub(crate) fn scenario(args: &run::Args, path: &Path) -> anyhow::Result<ExitCode> {
     let scenario = Scenario::read(path)?;

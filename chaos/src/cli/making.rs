@@ -22,7 +22,7 @@ pub(crate) struct Making {
     /// Adds agents' monitors and the faults that they find, to persistent guests or with --nova. Simulator only.
     #[arg(long, conflicts_with = "around")]
     pub(crate) monitors: bool,
-    /// Gives the fleet random defects, reads the forecast, fails a host and compares. Simulator only.
+    /// Gives the fleet random defects, reads the forecast, fails a host and compares. Also for --world hosts.
     #[arg(long, conflicts_with_all = ["defined", "monitors", "around", "seconds"])]
     pub(crate) forecast: bool,
     /// Switches on Ceph fencing, self-fencing or the BMC heartbeat, and adds dark and hung hosts. Simulator only.

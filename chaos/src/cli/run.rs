@@ -82,6 +82,11 @@ pub(crate) enum World {
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let world_of_seed = (args.scenario.is_none() && args.against.against.is_none()).then_some(args.world);
+    if let (Some(World::Hosts), true, Some(seed)) = (world_of_seed, args.making.forecast, args.seed) {
+        let has_more = args.making.nova || args.script.is_some() || args.lie.is_some() || args.history.is_some();
+        ensure!(!has_more, "--forecast on real hosts takes none of --nova, --script, --lie and --history");
+        return hosts::forecast(args, seed);
+    }
     let is_simulated_seed = world_of_seed == Some(World::Sim);
     ensure!(is_simulated_seed || !args.making.needs_the_simulation(), "--nova and --around are for simulated seeds");
     ensure!(

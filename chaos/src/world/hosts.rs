@@ -12,6 +12,7 @@
 mod clients;
 mod converge;
 mod facts;
+pub mod forecast;
 mod inflict;
 mod lacks;
 pub mod log;
