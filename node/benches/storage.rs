@@ -1,7 +1,7 @@
 //! Measures the time from a failure to the guest's next write, on each kind of storage, with default settings; and
-//! what the checks of storage cost. Needs root and `deploy/packages.sh storage`.
+//! what the checks cost. Needs root and `deploy/packages.sh storage`.
 //!
-//! Arguments: the number of runs, then any names of rows and columns, or `cost`. Without names it measures all.
+//! Arguments: the number of runs, then any names of rows and columns, `cost` or `answers`. Without names it measures all.
 #![expect(clippy::unwrap_used, reason = "a benchmark that cannot go on should stop")]
 #![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
 #![expect(clippy::print_stdout, reason = "the figures are its output")]
@@ -35,6 +35,7 @@ use self::writer::{file_disk, raw_disk, writer};
 const STORAGES: [&str; 5] = ["rbd", "iscsi", "cephfs", "nfs4", "folder"];
 const FAILURES: [&str; 6] =
     ["power-cut", "hang-with-bmc-heartbeat", "hang-with-heartbeats", "hang", "guest-crash", "dark"];
+const COSTS: [&str; 2] = ["cost", "answers"];
 
 const RECOVERY_LIMIT: Duration = Duration::from_secs(400);
 const GUESTS: usize = 200;
@@ -46,8 +47,8 @@ fn main() {
     let names = Vec::from_iter(arguments.iter().skip(1).map(String::as_str));
     for name in &names {
         assert!(
-            STORAGES.contains(name) || FAILURES.contains(name) || *name == "cost",
-            "choose from {STORAGES:?}, {FAILURES:?} and cost"
+            STORAGES.contains(name) || FAILURES.contains(name) || COSTS.contains(name),
+            "choose from {STORAGES:?}, {FAILURES:?} and {COSTS:?}"
         );
     }
     if is_emulated() {
@@ -56,7 +57,13 @@ fn main() {
     if names.is_empty() || names.contains(&"cost") {
         cost();
     }
-    for storage in chosen(&STORAGES, &names).into_iter().filter(|_| names != ["cost"]) {
+    if names.is_empty() || names.contains(&"answers") {
+        answers();
+    }
+    if !names.is_empty() && names.iter().all(|name| COSTS.contains(name)) {
+        return;
+    }
+    for storage in chosen(&STORAGES, &names) {
         // A LUN has no place for heartbeats, and a host without its cable still writes to the rig's folder.
         let has_heartbeats = !["iscsi", "folder"].contains(&storage);
         let is_measured = |failure: &&str| match *failure {
@@ -190,7 +197,7 @@ fn start_under_watchdog(site: &Site, disk: &str) -> String {
 fn cost() {
     let site = Site::armed();
     let ceph = site.ceph();
-    let idle = load(&site);
+    let idle = load(&site, WINDOW);
     site.declare("/dev/san");
     for host in 1..=3 {
         site.sh(host, &format!("mkdir /dev/san; for number in $(seq {GUESTS}); do mknod /dev/san/$number b 7 0; done"));
@@ -203,22 +210,58 @@ fn cost() {
     site.doctor_says(&format!("{} shared store", GUESTS + 1));
     sleep(Duration::from_secs(15));
     let applied = site.items("status")[0]["applied"].as_u64().unwrap();
-    println!("checks for {GUESTS} guests with an RBD image and a LUN each: {:.2} % of a core", load(&site) - idle);
+    println!(
+        "checks for {GUESTS} guests with an RBD image and a LUN each: {:.2} % of a core",
+        load(&site, WINDOW) - idle
+    );
     println!("log entries meanwhile: {}", site.items("status")[0]["applied"].as_u64().unwrap() - applied);
 }
 
-/// Returns the percentage of a core that host3's agent and its children take.
-fn load(site: &Site) -> f64 {
+/// Measures what it costs a target to answer for 500 guests as virt-install defines them.
+fn answers() {
+    let site = Site::armed();
+    for host in 1..=3 {
+        site.sh(host, "ip link add br-office up type bridge");
+    }
+    let disk = site.image("db");
+    let options = "--memory 64 --import --osinfo debian11 --network network=office --graphics vnc --print-xml";
+    let printed = site.sh(2, &format!("virt-install --name vm --disk {disk} {options} 2>/dev/null | grep -v '<uuid'"));
+    let tag = format!("<metadata><qf:vm xmlns:qf='{}' enabled='true'/>", site::NAMESPACE);
+    let define =
+        |number: u32| site.define(2, &printed.replace("<metadata>", &tag).replace(">vm<", &format!(">vm{number}<")));
+    let wait_for_answers = |number: u32| {
+        let targets = || site.show(&format!("vm{number}"))["targets"].clone();
+        site::until_within(RECOVERY_LIMIT, targets, |targets| {
+            targets["hosts"][1] == "host3" && targets["unknown"].is_null()
+        });
+    };
+    let idle = load(&site, WINDOW);
+    (1..500).for_each(define);
+    wait_for_answers(499);
+    sleep(WINDOW / 2);
+    let began = Instant::now();
+    define(500);
+    wait_for_answers(500);
+    println!("the 500th guest has its answers after {:.1} s", began.elapsed().as_secs_f64());
+    let applied = || site.items("status")[0]["applied"].as_u64().unwrap();
+    let before = applied();
+    // That is one round of checks.
+    println!("answers for 500 guests: {:.2} % of a core", load(&site, Duration::from_secs(272)) - idle);
+    println!("log entries meanwhile: {}", applied() - before);
+}
+
+/// Returns the percentage of a core that host3's agent, its children and libvirtd take.
+fn load(site: &Site, window: Duration) -> f64 {
     let before = ticks(site);
-    sleep(WINDOW);
+    sleep(window);
     // A tick is a hundredth of a second.
-    f64::from(ticks(site) - before) / WINDOW.as_secs_f64()
+    f64::from(ticks(site) - before) / window.as_secs_f64()
 }
 
 fn ticks(site: &Site) -> u32 {
     let agent = std::fs::read_to_string(site.host(3).directory().join("command.pid")).unwrap();
     let processes = site.sh(3, "cat /proc/[0-9]*/stat || true");
     let rows = processes.lines().map(|line| Vec::from_iter(line.split(' ')));
-    let ours = rows.filter(|row| [row[0], row[3]].contains(&agent.trim()));
+    let ours = rows.filter(|row| [row[0], row[3]].contains(&agent.trim()) || row[1] == "(libvirtd)");
     ours.map(|row| row[13..17].iter().map(|time| time.parse::<u32>().unwrap()).sum::<u32>()).sum()
 }
