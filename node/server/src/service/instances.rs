@@ -77,7 +77,7 @@ async fn check_and_seal<E: Environment>(
 ) -> Result<(), Error> {
     node.read_barrier(false).await?;
     let row = node.controller.replica().read(|state| state.instance(&id).cloned());
-    let old = started_definition(&node.cluster_key, &row.ok_or_else(|| unknown(&id.to_string()))?)?;
+    let old = open_record(&node.cluster_key, &row.ok_or_else(|| unknown(&id.to_string()))?)?.started;
     correction.removed = removed_paths(&old, &correction.definition).map_err(Rejected::Invalid)?;
     correction.definition = node.cluster_key.compress_and_seal_definition(id, &correction.definition);
     Ok(())
@@ -111,13 +111,22 @@ pub async fn export<E: Environment>(
     let by = caller.authorize_change()?;
     node.read_barrier(request.local).await?;
     let row = node.controller.replica().read(|state| find(state, &request).cloned())?;
-    let definition = started_definition(&node.cluster_key, &row)?;
+    let definition = shown_definition(&row, open_record(&node.cluster_key, &row)?);
     let guest = pb::Instance { definition, ..row.into() };
     tracing::info!(%by, guest.name, "exported a definition");
     Ok(guest)
 }
 
-fn started_definition(key: &ClusterKey, row: &Instance) -> Result<String, Error> {
+/// Returns the persistent definition, which scripts keep as a backup. For a guest that waits for its recovery, it
+/// returns the text that the targets get, because that is what an operator may have to correct.
+fn shown_definition(row: &Instance, record: Record) -> String {
+    match record.persistent {
+        Some(persistent) if row.recovery.is_none() => persistent,
+        Some(_) | None => record.started,
+    }
+}
+
+fn open_record(key: &ClusterKey, row: &Instance) -> Result<Record, Error> {
     let Instance { name, owner, .. } = row;
     if row.tracking.definition_outdated {
         let why = format!("the cluster lacks the present definition of {name}; use 'virsh dumpxml' on {owner}");
@@ -126,7 +135,7 @@ fn started_definition(key: &ClusterKey, row: &Instance) -> Result<String, Error>
     let definition = key.open_definition(row.id, &row.definition).map_err(|error| {
         Error::Internal(format!("the cluster.key of this controller does not open the definition of {name}: {error}"))
     })?;
-    Ok(Record::read(&definition).started)
+    Ok(Record::read(&definition))
 }
 
 fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Instance, Error> {
@@ -187,8 +196,8 @@ pub(super) fn reported_state(row: &Instance, presence: Presence) -> InstanceStat
 /// Returns an instance without the passwords in its definition, or without a definition if that cannot be read.
 pub(super) fn redacted(key: &ClusterKey, row: Instance, presence: Presence) -> pb::Instance {
     let opened = key.open_definition(row.id, &row.definition);
-    let definition =
-        opened.ok().and_then(|xml| definition::without_passwords(&Record::read(&xml).started).ok()).unwrap_or_default();
+    let shown = opened.map(|text| shown_definition(&row, Record::read(&text))).unwrap_or_default();
+    let definition = definition::without_passwords(&shown).unwrap_or_default();
     let row = Instance { definition: definition.into(), state: reported_state(&row, presence), ..row };
     pb::Instance { presence: presence.into(), ..row.into() }
 }

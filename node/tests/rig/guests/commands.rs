@@ -79,7 +79,7 @@ fn a_guest_is_set_stopped_started_exported_and_forgotten_by_name() {
     has(&site.run("instance stop web --force"), "web is stopped");
     fails("instance forget web", 7, "still defined on host1");
     let exported = site.run("instance export web");
-    assert_eq!(exported.trim(), site.sh(1, "virsh dumpxml --security-info web").trim());
+    assert_eq!(exported.trim(), site.sh(1, "virsh dumpxml --security-info --migratable web").trim());
 
     site.sh(1, "virsh undefine web");
     has(&site.run("instance start web"), "web is running on host1");
