@@ -11,7 +11,7 @@ use quorumfence_chaos::observation::Seen;
 use quorumfence_chaos::scenario::{self, Scenario};
 use quorumfence_chaos::script::Script;
 use quorumfence_chaos::world::hosts::log::{runs, two_writers};
-use quorumfence_chaos::world::hosts::{Run, Staged, play, records, tell, unable};
+use quorumfence_chaos::world::hosts::{Run, Staged, forecast, play, program, records, tell, unable};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::Millis;
 use quorumfence_node_demo::hosts::{GuestSpec, Host, Options, Rig};
@@ -136,4 +136,13 @@ fn a_scenario_is_told_by_hosts_in_its_order() {
     for promise in ["S1", "S2", "S5", "L1", "L2", "L3"] {
         assert!(ended.judged[promise] > 0, "{promise} was not judged: {:?}", ended.judged);
     }
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn the_forecast_is_true_on_hosts_that_differ() {
+    let ended = forecast::play(1, &program().unwrap()).unwrap_or_else(|error| panic!("{error:#}"));
+    // No other host has a TPM for the third guest.
+    let green_and_works = Vec::from_iter(ended.guests.iter().map(|guest| (guest.red.is_none(), guest.works)));
+    assert_eq!(green_and_works, [true, true, false, true, true].map(|both| (both, both)), "{ended:#?}");
 }
