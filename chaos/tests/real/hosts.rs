@@ -141,8 +141,8 @@ fn a_scenario_is_told_by_hosts_in_its_order() {
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn the_forecast_is_true_on_hosts_that_differ() {
-    let ended = forecast::play(1, &program().unwrap()).unwrap_or_else(|error| panic!("{error:#}"));
-    // No other host has a TPM for the third guest.
+    let ended = forecast::play(3, &program().unwrap()).unwrap_or_else(|error| panic!("{error:#}"));
+    // The third guest's only target runs QEMU as another user.
     let green_and_works = Vec::from_iter(ended.guests.iter().map(|guest| (guest.red.is_none(), guest.works)));
-    assert_eq!(green_and_works, [true, true, false, true, true].map(|both| (both, both)), "{ended:#?}");
+    assert_eq!(green_and_works, [false, true, true, false, false].map(|both| (both, both)), "{ended:#?}");
 }

@@ -69,6 +69,10 @@ impl<'a> Fleet<'a> {
         write(&rig.directory.join("shared/responder.s"), RESPONDER)?;
         fleet.outside(1, "cd $SHARED; as --32 responder.s -o responder; objcopy -O binary -j .text responder; truncate -s 4M responder")?;
         for number in (1..).take(rig.hosts.len()) {
+            // libvirt tells another host's labels on an image from its own by the boot time, and these hosts share a kernel.
+            let boot =
+                format!("[2] [00000] [~~  ] [reboot] [~] [] [0.0.0.0] [2026-01-01T00:{number:02}:00,000000+00:00]");
+            fleet.run(number, &format!("echo '{boot}' | utmpdump --reverse >/run/utmp"))?;
             fleet.prepare_host(number, newer.contains(&number).then_some(&debian_13))?;
         }
         Ok(fleet)
