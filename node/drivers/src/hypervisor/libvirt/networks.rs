@@ -120,6 +120,15 @@ impl Link {
         self.read("carrier").as_deref() == Some("1")
     }
 
+    /// Returns whether it is a port of a bridge or a bond, which then gets all of its frames.
+    pub(super) fn is_port(&self) -> bool {
+        ["brport", "bonding_slave"].iter().any(|folder| self.0.join(folder).exists())
+    }
+
+    pub(super) fn mtu(&self) -> Option<u32> {
+        self.read("mtu")?.parse().ok()
+    }
+
     pub(super) fn may_be_open_vswitch(&self) -> bool {
         Self::find("ovs-system").is_some() && self.as_uplink() != Uplink::External
     }

@@ -82,6 +82,7 @@ struct Host {
     link: ConnectionManager,
     /// With the time of their reading, and the run of libvirt.
     capabilities: Mutex<Option<(Instant, u64, Capabilities)>>,
+    ports: Mutex<listeners::AutomaticPorts>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -97,7 +98,11 @@ struct Capabilities {
 impl TargetChecker {
     /// Returns the checker for the libvirt behind `uri`, which must be this machine's.
     pub fn new(uri: &str) -> Self {
-        let host = Host { link: ConnectionManager::new(uri, Arc::default()), capabilities: Mutex::default() };
+        let host = Host {
+            link: ConnectionManager::new(uri, Arc::default()),
+            capabilities: Mutex::default(),
+            ports: Mutex::default(),
+        };
         Self { host: Arc::new(host), calls: SingleFlight::default() }
     }
 
@@ -184,20 +189,23 @@ impl Host {
             pretend::check_pinning(domain, &capabilities.cpus),
             cards::check(&self.link, domain, uplinks),
             listeners::check(domain),
+            lock(&self.ports).check(domain),
         ])
     }
 
     fn pretend(&self, definition: &str) -> Check {
-        // The command line holds the guest's secrets, so it is dropped unread.
-        let build = |connect: &Connect| connect.domain_xml_to_native("qemu-argv", definition, 0).map(drop);
+        // The command line holds the guest's secrets, so nothing of it is kept.
+        let build = |connect: &Connect| {
+            connect.domain_xml_to_native("qemu-argv", definition, 0).map(|line| pretend::check_certificates(&line))
+        };
         if needs::volumes(definition).is_empty() {
-            return judge(self.link.ask(build));
+            return judge(self.link.ask(build))?;
         }
         // A pool may hang, and libvirt serves only five calls of one connection at a time.
         let connect = judge(session::connect(self.link.uri()))?;
         judge(build(&connect).or_else(|_| {
             pools::discover_volumes(&connect, definition);
             build(&connect)
-        }))
+        }))?
     }
 }

@@ -28,6 +28,9 @@ fn check_link(libvirt: &ConnectionManager, card: Node<'_, '_>, uplinks: &BTreeMa
         },
     };
     let Some(link) = Link::find(&name) else { return no(format!("the interface {name} is missing")) };
+    if link.is_port() {
+        return no(format!("{name} is a port of a bridge or a bond, so no guest can be attached to it"));
+    }
     let needed = uplinks.get(&attachment.name()).copied().unwrap_or(Uplink::Absent);
     // Only Open vSwitch knows the ports of its bridges, and their own interfaces are usually down.
     if needed == Uplink::Absent || link.may_be_open_vswitch() {
@@ -41,7 +44,18 @@ fn check_link(libvirt: &ConnectionManager, card: Node<'_, '_>, uplinks: &BTreeMa
         Uplink::Veth if needed == Uplink::External => {
             unknown(format!("only virtual ports of {name} have a carrier, and those may lead to containers"))
         }
-        Uplink::Veth | Uplink::External => Ok(()),
+        Uplink::Veth | Uplink::External => check_mtu(card, &name, &link),
+    }
+}
+
+/// The guest would start, so this is no refusal.
+fn check_mtu(card: Node<'_, '_>, name: &str, link: &Link) -> Check {
+    let wanted = child(card, "mtu").and_then(|mtu| mtu.attribute("size")?.parse::<u32>().ok());
+    match wanted.zip(link.mtu()) {
+        Some((wanted, own)) if own < wanted => {
+            unknown(format!("{name} has an MTU of {own}, and would drop the guest's frames of {wanted}"))
+        }
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -41,6 +41,21 @@ pub(super) fn harmless(domain: Node<'_, '_>, emulators: &BTreeSet<PathBuf>) -> C
     Ok(edits.finish())
 }
 
+/// Checks the certificates that this host's `qemu.conf` adds to a command line. One that the agent may not see passes.
+pub(super) fn check_certificates(command_line: &str) -> Check {
+    for key in [r#""dir":""#, "x509-dir="] {
+        for rest in command_line.split(key).skip(1) {
+            let folder = rest.split(['"', ',', ' ']).next().unwrap_or_default();
+            let file = format!("{folder}/ca-cert.pem");
+            let is_of_tls = key.starts_with("x509") || rest[folder.len()..].starts_with(r#"","endpoint""#);
+            if is_of_tls && matches!(std::fs::exists(&file), Ok(false)) {
+                return no(format!("{file} is missing"));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Checks that whatever is pinned has a CPU here. libvirt finds that out only once QEMU runs.
 pub(super) fn check_pinning(domain: Node<'_, '_>, online: &BTreeSet<u32>) -> Check {
     let parts = domain.children().filter(|part| part.has_tag_name("vcpu") || part.has_tag_name("cputune"));
