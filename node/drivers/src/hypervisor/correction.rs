@@ -39,6 +39,16 @@ pub fn removed_paths(old: &str, new: &str) -> Result<BTreeSet<String>, String> {
     if let Some((path, _)) = after.difference(&before).next() {
         return Err(format!("the guest did not use {path} like this; remove it, and add it once the guest runs"));
     }
+    if let Some(word) = side_effects(new).difference(&side_effects(old)).next() {
+        return Err(format!("{word} is new, and could write to another guest's disk; add it once the guest runs"));
+    }
+    let has_disk = |domain| {
+        devices(domain)
+            .any(|disk| disk.has_tag_name("disk") && matches!(disk.attribute("device"), None | Some("disk" | "lun")))
+    };
+    if has_disk(old) && !has_disk(new) {
+        return Err("it must keep at least one of the guest's disks".into());
+    }
     let paths = |storage: BTreeSet<(String, _)>| BTreeSet::from_iter(storage.into_iter().map(|(path, _)| path));
     Ok(&paths(before) - &paths(after))
 }
@@ -48,6 +58,17 @@ fn words(error: definition::Error) -> String {
         Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),
     }
+}
+
+/// Returns what can write files without being a disk: QEMU's own options, and the outputs of devices.
+fn side_effects<'a>(domain: Node<'a, '_>) -> BTreeSet<&'a str> {
+    let words = domain.descendants().filter_map(|node| match node.tag_name().name() {
+        "arg" => node.attribute("value"),
+        "log" => node.attribute("file"),
+        "source" | "audio" => node.attribute("path"),
+        _ => None,
+    });
+    words.collect()
 }
 
 /// Returns each piece of storage with the use that is made of it.
@@ -63,7 +84,8 @@ fn storage(domain: Node<'_, '_>, guest: &Definition) -> BTreeSet<(String, String
             && let Some(format) = child(disk, "driver").and_then(|driver| driver.attribute("type"))
         {
             let name = ["file", "dev", "volume", "name"].into_iter().find_map(|key| target.attribute(key));
-            all.insert((name.unwrap_or(xml::text_of(target)).into(), format.into()));
+            let sharing = if child(disk, "shareable").is_some() { ", shareable" } else { "" };
+            all.insert((name.unwrap_or(xml::text_of(target)).into(), format!("{format}{sharing}")));
         }
     }
     all
@@ -88,6 +110,10 @@ mod tests {
             ("/srv/db", "/srv/web", "did not use /srv/web"),
             ("qcow2", "raw", "did not use /srv/db"),
             ("cdrom", "disk", "did not use /srv/a.iso"),
+            ("<driver", "<shareable/><driver", "did not use /srv/db"),
+            ("<graphics", "<serial><source path='/srv/web'/></serial><graphics", "/srv/web is new"),
+            ("</devices>", "</devices><commandline><arg value='-drive'/></commandline>", "-drive is new"),
+            ("<disk><driver type='qcow2'/><source file='/srv/db'/></disk>", "", "at least one"),
             (">db<", ">web<", "keep the name db"),
             ("1024", "4096", "memory"),
             ("</devices>", "", "not well-formed XML: "),

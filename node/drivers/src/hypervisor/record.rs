@@ -96,8 +96,11 @@ fn for_cold_start(stored: Node<'_, '_>, live: Node<'_, '_>) -> String {
     for name in ADDED_BY_HOST.into_iter().filter(|name| child(stored, name).is_none()) {
         take_children(&mut edits, live, None, name);
     }
+    // A pending edit may boot from a device that the guest does not have yet. What is left of that order may not boot.
+    let mut stored_boot_devices = devices(stored).filter(|device| child(*device, "boot").is_some());
+    let is_order_usable = stored_boot_devices.all(|device| devices(live).any(|other| is_same_device(device, other)));
     if let Some(os) = child(live, "os") {
-        for name in BOOT_SETTINGS {
+        for name in BOOT_SETTINGS.into_iter().filter(|name| is_order_usable || *name != "boot") {
             take_children(&mut edits, os, child(stored, "os"), name);
         }
     }
@@ -109,9 +112,16 @@ fn for_cold_start(stored: Node<'_, '_>, live: Node<'_, '_>) -> String {
     }
     for device in devices(live) {
         let twin = devices(stored).find(|other| is_same_device(*other, device));
-        take_children(&mut edits, device, twin, "boot");
+        if is_order_usable {
+            take_children(&mut edits, device, twin, "boot");
+        }
         let twins_child = |name| twin.and_then(|twin| child(twin, name));
-        if device.has_tag_name("disk") {
+        if child(device, "transient").is_some() && twins_child("transient").is_some() {
+            // It runs on an overlay, which ends with this run.
+            for name in ["driver", "source", "backingStore"] {
+                take_children(&mut edits, device, twin, name);
+            }
+        } else if device.has_tag_name("disk") {
             clean_disk(&mut edits, device, twins_child("source"), twins_child("backingStore"));
         }
         if let Some(binary) = child(device, "binary")

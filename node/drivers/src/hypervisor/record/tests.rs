@@ -57,3 +57,20 @@ fn the_digest_ignores_passwords_metadata_and_the_balloon() {
     assert_eq!(of("<metadata><a/></metadata><currentMemory>1</currentMemory>", " <graphics passwd='a'/>"), plain);
     assert_ne!(of("", "<graphics port='5951'/>"), plain);
 }
+
+#[test]
+fn a_pending_boot_order_that_names_a_new_disk_is_not_mixed_with_the_running_one() {
+    let second = disk("hdc", "<boot order='2'/>");
+    let live = domain("", &(disk("vda", "<boot order='1'/>") + &second));
+    for disks in [disk("sda", "<boot order='1'/>"), disk("vda", "") + &disk("vdb", "<boot order='1'/>")] {
+        assert_eq!(Record::of_running(&domain("", &(disks + &second)), &live).unwrap().started, live);
+    }
+}
+
+#[test]
+fn the_overlay_of_a_transient_disk_is_not_recorded() {
+    let persistent = domain("", &disk("vda", "<transient/>"));
+    let live =
+        persistent.replace("'/vda'/>", "'/vda.TRANSIENT-db'/><backingStore><source file='/vda'/></backingStore>");
+    assert_eq!(Record::of_running(&persistent, &live), Ok(Record { started: persistent, persistent: None }));
+}
