@@ -49,7 +49,7 @@ pub(crate) enum How {
     Elsewhere(&'static str),
 }
 
-const WAYS: [(&str, How); 46] = [
+const WAYS: [(&str, How); 49] = [
     ("./deploy/demo.sh", How::Elsewhere("node/tests/rig/demo/real.rs")),
     ("./deploy/test.sh", How::Elsewhere("deploy/test.sh")),
     ("quorumfence bench commit", How::Elsewhere("node/tests/cli/measuring.rs")),
@@ -79,6 +79,9 @@ const WAYS: [(&str, How); 46] = [
     ("quorumfence member add", How::Ends),
     ("quorumfence member list", How::Ends),
     ("quorumfence member replace", How::Elsewhere("node/tests/cli/members.rs")),
+    ("quorumfence member demote", How::Elsewhere("node/tests/cli/auditing.rs")),
+    ("quorumfence member remove", How::Elsewhere("node/tests/cli/auditing.rs")),
+    ("quorumfence instance confirm-disks", How::Elsewhere("node/tests/rig/guests/restored.rs")),
     ("quorumfence leader transfer", How::Ends),
     ("quorumfence segment create", How::Ends),
     ("quorumfence segment list", How::Ends),
