@@ -5,7 +5,8 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 18] = [
+    "fencing/v1/incident.proto",
     "fencing/v1/store.proto",
     "fencing/v1/server.proto",
     "fencing/v1/monitor.proto",

@@ -41,8 +41,17 @@ fn main() {
     let [host, instance, incident] =
         ["hosts", "instances", "incidents"].map(|list| first(&format!("/{list}"), &format!("/{list}/")));
     let what_if = format!("/whatif?hosts={}", host.trim_start_matches("/hosts/"));
-    let lists =
-        ["/", "/hosts", "/segments", "/instances", "/instances?name=1", "/incidents", "/events", "/notifications"];
+    let lists = [
+        "/",
+        "/hosts",
+        "/segments",
+        "/instances",
+        "/instances?name=1",
+        "/incidents",
+        "/downtime",
+        "/events",
+        "/notifications",
+    ];
     let paths = [&lists[..], &[&host, &instance, &incident, &what_if, "/controllers", "/settings", "/audit"]].concat();
     paths.iter().for_each(|path| measure(&session, path));
 

@@ -18,6 +18,7 @@ mod guest;
 mod guest_event;
 mod health;
 mod host;
+mod incident;
 mod instance;
 mod integration;
 mod key;

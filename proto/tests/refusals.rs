@@ -105,6 +105,7 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::Finding(_)
         | Record::EndedLogins(_)
         | Record::KeyRotation(_)
+        | Record::Incident(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

@@ -14,6 +14,7 @@ mod fallbacks;
 mod findings;
 mod guest_notes;
 mod guests;
+mod incidents;
 mod integrations;
 mod keys;
 mod lifecycle;

@@ -22,6 +22,16 @@ pub fn instant(wall: WallMillis) -> String {
     format!("{year:04}-{:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z", u8::from(at.month()), at.day())
 }
 
+/// Returns the month of a time in UTC, such as 2027-01, and when the next one begins.
+pub fn month(wall: WallMillis) -> (String, WallMillis) {
+    const DAY_MILLIS: u64 = 86_400_000;
+    let at = OffsetDateTime::UNIX_EPOCH + Duration::from_millis(wall.0 % CYCLE_MILLIS);
+    let days_left = u64::from(at.month().length(at.year()) - at.day()) + 1;
+    let mut name = instant(wall);
+    name.truncate(name.rfind('-').unwrap_or_default());
+    (name, WallMillis((wall.0 - wall.0 % DAY_MILLIS).saturating_add(days_left * DAY_MILLIS)))
+}
+
 /// Parses an ISO 8601 timestamp, with a space or a 'T' in the middle. Without an offset it is in UTC.
 ///
 /// Returns `None` for invalid text and for times before 1970.

@@ -27,7 +27,8 @@ pub enum Error {
     NoPath,
     /// The file was not read or written.
     #[error(
-        "the operator context cannot be used; get one with 'quorumfence operator join', or name it in {CONTEXT_VARIABLE}"
+        "the operator context cannot be used. On a controller's machine, root gets one with 'quorumfence operator issue --name root'; \
+         elsewhere use 'quorumfence operator join', or name the file in {CONTEXT_VARIABLE}"
     )]
     File(#[from] file::Error),
     /// The file is malformed.

@@ -6,6 +6,7 @@
 function showOffline(isOffline) {
   const banner = document.getElementById("offline");
   if (banner) banner.hidden = !isOffline;
+  if (isOffline && !document.title.startsWith("(STALE)")) document.title = `(STALE) ${document.title}`;
 }
 
 document.addEventListener("htmx:error", () => showOffline(true));
@@ -17,5 +18,6 @@ document.addEventListener("htmx:after:request", (event) => {
   // Whatever its status, a proxy's page has nothing to put in the page's place.
   const hasFailed = !text.includes('<div id="live"');
   if (hasFailed) event.preventDefault();
+  else document.title = new DOMParser().parseFromString(text.split("</head>", 1).join(""), "text/html").title;
   showOffline(hasFailed);
 });

@@ -1,21 +1,24 @@
-//! Notifier: the leader announces findings as events, and sends events to each notification target.
+//! Notifier: the leader announces incidents and findings as events, and sends events to each notification target.
 //!
 //! Each recipient has a cursor, which advances once a message is accepted or refused for good. So a new leader may repeat
 //! a message but skips none, and no recipient waits for another. No decision waits for any of this.
 
 mod announcer;
 pub(crate) mod channel;
+mod chat;
 mod delivery;
+mod incidents;
 mod mail;
 pub(crate) mod message;
 mod quorum;
+mod steps;
 mod web;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::join4;
 use quorumfence_drivers::secret;
 use quorumfence_machine::{Actor, Change, IntegrationId, State};
 use quorumfence_node_core::environment::Environment;
@@ -35,7 +38,13 @@ type Unlogged = watch::Sender<Vec<(u64, Message)>>;
 /// Never returns.
 pub(crate) async fn run<E: Environment>(node: Arc<Node<E>>) {
     let unlogged = Unlogged::default();
-    join3(keep_deliveries(&node, &unlogged), announcer::run(&node, &unlogged), quorum::run(&node)).await;
+    join4(
+        keep_deliveries(&node, &unlogged),
+        announcer::run(&node, &unlogged),
+        incidents::run(&node),
+        quorum::run(&node),
+    )
+    .await;
 }
 
 fn leads<E: Environment>(node: &Node<E>) -> bool {

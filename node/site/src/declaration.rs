@@ -287,15 +287,19 @@ pub(crate) fn target(target: &Target, secrets: &Secrets) -> Result<pb::NotifySet
     if matches!(target.secret, Some(SecretRef::Stored(_))) {
         return Err("its secret is stored together with its URL; give both, or only secret_url: {stored: true}".into());
     }
-    let protocol = target.protocol.ok_or("it needs a protocol: webhook, slack, mail or heartbeat")?;
+    let protocol =
+        target.protocol.ok_or("it needs a protocol: webhook, slack, teams, google-chat, mail or heartbeat")?;
     let kind = match protocol {
         Protocol::Webhook | Protocol::Heartbeat => pb::TargetKind::Webhook,
         Protocol::Slack => pb::TargetKind::Slack,
+        Protocol::Teams => pb::TargetKind::Teams,
+        Protocol::GoogleChat => pb::TargetKind::GoogleChat,
         Protocol::Mail => pb::TargetKind::Mail,
     };
     let every = target.every.map(|every| every.0);
     let clear = pb::ClearTarget {
         kind: kind.into(),
+        repeat_ms: target.repeat.map(|interval| interval.0.0),
         heartbeat_ms: heartbeat_interval(protocol == Protocol::Heartbeat, every).map_err(|failure| failure.message)?,
         url,
         secret: secrets.resolve(target.secret.as_ref())?,

@@ -204,6 +204,8 @@ mapping! {
         topics: List,
         /// For a heartbeat: the time between two calls. Default: 1m.
         every: Time,
+        /// The time between reminders of an incident that waits for a person. Default: 1h.
+        repeat: TimeOrOff,
     }
 }
 

@@ -20,6 +20,7 @@ mod explain;
 mod fence;
 mod finding;
 mod host;
+mod incident;
 mod instance;
 mod leader;
 mod location;
@@ -98,6 +99,9 @@ pub enum Command {
     /// Keep guests apart, together or on certain hosts, and order their starts.
     #[command(subcommand)]
     Rule(rule::Verb),
+    /// Show present and past outages, with their guests and times.
+    #[command(subcommand)]
+    Incident(incident::Verb),
     /// List what stands in the way of a recovery, or accept it.
     #[command(subcommand)]
     Finding(finding::Verb),
@@ -187,6 +191,7 @@ impl Command {
             Self::Segment(verb) => verb.run(globals).await,
             Self::Location(verb) => verb.run(globals).await,
             Self::Instance(verb) => verb.run(globals).await,
+            Self::Incident(verb) => verb.run(globals).await,
             Self::Finding(verb) => verb.run(globals).await,
             Self::Rule(verb) => verb.run(globals).await,
             Self::Event(verb) => verb.run(globals).await,

@@ -6,7 +6,10 @@ use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Try it and set it up", &["demo", "cluster", "controller", "agent", "site", "openstack", "config"]),
-    ("See what is going on", &["status", "finding", "doctor", "whatif", "explain", "event", "audit", "console"]),
+    (
+        "See what is going on",
+        &["status", "incident", "finding", "doctor", "whatif", "explain", "event", "audit", "console"],
+    ),
     ("Operate hosts and guests", &["arm", "disarm", "host", "fence", "instance"]),
     ("Set the policy", &["segment", "location", "rule", "settings", "notify"]),
     ("Maintain controllers", &["member", "leader", "store", "bench"]),

@@ -276,7 +276,8 @@ fn an_operator_without_a_context_is_told_where_one_comes_from() {
     let lab = Lab::empty();
     let context = lab.path("operator.toml").display().to_string();
     let expected = format!(
-        "error: the operator context cannot be used; get one with 'quorumfence operator join', or name it in \
+        "error: the operator context cannot be used. On a controller's machine, root gets one with 'quorumfence \
+         operator issue --name root'; elsewhere use 'quorumfence operator join', or name the file in \
          QUORUMFENCE_CONTEXT\n  because: cannot open {context}\n  because: No such file or directory (os error 2)\n"
     );
     assert_eq!(lab.run(&["status"]), failed(1, &expected));
@@ -313,7 +314,8 @@ mod slow {
         let ran = lab.run(&["status", "--timeout", "2s"]);
         assert_eq!((ran.code, ran.out.as_str()), (5, ""), "{ran:?}");
         let beginning = "error: cluster lab has no leader that a quorum confirms, so nothing was done; a majority of its \
-                         controllers must run and reach each other. 'quorumfence status --local' shows what one of them has\n";
+                         controllers must run and reach each other. 'quorumfence status --local' shows what one of them has. \
+                         If a majority is lost for good, 'quorumfence cluster recover' goes on with a survivor\n";
         assert!(ran.err.starts_with(beginning), "{ran:?}");
         assert_eq!(lab.items(&["status", "--local"])[0]["cluster"], "lab");
         assert_eq!(lab.run(&["segment", "create", "rack-1", "--timeout", "2s"]).code, 5);

@@ -25,7 +25,7 @@ use super::lab::{Lab, failed};
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// The roles that may call each method. An unlisted method fails the test.
-const MAY: [(&[&str], &[&str]); 6] = [
+const MAY: [(&[&str], &[&str]); 7] = [
     (
         &["stranger", "controller", "agent", "operator", "reader"],
         &["fencing.v1.Join/Authority", "fencing.v1.Join/Join"],
@@ -55,6 +55,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Raft/Vote",
         ],
     ),
+    (&["agent"], &["fencing.v1.Cluster/GuestOwnership"]),
     (&["agent", "operator", "reader"], &["fencing.v1.Renewal/Renew"]),
     (
         &["operator", "reader"],
@@ -65,6 +66,8 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/AuditList",
             "fencing.v1.Cluster/ApiTokenList",
             "fencing.v1.Cluster/ConsoleLogin",
+            "fencing.v1.Cluster/ReadOnlyLogin",
+            "fencing.v1.Cluster/IncidentList",
             "fencing.v1.Cluster/NotifyList",
             "fencing.v1.Cluster/WhatIf",
             "fencing.v1.Cluster/EventList",

@@ -22,7 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 28] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 29] = [
     (
         "site schema",
         "it is for an editor to read",
@@ -72,6 +72,12 @@ const ELSEWHERE: [(&str, &str, &str, &str); 28] = [
     ("bench commit", FIGURES, "cli/measuring", "commits_and_reads_are_measured_and_change_nothing"),
     ("bench hosts", FIGURES, "cli/measuring", "simulated_hosts_are_heard_and_missed_by_controllers_of_their_own"),
     ("demo", FIGURES, "rig/demo/embedded", "a_host_without_power_is_found_off_and_its_guests_run_elsewhere"),
+    (
+        "incident show",
+        POWER,
+        "web/incidents",
+        "a_fence_that_gives_up_is_told_with_its_guests_and_is_one_record_everywhere",
+    ),
     ("console login", SECRET, "web/console", "a_link_works_once_and_a_login_ends_with_its_certificate_or_a_logout"),
     ("api-token create", SECRET, "web/rest", "a_token_has_its_role_until_it_expires_or_is_revoked"),
     ("notify test", "it needs a receiver", "web/notify", "every_protocol_is_tested_and_no_secret_is_shown"),
@@ -139,7 +145,7 @@ fn every_verb_is_on_a_page_with_a_success_and_with_an_error() {
     let excused = BTreeSet::from(ELSEWHERE.map(|(verb, ..)| verb));
     assert_eq!((no_success, no_error), (excused, BTreeSet::new()), "add '$ quorumfence VERB' to {PAGE} and bless it");
     for (verb, why, file, test) in ELSEWHERE {
-        let is_there = read(&format!("tests/{file}.rs")).contains(&format!("\nfn {test}() {{"));
+        let is_there = read(&format!("tests/{file}.rs")).contains(&format!("fn {test}() {{"));
         assert!(is_there, "'{verb}' is on no page because {why}, and {file} has no test {test}");
     }
 }

@@ -20,4 +20,5 @@ mod state_copies;
 mod storage;
 mod targets;
 mod unknowns;
+mod unprotected;
 mod upgrade;

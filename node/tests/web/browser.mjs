@@ -10,7 +10,14 @@ const axe = require("axe-core").source;
 
 const given = JSON.parse(process.argv[3]);
 const shots = process.env.QUORUMFENCE_TEST_SCREENSHOTS;
-const PAGES = ["Overview", "Findings", "Hosts", "Segments", "Locations", "Instances", "Rules", "Incidents", "Events", "Notifications", "Readiness", "What if", "Controllers", "Settings", "Audit trail"];
+const GROUPS = {
+  Overview: ["Overview"],
+  Fleet: ["Hosts", "Instances", "Segments", "Locations", "Rules"],
+  Protection: ["Findings", "Readiness", "What if"],
+  Cluster: ["Controllers", "Settings"],
+  History: ["Incidents", "Downtime", "Events", "Notifications", "Audit trail"],
+};
+const PAGES = Object.values(GROUPS).flat();
 
 const browser = await chromium.launch({
   executablePath: "/usr/bin/chromium",
@@ -32,8 +39,15 @@ async function logIn(link, options = {}) {
 
 const sees = (page, text) => page.getByText(text).first().waitFor();
 const press = (page, name) => page.getByRole("button", { name, exact: typeof name === "string" }).first().click();
-const follow = (page, name) => page.getByRole("link", { name, exact: typeof name === "string" }).first().click();
+const click = (page, name) => page.getByRole("link", { name, exact: typeof name === "string" }).first().click();
 const type = (page, label, text) => page.getByLabel(label, { exact: true }).fill(text);
+
+// Follows a link, or the menu to one of its pages.
+async function follow(page, name) {
+  const group = Object.keys(GROUPS).find((group) => group !== name && GROUPS[group].includes(name));
+  if (group) await click(page, group);
+  await click(page, name);
+}
 
 // Checks that the page's tables fit, and checks it with axe in both colour schemes.
 async function inspect(page, name, schemes = ["light", "dark"]) {
@@ -130,7 +144,8 @@ const journeys = {
     await follow(page, "Log in with single sign-on");
     // The replay of its code has made the provider withdraw the consent.
     await press(page, "Continue");
-    await sees(page, "Needs a person");
+    // It returns to the page that was open.
+    await sees(page, "What people and API tokens did");
   },
 
   async update() {
@@ -224,17 +239,39 @@ const journeys = {
     assert.equal((await reader.goto(new URL("/hosts/host1/fence", given.readersLink).href)).status(), 403);
   },
 
+  async phone() {
+    const page = await logIn(given.link, { viewport: { width: 390, height: 844 } });
+    const fits = async () => assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= 390));
+    process.kill(given.agent, "SIGKILL");
+    await follow(page, /host2 has been silent.*\.$/);
+    await page.getByRole("heading", { level: 1, name: /^Incident/ }).waitFor();
+    await sees(page, "Confirm host2 dead");
+    assert.match(await page.title(), /^\(1 DOWN\)/);
+    await fits();
+    await inspect(page, "phone-incident");
+    await follow(page, "Confirm host2 dead");
+    await type(page, "Reason", "checked");
+    await type(page, "Type host2 to confirm", "host2");
+    await fits();
+    await inspect(page, "phone-form", ["light"]);
+    await press(page, "Confirm host2 dead");
+    await follow(page, "Overview");
+    await sees(page, "The only guest runs");
+    assert.doesNotMatch(await page.title(), /DOWN/);
+    await fits();
+  },
+
   async demo() {
     const page = await logIn(given.link);
     const recovered = (count) => page.getByText("recovered", { exact: true }).nth(count - 1).waitFor();
     await press(page, /^Kill vm/);
     await sees(page, /is settled: .* runs again/);
     await press(page, /^Isolate/);
-    await recovered(2);
+    await recovered(3);
     await press(page, "Kill the leader");
     await sees(page, "does not answer the leader");
     await press(page, /^Cut the power/);
-    await recovered(3);
+    await recovered(4);
     await inspect(page, "demo-overview");
     await follow(page, /^Incident \d+$/);
     await sees(page, /^vm\d+ runs on host\d$/);

@@ -58,6 +58,16 @@ mod slow {
     }
 
     #[test]
+    #[ignore = "needs Chromium and ipmi_sim"]
+    fn on_a_phone_an_operator_reads_an_incident_and_takes_its_next_step() {
+        let mut site = crate::protection::green(1);
+        site.must("segment set rack --check-interval 3s");
+        let agent = site.hosts[&2].1;
+        crate::protection::stop_bmc(&mut site, 2);
+        play("phone", &json!({ "link": site.link(1), "agent": agent }));
+    }
+
+    #[test]
     #[ignore = "needs Chromium"]
     fn the_demos_buttons_break_a_fleet_that_heals() {
         let mut command = Command::new(BINARY);

@@ -10,9 +10,11 @@ mod delivery;
 mod edits;
 mod form;
 mod http;
+mod incidents;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]
 mod lab;
+mod logins;
 mod nginx;
 mod notify;
 mod one_address;

@@ -79,14 +79,18 @@ mod slow {
         site.cut_power(2);
         let said = chat.until("instance.evacuated").remove(0).body;
         assert!(said.contains("&lt;script&gt;") && !said.contains("@here") && !said.contains("host.down"), "{said}");
-        eventually("the mail comes", || mails(&site).concat().contains("host.fenced: host host2 fenced").then_some(()));
+        eventually("the mail comes", || {
+            mails(&site).concat().contains("incident.ended: 1 guest runs again").then_some(())
+        });
         let list = words("notify list --columns name,pending,failure");
         let lines = site.lab.eventually(&list, |ran| ran.out.contains("503") && ran.out.contains("chat  0")).out;
         assert!(!lines.contains("hook  0"), "{lines}");
 
         site.kill_controller(site.leader());
         hook.answers(|_| (200, ""));
-        let events = Vec::from_iter(hook.until("instance.evacuated").iter().map(Request::json));
+        let mut events = Vec::from_iter(hook.until("instance.evacuated").iter().map(Request::json));
+        // A slow recovery has this one between its steps.
+        events.retain(|event| event["type"] != "dev.quorumfence.incident.began");
         let types = Vec::from_iter(events.iter().map(|event| event["type"].as_str().expect("a type")));
         assert_eq!(
             types[..3],

@@ -126,8 +126,12 @@ mod slow {
         site.lab.eventually(&words("status --check"), |ran| ran.out.contains("3 of 3 guests would be recovered"));
 
         site.cut_power(2);
-        let overview = session.until("/", "recovery of host2 finished").text;
-        assert!(!overview.contains(" votes: ") && overview.contains("host host2 fenced"), "{overview}");
+        let overview = session.until("/", "the recovery of host2 has started 3 of 3 protected guests").text;
+        assert!(
+            !overview.contains("votes it dead")
+                && overview.contains("host2 is powered off, as its fencing device confirms"),
+            "{overview}"
+        );
         let api = site.api(1, "read-only");
         for (topic, count) in [("host.up", 3), ("host.down", 1), ("host.fenced", 1), ("instance.evacuated", 3)] {
             let listed = site.lab.items(&["event", "list", "--topic", topic]);

@@ -10,6 +10,8 @@ class Relay(Mailbox):
     async def handle_RCPT(self, server, session, envelope, address, options):
         if address.startswith("left@") and Path("left").exists():
             return "550 5.1.1 no such user"
+        if Path("no-relay").exists():
+            return "550 relay not permitted"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 

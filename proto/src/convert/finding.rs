@@ -59,6 +59,7 @@ impl From<FindingChange> for pb::FindingChange {
             FindingChange::Ended { code, subjects } => {
                 ChangeKind::Ended(Ended { code, subjects: Vec::from_iter(subjects) })
             }
+            FindingChange::Incidents(news) => ChangeKind::Incidents((*news).into()),
             FindingChange::QuorumRegained { term, lasted } => {
                 ChangeKind::QuorumRegained(QuorumRegained { term, lasted_ms: lasted.map(|lasted| lasted.0) })
             }
@@ -82,6 +83,7 @@ impl TryFrom<pb::FindingChange> for FindingChange {
             ChangeKind::Ended(Ended { code, subjects }) => {
                 Self::Ended { code, subjects: sorted(subjects, "ended.subjects")?.into_iter().collect() }
             }
+            ChangeKind::Incidents(news) => Self::Incidents(Box::new(required(Some(news), "incidents")?)),
             ChangeKind::QuorumRegained(QuorumRegained { term, lasted_ms }) => {
                 Self::QuorumRegained { term, lasted: lasted_ms.map(Millis) }
             }
@@ -102,6 +104,7 @@ impl From<FindingEvent> for pb::FindingEvent {
             FindingEvent::Ended { code, subjects } => {
                 EventKind::Ended(FindingsAnnounced { code, subjects: subject_messages(subjects), text: String::new() })
             }
+            FindingEvent::Incidents(news) => EventKind::Incidents((*news).into()),
             FindingEvent::QuorumRegained { term, lasted } => {
                 EventKind::QuorumRegained(QuorumRegained { term, lasted_ms: lasted.map(|lasted| lasted.0) })
             }
@@ -125,6 +128,7 @@ impl TryFrom<pb::FindingEvent> for FindingEvent {
             EventKind::Ended(FindingsAnnounced { code, subjects, text: _ }) => {
                 Self::Ended { code, subjects: names_by_subject(subjects, "ended.subjects")? }
             }
+            EventKind::Incidents(news) => Self::Incidents(Box::new(required(Some(news), "incidents")?)),
             EventKind::QuorumRegained(QuorumRegained { term, lasted_ms }) => {
                 Self::QuorumRegained { term, lasted: lasted_ms.map(Millis) }
             }

@@ -135,6 +135,7 @@ impl From<GuestDetails> for pb::GuestDetails {
             answers: *details.answers,
             is_paused: details.notes.0.is_paused,
             is_undecided: details.notes.0.is_undecided,
+            has_libvirt_autostart: *details.notes.0.has_libvirt_autostart,
             unknown_element: details.notes.0.unknown_element,
             record: details.notes.0.record.0.map(|facts| (*facts).into()),
         }
@@ -167,6 +168,7 @@ impl TryFrom<pb::GuestDetails> for GuestDetails {
             notes: Added(GuestNotes {
                 is_paused: message.is_paused,
                 is_undecided: message.is_undecided,
+                has_libvirt_autostart: Added(message.has_libvirt_autostart),
                 unknown_element: message.unknown_element,
                 record: Added(optional(message.record, "record")?.map(Box::new)),
             }),

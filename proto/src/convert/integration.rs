@@ -11,7 +11,7 @@ use super::{Error, fixed, missing, name, number, plain_enum, required, sorted, s
 use crate::pb;
 use crate::pb::{integration_change as change, integration_event as event};
 
-plain_enum!(TargetKind { Webhook, Slack, Mail });
+plain_enum!(TargetKind { Webhook, Slack, Mail, Teams, GoogleChat });
 
 impl From<ApiToken> for pb::ApiToken {
     fn from(ApiToken { id, secret_hash, read_only, by, ends }: ApiToken) -> Self {

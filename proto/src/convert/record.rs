@@ -43,6 +43,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::Rule(id) => (66, id.as_str().into()),
         RecordKey::Finding(code) => (67, code.as_bytes().into()),
         RecordKey::EndedLogins(user) => (68, member_key(user)),
+        RecordKey::Incident(number) => (70, number.to_be_bytes().into()),
         RecordKey::KeyRotation => (69, Vec::new()),
         RecordKey::StateCopy((id, kind)) => (64, [&id.0[..], &[pb::StateKind::from(*kind) as u8]].concat()),
     }
@@ -82,6 +83,7 @@ impl From<Record> for pb::Record {
             Record::Rule(row) => Kind::Rule(row.into()),
             Record::Finding(row) => Kind::Finding(row.into()),
             Record::EndedLogins(row) => Kind::EndedLogins(row.into()),
+            Record::Incident(row) => Kind::Incident(row.into()),
             Record::KeyRotation(row) => Kind::KeyRotation(row.into()),
             Record::Forgotten(row) => Kind::Forgotten(row.into()),
         };
@@ -113,6 +115,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::Rule(row) => Self::Rule(required(Some(row), "rule")?),
             Kind::Finding(row) => Self::Finding(required(Some(row), "finding")?),
             Kind::EndedLogins(row) => Self::EndedLogins(required(Some(row), "ended_logins")?),
+            Kind::Incident(row) => Self::Incident(required(Some(row), "incident")?),
             Kind::KeyRotation(row) => Self::KeyRotation(required(Some(row), "key_rotation")?),
             Kind::Forgotten(row) => Self::Forgotten(required(Some(row), "forgotten")?),
         })

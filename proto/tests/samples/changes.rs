@@ -131,6 +131,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.push(Change::Host { host: host(), step: quorumfence_machine::HostStep::Declare });
     changes.extend(of_version_5());
     changes.extend(super::targets::changes());
+    changes.extend(super::incidents::changes());
     named(changes, change_name)
 }
 

@@ -11,6 +11,7 @@ pub(super) fn records(older: &[Record]) -> [Record; 2] {
     let notes = Added(GuestNotes {
         is_paused: true,
         is_undecided: true,
+        has_libvirt_autostart: Added(false),
         unknown_element: "pstore".into(),
         record: Added(None),
     });

@@ -33,6 +33,7 @@ names!(Record, RECORD_NAMES, record_name, {
     NotifyTarget => "notify_target",
     Finding => "finding",
     EndedLogins => "ended_logins",
+    Incident => "incident",
     KeyRotation => "key_rotation",
     StateCopy => "state_copy",
     Rule => "rule",
@@ -109,6 +110,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::guest_notes::restored(&records));
     records.push(super::fallbacks::host_with_evidence(&records));
     records.extend(super::targets::records(&records));
+    records.extend(super::incidents::records(&records));
     named(records, record_name)
 }
 

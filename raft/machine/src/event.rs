@@ -1,5 +1,7 @@
 //! Events: the changes that applied commands made. They form the cluster's ordered history and its audit trail.
 
+mod plain;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -240,6 +242,19 @@ impl Event {
             | Self::RecoveryChanged { .. }
             | Self::SegmentDeleted { .. } => None,
         }
+    }
+
+    /// Returns the guest or the server that the event is about.
+    pub fn guest(&self) -> Option<InstanceId> {
+        if let Self::InstanceRegistered { instance, .. }
+        | Self::EvacuationBegun { instance, .. }
+        | Self::InstanceEvacuated { instance, .. }
+        | Self::InstanceStays { instance, .. }
+        | Self::NotificationSettled { finding: Finding::Instance { instance, .. }, .. } = self
+        {
+            return Some(*instance);
+        }
+        self.unnamed_guest()
     }
 
     /// Returns the libvirt guest that the event is about, unless the event has the guest's name itself.

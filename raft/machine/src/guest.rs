@@ -71,7 +71,7 @@ pub struct GuestDetails {
     /// Its tag says that its state is not to be copied.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub refuses_copies: Added<bool>,
-    /// Fingerprint of the disks that it writes, if it is protected.
+    /// Fingerprint of the disks that it writes, if it is protected or runs.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub disks_digest: Added<Option<u64>>,
     /// The disks that it writes and that are not marked shareable. A network disk has its address as its path.
@@ -100,7 +100,10 @@ pub struct GuestNotes {
     pub is_undecided: bool,
     /// An element of its definition that names storage or state, and that the agent does not know. Empty if it has none.
     pub unknown_element: String,
-    /// The facts about its record, if it is protected.
+    /// It is not protected, and libvirt starts it when its host boots.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub has_libvirt_autostart: Added<bool>,
+    /// The facts about its record, if it is protected or runs.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub record: Added<Option<Box<RecordFacts>>>,
 }

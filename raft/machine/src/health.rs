@@ -10,6 +10,7 @@
 //! | 3 | `guests` | What is the matter with each guest right now? |
 //! | 4 | `checks` | Is anything set up in a way that would do harm, or weaken a fence? |
 //! | 5 | `triage` | Which findings follow from another, and which need a person by now? |
+//! | 6 | `present` | Which guests are down, why, and who takes the next step? |
 //!
 //! Invariant: a protected guest that would not be recovered has a finding that needs a person, is accepted, or has a
 //! deadline.
@@ -21,6 +22,7 @@ mod hosts;
 mod inputs;
 mod losses;
 mod names;
+pub mod present;
 mod remedy;
 mod triage;
 
@@ -41,6 +43,8 @@ use crate::{GuestProblem, InstanceId, ProblemKind, State};
 /// The result of [`health`].
 #[derive(Debug, Clone, Default)]
 pub struct Health {
+    /// What every view shows first.
+    pub present: present::Present,
     /// The present state of each guest that the log knows.
     pub guests: BTreeMap<InstanceId, GuestState>,
     /// The guests that have a problem now, worst first.
@@ -78,5 +82,6 @@ pub fn health(state: &State, inputs: &Inputs, plans: &LossPlans, history: &Histo
         let Subject::Guest { id, .. } = finding.subject else { continue };
         guest_problems.retain(|problem| problem.kind != ProblemKind::RunsTwice || problem.instance != id);
     }
-    Health { guests, guest_problems, assessment, findings, history }
+    let present = present::present(state, inputs, &guests, &findings);
+    Health { present, guests, guest_problems, assessment, findings, history }
 }

@@ -31,6 +31,10 @@ pub enum TargetKind {
     Slack,
     /// Mail through an SMTP server.
     Mail,
+    /// A workflow of Microsoft Teams.
+    Teams,
+    /// An incoming webhook of Google Chat.
+    GoogleChat,
 }
 
 /// A receiver of notifications.
@@ -121,6 +125,8 @@ impl TargetKind {
             Self::Webhook => "webhook",
             Self::Slack => "slack",
             Self::Mail => "mail",
+            Self::Teams => "teams",
+            Self::GoogleChat => "google-chat",
         }
     }
 }

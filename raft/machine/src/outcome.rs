@@ -181,6 +181,21 @@ impl fmt::Display for Refusal {
     }
 }
 
+impl Doubt {
+    /// Returns the rest of a sentence that begins with a fencing device.
+    pub(crate) fn of_device(self) -> &'static str {
+        match self {
+            Self::Timeout => "does not answer",
+            Self::Unreachable => "cannot be reached",
+            Self::Busy => "has no session free",
+            Self::Garbled => "gives an answer that cannot be understood",
+            Self::Ambiguous => "says neither on nor off",
+            Self::Internal => "cannot be asked, because its driver has failed",
+            Self::NoEffect => "has not switched in time",
+        }
+    }
+}
+
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {

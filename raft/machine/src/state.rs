@@ -17,6 +17,7 @@ mod fence;
 mod findings;
 mod guest;
 mod host;
+mod incidents;
 mod indexed;
 mod instance;
 mod integration;
@@ -62,6 +63,7 @@ use table::Table;
 
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
+use crate::incident::Incident;
 use crate::login::EndedLogins;
 use crate::protection::FindingRecord;
 use crate::{
@@ -100,6 +102,7 @@ pub struct State {
     findings: Table<String, FindingRecord>,
     ended_logins: Table<Actor, EndedLogins>,
     key_rotation: Table<(), crate::KeyRotation>,
+    incidents: Indexed<u64, Incident, incidents::Group>,
 }
 
 impl State {

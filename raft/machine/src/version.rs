@@ -40,6 +40,7 @@
 //! | 6 | votes of silence do not interrupt the first attempts of a read-only fence; storage heartbeats refute `confirm-dead` |
 //! | 6 | guests: pauses, unknown elements, protection that outlasts a lost tag; an event for a second start |
 //! | 6 | the Ceph clients of guests; drills are judged by cause and time; an agent's stop releases its lease |
+//! | 6 | guests' records and targets' answers; incidents; the start of an unprotected guest of a fenced host |
 
 mod change;
 mod guest;
@@ -142,6 +143,12 @@ impl Version {
     pub(crate) const CANCELS_FAILED_DRILLS: Self = Self(6);
     /// Targets say whether they could start a guest, records can be corrected, and recovered guests are announced.
     pub const ASKS_TARGETS: Self = Self(6);
+    /// From this one on incidents are records, and are announced; targets can be of Teams and Google Chat.
+    pub const RECORDS_INCIDENTS: Self = Self(6);
+    /// From this one on an operator can start an unprotected guest of a fenced host.
+    pub(crate) const STARTS_UNPROTECTED: Self = Self(6);
+    /// From this one on every controller knows that a login can have fewer rights than its user.
+    pub const LIMITS_LOGINS: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

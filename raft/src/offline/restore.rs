@@ -177,6 +177,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         | Record::Finding(_)
         | Record::EndedLogins(_)
         | Record::KeyRotation(_)
+        | Record::Incident(_)
         | Record::StateCopy(_)
         | Record::Forgotten(_)
         | Record::Segment(_)

@@ -84,17 +84,24 @@ impl Define {
         let client = &mut context.client;
         let request = self.guest.request(false);
         let guest: Instance = from_proto(rpc!(client.read, instance_export, request)?)?;
-        let Instance { name, owner, .. } = &guest;
+        let name = &guest.name;
         let definition = self.definition.trim().to_string();
         // The controller checks this again, except in a dry run.
         let removed = removed_paths(&guest.definition, &definition).map_err(|why| {
             let message = format!("{name} cannot get this definition: {why}. Begin with 'quorumfence instance export'");
             Failure::new(Exit::Usage, message)
         })?;
+        if !removed.is_empty() {
+            let paths = Vec::from_iter(removed.iter().map(String::as_str)).join(", ");
+            context
+                .confirm(name, &format!("{name} starts without {paths}. That can be added again only once it runs."))?;
+        }
         let replaces = guest.details.as_ref().map_or(0, |details| details.digest);
         let action = GuestAction::Correct(Box::new(Correction { definition, replaces, removed }));
         context.commit(Change::InstanceRequest { instance: guest.id, action }).await?;
-        context.done(format!("the cluster starts {name} with the new definition; the old one stays on {owner}"))
+        context.done(format!(
+            "the recovery of {name} goes on with the new definition; 'quorumfence status' shows whether it starts"
+        ))
     }
 }
 

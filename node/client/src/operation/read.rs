@@ -15,6 +15,7 @@ use crate::view::device::DeviceView;
 use crate::view::dry_run::DryRunReport;
 use crate::view::explanation::Explained;
 use crate::view::fence::FenceView;
+use crate::view::incident::IncidentView;
 use crate::view::instance::InstanceView;
 use crate::view::required_field;
 use crate::view::rule::RuleView;
@@ -96,6 +97,24 @@ pub async fn rules(client: &mut Client, local: bool) -> Result<Vec<RuleView>, Fa
 /// Returns every finding; `None` from a controller of release 0.2.0.
 pub async fn findings(client: &mut Client, local: bool) -> Result<Option<Vec<pb::ProtectionFinding>>, Failure> {
     stream(client, pb::ReadRequest { local }, async |mut stub, request| stub.finding_list(request).await).await
+}
+
+/// Returns the reports of all incidents, newest first, or of one.
+pub(crate) async fn incident_reports(
+    client: &mut Client,
+    number: Option<u64>,
+    local: bool,
+) -> Result<Vec<pb::IncidentReport>, Failure> {
+    let request = pb::IncidentRequest { local, number };
+    let reports = stream(client, request, async |mut stub, request| stub.incident_list(request).await).await?;
+    let why =
+        "the controller that answered is of an earlier release, which has incidents only in its console; upgrade it";
+    reports.ok_or_else(|| Failure::new(Exit::Failed, why))
+}
+
+/// Returns all incidents, newest first, or one with its events.
+pub async fn incidents(client: &mut Client, number: Option<u64>, local: bool) -> Result<Vec<IncidentView>, Failure> {
+    incident_reports(client, number, local).await?.into_iter().map(IncidentView::of).collect()
 }
 
 /// Adds their forecasts to instances. A controller of release 0.2.0 has none.

@@ -124,22 +124,8 @@ impl EventFilter {
 }
 
 /// Returns the instance that an event is about.
-#[expect(clippy::wildcard_enum_match_arm, reason = "most events are about no instance")]
 pub fn instance_of(event: &Event) -> Option<InstanceId> {
-    match event {
-        Event::InstanceRegistered { instance, .. }
-        | Event::InstanceMoved { instance, .. }
-        | Event::InstanceStray { instance, .. }
-        | Event::RecoveryPlanned { instance, .. }
-        | Event::StartRefused { instance, .. }
-        | Event::InstanceStarted { instance, .. }
-        | Event::EvacuationBegun { instance, .. }
-        | Event::InstanceEvacuated { instance, .. }
-        | Event::InstanceStays { instance, .. }
-        | Event::InstanceChanged { instance, .. }
-        | Event::NotificationSettled { finding: Finding::Instance { instance, .. }, .. } => Some(*instance),
-        _ => None,
-    }
+    event.guest()
 }
 
 /// Returns the hosts that an event is about.

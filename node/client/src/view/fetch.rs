@@ -1,5 +1,6 @@
 //! The views that need no argument, and how each is read. The command line and REST both use them.
 
+use quorumfence_machine::WallMillis;
 use quorumfence_proto::pb::{ReadRequest, ServersRequest};
 use quorumfence_raft::{Clock, SystemClock};
 
@@ -63,6 +64,24 @@ impl Fetch for super::finding::FindingView {
             None => status::earlier_findings(&read::status_with_members(client, local).await?)?,
         };
         Ok(findings.into_iter().map(Into::into).collect())
+    }
+}
+
+impl Fetch for super::incident::IncidentView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        read::incidents(client, None, local).await
+    }
+}
+
+impl Fetch for super::downtime::DowntimeView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        let mut incidents = Vec::new();
+        let mut now = WallMillis(0);
+        for report in read::incident_reports(client, None, local).await?.into_iter().rev() {
+            now = WallMillis(report.now_ms);
+            incidents.push(from_proto(super::required_field(report.incident)?)?);
+        }
+        Ok(Self::all(&incidents, now))
     }
 }
 

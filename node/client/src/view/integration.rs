@@ -54,7 +54,7 @@ impl Listed for ApiTokenView {
 #[serde(rename_all = "camelCase")]
 pub struct NotifyTargetView {
     pub name: String,
-    /// webhook, slack, mail or heartbeat.
+    /// webhook, slack, teams, google-chat, mail or heartbeat.
     pub protocol: &'static str,
     pub destination: String,
     /// Empty for all.
@@ -68,6 +68,9 @@ pub struct NotifyTargetView {
     /// The interval of a heartbeat.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub every_ms: Option<u64>,
+    /// The time between reminders, if one was set; 0 for none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeat_ms: Option<u64>,
 }
 
 /// What one recipient has refused.
@@ -101,6 +104,7 @@ impl NotifyTargetView {
             destination: target.destination,
             topics: Vec::from_iter(target.topics),
             pending: row.pending,
+            repeat_ms: row.repeat_ms,
             failure: row.failure,
         })
     }

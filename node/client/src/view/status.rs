@@ -13,6 +13,7 @@ use super::dash;
 use super::fence::FenceView;
 use super::finding::{AcceptanceView, FindingGroupView, grouped};
 use super::member::MemberView;
+use super::present::{OutageView, PresentView};
 use super::problem::HostProblemGroupView;
 use super::protection::ProtectionView;
 use super::server::ServersView;
@@ -29,6 +30,8 @@ const FENCES_SHOWN: usize = 10;
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusView {
+    /// Null from a controller of release 0.3.0 or earlier.
+    pub present: Option<PresentView>,
     /// Null from a controller of release 0.2.0.
     pub protection: Option<ProtectionView>,
     pub cluster: String,
@@ -134,6 +137,7 @@ impl StatusView {
             convert::list(reply.fences, "fences").map_err(|error| Failure::of(Exit::Failed, &error))?;
         let hosts = reply.hosts.unwrap_or_default();
         Ok(StatusView {
+            present: reply.protection.as_ref().and_then(|summary| summary.present.clone()).map(Into::into),
             protection: reply.protection.as_ref().map(Into::into),
             more_findings: reply.protection.map_or(0, |summary| summary.more),
             cluster: cluster.name,
@@ -228,6 +232,15 @@ fn server_line(ServersView { count, unprotected, in_error, .. }: &ServersView) -
     ("servers", format!("{count} in Nova, {unprotected} unprotected, {in_error} in ERROR{hint}"))
 }
 
+fn present_lines(status: &StatusView) -> String {
+    let Some(present) = &status.present else { return String::new() };
+    let mut details = String::from_iter(present.outages.iter().map(OutageView::text));
+    if details.is_empty() && !status.needs_person.is_empty() {
+        details = "  Something needs a person; see below.\n".into();
+    }
+    format!("{}\n{details}\n", present.headline)
+}
+
 /// Returns the status for people.
 pub fn text(status: &StatusView, format: Format) -> String {
     let armed = if status.armed { "armed" } else { "DISARMED: it monitors hosts but fences nothing" };
@@ -272,7 +285,7 @@ pub fn text(status: &StatusView, format: Format) -> String {
             ("laboratory", "YES: controllers can be paused by tests, and simulated hosts are accepted".into()),
         );
     }
-    let mut text = facts(&lines) + "\n" + &listing(format, &status.members);
+    let mut text = present_lines(status) + &facts(&lines) + "\n" + &listing(format, &status.members);
     if !status.fences.is_empty() {
         text += &("\n".to_string() + &listing(format, &status.fences[..shown.min(status.fences.len())]));
     }

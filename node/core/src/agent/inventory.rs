@@ -146,7 +146,8 @@ fn host_details<E: AgentEnvironment>(
     HostDetails { unguarded, results, bmc_address: Added((shared.bmc_address)()), ..offered }
 }
 
-fn row(domain: Domain) -> InstanceReport {
+fn row(mut domain: Domain) -> InstanceReport {
+    *domain.details.notes.has_libvirt_autostart = domain.autostart && !domain.ha_enabled;
     InstanceReport {
         id: domain.instance,
         name: domain.name,

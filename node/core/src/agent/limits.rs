@@ -27,7 +27,9 @@ const ITEM_BYTES: usize = 16;
 pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap<InstanceId, u64>) {
     // A newcomer is refused, and never takes the place of a guest that is protected already.
     let is_protected = |id| custody.guests.get(&id).is_some_and(|known| known.protected && !known.stale);
-    domains.sort_by_key(|domain| (!is_protected(domain.instance), !domain.state.is_here(), domain.instance));
+    domains.sort_by_key(|domain| {
+        (!is_protected(domain.instance), !domain.ha_enabled, !domain.state.is_here(), domain.instance)
+    });
     let (mut protected, mut bytes) = (0, 0);
     for domain in domains.iter_mut() {
         if domain.ha_enabled && protected >= GUESTS_MAX {
@@ -37,8 +39,8 @@ pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap
         }
         if bytes + size(domain) > DETAILS_BYTES_MAX {
             domain.details.exclusive_disks.clear();
-            // Those of a server of Nova. A protected guest that is this large was refused above.
-            domain.details.network_disks.clear();
+            // A protected guest that is this large was refused above.
+            drop_record(domain);
         }
         protected += usize::from(domain.ha_enabled);
         bytes += size(domain);
@@ -59,10 +61,18 @@ pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap
 fn refuse(domain: &mut Domain, why: String) {
     domain.ha_enabled = false;
     domain.details.notes.is_undecided = true;
-    domain.details.network_disks.clear();
-    domain.details.copied_state.clear();
-    *domain.details.notes.record = None;
-    (domain.details.problem, domain.details.files, domain.details.needs) = (why, Vec::new(), Vec::new());
+    domain.details.problem = why;
+    drop_record(domain);
+}
+
+fn drop_record(domain: &mut Domain) {
+    let details = &mut domain.details;
+    details.files.clear();
+    details.needs.clear();
+    details.network_disks.clear();
+    details.copied_state.clear();
+    *details.disks_digest = None;
+    *details.notes.record = None;
 }
 
 fn size(domain: &Domain) -> usize {

@@ -43,7 +43,7 @@ pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result
     Ok(row)
 }
 
-/// Describes a guest. Its migratable forms take libvirt long, and are asked for only if it is protected.
+/// Describes a guest. Its migratable forms take libvirt long, and are asked for only if it is protected or runs.
 pub(super) fn describe_with<E: From<Error>>(
     persistent: &str,
     live: Option<&str>,
@@ -56,20 +56,10 @@ pub(super) fn describe_with<E: From<Error>>(
     let guest = definition::read(domain)?;
 
     let mut problems = BTreeSet::new();
-    let stored = Protection::read(domain, &mut problems);
-    let running = live.map_or_else(|| stored.clone(), |live| Protection::read(live, &mut problems));
-    if stored.clone().unwrap_or_default() != running.clone().unwrap_or_default() {
-        problems.insert("its live and its persistent tag differ".into());
-    }
-    let mut protection = Protection::combine(stored.clone(), running);
-    if protection.enabled && live.is_some_and(|live| sources(live) != sources(domain)) {
-        problems.insert("it runs on other disks than its persistent definition names".into());
-    }
-    if protection.enabled && protection.heartbeat && definition::agent_channel(live.unwrap_or(domain)).is_none() {
-        problems.insert("a hang would go unnoticed: its heartbeat needs a channel to the QEMU guest agent".into());
-    }
-    let mut forms =
-        if protection.enabled { migratable()? } else { Migratable { persistent: persistent.into(), live: None } };
+    let (mut protection, stored) = protection_in_effect(domain, live, &mut problems);
+    // An operator may start an unprotected guest elsewhere after its host has died.
+    let has_record = protection.enabled || live.is_some_and(|live| !is_novas(live));
+    let mut forms = if has_record { migratable()? } else { Migratable { persistent: persistent.into(), live: None } };
     if protection != stored.unwrap_or_default() {
         forms.persistent = metadata::with_element(&forms.persistent, TAG_NAMESPACE, Some(&protection.element()))?;
     }
@@ -102,8 +92,8 @@ pub(super) fn describe_with<E: From<Error>>(
     };
     details.notes.is_undecided =
         !protection.enabled && !metadata::opts_out(domain) && !live.is_some_and(metadata::opts_out);
-    if protection.enabled {
-        add_record(&mut details, &record, live, host)?;
+    if has_record && !text.is_empty() {
+        add_record(&mut details, &record, live, host, protection.enabled)?;
     } else if let Some(live) = live.filter(|live| is_novas(*live)) {
         let disks = Needs::of(live, &guest, host).network_disks.into_iter();
         *details.network_disks = disks.filter(|disk| matches!(disk.store, Store::Ceph(_))).collect();
@@ -121,12 +111,34 @@ pub(super) fn describe_with<E: From<Error>>(
     })
 }
 
+/// Returns the tag that counts, and that of the persistent definition.
+fn protection_in_effect(
+    domain: Node<'_, '_>,
+    live: Option<Node<'_, '_>>,
+    problems: &mut BTreeSet<String>,
+) -> (Protection, Option<Protection>) {
+    let stored = Protection::read(domain, problems);
+    let running = live.map_or_else(|| stored.clone(), |live| Protection::read(live, problems));
+    if stored.clone().unwrap_or_default() != running.clone().unwrap_or_default() {
+        problems.insert("its live and its persistent tag differ".into());
+    }
+    let protection = Protection::combine(stored.clone(), running);
+    if protection.enabled && live.is_some_and(|live| sources(live) != sources(domain)) {
+        problems.insert("it runs on other disks than its persistent definition names".into());
+    }
+    if protection.enabled && protection.heartbeat && definition::agent_channel(live.unwrap_or(domain)).is_none() {
+        problems.insert("a hang would go unnoticed: its heartbeat needs a channel to the QEMU guest agent".into());
+    }
+    (protection, stored)
+}
+
 /// Adds what a start of the record needs. Only the plain live definition has the backing chains that libvirt has found.
 fn add_record(
     details: &mut GuestDetails,
     record: &Record,
     live: Option<Node<'_, '_>>,
     host: &HostView,
+    is_protected: bool,
 ) -> Result<(), Error> {
     let started = document_of_any_length(&record.started)?;
     let started = started.root_element();
@@ -142,7 +154,7 @@ fn add_record(
     *details.disks_digest = Some(disks_digest(started));
     let unknown = [Some(started), live].into_iter().flatten().find_map(unknown_elements::first);
     details.notes.unknown_element = unknown.unwrap_or_default();
-    if !*details.refuses_copies {
+    if is_protected && !*details.refuses_copies {
         *details.copied_state = copied_state(&Place::all(started, &guest), &details.files, host);
     }
 

@@ -1,9 +1,11 @@
 //! Web console: its routes. A page is a function from a snapshot to a [`page::Page`], which one template renders.
 
 mod advice;
+mod chart;
 mod cookies;
 mod form;
 mod forms;
+mod navigation;
 mod page;
 mod pages;
 pub(super) mod session;
@@ -22,8 +24,8 @@ use quorumfence_node_client::{Exit, Failure};
 
 use self::page::Page;
 use self::pages::{
-    PageRequest, cluster, events, findings, hosts, incidents, instances, locations, overview, readiness, rules,
-    segments,
+    PageRequest, cluster, downtime, events, findings, hosts, incidents, instances, locations, overview, readiness,
+    rules, segments,
 };
 use super::web::Web;
 
@@ -62,6 +64,9 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/incidents", page(incidents::list))
         .route("/incidents/{incident}", page(incidents::show))
         .route("/incidents/{incident}/report.md", get(incidents::export))
+        .route("/downtime", page(downtime::show))
+        .route("/downtime.csv", get(downtime::export))
+        .route("/new-host", post(submit::add_host))
         .route("/events", page(events::list))
         .route("/notifications", page(events::notifications))
         .route("/audit", page(events::audit))

@@ -36,6 +36,9 @@ fn of_cluster(api: &mut Api) {
     api.read("/status", "Show the cluster's status", reads::all::<view::status::StatusView>);
     api.read("/doctor", "Check whether it is safe to arm", reads::doctor);
     api.read("/whatif", "Show what would follow if hosts died", reads::what_if);
+    api.read("/incidents", "List incidents", reads::all::<view::incident::IncidentView>);
+    api.read("/incidents/{incident}", "Show an incident", reads::incident);
+    api.read("/downtime", "List each guest's downtime by month", reads::all::<view::downtime::DowntimeView>);
     api.read("/findings", "List findings", reads::all::<view::finding::FindingView>);
     api.change(PUT, "/findings/{code}/acceptance", "Accept a finding", findings::accept);
     api.change(DELETE, "/findings/{code}/acceptance", "Reopen a finding", findings::reopen);

@@ -154,7 +154,10 @@ fn record(announced: &mut BTreeMap<Key, String>, change: FindingChange) -> Optio
                 .filter_map(|subject| Some((subject.clone(), announced.remove(&(code.clone(), subject))?)));
             Some(FindingEvent::Ended { subjects: named.collect(), code })
         }
-        FindingChange::Accept { .. } | FindingChange::Reopen { .. } | FindingChange::QuorumRegained { .. } => None,
+        FindingChange::Accept { .. }
+        | FindingChange::Reopen { .. }
+        | FindingChange::QuorumRegained { .. }
+        | FindingChange::Incidents(_) => None,
     }
 }
 

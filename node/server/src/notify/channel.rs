@@ -6,21 +6,25 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::{NotifyTarget, WallMillis};
+use quorumfence_machine::{Millis, NotifyTarget, WallMillis};
 use quorumfence_node_pki::directory::ControllerDescription;
 use quorumfence_proto::pb::{ClearTarget, TargetKind};
 use reqwest::Url;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+use super::chat::Format;
 use super::mail::Relay;
 use super::message::Message;
-use super::web::{self, Endpoint};
+use super::web::Endpoint;
 
 const SIGNING_KEY_BYTES_MIN: usize = 16;
 
 /// The intervals of a dead man's switch, in milliseconds.
 const HEARTBEAT_INTERVALS: std::ops::RangeInclusive<u64> = 1000..=86_400_000;
+
+/// Often enough to reach the next person on call, and seldom enough to be read.
+const USUAL_REPEAT: Millis = Millis(3_600_000);
 
 /// Characters of a receiver's answer that are kept.
 const ANSWER_CHARS_MAX: usize = 200;
@@ -32,11 +36,13 @@ const OWN_CERTIFICATE: &str = "; its certificate is marked as a CA's, as 'openss
 pub(crate) struct Channel {
     url: Url,
     protocol: Protocol,
+    /// The time between reminders; `None` for none.
+    pub(super) repeat: Option<Millis>,
 }
 
 enum Protocol {
     Webhook { endpoint: Endpoint, key: String },
-    Slack(Endpoint),
+    Chat(Endpoint, Format),
     Heartbeat(Endpoint),
     Mail(Box<Relay>),
 }
@@ -104,11 +110,20 @@ impl Channel {
                 return Err(format!("a webhook needs a signing key of at least {SIGNING_KEY_BYTES_MIN} bytes"));
             }
             (TargetKind::Webhook, None) => Protocol::Webhook { endpoint: endpoint()?, key: target.secret.clone() },
-            (TargetKind::Slack, None) => Protocol::Slack(endpoint()?),
+            (TargetKind::Slack, None) => Protocol::Chat(endpoint()?, Format::for_slack_target(&url)),
+            (TargetKind::Teams, None) => Protocol::Chat(endpoint()?, Format::Teams),
+            (TargetKind::GoogleChat, None) => Protocol::Chat(endpoint()?, Format::GoogleChat),
             (TargetKind::Mail, None) => Protocol::Mail(Box::new(Relay::open(&url, &authorities, target)?)),
             (TargetKind::Unspecified, None) => return Err("the target has no protocol".into()),
         };
-        Ok(Self { url, protocol })
+        let repeat = match target.repeat_ms {
+            Some(_) if target.heartbeat_ms.is_some() => return Err("a heartbeat gets no reminders".into()),
+            None => Some(USUAL_REPEAT),
+            Some(0) => None,
+            Some(1..1000) => return Err("the time between reminders is at least a second, or 0 for none".into()),
+            Some(interval) => Some(Millis(interval)),
+        };
+        Ok(Self { url, protocol, repeat })
     }
 
     /// Returns the addresses of mail, and otherwise one empty name.
@@ -136,7 +151,7 @@ impl Channel {
     pub(super) fn fitting(&self, cluster: &str, messages: &[Message]) -> usize {
         match self.protocol {
             Protocol::Webhook { .. } => 1,
-            Protocol::Slack(_) => web::chat_text(cluster, messages).0,
+            Protocol::Chat(_, format) => format.text(cluster, messages).0,
             Protocol::Heartbeat(_) | Protocol::Mail(_) => messages.len(),
         }
     }
@@ -151,7 +166,7 @@ impl Channel {
     ) -> Result<(), Failure> {
         match &self.protocol {
             Protocol::Webhook { endpoint, key } => endpoint.send_event(key, from, &messages[0], now).await,
-            Protocol::Slack(endpoint) => endpoint.send_chat(&from.cluster_name, messages).await,
+            Protocol::Chat(endpoint, format) => endpoint.send_chat(format.body(&from.cluster_name, messages)).await,
             Protocol::Heartbeat(endpoint) => endpoint.send_heartbeat(from).await,
             Protocol::Mail(relay) => relay.send(from, recipient, messages).await,
         }
@@ -160,7 +175,10 @@ impl Channel {
 
 /// Returns a message as people read it.
 pub(super) fn line(message: &Message) -> String {
-    format!("{}: {}", message.topic, one_line(&message.text))
+    if message.is_about_incidents() {
+        return format!("{}: {}", message.topic, message.text);
+    }
+    format!("{}: {}", message.topic, one_line(message.plain_text.as_ref().unwrap_or(&message.text)))
 }
 
 pub(super) fn one_line(text: &str) -> String {

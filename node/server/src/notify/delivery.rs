@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::channel::{Channel, Failure, FailureKind};
-use super::message::{self, Message};
-use super::{INTERVAL, commit};
+use super::message::{self, Message, PERSON_NEEDED};
+use super::{INTERVAL, commit, incidents};
 use crate::service::Node;
 
 /// The pause after a failure doubles up to this.
@@ -142,6 +142,8 @@ struct Recipient<'a, E: Environment> {
     unlogged: watch::Receiver<Vec<(u64, Message)>>,
     /// The id of the last of those that needs no delivery.
     last_unlogged: Option<String>,
+    /// When it last heard of an incident that waits, or this leader began its deliveries.
+    reminded: Instant,
     pause: Duration,
     /// Errors that the receiver has answered in a row.
     errors: u32,
@@ -150,7 +152,16 @@ struct Recipient<'a, E: Environment> {
 impl<'a, E: Environment> Recipient<'a, E> {
     fn new(delivery: &'a Delivery<'a, E>, name: &'a str, unlogged: watch::Receiver<Vec<(u64, Message)>>) -> Self {
         let seen = delivery.progress.borrow()[name].cursor;
-        Self { delivery, name, seen, unlogged, last_unlogged: None, pause: INTERVAL, errors: 0 }
+        Self {
+            delivery,
+            name,
+            seen,
+            unlogged,
+            last_unlogged: None,
+            reminded: Instant::now(),
+            pause: INTERVAL,
+            errors: 0,
+        }
     }
 
     async fn run(mut self) {
@@ -177,7 +188,26 @@ impl<'a, E: Environment> Recipient<'a, E> {
         let next =
             kept.iter().position(|message| Some(&message.id) == self.last_unlogged.as_ref()).map_or(0, |last| last + 1);
         let wanted = kept.into_iter().skip(next).filter(|message| message::is_wanted(target, message.topic));
-        self.send_all(&Vec::from_iter(wanted.take(BATCH_MAX))).await
+        self.send_all(&Vec::from_iter(wanted.take(BATCH_MAX))).await?;
+        self.remind().await
+    }
+
+    /// Repeats the incidents that wait for a person, once the target's interval has passed. The log holds no reminder.
+    async fn remind(&mut self) -> Result<(), Failure> {
+        let Delivery { node, target, channel, .. } = self.delivery;
+        let Some(interval) = channel.repeat else { return Ok(()) };
+        if self.reminded.elapsed() < Duration::from(interval) || !message::is_wanted(target, PERSON_NEEDED) {
+            return Ok(());
+        }
+        let protection = node.assessor.latest();
+        let waiting = incidents::waiting(&protection);
+        // An announcement that this recipient has yet to get comes first.
+        if waiting.is_empty() || protection.state.last_event() > self.seen {
+            return Ok(());
+        }
+        let now = node.clock.wall();
+        let message = Message::new(PERSON_NEEDED, format!("reminder-{}", now.0), now, String::new());
+        self.send_all(&[message.with_news(&protection.state, &incidents::reminder(node, &protection, &waiting))]).await
     }
 
     /// Sends the messages in order, until one may only be tried later.
@@ -241,8 +271,12 @@ impl<'a, E: Environment> Recipient<'a, E> {
     /// Moves past messages that were accepted, or refused for good.
     fn settle(&mut self, part: &[Message], refusal: Option<Failure>) {
         let Some(last) = part.last() else { return };
+        if part.iter().any(|message| message.is_about_incidents() && message.topic == PERSON_NEEDED) {
+            self.reminded = Instant::now();
+        }
         match last.sequence {
             Some(sequence) => self.seen = sequence,
+            None if last.is_about_incidents() => {}
             None => self.last_unlogged = Some(last.id.clone()),
         }
         (self.pause, self.errors) = (INTERVAL, 0);

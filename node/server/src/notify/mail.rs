@@ -16,12 +16,15 @@ use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
-use super::channel::{Failure, FailureKind, line, one_line};
+use super::channel::{Failure, FailureKind, line, one_line, shortened};
 use super::message::{Message, TOPICS};
 use crate::service::view::instant;
 
 /// A server may take ten minutes to accept a mail (RFC 5321, 4.5.3.2). A client that gives up earlier sends copies.
 const TIMEOUT: Duration = Duration::from_secs(660);
+
+/// The body has the whole line.
+const SUBJECT_CHARS_MAX: usize = 150;
 
 pub(super) struct Relay {
     server: AsyncSmtpTransport<Tokio1Executor>,
@@ -29,9 +32,17 @@ pub(super) struct Relay {
     to: Vec<Mailbox>,
 }
 
-/// Returns this machine's name for the greeting.
-fn own_name() -> ClientId {
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+/// Returns this machine's name for the greeting. Many servers refuse one without a domain.
+fn own_name(sender: &Mailbox) -> ClientId {
+    let mut name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    if !name.contains('.') {
+        let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+        let mut aliases = hosts.lines().filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace);
+        name = match aliases.find(|alias| alias.starts_with(&format!("{name}."))) {
+            Some(full) => full.into(),
+            None => format!("{name}.{}", sender.email.domain()),
+        };
+    }
     let is_valid = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
     if is_valid { ClientId::Domain(name) } else { ClientId::default() }
 }
@@ -54,21 +65,22 @@ impl Relay {
             "smtp" => return Err("smtp:// would send the password in clear; use smtp+starttls:// or smtps://".into()),
             _ => return Err("the URL must begin with smtp+starttls://, smtps:// or smtp://".into()),
         };
+        let mailbox = |text: &String| text.parse::<Mailbox>().map_err(|_| format!("{text:?} is no mail address"));
+        let from = mailbox(&target.from)?;
         let mut server = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host)
             .port(url.port().unwrap_or(port))
             .tls(tls)
-            .hello_name(own_name());
+            .hello_name(own_name(&from));
         if target.user.is_empty() != target.secret.is_empty() {
             return Err("an SMTP login needs both a user and a password".into());
         } else if !target.user.is_empty() {
             server = server.credentials(Credentials::new(target.user.clone(), target.secret.clone()));
         }
-        let mailbox = |text: &String| text.parse::<Mailbox>().map_err(|_| format!("{text:?} is no mail address"));
         let to = target.to.iter().map(mailbox).collect::<Result<Vec<_>, _>>()?;
         if to.is_empty() {
             return Err("mail needs a recipient".into());
         }
-        Ok(Self { server: server.build(), from: mailbox(&target.from)?, to })
+        Ok(Self { server: server.build(), from, to })
     }
 
     /// Returns each address once, in the order in which they were given.
@@ -103,7 +115,12 @@ impl Relay {
     ) -> Result<lettre::Message, lettre::error::Error> {
         let cluster = &from.cluster_name;
         let urgent = all.iter().min_by_key(|message| TOPICS.iter().position(|topic| *topic == message.topic));
-        let about = urgent.map(|message| {
+        // Only a double run is more urgent than the latest word about an incident.
+        let double_run = urgent.filter(|message| message.topic == TOPICS[0]);
+        let about = double_run.or(all.iter().rfind(|message| message.is_about_incidents())).or(urgent).map(|message| {
+            if message.is_about_incidents() {
+                return shortened(line(message).lines().next().unwrap_or_default(), SUBJECT_CHARS_MAX);
+            }
             let subject =
                 [&message.instance_name, &message.instance, &message.host].into_iter().find_map(Option::as_deref);
             one_line(format!("{} {}", message.topic, subject.unwrap_or_default()).trim_end())
@@ -111,7 +128,11 @@ impl Relay {
         let more = if all.len() > 1 { format!(" and {} more", all.len() - 1) } else { String::new() };
         let mail =
             self.to.iter().fold(lettre::Message::builder().from(self.from.clone()), |mail, to| mail.to(to.clone()));
-        let body: String = all.iter().map(|message| format!("{} {}\n", instant(message.time), line(message))).collect();
+        let mut body = String::new();
+        for message in all {
+            body += &format!("{} {}\n", instant(message.time), line(message));
+            body.extend(message.link.iter().map(|link| format!("  {link}\n")));
+        }
         let subject = format!("[quorumfence {cluster}] {}{more}", about.unwrap_or_default());
         // A mail that a new leader repeats has the same id, and mail stores drop it.
         let hash = all
@@ -124,12 +145,16 @@ impl Relay {
     }
 }
 
-/// A refused login or relay is no reason to give a mail up: it is sent once the target or the server is corrected.
+/// A mail is given up only if the server clearly refuses its recipient or its content. The same codes also refuse a
+/// relay, a sender or a greeting, and that mail is sent once the target or the server is corrected.
 fn kind(code: u16, words: &str) -> FailureKind {
+    let is_about_mail = ["5.1.1", "5.1.3", "5.1.6", "5.2.1", "5.6."].iter().any(|status| words.starts_with(status));
+    let is_about_setup = ["relay", "sender"].iter().any(|word| words.to_lowercase().contains(word));
     match code {
         _ if words.starts_with("5.7.") => FailureKind::Error,
         552 => FailureKind::TooLarge,
-        550 | 551 | 553 | 554 | 556 => FailureKind::Refused,
+        550 | 551 | 553 | 554 | 556 if is_about_mail && !is_about_setup => FailureKind::Refused,
+        550 | 551 | 553 | 554 | 556 => FailureKind::Error,
         _ => FailureKind::Later(Duration::ZERO),
     }
 }

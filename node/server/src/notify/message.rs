@@ -3,15 +3,20 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorumfence_machine::incident::{IncidentNews, IncidentPhase};
 use quorumfence_machine::protection::{Code, FindingEvent, Scope};
 use quorumfence_machine::{
     Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent, NotifyTarget,
-    PolicyEvent, Proof, RestartEnding, State, Stay, Version, WallMillis,
+    PolicyEvent, Proof, RestartEnding, State, Stay, TargetKind, Version, WallMillis,
 };
 use serde::Serialize;
 
+use super::steps::Steps;
 use crate::service::view::event_filter::{EventTopic, hosts_of, instance_of, topic_of};
+use crate::service::view::incident::AffectedGuestView;
 
+const INCIDENT_BEGAN: &str = "incident.began";
+const INCIDENT_ENDED: &str = "incident.ended";
 const HOST_DOWN: &str = "host.down";
 const HOST_FENCED: &str = "host.fenced";
 const HOST_UP: &str = "host.up";
@@ -19,7 +24,7 @@ const EVACUATED: &str = "instance.evacuated";
 const RESTARTED: &str = "instance.restarted";
 const PARKED: &str = "instance.parked";
 const DOUBLE_RUN: &str = "instance.double_run";
-const PERSON_NEEDED: &str = "person.needed";
+pub(super) const PERSON_NEEDED: &str = "person.needed";
 const RESOLVED: &str = "person.resolved";
 const DISARMED: &str = "cluster.disarmed";
 const ARMED: &str = "cluster.armed";
@@ -28,10 +33,12 @@ const HA_ON: &str = "ha.on";
 const QUORUM_REGAINED: &str = "quorum.regained";
 
 /// What a target can subscribe to, most urgent first.
-pub(crate) const TOPICS: [&str; 14] = [
+pub(crate) const TOPICS: [&str; 16] = [
     DOUBLE_RUN,
     PERSON_NEEDED,
+    INCIDENT_BEGAN,
     PARKED,
+    INCIDENT_ENDED,
     HOST_DOWN,
     HOST_FENCED,
     QUORUM_REGAINED,
@@ -66,6 +73,21 @@ pub(crate) struct Message {
     pub(super) instance_name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     finding: Option<About>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    incidents: Option<Vec<AboutIncident>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) link: Option<String>,
+    /// The text for chats and mail, where that differs.
+    #[serde(skip)]
+    pub(super) plain_text: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+struct AboutIncident {
+    number: u64,
+    host: String,
+    cause: &'static str,
+    guests: Vec<AffectedGuestView>,
 }
 
 /// The findings that have begun or ended.
@@ -78,7 +100,44 @@ struct About {
 
 impl Message {
     pub(crate) fn new(topic: &'static str, id: String, time: WallMillis, text: String) -> Self {
-        Self { topic, id, time, sequence: None, text, host: None, instance: None, instance_name: None, finding: None }
+        Self {
+            topic,
+            id,
+            time,
+            sequence: None,
+            text,
+            host: None,
+            instance: None,
+            instance_name: None,
+            finding: None,
+            incidents: None,
+            link: None,
+            plain_text: None,
+        }
+    }
+
+    /// Makes this a message about incidents. Their guests are shown as they were at its time.
+    pub(super) fn with_news(self, state: &State, news: &IncidentNews) -> Self {
+        let mut incidents = Vec::new();
+        for mut incident in news.incidents.iter().filter_map(|number| state.incident(*number)).cloned() {
+            for guest in incident.guests.values_mut() {
+                guest.end.take_if(|(at, _)| *at > self.time && news.phase != IncidentPhase::Ended);
+            }
+            let guests = AffectedGuestView::all(&incident, self.time);
+            incidents.push(AboutIncident {
+                number: incident.number,
+                host: incident.host.into(),
+                cause: incident.cause.name(),
+                guests,
+            });
+        }
+        let link = if news.link.is_empty() { None } else { Some(news.link.clone()) };
+        let host = incidents.first().map(|first| first.host.clone());
+        Self { text: news.text.clone(), host, incidents: Some(incidents), link, ..self }
+    }
+
+    pub(super) fn is_about_incidents(&self) -> bool {
+        self.incidents.is_some()
     }
 
     /// Returns an announcement that is not in the log.
@@ -105,7 +164,7 @@ impl Message {
         Self { finding: Some(About { code: code.clone(), subjects, runbook: known.map(Code::runbook) }), ..self }
     }
 
-    fn of(topic: &'static str, record: &EventRecord) -> Self {
+    fn of(state: &State, topic: &'static str, record: &EventRecord) -> Self {
         let host = hosts_of(&record.event).into_iter().flatten().next().map(ToString::to_string);
         let advice = match (topic, &host) {
             (PERSON_NEEDED | DOUBLE_RUN | PARKED, Some(host)) => format!(". See 'quorumfence explain host {host}'."),
@@ -118,9 +177,11 @@ impl Message {
             instance: instance_of(&record.event).map(|id| id.to_string()),
             instance_name: record.instance_name.clone().into_set(),
             host,
+            plain_text: Some(record.plain_message() + &advice),
             ..Self::new(topic, id, record.wall, record.message() + &advice)
         };
-        if let Event::FindingChanged(event) = &record.event { message.about(event) } else { message }
+        let Event::FindingChanged(event) = &record.event else { return message };
+        if let FindingEvent::Incidents(news) = event { message.with_news(state, news) } else { message.about(event) }
     }
 }
 
@@ -131,7 +192,7 @@ pub(super) fn is_wanted(target: &NotifyTarget, topic: &str) -> bool {
 }
 
 /// Returns whether a Nova server that stays on a dead host should have moved.
-pub(crate) fn is_unwanted(why: Stay) -> bool {
+fn is_unwanted(why: Stay) -> bool {
     !matches!(why, Stay::OptedOut | Stay::NotOptedIn | Stay::Deleted | Stay::HostIsBack)
 }
 
@@ -140,6 +201,8 @@ pub(crate) fn pending(state: &State, target: &NotifyTarget, cursor: u64, most: u
     let (mut messages, mut through) = (Vec::new(), cursor);
     let kept = || state.events_from(0).map(|record| (record.sequence, &record.event));
     let changes = LazyCell::new(|| BTreeMap::from_iter(outages(kept()).into_iter().chain(switches(kept()))));
+    let skips_steps = target.kind != TargetKind::Webhook && target.topics.is_empty();
+    let steps = LazyCell::new(|| Steps::after(state, cursor));
     for record in state.events_from(cursor + 1) {
         if messages.len() >= most {
             break;
@@ -154,8 +217,12 @@ pub(crate) fn pending(state: &State, target: &NotifyTarget, cursor: u64, most: u
             });
         }
         let usual = topic(state, &record.event, || changes.get(&record.sequence).copied());
-        let topic = usual.into_iter().chain(second_topic(&record.event)).find(|topic| is_wanted(target, topic));
-        messages.extend(topic.map(|topic| Message::of(topic, record)));
+        let topic = usual.into_iter().chain(other_topics(&record.event)).find(|topic| is_wanted(target, topic));
+        if let Some(topic) = topic
+            && !(skips_steps && steps.contains(record))
+        {
+            messages.push(Message::of(state, topic, record));
+        }
         through = record.sequence;
     }
     (messages, through)
@@ -194,16 +261,33 @@ fn topic(state: &State, event: &Event, by_history: impl Fn() -> Option<&'static 
     })
 }
 
-/// A second copy that looked like a live migration has only its finding, so that goes to those who ask for double runs.
-fn second_topic(event: &Event) -> Option<&'static str> {
-    let Event::FindingChanged(FindingEvent::Began { code, .. }) = event else { return None };
-    if code == Code::RunsTwice.name() { Some(DOUBLE_RUN) } else { None }
+/// Returns the topics under which an event goes to a target that has not chosen its usual one.
+fn other_topics(event: &Event) -> Vec<&'static str> {
+    let mut topics = Vec::new();
+    // A second copy that looked like a live migration has only its finding.
+    if matches!(event, Event::FindingChanged(FindingEvent::Began { code, .. }) if code == Code::RunsTwice.name()) {
+        topics.push(DOUBLE_RUN);
+    }
+    if let Event::FindingChanged(FindingEvent::Incidents(news)) = event {
+        if news.is_first {
+            topics.push(INCIDENT_BEGAN);
+        }
+        if news.has_waited && news.phase == IncidentPhase::Ended {
+            topics.push(RESOLVED);
+        }
+    }
+    topics
 }
 
 fn finding_topic(event: &FindingEvent) -> Option<&'static str> {
     match event {
         FindingEvent::Began { .. } => Some(PERSON_NEEDED),
         FindingEvent::Ended { .. } => Some(RESOLVED),
+        FindingEvent::Incidents(news) => Some(match news.phase {
+            IncidentPhase::Working => INCIDENT_BEGAN,
+            IncidentPhase::Waiting => PERSON_NEEDED,
+            IncidentPhase::Ended => INCIDENT_ENDED,
+        }),
         FindingEvent::QuorumRegained { .. } => Some(QUORUM_REGAINED),
         FindingEvent::Accepted { .. } | FindingEvent::Reopened { .. } => None,
     }

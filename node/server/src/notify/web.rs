@@ -13,7 +13,7 @@ use rustls::pki_types::CertificateDer;
 use serde_json::json;
 use sha2::Sha256;
 
-use super::channel::{Failure, FailureKind, line, shortened};
+use super::channel::{Failure, FailureKind};
 use super::message::Message;
 use crate::net::client;
 use crate::net::https::with_causes;
@@ -21,9 +21,6 @@ use crate::service::view::instant;
 
 /// A longer `Retry-After` is taken for a mistake.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
-
-/// Discord takes 2,000 characters, the least of the services that copy Slack's webhooks.
-const CHAT_CHARS_MAX: usize = 1900;
 
 /// A part of a URL that is this long may be a secret.
 const SECRET_CHARS_MIN: usize = 8;
@@ -75,8 +72,7 @@ impl Endpoint {
         self.send(request).await
     }
 
-    pub(super) async fn send_chat(&self, cluster: &str, messages: &[Message]) -> Result<(), Failure> {
-        let body = json!({ "text": chat_text(cluster, messages).1, "mrkdwn": false });
+    pub(super) async fn send_chat(&self, body: serde_json::Value) -> Result<(), Failure> {
         self.send(self.post("application/json", body.to_string())).await
     }
 
@@ -139,26 +135,6 @@ fn standard_key(key: &str) -> Vec<u8> {
     key.strip_prefix("whsec_").and_then(|encoded| STANDARD.decode(encoded).ok()).unwrap_or_else(|| key.into())
 }
 
-/// Returns how many of the messages fit into one chat message, and its text. One that does not fit alone is shortened.
-pub(super) fn chat_text(cluster: &str, messages: &[Message]) -> (usize, String) {
-    let (mut lines, mut length) = (Vec::new(), 0);
-    for message in messages {
-        let line = shortened(&escaped(&format!("[{cluster}] {}", line(message))), CHAT_CHARS_MAX);
-        length += line.chars().count() + usize::from(!lines.is_empty());
-        if length > CHAT_CHARS_MAX {
-            break;
-        }
-        lines.push(line);
-    }
-    (lines.len(), lines.join("\n"))
-}
-
-/// Escapes Slack's control characters. Zero-width spaces break the mentions and links of services that read Markdown.
-fn escaped(text: &str) -> String {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    text.replace('@', "@\u{200b}").replace("](", "]\u{200b}(")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,16 +145,6 @@ mod tests {
         let seconds = |text| retry_after(text, now).map(|wait| wait.as_secs());
         let texts = ["30", "Fri, 01 May 2026 14:02:00 GMT", "Fri, 01 May 2026 13:00:00 GMT", "999999999", "soon"];
         assert_eq!(texts.map(seconds), [Some(30), Some(120), Some(0), Some(3600), None]);
-    }
-
-    #[test]
-    fn a_chat_message_holds_what_fits_and_at_least_one() {
-        let message = |length| Message::new("test", String::new(), WallMillis(0), "é".repeat(length));
-        let of = |lengths: &[usize]| {
-            let (count, text) = chat_text("c", &Vec::from_iter(lengths.iter().copied().map(message)));
-            (count, text.chars().count() <= CHAT_CHARS_MAX)
-        };
-        assert_eq!([of(&[900, 900, 900]), of(&[5000, 1]), of(&[1, 5000])], [(2, true), (1, true), (1, true)]);
     }
 
     #[test]

@@ -34,6 +34,9 @@ pub(crate) const LINK_LIFE: Millis = Millis(10 * 60_000);
 /// One shift.
 const SESSION_LIFE: Millis = Millis(8 * 3_600_000);
 
+/// The longest login of a screen on a wall.
+const READ_ONLY_LIFE_MAX: Millis = Millis(90 * 86_400_000);
+
 /// A login or a logout does not wait longer for a quorum.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -59,6 +62,8 @@ pub struct Logins {
 pub(crate) enum Basis {
     /// A certificate that expires at this time.
     Certificate(WallMillis),
+    /// Such a certificate, for a login that can change nothing and lasts this long.
+    ReadOnly(WallMillis, Millis),
     /// The role of a group of single sign-on.
     Group(Grant),
 }
@@ -122,18 +127,47 @@ struct Ticket {
     only_at: Option<String>,
     #[serde(rename = "g", default, skip_serializing_if = "Option::is_none")]
     grant: Option<Grant>,
+    /// How long the session lasts, if it can change nothing.
+    #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
+    read_only_for: Option<Millis>,
 }
 
 /// Returns a one-time link for the holder of a certificate.
 pub fn link<E: Environment>(node: &Node<E>, claims: &CertClaims) -> Result<pb::ConsoleLoginReply, Error> {
     Caller::Peer(claims.peer.clone()).authorize_read()?;
+    link_with(node, claims, Basis::Certificate)
+}
+
+/// Returns a one-time link for a login that can change nothing, and may last for weeks.
+pub(crate) fn read_only_link<E: Environment>(
+    node: &Node<E>,
+    claims: &CertClaims,
+    request: &pb::ReadOnlyLoginRequest,
+) -> Result<pb::ConsoleLoginReply, Error> {
+    Caller::Peer(claims.peer.clone()).authorize_read()?;
+    let lasts = Millis(request.lasts_ms);
+    if lasts > READ_ONLY_LIFE_MAX {
+        return Err(Error::InvalidArgument("a login lasts for at most 90 days".into()));
+    }
+    // A controller of an earlier release would give the login all of its user's rights.
+    if node.controller.replica().version() < Version::LIMITS_LOGINS {
+        return Err(Rejected::NeedsVersion(Version::LIMITS_LOGINS).into());
+    }
+    link_with(node, claims, |limit| Basis::ReadOnly(limit, lasts))
+}
+
+fn link_with<E: Environment>(
+    node: &Node<E>,
+    claims: &CertClaims,
+    basis: impl Fn(WallMillis) -> Basis,
+) -> Result<pb::ConsoleLoginReply, Error> {
     let logins = node.console.borrow().clone().ok_or_else(|| {
         Error::FailedPrecondition("it serves no console; set console_listen in its configuration, and reload it; its log says why a reload failed".into())
     })?;
     let user = User { peer: claims.peer.clone(), as_of: Some(claims.as_of) };
     let since_epoch = claims.validity.ends.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let limit = WallMillis(since_epoch.as_secs().saturating_mul(1000));
-    let link = logins.issue(Purpose::Link, &user, Basis::Certificate(limit), is_shared(node), SystemClock.wall());
+    let link = logins.issue(Purpose::Link, &user, basis(limit), is_shared(node), SystemClock.wall());
     Ok(pb::ConsoleLoginReply { url: format!("{}/login/{link}", logins.url), valid_ms: LINK_LIFE.0 })
 }
 
@@ -213,11 +247,12 @@ impl Logins {
     }
 
     fn issue(&self, purpose: Purpose, user: &User, basis: Basis, is_shared: bool, now: WallMillis) -> String {
-        let life = if matches!(purpose, Purpose::Link) { LINK_LIFE } else { SESSION_LIFE };
-        let (limit, grant) = match basis {
-            Basis::Certificate(expires) => (expires, None),
-            Basis::Group(grant) => (WallMillis(u64::MAX), Some(grant)),
+        let (limit, grant, read_only_for) = match basis {
+            Basis::Certificate(expires) => (expires, None, None),
+            Basis::ReadOnly(expires, lasts) => (expires, None, Some(lasts)),
+            Basis::Group(grant) => (WallMillis(u64::MAX), Some(grant), None),
         };
+        let life = if matches!(purpose, Purpose::Link) { LINK_LIFE } else { read_only_for.unwrap_or(SESSION_LIFE) };
         let ticket = Ticket {
             id: hex::encode(random_id()),
             user: user.peer.clone().into(),
@@ -226,6 +261,7 @@ impl Logins {
             limit,
             only_at: (!is_shared).then(|| self.instance.clone()),
             grant,
+            read_only_for,
         };
         self.seal.sign(purpose, &ticket)
     }
@@ -292,12 +328,21 @@ impl Logins {
     ) -> Result<(User, String), Refusal> {
         let ticket = self.check(Purpose::Link, link, log, now)?;
         let user = ticket.user();
-        let session = self.begin(&user, ticket.end()?, Basis::Certificate(ticket.limit), log, now).await?;
+        let basis = match ticket.read_only_for {
+            Some(lasts) => Basis::ReadOnly(ticket.limit, lasts),
+            None => Basis::Certificate(ticket.limit),
+        };
+        let session = self.begin(&user, ticket.end()?, basis, log, now).await?;
         Ok((user, session))
     }
 
     pub(crate) fn user(&self, session: &str, log: Option<&dyn LoginLog>, now: WallMillis) -> Result<User, Refusal> {
         self.check(Purpose::Session, session, log, now).map(|ticket| ticket.user())
+    }
+
+    /// Returns how long a session lasts, if it can change nothing whatever the role of its user.
+    pub(crate) fn read_only_for(&self, session: &str) -> Option<Millis> {
+        self.seal.open::<Ticket>(Purpose::Session, session)?.read_only_for
     }
 
     pub(crate) async fn log_out(&self, session: &str, log: Option<&dyn LoginLog>, now: WallMillis) -> Recorded {

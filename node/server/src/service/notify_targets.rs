@@ -46,7 +46,7 @@ pub(super) fn differences<E: Environment>(
     let Some(old) = stored(node, &new.id) else { return Ok(vec![format!("sends to {}", new.destination)]) };
     let moved = (old.destination != new.destination).then(|| format!("sends to {}", new.destination));
     let resealed =
-        (opened(&node.cluster_key, &old) != Some(clear)).then(|| "its URL, account or secret changes".into());
+        (opened(&node.cluster_key, &old) != Some(clear)).then(|| "its URL, account, secret or interval changes".into());
     let topics = if new.topics.is_empty() { "all".into() } else { Vec::from_iter(new.topics.clone()).join(", ") };
     Ok(moved.or(resealed).into_iter().chain((old.topics != new.topics).then(|| format!("topics: {topics}"))).collect())
 }
@@ -102,6 +102,8 @@ pub async fn list<E: Environment>(
     let mut targets = node.controller.replica().read(reports);
     for row in &mut targets {
         let id = row.target.as_ref().map(|target| target.id.as_str());
+        let clear = id.and_then(|id| opened(&node.cluster_key, &stored(node, &id.parse().ok()?)?));
+        row.repeat_ms = clear.and_then(|clear| clear.repeat_ms);
         row.failure = failures.iter().find(|(name, _)| Some(name.as_str()) == id).map(|(_, why)| why.clone());
     }
     Ok(pb::NotifyListReply { targets })
@@ -113,6 +115,7 @@ pub(crate) fn reports(state: &State) -> Vec<pb::notify_list_reply::Target> {
         pending: u32::try_from(message::pending(state, target, target.cursor, usize::MAX).0.len()).unwrap_or(u32::MAX),
         target: Some(NotifyTarget { sealed: Vec::new(), ..target.clone() }.into()),
         failure: None,
+        repeat_ms: None,
     };
     state.notify_targets().map(report).collect()
 }

@@ -167,6 +167,7 @@ impl Protection {
             not_opted_in: self.health.assessment.not_opted_in,
             findings,
             more,
+            present: Some((&self.health).into()),
             needs_person: Some(self.health.needs_person()),
         }
     }
@@ -209,7 +210,11 @@ pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>) {
     join4(assessing, observe::follow(&node), plans::follow(&node), secrets::follow(&node)).await;
 }
 
-async fn read<E: Environment>(node: &Node<E>, caller: &Caller, local: bool) -> Result<Arc<Protection>, Error> {
+pub(super) async fn read<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    local: bool,
+) -> Result<Arc<Protection>, Error> {
     caller.authorize_read()?;
     node.read_barrier(local).await?;
     Protection::now(node).await

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::{
-    ControllerId, Host, HostId, Instance, LogIndex, Millis, NotifyTarget, Report, State, WallMillis,
-};
+use quorumfence_machine::{ControllerId, Host, HostId, Instance, NotifyTarget, Report, State, WallMillis};
 use quorumfence_node_core::controller::HostHealth;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
@@ -17,7 +15,7 @@ use tokio::time::timeout;
 
 use super::protection::Protection;
 use super::servers::{Listing, Server};
-use super::{Node, hosts, incidents, instances, members, notify_targets, servers};
+use super::{Node, hosts, instances, members, notify_targets, servers};
 
 /// A quorum that has not confirmed the state within this time counts as lost.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,8 +34,6 @@ pub struct Snapshot {
     pub(crate) taken: WallMillis,
     pub(crate) members: Vec<pb::Member>,
     pub(crate) health: BTreeMap<HostId, HostHealth>,
-    /// How long each lost host had been silent here, by the entry that found it lost.
-    pub(crate) silences: BTreeMap<(LogIndex, HostId), Millis>,
     report: Arc<Report>,
     pub(crate) hypervisors_down: BTreeSet<HostId>,
     key: ClusterKey,
@@ -71,7 +67,6 @@ impl Snapshot {
             leader: replica.status().leader.map(|leader| leader.id).filter(|_| !is_stale),
             taken: node.clock.wall(),
             members: members::reports(node),
-            silences: incidents::silences(&node.controller.timeline_from(0)),
             report,
             hypervisors_down: node.controller.hypervisors_down(),
             key: node.cluster_key.clone(),

@@ -330,5 +330,5 @@ words! {
 
 words! {
     /// How notifications are sent.
-    Protocol { Webhook = "webhook", Slack = "slack", Mail = "mail", Heartbeat = "heartbeat" }
+    Protocol { Webhook = "webhook", Slack = "slack", Mail = "mail", Heartbeat = "heartbeat", Teams = "teams", GoogleChat = "google-chat" }
 }

@@ -1,9 +1,10 @@
 //! `quorumfence console`
 
-use quorumfence_machine::ControllerId;
+use quorumfence_machine::{ControllerId, Millis};
+use quorumfence_node_client::client::Stub;
 use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::{self, Printed};
-use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_client::{Exit, Failure, duration};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
@@ -17,6 +18,9 @@ pub enum Verb {
         /// The controller whose console to open [default: the first that serves one].
         #[arg(long)]
         controller: Option<ControllerId>,
+        /// For a screen on a wall: the login can change nothing, and lasts this long, up to 90d.
+        #[arg(long, value_name = "TIME", value_parser = duration::millis)]
+        read_only_for: Option<Millis>,
     },
 }
 
@@ -34,7 +38,7 @@ impl Printed for Link {
 
 impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
-        let Self::Login { controller } = self;
+        let Self::Login { controller, read_only_for } = self;
         let mut client = globals.client()?;
         // The context file may be older than a controller. The local read needs no quorum.
         let members = read::members(&mut client, true).await?;
@@ -42,7 +46,13 @@ impl Verb {
         let all = members.iter().filter_map(|member| Some(ControllerId(member.peer.as_ref()?.id)));
         let mut causes = Vec::new();
         for id in controller.map_or_else(|| Vec::from_iter(all), |id| vec![id]) {
-            match client.ask(id, |mut stub| async move { stub.console_login(pb::Unit {}).await }).await {
+            let ask = |mut stub: Stub| async move {
+                match read_only_for {
+                    None => stub.console_login(pb::Unit {}).await,
+                    Some(Millis(lasts_ms)) => stub.read_only_login(pb::ReadOnlyLoginRequest { lasts_ms }).await,
+                }
+            };
+            match client.ask(id, ask).await {
                 Ok(pb::ConsoleLoginReply { url, valid_ms }) => {
                     let link = Link { controller: id, url, valid_ms };
                     return output::print_line(globals.output, &link, |link| format!("{}\n", link.url));

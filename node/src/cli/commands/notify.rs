@@ -39,7 +39,7 @@ pub enum Verb {
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("address").required(true))]
 #[command(
-    after_help = "Topics: host.down, host.fenced, host.up, instance.evacuated, instance.restarted, instance.parked, \
+    after_help = "Topics: incident.began, incident.ended, host.down, host.fenced, host.up, instance.evacuated, instance.restarted, instance.parked, \
     instance.double_run, person.needed (which includes person.resolved), cluster.disarmed, cluster.armed, ha.off, ha.on and \
     quorum.regained.\n\n\
     Examples:\n  quorumfence notify set pager --protocol webhook --url https://pager.example.org/hook --secret-file signing.key\n  \
@@ -80,6 +80,9 @@ pub struct SetArgs {
     /// For a heartbeat: the time between two calls [default: 1m].
     #[arg(long, value_name = "TIME", value_parser = duration::millis)]
     every: Option<Millis>,
+    /// The time between reminders of an incident that waits for a person, or 0 for none [default: 1h].
+    #[arg(long, value_name = "TIME", value_parser = duration::millis_or_zero)]
+    repeat: Option<Millis>,
     #[command(flatten)]
     why: ReasonArgs,
 }
@@ -90,6 +93,10 @@ enum Protocol {
     Webhook,
     /// An incoming webhook of Slack or a compatible service.
     Slack,
+    /// A workflow of Microsoft Teams.
+    Teams,
+    /// An incoming webhook of Google Chat.
+    GoogleChat,
     /// SMTP.
     Mail,
     /// A regular call to a dead man's switch, for as long as the cluster has a quorum.
@@ -129,6 +136,8 @@ async fn set(args: SetArgs, globals: &Globals) -> Result<(), Failure> {
     let kind = match args.protocol {
         Protocol::Webhook | Protocol::Heartbeat => pb::TargetKind::Webhook,
         Protocol::Slack => pb::TargetKind::Slack,
+        Protocol::Teams => pb::TargetKind::Teams,
+        Protocol::GoogleChat => pb::TargetKind::GoogleChat,
         Protocol::Mail => pb::TargetKind::Mail,
     };
     let target = pb::ClearTarget {
@@ -139,6 +148,7 @@ async fn set(args: SetArgs, globals: &Globals) -> Result<(), Failure> {
         from: args.from.unwrap_or_default(),
         to: args.to,
         ca_pem: read(args.ca_file.as_ref())?,
+        repeat_ms: args.repeat.map(|interval| interval.0),
         heartbeat_ms: heartbeat_interval(matches!(args.protocol, Protocol::Heartbeat), args.every)?,
     };
     let request =

@@ -157,3 +157,23 @@ fn a_drill_on_every_target_finds_the_host_that_starts_nothing() {
     has(&site.run("fence drill host1 --recover canary --every-target"), "canary also wrote on host3");
     site.writes(3, "canary", '5');
 }
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_smaller_mtu_and_a_missing_certificate_of_the_console_are_named() {
+    let site = Site::observing();
+    let fleet = site.fleet(&[]);
+    site.run("host release host3 --reason test");
+    fleet.run(1, "connect_bridge 6; ip link set up6 mtu 9000").unwrap();
+    fleet.run(2, "connect_bridge 6").unwrap();
+    let devices = "<interface type='bridge'><source bridge='br6'/><model type='virtio'/><mtu size='9000'/></interface>\
+                   <graphics type='vnc' autoport='yes'/>";
+    site.start(1, "web", &crate::site::guest("web", devices));
+    site.says("instance show web", "br6 has an MTU of 1500");
+    fleet.run(2, "ip link set up6 mtu 9000").unwrap();
+    site.is_green("web");
+    fleet
+        .run(2, r#"printf 'vnc_tls=1\nvnc_tls_x509_cert_dir="/run"\n' >>/etc/libvirt/qemu.conf; restart_libvirt"#)
+        .unwrap();
+    site.has_no_target("web", "/run/ca-cert.pem is missing");
+}

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
 use crate::protection::{Assessment, Code};
 use crate::{
-    Event, GuestAction, GuestEvent, GuestProblem, HostId, Instance, InstanceId, InstanceState, Presence, ProblemKind,
-    State,
+    Event, GuestAction, GuestEvent, GuestProblem, HostId, Instance, InstanceId, InstanceState, Parking, Presence,
+    ProblemKind, RecoveryStage, State,
 };
 
 /// The present state of a guest.
@@ -77,7 +77,7 @@ pub(super) fn check(state: &State, problems: &[GuestProblem], assessment: &Asses
             ProblemKind::Down => down(state, Finding::new(Code::Down, subject, text), guest),
             ProblemKind::Misconfigured if has_pending_edits(guest) => Finding::note(Code::Misconfigured, subject, text)
                 .advise(
-                    "{} says where its two definitions differ. Repeat each change with --config.",
+                    "{} says where its two definitions differ. Repeat a live change with --config, or stop and start it.",
                     [Op::ShowGuest.plain()],
                 ),
             ProblemKind::Misconfigured => Finding::note(Code::Misconfigured, subject, text).advise(
@@ -150,8 +150,48 @@ fn down(state: &State, finding: Finding, guest: Option<&Instance>) -> Finding {
         // It has a process, or its host is not fenced yet. A start would change nothing.
         return finding.advise("{} says more.", [Op::ShowGuest.plain()]);
     }
+    if let Some(recovery) = &guest.recovery
+        && let RecoveryStage::Parked(why) = recovery.stage
+    {
+        return advise_on_parking(state, finding, guest, why);
+    }
+    let is_restart = guest.request_to_run().is_some_and(|start| start.action == GuestAction::Restart);
+    if is_restart && state.cluster().is_some_and(|cluster| !cluster.armed) {
+        let advice = "The cluster is disarmed, so it restarts nothing. Run {}, or {} for this guest alone.";
+        return finding.advise(advice, [Op::Arm.with("--reason outage"), Op::StartGuest.plain()]);
+    }
     let finding = finding.advise("{} says more, and {} tries again.", [Op::ShowGuest.plain(), Op::StartGuest.plain()]);
     if is_in_transit(state, guest) { finding.after(UNKNOWN_GRACE) } else { finding }
+}
+
+fn advise_on_parking(state: &State, finding: Finding, guest: &Instance, why: Parking) -> Finding {
+    let owner = Subject::Host(guest.owner.clone());
+    let is_back_in_maintenance =
+        state.host(&guest.owner).is_some_and(|host| host.up_boot().is_some() && host.maintenance.is_some());
+    match why {
+        Parking::NoRoom | Parking::NoHost | Parking::NoEligibleHost if is_back_in_maintenance => finding.advise(
+            "Its own host is back, but in maintenance. Run {}; it then starts by itself.",
+            [Op::EndMaintenance.plain().on(owner)],
+        ),
+        Parking::NoRoom => finding.advise(
+            "Stop a less important guest, or bring its host back with {}. It then starts by itself.",
+            [Op::PowerOn.plain().on(owner)],
+        ),
+        Parking::NoHost => finding.advise(
+            "Bring a host back, for example with {}. It then starts by itself.",
+            [Op::PowerOn.plain().on(owner)],
+        ),
+        Parking::MayStillWrite => finding
+            .advise("Power its host off by hand, and run {}.", [Op::ConfirmDead.with("--reason checked").on(owner)]),
+        Parking::EvacuationDisabled => {
+            let segment = state.segment_of(&guest.owner).map_or(Subject::Cluster, Subject::from);
+            finding.advise("To recover it, run {}.", [Op::SetSegment.with("--evacuation on").on(segment)])
+        }
+        Parking::NoEligibleHost | Parking::Refused(_) => finding.advise(
+            "Mend that on another host, or bring its own back. It then starts by itself; {} has each host's answer.",
+            [Op::ShowGuest.plain()],
+        ),
+    }
 }
 
 /// Returns whether a guest is between two steps of an ordinary operation: a live migration, or a start on its own host.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GRACE, Urgency};
+use super::{Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GRACE, Remedy, Subject, Urgency};
+use crate::policy::guard::{LimitCache, reason_to_hold_fence};
 use crate::protection::Code;
 use crate::{
-    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, Stage, State, Verdict, failure_timeout,
-    span,
+    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, Reason, Stage, State, Verdict,
+    failure_timeout, span,
 };
 
 /// Failed stores that a finding names. `doctor` has all.
@@ -14,6 +15,7 @@ const STORES_NAMED: usize = 5;
 
 pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
     let clock = inputs.observations.clock;
+    let mut cache = LimitCache::at(clock);
     let conditions: BTreeMap<&HostId, HostCondition> =
         state.host_conditions(clock).into_iter().map(|(host, condition)| (&host.id, condition)).collect();
     for host in state.hosts().filter(|host| host.enrolment.is_some()) {
@@ -21,7 +23,7 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
         let has_agent = host.agent_joined || host.agent.is_some();
         let condition = if has_agent { conditions.get(&host.id).copied() } else { None };
         if let Some(condition) = condition {
-            let finding = of_condition(state, host, condition, clock);
+            let finding = of_condition(state, host, condition, clock, &mut cache);
             findings.add(if is_beyond_its_devices(state, inputs, host) {
                 ask_for_confirmation(finding)
             } else {
@@ -60,7 +62,13 @@ fn host_is(code: Code, host: &Host, lasted: Option<Millis>) -> Finding {
     Finding { lasted, ..Finding::new(code, host, text).plural(format!("hosts are {condition}")) }
 }
 
-fn of_condition(state: &State, host: &Host, condition: HostCondition, clock: ClusterTime) -> Finding {
+fn of_condition(
+    state: &State,
+    host: &Host,
+    condition: HostCondition,
+    clock: ClusterTime,
+    cache: &mut LimitCache,
+) -> Finding {
     let lasted = clock.since(condition.since);
     let is_stop = matches!(condition.kind, ConditionKind::Rebooting | ConditionKind::AgentStopped);
     let urgency = if condition.needs_person {
@@ -91,7 +99,7 @@ fn of_condition(state: &State, host: &Host, condition: HostCondition, clock: Clu
             "It gets guests only as a last resort. Once it is repaired, run {}.",
             [Op::SetHost.with("--end-quarantine")],
         ),
-        ConditionKind::Silent | ConditionKind::Off => advise_on_silence(state, host, finding),
+        ConditionKind::Silent | ConditionKind::Off => advise_on_silence(state, host, finding, cache),
     };
     // Arming would get a host fenced that misses heartbeats and has no fence yet.
     if !is_stop && urgency > Urgency::Note && matches!(host.state, HostState::Up { .. } | HostState::Lost { .. }) {
@@ -117,22 +125,33 @@ fn is_beyond_its_devices(state: &State, inputs: &Inputs, host: &Host) -> bool {
     !controllers.is_empty() && controllers.values().all(|seen| seen.why_unfenceable(host).is_some())
 }
 
+/// Returns whether a host's fence is under way, and may still succeed by itself.
+pub(super) fn is_being_fenced(state: &State, inputs: &Inputs, host: &Host) -> bool {
+    let Some(fence) = host.fence().and_then(|token| state.fence(&token)) else { return false };
+    fence.stage == Stage::Working && state.fence_hold(fence).is_none() && !is_beyond_its_devices(state, inputs, host)
+}
+
 /// A host's alarm is sent only once, so it names the step that will be needed before the fence has given up.
 fn ask_for_confirmation(finding: Finding) -> Finding {
     finding.urgency(Urgency::Now).advise(
-        "Its fencing devices fail, so its guests stay down. Repair the device ({}), or power the host off by hand and run {}.",
-        [Op::TestDevices.plain(), Op::ConfirmDead.with_reason()],
+        "Its BMC or other fencing device fails, so nothing proves that it is off. If you can see that it is off, run {}. \
+         {} says what the device answers.",
+        [confirm_dead(), Op::TestDevices.plain()],
     )
 }
 
-fn advise_on_silence(state: &State, host: &Host, finding: Finding) -> Finding {
+fn confirm_dead() -> Remedy {
+    Op::ConfirmDead.with("--reason checked")
+}
+
+fn advise_on_silence(state: &State, host: &Host, finding: Finding, cache: &mut LimitCache) -> Finding {
     if let Some(fence) = host.fence().and_then(|token| state.fence(&token))
         && state.fence_hold(fence).is_none()
     {
         return advise_on_fence(state, host, &fence.stage, finding);
     }
-    let fence = Op::Fence.with_reason();
-    if host.maintenance.is_some() && finding.needs_person() {
+    let fence = Op::Fence.with("--reason dead");
+    if (host.maintenance.is_some() && finding.needs_person()) || has_failed_in_maintenance(state, host) {
         let advice =
             "It is in maintenance, so the guests that were left on it are not recovered. If it is dead, run {}.";
         finding.advise(advice, [fence])
@@ -143,19 +162,45 @@ fn advise_on_silence(state: &State, host: &Host, finding: Finding) -> Finding {
             .advise("An operator cancelled its fence, so its guests are not recovered. If it is dead, run {}.", [fence])
     } else if state.cluster().is_some_and(|cluster| !cluster.armed) {
         finding.advise(
-            "The cluster is disarmed; {} shows what arming would do.",
-            [Op::Arm.with("--reason TEXT --dry-run")],
+            "The cluster is disarmed, so it recovers nothing. Run {} to have the host powered off, even if it still runs, \
+             and its guests recovered.",
+            [Op::Arm.with("--reason outage")],
         )
     } else if !state.is_armed_for(&host.id) {
-        finding.advise("HA is off for its segment, so it is not fenced. Check the host.", [])
+        let segment = state.segment_of(&host.id).map_or(Subject::Cluster, Subject::from);
+        let advice = "HA is off for its segment, so it is not fenced. To recover its guests, run {}.";
+        finding.advise(advice, [Op::SetSegment.with("--ha on").on(segment)])
     } else if host.levels().is_empty() && !has_fallback(state, host) {
         let advice = "The cluster cannot fence it. If it does not come back, power it off by hand, then run {}.";
-        finding.advise(advice, [Op::ConfirmDead.with_reason()])
+        finding.advise(advice, [confirm_dead()])
+    } else if state.cluster().is_some_and(|cluster| cluster.storm.is_some()) && finding.code == Code::Silent {
+        let advice = "So many hosts have failed that the storm limit stops further fences. Look for a common cause, such as \
+                      a switch. To let the cluster go on, run {}.";
+        finding.advise(advice, [Op::Arm.with("--reason checked")])
+    } else if is_held_by_minimum_healthy(state, host, cache) {
+        let advice = "Too few hosts of its segment would be left, so the cluster does not fence it. Look for a common cause, \
+                      such as a switch. If it is dead, run {}.";
+        finding.advise(advice, [fence])
     } else if finding.needs_person() {
         finding.advise("{} says why it is not fenced. If it is dead, run {}.", [Op::ExplainHost.plain(), fence])
     } else {
-        finding.advise("It may be fenced if this lasts; {} prevents that.", [Op::StartMaintenance.with_reason()])
+        finding.advise(
+            "It may be fenced if this lasts, and its guests are then recovered. If you are working on it, run {}.",
+            [Op::StartMaintenance.with_reason()],
+        )
     }
+}
+
+/// Returns whether a host in maintenance was lost with guests on it, and has no fence.
+pub(super) fn has_failed_in_maintenance(state: &State, host: &Host) -> bool {
+    host.maintenance.is_some()
+        && matches!(host.state, HostState::Lost { .. })
+        && state.incident_of_host(&host.id).is_some_and(|incident| incident.down_guests().next().is_some())
+}
+
+fn is_held_by_minimum_healthy(state: &State, host: &Host, cache: &mut LimitCache) -> bool {
+    matches!(host.state, HostState::Lost { .. })
+        && matches!(reason_to_hold_fence(state, host, cache), Some(Reason::MinimumHealthy { .. }))
 }
 
 fn advise_on_fence(state: &State, host: &Host, stage: &Stage, finding: Finding) -> Finding {
@@ -163,18 +208,19 @@ fn advise_on_fence(state: &State, host: &Host, stage: &Stage, finding: Finding) 
         if !state.protects_hosts() {
             return finding.advise("It is being fenced.", []);
         }
-        return finding.advise("It is being fenced; {} stops that.", [Op::CancelFence.plain()]);
+        return finding.advise(
+            "It is being fenced. Wait: its protected guests start elsewhere once it is proven off, and you are told if that \
+             fails. {} would stop it.",
+            [Op::CancelFence.plain()],
+        );
     }
     match host.levels().iter().position(|level| !level.is_usable() && !level.is_distrusted()) {
         Some(index) => finding.advise(
             "No fencing level has proven it off, and one is unused for want of a drill. Check its cables and run {}, or \
              power the host off by hand and run {}.",
-            [Op::Vouch.with("--level").value(index + 1).with("--reason TEXT"), Op::ConfirmDead.with_reason()],
+            [Op::Vouch.with("--level").value(index + 1).with("--reason TEXT"), confirm_dead()],
         ),
-        None => finding.advise(
-            "No fencing level has proven it off. Repair the device ({}), or power the host off by hand and run {}.",
-            [Op::TestDevices.plain(), Op::ConfirmDead.with_reason()],
-        ),
+        None => ask_for_confirmation(finding),
     }
 }
 
@@ -204,6 +250,8 @@ fn fenced(state: &State, host: &Host, clock: ClusterTime) -> Option<Finding> {
         finding.advise("It has booted again; {} says what its admission waits for.", [Op::ShowHost.plain()])
     } else if host.life.power.is_some() {
         finding.advise("Its power is being switched; {} reads it.", [Op::ReadPower.plain()])
+    } else if host.maintenance.is_some() {
+        finding.advise("It is in maintenance. Once it and its network work, power it on; it rejoins by itself.", [])
     } else if state.protects_hosts() && !host.levels().is_empty() {
         finding.advise("If it is still off, run {}; it rejoins by itself.", [Op::PowerOn.plain()])
     } else {

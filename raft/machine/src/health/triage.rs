@@ -12,7 +12,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Finding, FindingKey, Findings, Inputs, RESTART_GRACE, Subject, UNKNOWN_GRACE, Urgency};
+use super::{Advice, Finding, FindingKey, Findings, Inputs, RESTART_GRACE, Subject, UNKNOWN_GRACE, Urgency};
 use crate::protection::{Assessment, Code};
 use crate::{ControllerId, HostId, Millis, SegmentId, State};
 
@@ -229,6 +229,10 @@ impl<'a> Triage<'a> {
             self.history.excused.insert(key.clone(), *excused);
         }
         if finding.code == Code::VoterMissing {
+            if let Some((_, host)) = &finding.cause {
+                finding.text = format!("{} (on {host}) is missing", finding.subject.name());
+                finding.advice = Advice::new(&finding.subject, "It returns with its host.", []);
+            }
             self.missing_voters.push(cause.unwrap_or(Cause { key, urgency: finding.urgency, since: began }));
         }
     }

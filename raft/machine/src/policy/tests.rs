@@ -5,6 +5,7 @@ mod capacity;
 mod evidence;
 mod fleet;
 mod health;
+mod incidents;
 mod limits;
 mod placement_rules;
 mod planner;

@@ -192,7 +192,7 @@ pub fn describe_check(name: &str, power: &Outcome<Power>, error: Option<&str>) -
     match power {
         Outcome::Observed(power) => format!("{name} says {power}"),
         Outcome::Refused(refusal) => format!("{name} refuses, {}{error}", refusal.in_check()),
-        Outcome::Unknown(doubt) => format!("{name} is unclear, {doubt}{error}"),
+        Outcome::Unknown(doubt) => format!("{name} {}{error}", doubt.of_device()),
     }
 }
 

@@ -8,6 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::health::named;
+use crate::incident::IncidentNews;
 use crate::time::span;
 use crate::{Actor, Millis, WallMillis};
 
@@ -46,6 +47,8 @@ pub enum FindingChange {
     Ended { code: String, subjects: BTreeSet<String> },
     /// A controller reports that the cluster had no leader before this Raft term, and for how long if it knows.
     QuorumRegained { term: u64, lasted: Option<Millis> },
+    /// The leader announces that incidents have begun, wait for a person, or have ended.
+    Incidents(Box<IncidentNews>),
 }
 
 /// What a [`FindingChange`] did.
@@ -56,6 +59,7 @@ pub enum FindingEvent {
     Began { code: String, subjects: BTreeMap<String, String>, text: String },
     Ended { code: String, subjects: BTreeMap<String, String> },
     QuorumRegained { term: u64, lasted: Option<Millis> },
+    Incidents(Box<IncidentNews>),
 }
 
 impl FindingChange {
@@ -77,6 +81,7 @@ impl fmt::Display for FindingChange {
             Self::Began { code, .. } => write!(f, "announce finding {code}"),
             Self::Ended { code, .. } => write!(f, "announce the end of finding {code}"),
             Self::QuorumRegained { .. } => f.write_str("announce that the quorum is back"),
+            Self::Incidents(_) => f.write_str("announce incidents"),
         }
     }
 }
@@ -90,6 +95,7 @@ impl fmt::Display for FindingEvent {
             }
             Self::Reopened { code, subject } => write!(f, "{} is no longer accepted", title(code, subject)),
             Self::Began { text, .. } => f.write_str(text),
+            Self::Incidents(news) => write!(f, "announced: {}", news.text.lines().next().unwrap_or_default()),
             Self::Ended { code, subjects } => {
                 let names = named(&Vec::from_iter(subjects.values().cloned()));
                 write!(f, "{} no longer needs a person", title(code, &names))

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use super::openstack::{evacuation, notification, restart, service};
 use super::{
     EVENTS_MAX, JoinToken, REQUESTS_MAX, State, StoredReply, authority, certificates, cluster, fence, findings, guest,
-    host, integration, key_rotation, lifecycle, location, placement, recovery, segment, vote,
+    host, incidents, integration, key_rotation, lifecycle, location, placement, recovery, segment, vote,
 };
 use crate::{
     Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected,
@@ -41,7 +41,10 @@ pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Appli
         Err(rejected) => (Err(rejected), Vec::new()),
     };
     notification::record_failure(state, at, command.wall, &events);
+    let first_event = state.last_event() + 1;
     record_events(state, at, command, &events);
+    let report = if let Change::AgentReport { host, report } = &command.change { Some((host, report)) } else { None };
+    incidents::follow(state, first_event, command.wall, report);
     if let Some(request) = command.request {
         state.requests.insert(request, StoredReply { request, at, reply: reply.clone() });
         state.requests_by_age.insert((at, request));
@@ -63,9 +66,11 @@ pub(super) fn apply_voters(state: &mut State, at: LogIndex, voters: &BTreeSet<Co
     fence::voters_changed(state);
     // A membership entry names no actor and no wall time, so its events are attributed to the first voter.
     let first = voters.first().copied().unwrap_or(ControllerId(0));
+    let first_event = state.last_event() + 1;
     for event in &events {
         push_event(state, at, WallMillis(0), clock, Actor::Controller(first), event.clone());
     }
+    incidents::follow(state, first_event, incidents::estimated_wall(state), None);
     events
 }
 

@@ -7,6 +7,7 @@ use super::{
     AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, ForgottenGuest, Host, Instance, JoinToken,
     Notification, State, StoredReply,
 };
+use crate::incident::Incident;
 use crate::protection::FindingRecord;
 use crate::{
     Actor, ApiToken, ControllerId, EndedLogins, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId,
@@ -62,6 +63,8 @@ pub enum Record {
     EndedLogins(EndedLogins),
     /// The last rotation of the cluster key.
     KeyRotation(KeyRotation),
+    /// An incident.
+    Incident(Incident),
 }
 
 /// The key of a row.
@@ -111,6 +114,8 @@ pub enum RecordKey {
     EndedLogins(Actor),
     /// The last rotation of the cluster key.
     KeyRotation,
+    /// An incident, by its number.
+    Incident(u64),
 }
 
 impl Record {
@@ -139,6 +144,7 @@ impl Record {
             Self::Finding(row) => RecordKey::Finding(row.code.clone()),
             Self::EndedLogins(row) => RecordKey::EndedLogins(row.user.clone()),
             Self::KeyRotation(_) => RecordKey::KeyRotation,
+            Self::Incident(row) => RecordKey::Incident(row.number),
         }
     }
 }
@@ -169,6 +175,7 @@ impl State {
         records.extend(self.findings.values().cloned().map(Record::Finding));
         records.extend(self.ended_logins.values().cloned().map(Record::EndedLogins));
         records.extend(self.key_rotation.values().cloned().map(Record::KeyRotation));
+        records.extend(self.incidents.values().cloned().map(Record::Incident));
         records
     }
 
@@ -202,6 +209,7 @@ impl State {
                 Record::Finding(row) => state.findings.load(row.code.clone(), row),
                 Record::EndedLogins(row) => state.ended_logins.load(row.user.clone(), row),
                 Record::KeyRotation(row) => state.key_rotation.load((), row),
+                Record::Incident(row) => state.incidents.load(row.number, row),
             }
         }
         state
@@ -239,6 +247,7 @@ impl State {
         take!(findings, Finding, RecordKey::Finding);
         take!(ended_logins, EndedLogins, RecordKey::EndedLogins);
         take!(key_rotation, KeyRotation, |()| RecordKey::KeyRotation);
+        take!(incidents, Incident, RecordKey::Incident);
         changes
     }
 }

@@ -300,6 +300,9 @@ pub(super) fn upgrade(state: &mut State, to: Version) -> Effect {
     if from < Version::TIMES_DRILLS && to >= Version::TIMES_DRILLS {
         fallback::old_drills::mark_all(state);
     }
+    if from < Version::RECORDS_INCIDENTS && to >= Version::RECORDS_INCIDENTS {
+        super::incidents::adopt_earlier(state);
+    }
     Ok((Reply::Done, vec![Event::ClusterUpgraded { version: to }]))
 }
 

@@ -69,6 +69,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.key_rotation.len() > 0 {
         feed!(key_rotation);
     }
+    if state.incidents.len() > 0 {
+        feed!(incidents);
+    }
     Digest(fnv.0)
 }
 

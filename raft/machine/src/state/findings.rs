@@ -94,6 +94,12 @@ pub(super) fn change(state: &mut State, command: &Command, change: &FindingChang
             }
             FindingEvent::QuorumRegained { term, lasted }
         }
+        FindingChange::Incidents(news) => {
+            if !super::incidents::announce(state, &news) {
+                return Ok((Reply::Done, Vec::new()));
+            }
+            FindingEvent::Incidents(news)
+        }
     };
     Ok((Reply::Done, vec![Event::FindingChanged(event)]))
 }

@@ -33,6 +33,7 @@ mod status;
 mod storable;
 pub(super) mod storage;
 pub(super) mod targets;
+mod unprotected;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -312,6 +313,6 @@ pub(super) fn state_left_behind(state: &State, id: InstanceId, target: &HostId) 
 }
 
 /// Returns whether a host is neither lost nor in a fence, so that its reports update its guests.
-fn is_in_service(host: &Host) -> bool {
+pub(super) fn is_in_service(host: &Host) -> bool {
     matches!(host.state, HostState::New | HostState::Up { .. })
 }

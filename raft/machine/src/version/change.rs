@@ -11,7 +11,7 @@ use super::{guest, host, if_set, newest, segment};
 use crate::protection::FindingChange;
 use crate::{
     Change, IntegrationChange, Joiner, KeyStep, NotifyTarget, Outcome, PlacementChange, Role, Settings, StateUpload,
-    Version,
+    TargetKind, Version,
 };
 
 impl Change {
@@ -125,10 +125,13 @@ fn of_integration(change: &IntegrationChange) -> Version {
         | IntegrationChange::TargetRemove(_)
         | IntegrationChange::Delivered { target: _, through: _ } => Version::HAS_INTEGRATIONS,
         IntegrationChange::TargetSet(target) => {
-            let NotifyTarget { id: _, kind: _, destination: _, topics: _, sealed: _, cursor: _, recipients, heartbeat } =
+            let NotifyTarget { id: _, kind, destination: _, topics: _, sealed: _, cursor: _, recipients, heartbeat } =
                 target;
             newest([
-                Version::HAS_INTEGRATIONS,
+                match kind {
+                    TargetKind::Webhook | TargetKind::Slack | TargetKind::Mail => Version::HAS_INTEGRATIONS,
+                    TargetKind::Teams | TargetKind::GoogleChat => Version::RECORDS_INCIDENTS,
+                },
                 if_set(recipients, Version::RECORDS_FINDINGS),
                 if_set(heartbeat, Version::RECORDS_FINDINGS),
             ])
@@ -158,6 +161,7 @@ fn of_finding(change: &FindingChange) -> Version {
         | FindingChange::Began { code: _, subjects: _, text: _ }
         | FindingChange::Ended { code: _, subjects: _ }
         | FindingChange::QuorumRegained { term: _, lasted: _ } => Version::RECORDS_FINDINGS,
+        FindingChange::Incidents(_) => Version::RECORDS_INCIDENTS,
     }
 }
 

@@ -159,7 +159,8 @@ fn the_rbd_images_of_a_running_server_of_nova_are_listed_without_a_tag() {
     };
     let server = xml(None, &format!("{nova}{disk}"));
     assert_eq!(images(&server, true), ["db"]);
-    assert!(images(&server, false).is_empty() && images(&xml(None, disk), true).is_empty());
+    assert!(images(&server, false).is_empty() && images(&xml(None, disk), false).is_empty());
+    assert_eq!(images(&xml(None, disk), true), ["db"], "an operator may start it elsewhere");
 }
 
 #[test]

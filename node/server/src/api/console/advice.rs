@@ -93,8 +93,7 @@ const FORMS: &[Route] = &[
     ("disarm", "Disarm", "/cluster/disarm"),
     ("cluster upgrade", "Raise the cluster version", "/cluster/upgrade"),
     ("settings set", "Edit settings", "/cluster/settings"),
-    // Advice also names this for healthy hosts, so the link leads to the evidence and not to the form.
-    ("host confirm-dead", "Confirm dead, on the page of {}", "/hosts/{}"),
+    ("host confirm-dead", "Confirm {} dead", "/hosts/{}/confirm-dead"),
     ("host device add", "Add a device to {}", "/hosts/{}/add-device"),
     ("host device set", "Edit, beside the device of {}", "/hosts/{}"),
     ("host device remove", "Remove, beside the device of {}", "/hosts/{}"),
@@ -173,7 +172,11 @@ fn remedy_link(remedy: &Remedy, may_change: bool) -> Option<(Part, String)> {
         command.push(&subject);
     }
     command.extend(remedy.arguments.iter().map(String::as_str));
-    link(&command, may_change)
+    let (mut link, options) = link(&command, may_change)?;
+    if let Subject::Guest { name, .. } = &remedy.subject {
+        link.text = link.text.replace("the guest", name);
+    }
+    Some((link, options))
 }
 
 fn words(text: String) -> Part {

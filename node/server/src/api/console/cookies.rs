@@ -13,6 +13,8 @@ pub(super) enum Cookie {
     Notice,
     /// A single sign-on that is under way.
     SignOn,
+    /// The page that was asked for without a login.
+    Wanted,
 }
 
 pub(super) type SetCookie = (HeaderName, String);
@@ -30,25 +32,32 @@ impl Cookie {
             Self::Session => "",
             Self::Notice => "-notice",
             Self::SignOn => "-sign-on",
+            Self::Wanted => "-wanted",
         };
         format!("{prefix}quorumfence-{}{suffix}", hex::encode(&hash(&web.logins.url)[..4]))
     }
 
     pub(super) fn get<'a>(self, web: &Web, headers: &'a HeaderMap) -> Option<&'a str> {
         let name = self.name(web);
-        let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
-        lines.flat_map(|line| line.split(';')).find_map(|cookie| cookie.trim().strip_prefix(&name)?.strip_prefix('='))
+        // Other sites of this domain may set cookies in any encoding.
+        let all = headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        all.filter_map(|cookie| str::from_utf8(cookie).ok())
+            .find_map(|cookie| cookie.trim().strip_prefix(&name)?.strip_prefix('='))
     }
 
     /// Returns the header that sets it, or removes it for `None`.
     pub(super) fn set(self, web: &Web, value: Option<&str>) -> SetCookie {
         let secure = if web.logins.url.starts_with("https:") { "; Secure" } else { "" };
         let path = if web.base().is_empty() { "/" } else { web.base() };
-        let life = match self {
-            _ if value.is_none() => "; Max-Age=0",
-            Self::Notice => "; Max-Age=60",
-            Self::Session | Self::SignOn => "",
+        let seconds = match (self, value) {
+            (_, None) => Some(0),
+            (Self::Notice, _) => Some(60),
+            (Self::Wanted, _) => Some(600),
+            // A screen on a wall keeps its login when its browser restarts.
+            (Self::Session, Some(session)) => web.logins.read_only_for(session).map(|lasts| lasts.0.div_ceil(1000)),
+            (Self::SignOn, _) => None,
         };
+        let life = seconds.map(|seconds| format!("; Max-Age={seconds}")).unwrap_or_default();
         let pair = format!("{}={}", self.name(web), value.unwrap_or_default());
         (SET_COOKIE, format!("{pair}; Path={path}; HttpOnly; SameSite=Lax{secure}{life}"))
     }

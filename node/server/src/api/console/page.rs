@@ -1,5 +1,7 @@
 //! The parts that pages are made of. They hold plain text, which the template escapes.
 
+use std::collections::BTreeMap;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quorumfence_machine::WallMillis;
 use quorumfence_node_client::output::Format;
@@ -85,7 +87,11 @@ pub(super) enum Body {
     Notes(Vec<Note>),
     Facts(Vec<(String, Cell)>),
     Table(Table),
-    Grid(Vec<(String, Vec<Cell>)>),
+    /// A headline, and its explanations.
+    Present(Cell, Vec<Note>),
+    Fleet(Fleet),
+    /// Instructions, each with a text to copy.
+    Steps(Vec<(Help, String)>),
     Chart(Chart),
     Form(FormView),
 }
@@ -119,7 +125,29 @@ pub(super) struct Column {
     pub(super) direction: Option<&'static str>,
 }
 
-/// A timeline, in the coordinates of its drawing.
+#[derive(Debug, Default)]
+pub(super) struct Fleet {
+    pub(super) cards: Vec<HostCard>,
+    /// By segment.
+    pub(super) squares: BTreeMap<String, Vec<HostSquare>>,
+}
+
+#[derive(Debug)]
+pub(super) struct HostCard {
+    pub(super) title: Cell,
+    pub(super) segment: String,
+    pub(super) memory: Cell,
+    pub(super) guests: Vec<Cell>,
+}
+
+#[derive(Debug)]
+pub(super) struct HostSquare {
+    pub(super) title: Cell,
+    /// How full its memory is, from 0 to 3.
+    pub(super) quarter: u64,
+}
+
+/// A chart, in the coordinates of its drawing.
 #[derive(Debug)]
 pub(super) struct Chart {
     pub(super) height: u64,
@@ -134,7 +162,6 @@ pub(super) struct Bar {
     pub(super) took: String,
     pub(super) x: u64,
     pub(super) y: u64,
-    /// 0 for a moment.
     pub(super) width: u64,
 }
 
@@ -263,7 +290,7 @@ impl Block {
 
     /// Figures bring their own frames.
     pub(super) fn is_bare(&self) -> bool {
-        matches!(self.body, Body::Stats(_))
+        matches!(self.body, Body::Stats(_) | Body::Present(..))
     }
 
     #[must_use]

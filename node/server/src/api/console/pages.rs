@@ -1,14 +1,17 @@
 //! The console's pages, and the request that each is made for.
 
 pub(super) mod cluster;
+pub(super) mod downtime;
 pub(super) mod events;
 pub(super) mod findings;
+mod fleet;
 pub(super) mod hosts;
 pub(super) mod incidents;
 pub(super) mod instances;
 mod listing;
 pub(super) mod locations;
 pub(super) mod overview;
+mod present;
 pub(super) mod readiness;
 pub(super) mod rules;
 pub(super) mod segments;
@@ -27,6 +30,7 @@ use quorumfence_node_client::{Exit, Failure};
 
 use super::cookies::Cookie;
 use super::form::{Field, Kind};
+use super::navigation::Navigation;
 use super::not_found;
 use super::page::{Action, ActionKind, Block, Body, Cell, Page, Tone, sentence, time};
 use super::session::{self, Session};
@@ -36,24 +40,6 @@ use crate::service::snapshot::Snapshot;
 
 /// Rows of a table on one page.
 const ROWS_MAX: usize = 100;
-
-const NAVIGATION: [(&str, &str); 15] = [
-    ("Overview", "/"),
-    ("Findings", "/findings"),
-    ("Hosts", "/hosts"),
-    ("Segments", "/segments"),
-    ("Locations", "/locations"),
-    ("Instances", "/instances"),
-    ("Rules", "/rules"),
-    ("Incidents", "/incidents"),
-    ("Events", "/events"),
-    ("Notifications", "/notifications"),
-    ("Readiness", "/readiness"),
-    ("What if", "/whatif"),
-    ("Controllers", "/controllers"),
-    ("Settings", "/settings"),
-    ("Audit trail", "/audit"),
-];
 
 /// A request of a logged-in user.
 pub(super) struct PageRequest {
@@ -79,7 +65,11 @@ struct Layout<'a> {
     armed: Cell,
     stale: Option<String>,
     notice: Option<String>,
-    navigation: Vec<(&'static str, &'static str, bool)>,
+    navigation: Navigation,
+    /// The words before the title of the tab.
+    alarm: String,
+    /// Which guests are down, unless the page begins with that itself.
+    down: Option<String>,
     user: String,
     may_change: bool,
     csrf: String,
@@ -101,7 +91,8 @@ impl FromRequestParts<Arc<Web>> for PageRequest {
 
     async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, Response> {
         let from = parts.extensions.get::<IpAddr>().copied();
-        let session = Session::of(web, &parts.headers, from).map_err(|refusal| *refusal)?;
+        let session =
+            Session::of(web, &parts.headers, from).map_err(|refusal| session::remember_page(web, parts, *refusal))?;
         // The change that the notice is about may have gone through another controller.
         if session.notice.is_some() && !parts.headers.contains_key("hx-request") {
             web.expire_snapshot().await;
@@ -199,7 +190,9 @@ impl PageRequest {
     pub(super) fn render(&self, status: StatusCode, page: Page) -> Response {
         let (snapshot, path) = (&self.snapshot, self.uri.path());
         let cluster = snapshot.state.cluster();
-        let is_current = |href: &str| path == href || (href != "/" && path.starts_with(href));
+        let headline = present::headline(snapshot);
+        let has_headline =
+            page.blocks.iter().any(|block| matches!(&block.body, Body::Present(own, _) if own.text == headline.text));
         let (is_paused, may_update) = (self.query("live") == "off", !page.is_still && self.is_get);
         let (text, next) = if is_paused { ("Resume updates", "on") } else { ("Pause updates", "off") };
         let stale = format!(
@@ -213,7 +206,9 @@ impl PageRequest {
             armed: overview::armed(snapshot),
             stale: snapshot.is_stale.then_some(stale),
             notice: self.session.notice.clone().filter(|_| !self.is_update),
-            navigation: NAVIGATION.map(|(text, href)| (text, href, is_current(href))).into(),
+            navigation: Navigation::at(path),
+            alarm: present::alarm(snapshot),
+            down: if headline.tone == Tone::Bad && !has_headline { Some(headline.text) } else { None },
             user: quorumfence_machine::Actor::from(self.session.user.peer.clone()).to_string(),
             may_change: self.session.user.is_operator(),
             csrf: self.session.csrf(),

@@ -9,8 +9,10 @@ use std::time::Duration;
 use askama::Template;
 use axum::Extension;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::{AppendHeaders, Html, IntoResponse, Redirect, Response};
+use quorumfence_node_pki::identity::Peer;
 use quorumfence_raft::{Clock, SystemClock};
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
@@ -31,6 +33,9 @@ const ADDRESSES_MAX: usize = 4096;
 
 /// So that a notice fits into a cookie.
 const NOTICE_CHARS_MAX: usize = 600;
+
+/// A longer address would not fit into a cookie, and leads to the overview after a login.
+const WANTED_BYTES_MAX: usize = 1000;
 
 /// Refused logins by address, and when the first came.
 #[derive(Debug, Default)]
@@ -94,10 +99,15 @@ impl Session {
             Err(why) => return Err(refuse(&why.to_string())),
         };
         let name = user.peer.to_string();
-        let user = web
+        let mut user = web
             .backend()
             .authenticate(Credential::Session(user))
             .ok_or_else(|| refuse(&format!("{name} was revoked")))?;
+        if web.logins.read_only_for(secret).is_some()
+            && let Peer::Operator(name) = user.peer
+        {
+            user = User { peer: Peer::Reader(name), as_of: None };
+        }
         let notice = Cookie::Notice.get(web, headers).and_then(|text| web.logins.seal.open(Purpose::Notice, text));
         Ok(Self { user, secret: secret.into(), notice })
     }
@@ -131,6 +141,33 @@ pub(super) fn notice(web: &Web, text: &str) -> SetCookie {
 /// Sends the browser to one of the console's own paths.
 pub(super) fn redirect(web: &Web, path: &str) -> Redirect {
     Redirect::to(&format!("{}{path}", web.base()))
+}
+
+/// Makes the browser remember the page that it was refused, so that a login leads there.
+pub(super) fn remember_page(web: &Web, request: &Parts, refusal: Response) -> Response {
+    let page = request.uri.path_and_query().map_or("/", |page| page.as_str());
+    let is_document = request.headers.get("sec-fetch-dest").is_none_or(|kind| kind == "document");
+    let is_visit = request.method == Method::GET && is_document && refusal.status() == StatusCode::UNAUTHORIZED;
+    if !is_visit || page.len() > WANTED_BYTES_MAX {
+        return refusal;
+    }
+    (AppendHeaders([Cookie::Wanted.set(web, Some(&hex::encode(page)))]), refusal).into_response()
+}
+
+/// Gives a browser its session, and sends it to the page that it had asked for.
+pub(super) fn welcome(web: &Web, session: &str, headers: &HeaderMap) -> Response {
+    let mut cookies = vec![Cookie::Session.set(web, Some(session))];
+    let used = [Cookie::SignOn, Cookie::Wanted].into_iter().filter(|cookie| cookie.get(web, headers).is_some());
+    cookies.extend(used.map(|cookie| cookie.set(web, None)));
+    let wanted = Cookie::Wanted.get(web, headers).and_then(|page| String::from_utf8(hex::decode(page).ok()?).ok());
+    let page = wanted.as_deref().filter(|page| is_own_page(page)).unwrap_or("/");
+    (AppendHeaders(cookies), redirect(web, page)).into_response()
+}
+
+/// Browsers take `//name` and `/\name` for another site.
+fn is_own_page(page: &str) -> bool {
+    let begins_with_word = page.strip_prefix('/').is_some_and(|rest| rest.starts_with(char::is_alphanumeric));
+    begins_with_word && page.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 pub(super) fn is_cross_site(headers: &HeaderMap) -> bool {
@@ -169,7 +206,7 @@ pub(super) async fn log_in(
     match web.logins.redeem(&link, web.login_log().as_deref(), SystemClock.wall()).await {
         Ok((user, session)) => {
             tracing::info!(user = user.peer.to_string(), %from, "logged in to the console");
-            ([Cookie::Session.set(&web, Some(&session))], redirect(&web, "/")).into_response()
+            welcome(&web, &session, &headers)
         }
         Err(Refusal::Behind) => catching_up(&web),
         Err(why) => {

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use quorumfence_machine::{LoginEnd, WallMillis};
 use quorumfence_raft::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
 
 use super::cookies::Cookie;
-use super::session::{login_page, redirect};
+use super::session::{Session, login_page, redirect, welcome};
 use crate::api::web::Web;
 use crate::api::web::call::Parameters;
 use crate::api::web::sso::{Error, Flow, Provider};
@@ -26,6 +26,9 @@ pub(super) const CALLBACK: &str = "/sso/callback";
 
 /// Characters of a provider's error that are shown.
 const ERROR_CHARS_MAX: usize = 300;
+
+/// Logins that one browser can have under way, as when it restores its tabs.
+const TABS_MAX: usize = 8;
 
 #[derive(Serialize, Deserialize)]
 struct SignOn {
@@ -43,6 +46,12 @@ impl SignOn {
             state,
         }
     }
+}
+
+/// Returns the logins that this browser has begun, newest first.
+fn under_way(web: &Web, headers: &HeaderMap) -> Vec<SignOn> {
+    let signed = Cookie::SignOn.get(web, headers).unwrap_or_default().split('|').take(TABS_MAX);
+    signed.filter_map(|one| web.logins.seal.open(Purpose::SignOn, one)).collect()
 }
 
 /// Returns the provider, or the page for a request that does not get to it.
@@ -69,7 +78,11 @@ fn failure(web: &Web, from: IpAddr, error: &Error) -> Response {
     login_page(web, status, &format!("Single sign-on failed: {error}."))
 }
 
-pub(super) async fn start(State(web): State<Arc<Web>>, Extension(from): Extension<IpAddr>) -> Response {
+pub(super) async fn start(
+    State(web): State<Arc<Web>>,
+    Extension(from): Extension<IpAddr>,
+    headers: HeaderMap,
+) -> Response {
     let provider = match provider(&web, from) {
         Ok(provider) => provider,
         Err(refusal) => return *refusal,
@@ -77,7 +90,9 @@ pub(super) async fn start(State(web): State<Arc<Web>>, Extension(from): Extensio
     let sign_on = SignOn { id: random_id(), expires: WallMillis(SystemClock.wall().0.saturating_add(LINK_LIFE.0)) };
     match provider.authorization_url(sign_on.flow(&web)).await {
         Ok(url) => {
-            let cookie = Cookie::SignOn.set(&web, Some(&web.logins.seal.sign(Purpose::SignOn, &sign_on)));
+            let newest = [sign_on].into_iter().chain(under_way(&web, &headers)).take(TABS_MAX);
+            let signed = Vec::from_iter(newest.map(|one| web.logins.seal.sign(Purpose::SignOn, &one)));
+            let cookie = Cookie::SignOn.set(&web, Some(&signed.join("|")));
             ([cookie], Redirect::to(&url)).into_response()
         }
         Err(error) => failure(&web, from, &error),
@@ -94,12 +109,13 @@ pub(super) async fn finish(
         Ok(provider) => provider,
         Err(refusal) => return *refusal,
     };
+    // Another tab has finished first.
+    if under_way(&web, &headers).is_empty() && Session::of(&web, &headers, Some(from)).is_ok() {
+        return redirect(&web, "/").into_response();
+    }
     let query: Parameters = form_urlencoded::parse(query.unwrap_or_default().as_bytes()).into_owned().collect();
     match log_in(&web, provider, from, &query, &headers).await {
-        Ok(session) => {
-            let cookies = [Cookie::Session.set(&web, Some(&session)), Cookie::SignOn.set(&web, None)];
-            (AppendHeaders(cookies), redirect(&web, "/")).into_response()
-        }
+        Ok(session) => welcome(&web, &session, &headers),
         Err(error) => failure(&web, from, &error),
     }
 }
@@ -112,10 +128,9 @@ async fn log_in(
     query: &Parameters,
     headers: &HeaderMap,
 ) -> Result<String, Error> {
-    let signed = Cookie::SignOn.get(web, headers).unwrap_or_default();
     // Otherwise somebody could send this browser here with a code of their own.
     let is_this_one = |sign_on: &SignOn| query.get("state") == Some(&hex::encode(sign_on.id));
-    let Some(sign_on) = web.logins.seal.open(Purpose::SignOn, signed).filter(is_this_one) else {
+    let Some(sign_on) = under_way(web, headers).into_iter().find(is_this_one) else {
         return Err(Error::Refused("this browser has not begun that login, or has finished it; begin again".into()));
     };
     if SystemClock.wall() >= sign_on.expires {

@@ -5,8 +5,10 @@ use std::sync::{Arc, OnceLock};
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use quorumfence_machine::{Millis, Role};
 use quorumfence_node_client::client::secret;
 use quorumfence_node_client::operation::Outcome;
+use quorumfence_node_client::operation::access::CreateJoinToken;
 use quorumfence_node_client::view::fence_test::Tested;
 use quorumfence_node_client::{Exit, Failure};
 use serde_json::Value;
@@ -176,6 +178,28 @@ pub(super) async fn read_devices(request: PageRequest, body: Body) -> Response {
                 vec![Block::listing("Nothing was switched", &tests).footer(causes)],
             )
         }
+    });
+    request.respond(page)
+}
+
+/// Makes a join token for one agent, and says how to use it.
+pub(super) async fn add_host(request: PageRequest, body: Body) -> Response {
+    if let Err(refusal) = accept(&request, body, true).await {
+        return *refusal;
+    }
+    let creation = CreateJoinToken { role: Role::Agent, ttl: Millis(3_600_000), uses: 1 };
+    let page = creation.run(&mut call(&request, &secret()).context("")).await.and_then(|(_, created)| {
+        let peers = request.snapshot.members.iter().filter_map(|member| member.peer.as_ref());
+        let controllers = String::from_iter(peers.map(|peer| format!(" --controller '{}'", peer.address.replace('\'', ""))));
+        let token = quorumfence_node_client::view::required_field(created)?.token;
+        let steps = vec![
+            (
+                "Install the package on the new host, and run this there as root. The token works once, within an hour, and is not shown again.".into(),
+                format!("echo {token} | quorumfence agent join --token-file -{controllers} --enable"),
+            ),
+            ("It then appears in 'quorumfence host list' as not enrolled. Open it, choose Enrol, and add its BMC.".into(), String::new()),
+        ];
+        Ok(Page { is_still: true, ..Page::new("Add host", vec![Block::new("", page::Body::Steps(steps))]) })
     });
     request.respond(page)
 }

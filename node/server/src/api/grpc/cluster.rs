@@ -9,8 +9,8 @@ use tonic::Request;
 use super::{Reply, ReplyStream, auth, respond, respond_stream};
 use crate::service::{
     Node, api_tokens, arming, audit, authority, backup, certificates, cluster_key, diagnostics, dry_run, enrolment,
-    events, explain, fences, hosts, instances, lifecycle, logins, members, notify_targets, placement, protection,
-    segments, servers, settings, status, tokens, upgrade, what_if,
+    events, explain, fences, hosts, incidents, instances, lifecycle, logins, members, notify_targets, placement,
+    protection, segments, servers, settings, status, tokens, upgrade, what_if,
 };
 
 #[derive(Debug)]
@@ -34,6 +34,10 @@ macro_rules! rpcs {
             // A login takes its end and its revocation from the caller's certificate.
             async fn console_login(&self, request: Request<pb::Unit>) -> Reply<pb::ConsoleLoginReply> {
                 respond(logins::link(&self.node, auth::claims(&request)?))
+            }
+
+            async fn read_only_login(&self, request: Request<pb::ReadOnlyLoginRequest>) -> Reply<pb::ConsoleLoginReply> {
+                respond(logins::read_only_link(&self.node, auth::claims(&request)?, request.get_ref()))
             }
 
             $(type $stream = ReplyStream<pb::$item>;)*
@@ -106,6 +110,7 @@ rpcs! {
         examine(ExamineRequest) -> ExamineReply = diagnostics::collect;
         foresee(ForeseeRequest) -> ForeseeReply = dry_run::run;
         what_if(WhatIfRequest) -> WhatIfReply = what_if::show;
+        guest_ownership(InstanceRequest) -> Ownership = instances::ownership;
         finding_set(FindingSetRequest) -> MutationReply = protection::set_finding;
         observe(Unit) -> ObserveReply = protection::observe;
         api_token_create(ApiTokenCreateRequest) -> MutationReply = api_tokens::create;
@@ -123,6 +128,7 @@ rpcs! {
         instance_list(ReadRequest) -> InstanceListStream<Instance> = instances::list;
         instance_targets(InstanceTargetsRequest) -> InstanceTargetsStream<InstanceTargetsReply> = instances::targets;
         forecasts(ForecastRequest) -> ForecastsStream<GuestForecast> = protection::forecasts;
+        incident_list(IncidentRequest) -> IncidentListStream<IncidentReport> = incidents::list;
         finding_list(ReadRequest) -> FindingListStream<ProtectionFinding> = protection::list_findings;
         rule_list(ReadRequest) -> RuleListStream<RuleReport> = placement::list_rules;
         servers(ServersRequest) -> ServersStream<ServersReply> = servers::list;

@@ -11,6 +11,7 @@ use quorumfence_node_client::view::explanation::Explained;
 use quorumfence_node_client::view::fence::FenceView;
 use quorumfence_node_client::view::fetch::Fetch;
 use quorumfence_node_client::view::host_details::HostDetails;
+use quorumfence_node_client::view::incident::IncidentView;
 use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_node_client::view::power::{Reading, readings};
 use quorumfence_node_client::view::segment::{RecoveryRulesView, SegmentView};
@@ -78,6 +79,11 @@ pub(super) async fn doctor(mut call: Call, _: Nothing) -> Items<Diagnosis> {
 pub(super) async fn what_if(Call { mut client, .. }: Call, DeadHosts { hosts }: DeadHosts) -> Items<LossView> {
     let request = what_if::request(hosts.split(',').map(Into::into), false)?;
     LossView::list(rpc!(client.read, what_if, request)?)
+}
+
+pub(super) async fn incident(mut call: Call, how: Consistency) -> Items<IncidentView> {
+    let number = call.path("incident")?;
+    read::incidents(&mut call.client, Some(number), how.local == Some(true)).await
 }
 
 pub(super) async fn settings(mut call: Call, _: Nothing) -> Items<SettingsView> {

@@ -8,11 +8,11 @@ use std::io;
 use std::sync::Arc;
 
 use openidconnect::core::{
-    CoreAuthenticationFlow, CoreClient, CoreGenderClaim, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm,
-    CoreProviderMetadata,
+    CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreGenderClaim, CoreJweContentEncryptionAlgorithm,
+    CoreJwsSigningAlgorithm, CoreProviderMetadata,
 };
 use openidconnect::{
-    AdditionalClaims, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet,
+    AdditionalClaims, AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet,
     EndpointSet, HttpRequest, HttpResponse, IdToken, IssuerUrl, Nonce, OAuth2TokenResponse, PkceCodeChallenge,
     PkceCodeVerifier, RedirectUrl, Scope, TokenResponse, UserInfoClaims,
 };
@@ -161,7 +161,11 @@ impl Provider {
 
     fn client(&self, metadata: CoreProviderMetadata, callback: String) -> Result<Client, Error> {
         let id = ClientId::new(self.config.client_id.clone());
-        let client = CoreClient::from_provider_metadata(metadata, id, self.secret.clone());
+        let takes = |method| metadata.token_endpoint_auth_methods_supported().is_some_and(|all| all.contains(&method));
+        let wants_post =
+            takes(CoreClientAuthMethod::ClientSecretPost) && !takes(CoreClientAuthMethod::ClientSecretBasic);
+        let method = if wants_post { AuthType::RequestBody } else { AuthType::BasicAuth };
+        let client = CoreClient::from_provider_metadata(metadata, id, self.secret.clone()).set_auth_type(method);
         Ok(client.set_redirect_uri(RedirectUrl::new(callback).map_err(unavailable)?))
     }
 
@@ -194,9 +198,16 @@ impl Provider {
             tokens.map_err(|error| Error::Refused(format!("the provider gave no token: {}", with_causes(&error))))?;
         let token = tokens.id_token().ok_or_else(|| Error::Refused("the provider gave no ID token".into()))?;
         let token: TokenWithGroups = token.to_string().parse().map_err(unavailable)?;
-        let verified = token.claims(&client.id_token_verifier(), &Nonce::new(flow.nonce));
+        // The console must be among the audiences. The others are judged below.
+        let verifier = client.id_token_verifier().set_other_audience_verifier_fn(|_| true);
+        let verified = token.claims(&verifier, &Nonce::new(flow.nonce));
         let verified =
             verified.map_err(|error| Error::Refused(format!("the ID token is not valid: {}", with_causes(&error))))?;
+        if verified.audiences().len() > 1 && verified.authorized_party() != Some(client.client_id()) {
+            return Err(Error::Refused(
+                "the ID token has several audiences, and its claim 'azp' does not name this console".into(),
+            ));
+        }
 
         let mut claims = json!(verified);
         // Many providers put groups and names only into the answer of this endpoint.

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{GuestAction, Instance, InstanceState, RecoveryStage};
 use quorumfence_node_client::operation::guest::GuestRequest;
 use quorumfence_node_client::operation::{Context, read};
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure};
+use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
 use super::Guest;
@@ -41,6 +43,7 @@ impl Request {
     pub(super) async fn send(self, globals: &Globals, action: GuestAction) -> Result<(), Failure> {
         let mut context = self.context(globals)?;
         let guest = self.instance.find(&mut context.client).await?;
+        let was_protected = guest.ha_enabled;
         let outcome = GuestRequest { guest: &guest, action: action.clone() }.run(&mut context).await?;
         let Some(at) = outcome.log_index().filter(|_| !self.no_wait) else { return outcome.print(globals.output) };
         let host = read::host_record(&read::host(&mut context.client, &guest.owner).await?)?;
@@ -50,7 +53,13 @@ impl Request {
             let is_open = guest.tracking.requests.iter().any(|request| request.token.0.0 == at);
             if let Some(result) = result(&guest, &action, is_open, host.fence().is_some()) {
                 drop(progress);
-                return print_change(globals.output, at, result.map_err(|why| Failure::new(Exit::Failed, why))?);
+                let mut message = result.map_err(|why| Failure::new(Exit::Failed, why))?;
+                if action == GuestAction::Start && !was_protected && guest.owner != host.id {
+                    message += &format!("; it is protected now, so that {} cannot start it again", host.id);
+                } else if matches!(&action, GuestAction::Tag(change) if change.enabled == Some(true)) {
+                    message += &caveat(&mut context, &guest).await.unwrap_or_default();
+                }
+                return print_change(globals.output, at, message);
             }
             if Instant::now() >= deadline {
                 return Err(Failure::new(Exit::TimedOut, late(&guest, &action, is_open)));
@@ -58,6 +67,23 @@ impl Request {
             sleep(POLL).await;
         }
     }
+}
+
+/// Says so if a guest that has just been protected would not be recovered.
+async fn caveat(context: &mut Context, guest: &Instance) -> Option<String> {
+    let findings = read::findings(&mut context.client, false).await.ok()??;
+    // Unlike the forecast, this finding is there before the first arming too.
+    let is_pinned = |finding: &&pb::ProtectionFinding| {
+        finding.code == Code::Pinned.name() && finding.subject == guest.id.to_string() && finding.deadline_ms.is_none()
+    };
+    if let Some(finding) = findings.iter().find(is_pinned) {
+        return Some(format!(", but it would NOT be recovered: {}. {}", finding.text, finding.advice));
+    }
+    let outlook = read::instance_view(&mut context.client, &Guest::Id(guest.id), false).await.ok()?.forecast?.overall;
+    if outlook.result != "blocked" {
+        return None;
+    }
+    Some(format!(", but it would NOT be recovered now: {}. {}", outlook.why?, outlook.advice?))
 }
 
 /// Returns how a request ended; `None` while it has not.

@@ -282,7 +282,9 @@ fn left_over(state: &State, guest: &Instance, why: Parking, lack: &str) -> Findi
             "{} says what each host lacks. Once a host that has refused it is repaired, say so with {}.",
             [Op::ShowGuest.plain(), Op::EndMaintenance.with_reason().on(refuser)],
         ),
-        None => finding.advise("{} says what each host lacks.", [Op::ShowGuest.plain()]),
+        None => {
+            finding.advise("Mend that on one of these hosts; {} has all of their answers.", [Op::ShowGuest.plain()])
+        }
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn ask_small_segments(state: &State, questions: &mut Questions) {
     }
     for hosts in members.values().filter(|hosts| hosts.len() <= SMALL_SEGMENT) {
         let guests = hosts.iter().flat_map(|host| state.instances_of(host));
-        let guests = guests.filter(|guest| guest.record().is_some() && !guest.tracking.undefined);
+        let guests = guests.filter(|guest| guest.ha_enabled && guest.record().is_some() && !guest.tracking.undefined);
         let guests = BTreeSet::from_iter(guests.map(|guest| guest.id));
         for &host in hosts {
             questions.entry(host.clone()).or_default().extend(&guests);

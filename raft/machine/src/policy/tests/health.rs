@@ -2,6 +2,7 @@
 
 mod checks;
 mod hosts;
+mod present;
 mod properties;
 mod quorum;
 mod triage;

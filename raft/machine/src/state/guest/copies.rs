@@ -23,7 +23,7 @@ pub(in crate::state) fn is_second_copy(state: &State, guest: &Instance, host: &H
         // Older cluster versions stop every stray.
         return true;
     }
-    if !guest.ha_enabled {
+    if !guest.is_guarded_on(state, host) {
         return false;
     }
     if is_running_or_starting(guest) {

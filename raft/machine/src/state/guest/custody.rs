@@ -262,7 +262,7 @@ fn ownership_in_log(state: &State, host: &Host, boot: BootId, id: InstanceId) ->
         return state.server_ownership(host, boot, id);
     }
     if let Some(guest) = state.instance(&id) {
-        return ownership_of_registered(host, boot, guest);
+        return ownership_of_registered(state, host, boot, guest);
     }
     if let Some(forgotten) = state.forgotten.get(&id) {
         return Ownership {
@@ -278,11 +278,11 @@ fn ownership_in_log(state: &State, host: &Host, boot: BootId, id: InstanceId) ->
     Ownership { location, ..Ownership::default() }
 }
 
-fn ownership_of_registered(host: &Host, boot: BootId, guest: &Instance) -> Ownership {
+fn ownership_of_registered(state: &State, host: &Host, boot: BootId, guest: &Instance) -> Ownership {
     let is_arriving = host.agent.as_ref().is_some_and(|agent| agent.boot == boot && agent.moving.contains(&guest.id));
     let waits_for_target = guest.recovery.is_some() && guest.assignment().is_none();
     let mut ownership = Ownership {
-        protected: guest.ha_enabled,
+        protected: guest.is_guarded_on(state, host),
         location: location_of_registered(host, boot, guest),
         stale: guest.tracking.ordered_elsewhere,
         is_abandoned: Added(is_arriving && guest.owner != host.id && waits_for_target),

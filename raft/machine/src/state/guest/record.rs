@@ -28,7 +28,7 @@ impl Instance {
         let Some(stored) = self.record() else { return false };
         let Some(listed) = listing.details.as_deref().and_then(GuestDetails::record) else { return false };
         // If the text of that run never arrived, there is nothing to keep.
-        if stored.origin != RecordOrigin::Running || self.tracking.definition_outdated {
+        if stored.origin != RecordOrigin::Running || self.tracking.definition_outdated || !self.ha_enabled {
             return false;
         }
         // An edit may be the cure for the crash, or a snapshot that must not be undone.

@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 
-use super::{ForgottenGuest, is_in_service, migration, restored, targets};
+use super::{ForgottenGuest, is_in_service, migration, restored, targets, unprotected};
 use crate::state::apply::Effect;
 use crate::state::openstack::servers;
 use crate::state::{Host, HostState, Instance, State, may_run_on, placement, recovery};
@@ -211,15 +211,11 @@ fn fence_that_proves_down(guest: &Instance, owner: &Host) -> Option<Token> {
 
 /// Applies a request to a guest that `fence` proves to be down. No agent can carry it out, so it takes effect at once.
 fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction, fence: Token) -> Effect {
+    let guest = known_guest(state, id)?;
+    let protection = if guest.ha_enabled { None } else { unprotected::check(state, guest, action)? };
     let guest = state.instances.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
     let name = &guest.name;
     let host = &guest.owner;
-    if !guest.ha_enabled {
-        // No guard would keep its host from starting it at boot.
-        return Err(Rejected::Conflict(format!(
-            "{name} is not protected and {host} is fenced; bring {host} back first"
-        )));
-    }
     if guest.state == InstanceState::Migrated && action.power().is_some() {
         return Err(Rejected::Conflict(format!(
             "{name} left {host} by live migration, and no host has reported it since; look for it with 'virsh list'"
@@ -227,6 +223,10 @@ fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: 
     }
 
     let mut events = Vec::new();
+    if let Some(change) = protection {
+        apply_tag_change(guest, &change);
+        events.push(guest.open_request(at, GuestAction::Tag(change)));
+    }
     if let GuestAction::Tag(change) = action {
         apply_tag_change(guest, change);
         // The request stays open, so that the guest's next host writes the change into its definition.
@@ -252,6 +252,8 @@ fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: 
         guest.recovery = None;
         guest.token = Token(at);
         events.extend(recovery::finished_event(state, fence));
+    } else if action.wants_stopped() && !guest.ha_enabled {
+        guest.state = InstanceState::Stopped;
     }
     Ok((Reply::Done, events))
 }

@@ -67,6 +67,12 @@ impl State {
         self.hosts().filter(runs).map(|host| &host.id)
     }
 
+    /// Returns whether a living host lists a server as running.
+    pub(in crate::state) fn runs_server(&self, host: &HostId, server: InstanceId) -> bool {
+        let listed = self.host(host).and_then(|host| self.live_servers(host));
+        listed.is_some_and(|listed| listed.running.contains(&server))
+    }
+
     /// Returns whether another living host lists a server as running.
     pub fn runs_server_elsewhere(&self, host: &HostId, server: InstanceId) -> bool {
         self.hosts_running(server).any(|other| other != host)

@@ -86,7 +86,7 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
         "define" => Form::new(format!("Correct the definition of {name}"), back, instances::define)
             .says("Paste what 'quorumfence instance export' prints, with your corrections. It may drop storage, and add none.")
             .fields([Field::new("definition", "Definition", Kind::Lines).required(), reason()]),
-        "start" => Form::new(format!("Start {name}"), back, instances::start).fields([reason()]),
+        "start" => Form::new(format!("Start {name}"), back, instances::start).says("If its host is fenced, it starts on another one, and is protected from then on.").fields([reason()]),
         "stop" => Form::new(format!("Stop {name}"), back, instances::stop)
             .says("It is shut down, and stays down until somebody starts it.")
             .fields([Field::new("force", "Destroy it instead of shutting it down", Kind::Checkbox)])

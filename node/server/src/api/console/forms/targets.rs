@@ -13,9 +13,11 @@ use crate::notify::message::TOPICS;
 const BACK: &str = "/settings";
 
 /// Each protocol with the text of its button, and the help for its URL.
-pub(in crate::api::console) const PROTOCOLS: [(&str, &str, &str); 4] = [
+pub(in crate::api::console) const PROTOCOLS: [(&str, &str, &str); 6] = [
     ("webhook", "Add webhook", "It gets signed CloudEvents."),
     ("slack", "Add chat", "An incoming webhook of Slack, or of a service that copies them."),
+    ("teams", "Add Teams", "The URL of a workflow that posts a webhook's cards to a channel."),
+    ("google-chat", "Add Google Chat", "An incoming webhook of a space."),
     ("mail", "Add mail", "The relay: smtp://HOST, smtp+starttls://HOST or smtps://HOST."),
     ("heartbeat", "Add heartbeat", "A dead man's switch, which alarms when the cluster stops calling it."),
 ];
@@ -42,6 +44,9 @@ fn fields(protocol: &str, stored: &ClearTarget, known: Option<&NotifyTarget>) ->
     } else {
         let chosen = known.iter().flat_map(|target| &target.topics).map(String::as_str);
         fields.push(Field::checklist("topics", "Topics", TOPICS, chosen).help("With none checked, it gets all."));
+        let repeat = stored.repeat_ms.map(duration::written).unwrap_or_default();
+        let help = "While an incident waits for a person. Empty is 1h, and 0 is never.";
+        fields.push(Field::new("repeatMs", "Remind every", Kind::Duration).value(repeat).help(help));
     }
     let help = "In PEM form, to trust beside the system's.";
     fields.push(Field::new("caPem", "CA certificates", Kind::Lines).value(&stored.ca_pem).help(help));

@@ -23,9 +23,7 @@ pub(super) fn message(record: &EventRecord) -> Cell {
         EventStatus::Warning => Tone::Warn,
         EventStatus::Failed => Tone::Bad,
     };
-    // Where the name is known, the UUID only lengthens the line.
-    let id = event_filter::instance_of(&record.event).map(|id| format!(" ({id})"));
-    tone.cell(id.map_or_else(|| record.message(), |id| record.message().replacen(&id, "", 1)))
+    tone.cell(record.plain_message())
 }
 
 const COLUMNS: [&str; 5] = ["Time (UTC)", "Type", "Host", "Event", "By"];

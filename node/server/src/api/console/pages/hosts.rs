@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{ControllerId, Host, HostState, Reason, RelocationEnd, Reserve, Stage, WallMillis};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::drain::plan::Row;
@@ -40,7 +41,7 @@ pub(super) fn condition(snapshot: &Snapshot, host: &Host) -> Cell {
 }
 
 /// Returns a bar of the memory that a host's running guests have, out of its own.
-fn memory(host: &Host, guests: &[Entry<'_>]) -> Cell {
+pub(super) fn memory(host: &Host, guests: &[Entry<'_>]) -> Cell {
     let Some(whole) = host.agent.as_ref().map(|agent| agent.memory_mib) else { return text("-") };
     let used: u64 = guests.iter().filter(|guest| guest.is_running()).map(Entry::memory_mib).sum();
     let cell = text(format!("{} of {}", size(used), size(whole)));
@@ -101,7 +102,8 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
         request.search_choice("segment", "Segment", snapshot.state.segments().map(|segment| &segment.id)),
         request.search_choice("state", "State", ["up", "troubled"]),
     ];
-    Ok(Page { filter, ..Page::new("Hosts", vec![request.sortable("", &columns, hosts, row, empty)]) })
+    let actions = vec![ActionKind::Post.to("Add host", "/new-host")];
+    Ok(Page { filter, actions, ..Page::new("Hosts", vec![request.sortable("", &columns, hosts, row, empty)]) })
 }
 
 pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page, Failure> {
@@ -141,6 +143,12 @@ pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page,
     Ok(Page { badges: vec![condition(snapshot, host)], actions: actions(request, host), ..Page::new(&host.id, blocks) })
 }
 
+/// Returns whether a host that is not fenced misses heartbeats, so that it may be dead.
+fn is_unheard(snapshot: &Snapshot, host: &Host) -> bool {
+    let mut problems = snapshot.protection.problems_of(&host.id).iter();
+    problems.any(|problem| matches!(problem.code, Code::Silent | Code::Off | Code::Rebooting))
+}
+
 fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
     use ActionKind::{Danger, Form, Post};
     let (is_enrolled, is_up, rests) = (host.enrolment.is_some(), host.up_boot().is_some(), host.maintenance.is_some());
@@ -176,7 +184,7 @@ fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
             "cancel",
         ),
         (
-            host.is_only_blocklisted() || !matches!(host.state, HostState::New | HostState::Fenced { .. }),
+            host.is_only_blocklisted() || is_open || is_unheard(&request.snapshot, host),
             Danger,
             "Confirm dead",
             "confirm-dead",

@@ -1,152 +1,194 @@
-//! The list of incidents, and one incident as a timeline.
+//! The list of incidents, the page of one, and its report.
+
+use std::collections::BTreeMap;
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use quorumfence_machine::Millis;
+use quorumfence_machine::health::present::{Outage, down_line};
+use quorumfence_machine::incident::Incident;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::duration::written;
+use quorumfence_node_client::view::age;
+use quorumfence_node_client::view::incident::{AffectedGuestView, IncidentStage, IncidentView};
 
-use super::{PageRequest, events};
+use super::{PageRequest, present};
+use crate::api::console::chart::{self, Span};
 use crate::api::console::not_found;
-use crate::api::console::page::{ActionKind, Bar, Block, Body, Cell, Chart, Page, Stat, Tone, link, text, time};
-use crate::service::incidents::{self, Incident, Outcome, Phase, Span};
+use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Stat, Tone, link, text, time};
+use crate::service::incidents;
+use crate::service::snapshot::Snapshot;
 
-/// Bars in the drawing. The report has all.
-const BARS_MAX: usize = 80;
+/// Bars in the drawing, and events on the page. The report has all.
+const SHOWN_MAX: usize = 80;
 
-/// The drawing's geometry: it is 1000 wide, with labels on the left and durations on the right.
-const PLOT_LEFT: u64 = 290;
-const PLOT_WIDTH: u64 = 600;
-const PLOT_TOP: u64 = 28;
-const ROW_HEIGHT: u64 = 24;
-const LABEL_CHARS_MAX: usize = 40;
-
-fn outcome(incident: &Incident<'_>) -> Cell {
-    let outcome = incident.outcome();
-    let tone = match outcome {
-        Outcome::NeedsPerson | Outcome::GuestsDown | Outcome::Lost | Outcome::Survived | Outcome::RanTwice => Tone::Bad,
-        Outcome::Fencing | Outcome::Recovering => Tone::Warn,
-        Outcome::Recovered => Tone::Ok,
-        Outcome::CameBack => Tone::Idle,
+fn stage(stage: IncidentStage) -> Cell {
+    let tone = match stage {
+        IncidentStage::NeedsPerson | IncidentStage::Lost | IncidentStage::Survived | IncidentStage::RanTwice => {
+            Tone::Bad
+        }
+        IncidentStage::Fencing | IncidentStage::Recovering | IncidentStage::UnprotectedDown => Tone::Warn,
+        IncidentStage::Recovered => Tone::Ok,
+        IncidentStage::CameBack | IncidentStage::LeftStopped => Tone::Idle,
     };
-    tone.cell(outcome.text())
+    tone.cell(stage.text())
 }
 
-const COLUMNS: [&str; 4] = ["Incident", "Host", "Opened (UTC)", "Outcome"];
+const COLUMNS: [&str; 6] = ["Incident", "Stage", "Host", "Began (UTC)", "Cause", "Recovered after"];
 const NONE: &str = "No host has failed.";
 
-fn row(incident: &Incident<'_>) -> Vec<Cell> {
-    let number = incident.first.sequence;
-    let name = text(format!("Incident {number}")).to(format!("/incidents/{number}"));
-    vec![name, link("hosts", incident.host), text(time(incident.first.wall)), outcome(incident)]
+fn row(incident: &Incident, outages: &BTreeMap<u64, Vec<&Outage>>) -> Vec<Cell> {
+    let number = incident.number;
+    let needs_person = outages.get(&number).is_some_and(|own| incidents::needs_person(own));
+    let took = incident.recovery_time().map(|took| took.0);
+    vec![
+        text(format!("Incident {number}")).to(format!("/incidents/{number}")),
+        stage(IncidentStage::of(incident, needs_person)),
+        link("hosts", &incident.host),
+        text(time(incident.began)),
+        text(incident.cause.describe(incident.host.as_str())),
+        text(age(took)).sorted_by(took.unwrap_or_default()),
+    ]
 }
 
-/// Returns the newest of these incidents.
-pub(super) fn table(all: &[Incident<'_>], most: usize) -> Block {
-    Block::table("Incidents", &COLUMNS, all.iter().rev().take(most).map(row), NONE)
+/// Returns the newest incidents, with the columns that fit half a page.
+pub(super) fn table(snapshot: &Snapshot, most: usize) -> Block {
+    let outages = snapshot.protection.health.present.by_incident();
+    let newest = snapshot.state.incidents().into_iter().rev().take(most);
+    Block::table("Incidents", &COLUMNS[..4], newest.map(|incident| row(&incident, &outages)[..4].into()), NONE)
 }
 
 pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failure> {
-    let mut all = incidents::all(&request.snapshot.state);
+    let outages = request.snapshot.protection.health.present.by_incident();
+    let mut all = request.snapshot.state.incidents();
     all.reverse();
-    Ok(Page::new("Incidents", vec![request.sortable("", &COLUMNS, all, row, NONE)]))
+    Ok(Page::new("Incidents", vec![request.sortable("", &COLUMNS, all, |incident| row(incident, &outages), NONE)]))
 }
 
-/// Returns the incident that the path names, and the silence before it if this controller saw that.
-fn find(request: &PageRequest) -> Result<(Incident<'_>, Option<Millis>), Failure> {
-    let number = request.parameter("incident").parse().ok();
-    let found =
-        incidents::all(&request.snapshot.state).into_iter().find(|incident| Some(incident.first.sequence) == number);
-    let incident = found.ok_or_else(|| not_found("incident"))?;
-    let silence = request.snapshot.silences.get(&(incident.first.at, incident.host.clone())).copied();
-    Ok((incident, silence))
+fn find(request: &PageRequest) -> Result<IncidentView, Failure> {
+    let number = request.parameter("incident").parse().map_err(|_| not_found("incident"))?;
+    IncidentView::of(
+        incidents::whole_report(&request.snapshot.protection, number).ok_or_else(|| not_found("incident"))?,
+    )
 }
 
 pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {
-    let (incident, silence) = find(request)?;
-    let (timeline, number) = (incident.timeline(silence), incident.first.sequence);
-    let of = |phase| timeline.spans.iter().filter(move |span| span.phase == phase);
-    let origin = if timeline.knows_heartbeat { "the last heartbeat" } else { "the first event" };
-    let reached = |label, span: Option<&Span>| {
-        let value = span.and_then(|span| span.to).map_or_else(|| Tone::Idle.cell("-"), |to| text(Millis(to)));
-        Stat { label, value, detail: format!("after {origin}") }
+    let incident = find(request)?;
+    let IncidentView { number, host, .. } = &incident;
+    let all = &request.snapshot.protection.health.present;
+    let outages = all.of_incidents(&[*number].into());
+    let headline = match down_line(&outages, all.total()) {
+        Some(line) => Tone::Bad.cell(line),
+        None => Cell { text: format!("{}: {}", incident.summary, incident.stage.text()), ..stage(incident.stage) },
     };
-    let is_fenced = matches!(incident.outcome(), Outcome::Recovering | Outcome::Recovered | Outcome::GuestsDown);
-    let (started, down) = (of(Phase::Start).filter(|span| span.to.is_some()).count(), of(Phase::Down).count());
+    let reached = |label, after| Stat { label, value: text(age(after)), detail: "after it began".into() };
+    let count = |is_meant: fn(&&AffectedGuestView) -> bool| incident.guests.iter().filter(is_meant).count();
     let stats = vec![
-        reached("Found lost", of(Phase::Detection).next()),
-        reached("Proven off", of(Phase::Fence).next_back().filter(|_| is_fenced)),
-        reached("Last guest running", of(Phase::Start).max_by_key(|span| span.to.unwrap_or(u64::MAX))),
-        Stat { label: "Guests recovered", value: text(started), detail: format!("{down} stay down") },
+        Stat { detail: format!("after {}", incident.began), ..reached("Found", Some(incident.lost_after_ms)) },
+        reached("Proven off", incident.proven_after_ms),
+        reached("Last protected guest running", incident.recovered_after_ms),
+        Stat {
+            label: "Guests recovered",
+            value: text(count(|guest| guest.host.is_some())),
+            detail: format!("{} stay down", count(|guest| guest.is_down())),
+        },
     ];
-    let footer = match timeline.spans.len() {
-        all if all > BARS_MAX => format!("The first {BARS_MAX} of {all} rows; the Markdown report has all."),
-        _ if timeline.knows_heartbeat => String::new(),
-        _ => "This controller does not know the time of the last heartbeat.".into(),
-    };
-    let rows = Vec::from_iter(incident.events.iter().zip(&timeline.times));
-    let log = request.paged(&rows, |rows| {
-        let rows =
-            rows.iter().map(|(record, time)| vec![text(Millis(**time)), text(&record.by), events::message(record)]);
-        Block::table("Events", &["Time", "By", "Event"], rows, "")
-    });
-    let mut blocks = vec![
+    let columns = ["Guest", "Protection", "Outcome", "Downtime"];
+    let mut spans = timeline(&incident);
+    let chart_footer = shortened_to_fit(spans.len());
+    spans.truncate(SHOWN_MAX);
+    let events =
+        incident.events.iter().take(SHOWN_MAX).map(|event| vec![text(age(Some(event.after_ms))), text(&event.message)]);
+    let blocks = vec![
+        present::block(headline, &outages),
+        request.sortable("Guests", &columns, incident.guests.clone(), guest_row, "No guest was running there."),
         Block::new("", Body::Stats(stats)),
-        Block::new("Timeline", Body::Chart(chart(&timeline.spans))).footer(footer),
-        log,
+        Block::new("Timeline", Body::Chart(chart::draw(&spans))).footer(chart_footer),
+        Block::table("Events", &["After", "Event"], events, "They are now only in the audit trail.")
+            .footer(shortened_to_fit(incident.events.len())),
     ];
-    if let Some(damage) = incident.damage() {
-        blocks.insert(0, Block::new("Double run", Body::Notes(vec![text(damage).advise("")])));
-    }
     let actions = vec![
-        ActionKind::Look.to(format!("Host {}", incident.host), format!("/hosts/{}", incident.host)),
+        ActionKind::Look.to(format!("Host {host}"), format!("/hosts/{host}")),
         ActionKind::Look.to("Export as Markdown", format!("/incidents/{number}/report.md")),
     ];
-    Ok(Page {
-        badges: vec![outcome(&incident)],
-        actions,
-        ..Page::new(format!("Incident {number}: {}", incident.host), blocks)
-    })
+    Ok(Page { badges: vec![stage(incident.stage)], actions, ..Page::new(format!("Incident {number}: {host}"), blocks) })
 }
 
-fn chart(spans: &[Span]) -> Chart {
-    let last = spans.iter().map(|span| span.to.unwrap_or(span.from)).max().unwrap_or(0).max(1);
-    let steps = [10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 30_000, 60_000, 300_000, 900_000, 3_600_000];
-    let step =
-        steps.into_iter().find(|step| step * 6 > last).unwrap_or_else(|| last.div_ceil(5).next_multiple_of(3_600_000));
-    let end = (last + 1).next_multiple_of(step);
-    let x = |time: u64| PLOT_LEFT + time.saturating_mul(PLOT_WIDTH) / end;
-    let bars = spans.iter().take(BARS_MAX).zip(0..).map(|(span, row)| {
-        let is_moment = matches!(span.phase, Phase::Vote | Phase::Down);
-        let cut = span.label.char_indices().nth(LABEL_CHARS_MAX).map(|(at, _)| format!("{}...", &span.label[..at]));
-        Bar {
-            class: match span.phase {
-                _ if span.to.is_none() => "open",
-                Phase::Detection | Phase::Vote => "detect",
-                Phase::Fence => "fence",
-                Phase::Start => "start",
-                Phase::Down => "down",
-            },
-            label: cut.unwrap_or_else(|| span.label.clone()),
-            took: if is_moment { format!("at {}", Millis(span.from)) } else { span.took() },
-            x: x(span.from),
-            y: PLOT_TOP + row * ROW_HEIGHT,
-            width: if is_moment { 0 } else { x(span.to.unwrap_or(end)).saturating_sub(x(span.from)).max(2) },
-        }
-    });
-    let bars = Vec::from_iter(bars);
-    let ticks =
-        (0..=end / step).map(|count| (x(count * step), if count == 0 { "0".into() } else { written(count * step) }));
-    Chart { height: PLOT_TOP + bars.len() as u64 * ROW_HEIGHT, ticks: ticks.collect(), bars }
+fn shortened_to_fit(count: usize) -> String {
+    if count <= SHOWN_MAX {
+        String::new()
+    } else {
+        format!("The first {SHOWN_MAX} of {count}; the Markdown report has all.")
+    }
+}
+
+fn guest_row(guest: &AffectedGuestView) -> Vec<Cell> {
+    let mut cells = Vec::from_iter(guest.row().into_iter().map(text));
+    cells[0].href = Some(format!("/instances/{}", guest.instance));
+    cells[2].tone = if guest.is_down() || guest.ran_twice { Tone::Bad } else { Tone::Plain };
+    cells[3].order = Some(guest.downtime_ms);
+    cells
+}
+
+fn timeline(incident: &IncidentView) -> Vec<Span> {
+    let IncidentView { lost_after_ms: lost, decided_after_ms: decided, proven_after_ms: proven, .. } = *incident;
+    let mut spans = Vec::new();
+    if lost > 0 {
+        spans.push(Span { class: "detect", label: "Last heartbeat to quorum".into(), from: 0, to: Some(lost) });
+    }
+    if let Some(decided) = decided {
+        spans.push(Span { class: "fence", label: "Decision".into(), from: lost, to: Some(decided) });
+        spans.push(Span { class: "fence", label: "Power-off and proof".into(), from: decided, to: proven });
+    }
+    for guest in &incident.guests {
+        spans.push(Span {
+            class: if guest.host.is_some() { "start" } else { "down" },
+            label: format!("{} {}", guest.name, guest.fate()),
+            from: proven.unwrap_or(lost).min(guest.downtime_ms),
+            to: Some(guest.downtime_ms),
+        });
+    }
+    spans
 }
 
 pub(in crate::api::console) async fn export(request: PageRequest) -> Response {
     match find(&request).and_then(|found| Ok((found, request.cluster()?))) {
-        Ok(((incident, silence), cluster)) => {
-            let file = format!("attachment; filename=\"incident-{}.md\"", incident.first.sequence);
+        Ok((incident, cluster)) => {
+            let file = format!("attachment; filename=\"incident-{}.md\"", incident.number);
             let headers = [(CONTENT_TYPE, "text/markdown; charset=utf-8".into()), (CONTENT_DISPOSITION, file)];
-            (headers, incident.markdown(&cluster.name, silence)).into_response()
+            (headers, markdown(&incident, &cluster.name)).into_response()
         }
         Err(failure) => request.respond(Err(failure)),
     }
+}
+
+/// Returns a report for a post-mortem.
+fn markdown(incident: &IncidentView, cluster: &str) -> String {
+    let row = |cells: &[String]| format!("| {} |", Vec::from_iter(cells.iter().map(|cell| plain(cell))).join(" | "));
+    let mut lines = vec![
+        format!("# Incident {}: {}\n", incident.number, plain(&incident.host)),
+        format!("- Cluster: {}\n- Cause: {}", plain(cluster), plain(&incident.summary)),
+        format!("- Began: {}\n- Outcome: {}", incident.began, incident.stage.text()),
+    ];
+    lines.extend(incident.outages.iter().map(|now| format!("- Now: {} {}", plain(&now.why), plain(&now.next_step))));
+    lines.push("\n## Guests\n\n| guest | protection | outcome | downtime |\n| --- | --- | --- | ---: |".into());
+    lines.extend(incident.guests.iter().map(|guest| row(&guest.row())));
+    lines.push("\n## Phases\n\n| phase | from | took |\n| --- | ---: | ---: |".into());
+    lines.extend(timeline(incident).iter().map(|span| row(&[span.label.clone(), age(Some(span.from)), span.took()])));
+    lines.push("\n## Events\n\n| time | UTC | by | event |\n| ---: | --- | --- | --- |".into());
+    for event in &incident.events {
+        lines.push(row(&[age(Some(event.after_ms)), event.time.clone(), event.by.clone(), event.message.clone()]));
+    }
+    lines.join("\n") + "\n"
+}
+
+/// Escapes text so that Markdown shows it as it is, on one line.
+fn plain(text: &str) -> String {
+    let escaped = |letter: char| match letter {
+        '<' => "&lt;".into(),
+        '>' => "&gt;".into(),
+        '&' => "&amp;".into(),
+        '\\' | '`' | '*' | '_' | '[' | ']' | '|' | '~' | '$' | '@' => format!("\\{letter}"),
+        _ if letter.is_control() => " ".into(),
+        _ => letter.to_string(),
+    };
+    text.chars().map(escaped).collect::<String>().replace("://", "\\://")
 }

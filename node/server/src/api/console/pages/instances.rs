@@ -55,7 +55,7 @@ impl<'a> Entry<'a> {
         snapshot.state.instances().map(Self::Guest).chain(snapshot.servers().into_iter().map(Self::Server))
     }
 
-    fn id(&self) -> InstanceId {
+    pub(super) fn id(&self) -> InstanceId {
         match self {
             Self::Guest(row) => row.id,
             Self::Server(server) => server.id,
@@ -99,7 +99,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn is_protected(&self, snapshot: &Snapshot) -> bool {
+    pub(super) fn is_protected(&self, snapshot: &Snapshot) -> bool {
         match self {
             Self::Guest(row) => row.ha_enabled && snapshot.why_unprotected(row).is_none(),
             Self::Server(server) => server.stays.is_none() && !self.is_unprotected(snapshot),
@@ -241,6 +241,9 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
         actions.push(ActionKind::Form.to("Correct definition", format!("{path}/define")));
     }
     actions.push(power);
+    if view.state == "down" {
+        actions.push(ActionKind::Danger.to("Leave down", format!("{path}/stop")));
+    }
     actions.extend(
         request
             .web

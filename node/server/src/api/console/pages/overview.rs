@@ -1,6 +1,4 @@
-//! The overview: whether the cluster protects its guests, and what needs a person.
-
-use std::collections::BTreeMap;
+//! The overview: which guests are down, the fleet, and then whether the cluster protects it.
 
 use quorumfence_machine::protection::Outlook;
 use quorumfence_machine::{Cluster, Destination, Event, State, health};
@@ -8,12 +6,9 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::protection::{ProtectionView, TallyView};
 use quorumfence_proto::pb;
 
-use super::{PageRequest, events, findings, hosts, incidents, servers};
+use super::{PageRequest, events, findings, fleet, incidents, present, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
 use crate::service::snapshot::Snapshot;
-
-/// Hosts in the grid, troubled ones first.
-const TILES_MAX: usize = 600;
 
 /// Rows of each of the short lists.
 const SHOWN: usize = 8;
@@ -37,7 +32,7 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         Stat {
             label: "Hosts up",
             value: if up == all { Tone::Plain } else { Tone::Warn }.cell(format!("{up} of {all}")).to("/hosts"),
-            detail: format!("{running} guest(s), {} unprotected", exposed.len() + exposed_servers.len()),
+            detail: format!("{running} guest(s), {} at risk", exposed.len() + exposed_servers.len()),
         },
         tolerance(snapshot, cluster),
     ];
@@ -52,16 +47,15 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         Block::table("Unprotected guests", &["Guest", "Host", "Reason"], rows, "No running guest is unprotected.");
     let recent = Vec::from_iter(state.events_from(0).filter(|record| !is_step(&record.event)));
     let mut blocks = vec![
+        present::block(present::headline(snapshot), &Vec::from_iter(&snapshot.protection.health.present.outages)),
+        fleet::block(snapshot),
         Block::new("", Body::Stats(stats)),
         Block::new("Needs a person", Body::Notes(attention(snapshot, summary)))
             .with(ActionKind::Look.to("All", "/findings")),
     ];
     blocks.extend(request.web.playground.as_ref().map(|_| playground(state)));
     blocks.extend([
-        grid(snapshot),
-        incidents::table(&crate::service::incidents::all(state), SHOWN)
-            .half()
-            .with(ActionKind::Look.to("All", "/incidents")),
+        incidents::table(snapshot, SHOWN).half().with(ActionKind::Look.to("All", "/incidents")),
         unprotected.half().with(ActionKind::Look.to("All", "/instances?protection=unprotected")),
         events::table("What happened", recent.into_iter().rev().take(SHOWN))
             .with(ActionKind::Look.to("All", "/events")),
@@ -118,7 +112,8 @@ fn quorum(snapshot: &Snapshot) -> Stat {
 fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
     let mut guests = snapshot.protection.health.assessment.guests.iter();
     let blocked = guests.find_map(|(id, guest)| {
-        let is_blocked = cluster.armed && matches!(guest.forecast.overall(), Outlook::Blocked(_));
+        let is_up = snapshot.state.host(&guest.host).is_some_and(|host| host.up_boot().is_some());
+        let is_blocked = is_up && cluster.armed && matches!(guest.forecast.overall(), Outlook::Blocked(_));
         Some((guest, snapshot.protection.obstacle(*id).filter(|_| is_blocked)?))
     });
     let (value, detail) = match health::losses(&snapshot.state, &snapshot.tolerances)
@@ -164,27 +159,6 @@ fn attention(snapshot: &Snapshot, summary: pb::ProtectionSummary) -> Vec<Note> {
         notes.insert(0, Tone::Ok.cell("Nothing needs a person now").advise(""));
     }
     notes
-}
-
-fn grid(snapshot: &Snapshot) -> Block {
-    let mut all = Vec::from_iter(snapshot.state.hosts().map(|host| (hosts::condition(snapshot, host), host)));
-    let count = all.len();
-    if count > TILES_MAX {
-        all.sort_by_key(|(condition, _)| condition.tone);
-    }
-    let mut groups: BTreeMap<String, Vec<Cell>> = BTreeMap::new();
-    for (condition, host) in all.into_iter().take(TILES_MAX) {
-        let group = host.segment().map_or_else(|| "not enrolled".into(), ToString::to_string);
-        let words =
-            if condition.tone == Tone::Ok { host.id.to_string() } else { format!("{}: {}", host.id, condition.text) };
-        groups.entry(group).or_default().push(condition.tone.cell(words).to(format!("/hosts/{}", host.id)));
-    }
-    let footer = match count {
-        0 => "No host has joined.".into(),
-        1..=TILES_MAX => String::new(),
-        _ => format!("{TILES_MAX} of {count} hosts, troubled ones first."),
-    };
-    Block::new("Hosts", Body::Grid(Vec::from_iter(groups))).footer(footer).with(ActionKind::Look.to("All", "/hosts"))
 }
 
 fn playground(state: &State) -> Block {

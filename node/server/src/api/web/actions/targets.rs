@@ -35,15 +35,19 @@ pub(crate) struct NewTarget {
     topics: Vec<String>,
     /// For a heartbeat: the time between two calls. A minute by default.
     every_ms: Option<u64>,
+    /// The time between reminders of an incident that waits for a person, or 0 for none. An hour by default.
+    repeat_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Protocol {
     Webhook,
     Slack,
     Mail,
     Heartbeat,
+    Teams,
+    GoogleChat,
 }
 
 pub(crate) async fn set(call: Call, request: NewTarget) -> Result<Outcome, Failure> {
@@ -86,14 +90,17 @@ pub(crate) async fn edit(call: Call, mut typed: Map<String, Value>) -> Result<Ou
 
 async fn store(call: Call, id: String, request: NewTarget) -> Result<Outcome, Failure> {
     call.refuse_dry_run()?;
-    let NewTarget { protocol, url, secret, user, from, to, ca_pem, topics, every_ms } = request;
+    let NewTarget { protocol, url, secret, user, from, to, ca_pem, topics, every_ms, repeat_ms } = request;
     let heartbeat_ms = heartbeat_interval(matches!(protocol, Protocol::Heartbeat), every_ms.map(Millis))?;
     let kind = match protocol {
         Protocol::Webhook | Protocol::Heartbeat => pb::TargetKind::Webhook,
         Protocol::Slack => pb::TargetKind::Slack,
+        Protocol::Teams => pb::TargetKind::Teams,
+        Protocol::GoogleChat => pb::TargetKind::GoogleChat,
         Protocol::Mail => pb::TargetKind::Mail,
     };
-    let target = Some(pb::ClearTarget { kind: kind.into(), url, secret, user, from, to, ca_pem, heartbeat_ms });
+    let target =
+        Some(pb::ClearTarget { kind: kind.into(), url, secret, user, from, to, ca_pem, heartbeat_ms, repeat_ms });
     let request = pb::NotifySetRequest { mutation: None, id, target, topics };
     SetNotifyTarget(request).run(&mut call.context("")).await
 }

@@ -43,6 +43,11 @@ fn groups_claim(config: &Sso) -> &str {
 fn groups<'a>(claims: &'a Value, config: &Sso) -> Option<Vec<&'a str>> {
     let name = groups_claim(config);
     let claim = claims.get(name).or_else(|| name.split('.').try_fold(claims, |object, key| object.get(key)))?;
+    // Zitadel sends roles as the keys of an object.
+    if let Some(roles) = claim.as_object() {
+        let held = roles.iter().filter(|(_, value)| !matches!(value, Value::Null | Value::Bool(false)));
+        return Some(held.map(|(role, _)| role.as_str()).collect());
+    }
     let items = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
     Some(items.iter().filter_map(Value::as_str).collect())
 }
@@ -68,6 +73,11 @@ impl Person {
             ));
         }
         let Some(groups) = groups(claims, config) else {
+            if claims["_claim_names"].get(groups_claim(config)).is_some() || claims["hasgroups"] == true {
+                return Err(format!(
+                    "the provider withheld the groups of {name} because they are too many; have it send only those of this application, or use its roles"
+                ));
+            }
             return Err(format!(
                 "the provider sent no claim '{}' for {name}, so no role applies",
                 groups_claim(config)
@@ -79,6 +89,11 @@ impl Person {
         } else if let Some(group) = config.reader_groups.iter().find(is_member) {
             (Peer::Reader(format!("{SSO_PREFIX}{name}")), grant(config, READER, group))
         } else {
+            tracing::warn!(
+                name,
+                ?groups,
+                "none of the groups that the provider sent is in operator_groups or reader_groups"
+            );
             return Err(format!("{name} is in no group that has a role here"));
         };
         Ok(Self { peer, subject: subject.into(), grant })

@@ -1,0 +1,341 @@
+//! The present: which guests are down now, why, and what to do (rule 68 in `deploy/docs/safety.md`).
+//!
+//! Guests that are down for one reason, on one host, are one [`Outage`]:
+//!
+//! | the guest's host | reason and next step |
+//! | --- | --- |
+//! | does not answer, and is not proven off | those of the host's finding |
+//! | is proven off or up, and the guest is protected | those of the guest's finding, unless the cluster is still at work |
+//! | is proven off or up, and the guest is not protected | a start by hand |
+//!
+//! A fenced host is an outage without guests.
+
+mod summary;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use self::summary::{Paragraph, down_line, paragraphs, recovered_lines};
+use super::{Finding, GuestState, Inputs, Operation as Op, Subject, Urgency, hosts};
+use crate::protection::Code;
+use crate::{Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, Presence, RecoveryStage, State};
+
+/// A start that takes longer needs a person. The longest ordinary wait is 90 s, for a dead host's lock on NFS.
+const START_TIME_MAX: Millis = Millis(120_000);
+
+/// A fence that takes longer needs a person. The longest ordinary wait is that for a watchdog's lease.
+const FENCE_TIME_MAX: Millis = Millis(300_000);
+
+/// With these findings a host runs no guest.
+const HOST_DOWN: [Code; 3] = [Code::Off, Code::Fenced, Code::Rebooting];
+
+/// With these nothing is known about a host's guests.
+const HOST_UNKNOWN: [Code; 6] =
+    [Code::Silent, Code::Degraded, Code::AgentStopped, Code::AgentCrashing, Code::HypervisorDown, Code::FencedButAlive];
+
+/// The state of all guests.
+#[derive(Debug, Clone, Default)]
+pub struct Present {
+    /// The number of guests that run.
+    pub running: usize,
+    /// The number of those that somebody has stopped or paused.
+    pub stopped: usize,
+    /// The names of those that have crashed, and that the cluster is not meant to restart.
+    pub crashed: Vec<String>,
+    /// All others, worst first.
+    pub outages: Vec<Outage>,
+}
+
+/// Guests that do not run as they should, for one reason.
+#[derive(Debug, Clone)]
+pub struct Outage {
+    /// What is the matter with them.
+    pub impact: Impact,
+    /// Their host.
+    pub host: HostId,
+    /// The incident that it is a part of.
+    pub incident: Option<u64>,
+    /// Their names, by id.
+    pub guests: BTreeMap<InstanceId, String>,
+    /// How long it has lasted, where that is known.
+    pub lasted: Option<Millis>,
+    /// Who takes the next step.
+    pub waits_for: Party,
+    /// The reason, with the next step as its advice.
+    pub reason: Finding,
+    /// What else follows from it.
+    pub consequences: Vec<String>,
+}
+
+/// What is the matter with the guests of an outage, worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impact {
+    /// They run twice.
+    RunsTwice,
+    /// They do not run, or a majority has lost their host.
+    Down,
+    /// They may well run.
+    Unknown,
+}
+
+/// Who takes the next step, most urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Party {
+    /// A person must.
+    Person,
+    /// A person may: the guests are not protected, or their finding is accepted.
+    Owner,
+    /// The cluster does.
+    Cluster,
+}
+
+struct Builder<'a> {
+    state: &'a State,
+    /// The findings `down` and `runs_twice`.
+    of_guests: BTreeMap<InstanceId, &'a Finding>,
+    of_hosts: BTreeMap<HostId, Outage>,
+    inputs: &'a Inputs,
+    present: Present,
+}
+
+pub(super) fn present(
+    state: &State,
+    inputs: &Inputs,
+    states: &BTreeMap<InstanceId, GuestState>,
+    findings: &[Finding],
+) -> Present {
+    let mut builder =
+        Builder { state, inputs, of_guests: BTreeMap::new(), of_hosts: BTreeMap::new(), present: Present::default() };
+    for finding in findings {
+        builder.add_cause(finding);
+    }
+    for finding in findings {
+        builder.add_consequence(finding);
+    }
+    for guest in state.instances() {
+        let has_ended = matches!(guest.state, InstanceState::Stopped | InstanceState::Crashed);
+        let is_paused = states.get(&guest.id) == Some(&GuestState::Paused);
+        builder.add_guest(guest.id, &guest.name, &guest.owner, !has_ended && !is_paused);
+    }
+    for (id, (host, name)) in servers(state, inputs) {
+        builder.add_guest(id, &name, host, true);
+    }
+
+    let Builder { mut present, of_hosts, .. } = builder;
+    present
+        .outages
+        .extend(of_hosts.into_values().filter(|outage| !outage.guests.is_empty() || outage.incident.is_some()));
+    present.outages.sort_by_cached_key(|outage| {
+        (outage.guests.is_empty(), outage.impact, outage.waits_for, outage.reason.subject.name())
+    });
+    present
+}
+
+/// Returns the servers of Nova that run or should, each with its host and its name.
+fn servers<'a>(state: &'a State, inputs: &'a Inputs) -> BTreeMap<InstanceId, (&'a HostId, String)> {
+    let mut servers = BTreeMap::new();
+    for incident in state.open_incidents() {
+        servers.extend(incident.down_guests().map(|(id, guest)| (*id, (&incident.host, guest.name.clone()))));
+    }
+    servers.extend(state.down_servers().map(|(host, id, server)| (id, (&host.id, server.printable_name(id)))));
+    for (host, listed) in &inputs.observations.servers {
+        servers.extend(listed.iter().map(|server| (server.id, (host, server.name.clone()))));
+    }
+    servers.retain(|id, _| state.instance(id).is_none());
+    servers
+}
+
+impl<'a> Builder<'a> {
+    /// The findings come worst first, so the first about each subject is kept.
+    fn add_cause(&mut self, finding: &'a Finding) {
+        if let Subject::Guest { id, .. } = finding.subject
+            && (finding.code == Code::Down || (finding.code == Code::RunsTwice && finding.urgency == Urgency::Now))
+        {
+            self.of_guests.entry(id).or_insert(finding);
+        }
+        if let Subject::Host(name) = &finding.subject
+            && (HOST_DOWN.contains(&finding.code) || HOST_UNKNOWN.contains(&finding.code))
+            && let Some(host) = self.state.host(name)
+        {
+            let outage = self.of_host(host, finding);
+            self.of_hosts.entry(name.clone()).or_insert(outage);
+        }
+    }
+
+    fn of_host(&self, host: &Host, finding: &Finding) -> Outage {
+        let incident = self.state.incident_of_host(&host.id);
+        let lasted = incident.map(|incident| incident.elapsed(self.inputs.observations.wall)).or(finding.lasted);
+        let is_at_work = hosts::is_being_fenced(self.state, self.inputs, host) && lasted < Some(FENCE_TIME_MAX);
+        let waits_for = if finding.accepted.is_some() {
+            Party::Owner
+        } else if (finding.needs_person() && !is_at_work) || hosts::has_failed_in_maintenance(self.state, host) {
+            Party::Person
+        } else {
+            Party::Cluster
+        };
+        let is_lost = matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. });
+        Outage {
+            impact: if is_lost || HOST_DOWN.contains(&finding.code) { Impact::Down } else { Impact::Unknown },
+            host: host.id.clone(),
+            incident: incident.map(|incident| incident.number),
+            guests: BTreeMap::new(),
+            lasted,
+            waits_for,
+            reason: finding.clone(),
+            consequences: Vec::new(),
+        }
+    }
+
+    fn add_consequence(&mut self, finding: &Finding) {
+        let Some((_, cause)) = &finding.cause else { return };
+        let Some(outage) = cause.parse().ok().and_then(|host: HostId| self.of_hosts.get_mut(&host)) else { return };
+        let words = if finding.code == Code::VoterMissing {
+            finding.text.clone()
+        } else if matches!(finding.code, Code::TooFewVoters | Code::MinimumHealthy | Code::NoRoom | Code::NoTarget) {
+            "another failure would leave guests down".into()
+        } else {
+            return;
+        };
+        if !outage.consequences.contains(&words) {
+            outage.consequences.push(words);
+        }
+    }
+
+    fn add_guest(&mut self, id: InstanceId, name: &str, host: &HostId, was_running: bool) {
+        let guest = self.state.instance(&id);
+        let incident = self.state.incident_of_guest(id);
+        let finding = self.of_guests.get(&id).copied();
+        // A live migration or an ordinary start is under way (rule 59).
+        let is_in_transit = finding.is_some_and(|finding| finding.deadline().is_some());
+        let has_ended_with_host = guest.is_some_and(|guest| self.state.presence(guest) == Presence::Down);
+        let is_down = incident.is_some() || has_ended_with_host || (finding.is_some() && !is_in_transit);
+
+        let Some(row) = self.state.host(host) else { return };
+        let is_proven =
+            matches!(row.state, HostState::Fenced { .. }) || guest.is_some_and(|guest| guest.recovery.is_some());
+        if !is_down && !was_running {
+            match guest {
+                Some(guest) if guest.tracking.undefined => {}
+                Some(guest) if guest.state == InstanceState::Crashed => self.present.crashed.push(name.into()),
+                Some(_) | None => self.present.stopped += 1,
+            }
+        } else if !is_proven && let Some(outage) = self.of_hosts.get_mut(host) {
+            let mark = if guest.is_some_and(|guest| !guest.ha_enabled) { " (unprotected)" } else { "" };
+            outage.guests.insert(id, format!("{name}{mark}"));
+        } else if !is_down {
+            self.present.running += 1;
+        } else {
+            let (reason, waits_for) = self.why_down(Subject::guest(id, name), id, row);
+            self.present.outages.push(Outage {
+                impact: if reason.code == Code::RunsTwice { Impact::RunsTwice } else { Impact::Down },
+                host: host.clone(),
+                incident: incident.map(|incident| incident.number),
+                guests: [(id, name.into())].into(),
+                lasted: incident.map(|incident| incident.elapsed(self.inputs.observations.wall)),
+                waits_for,
+                reason,
+                consequences: Vec::new(),
+            });
+        }
+    }
+
+    /// Explains a guest whose host is up or proven off.
+    fn why_down(&self, subject: Subject, id: InstanceId, host: &Host) -> (Finding, Party) {
+        let guest = self.state.instance(&id);
+        let incident = self.state.incident_of_guest(id);
+        let finding = self.of_guests.get(&id).copied();
+        let is_protected = match guest {
+            Some(guest) => guest.ha_enabled || guest.is_requested_to_run(),
+            None => incident.is_none_or(|incident| incident.guests[&id].is_protected),
+        };
+        if !is_protected && finding.is_none() {
+            return (unprotected(self.state, subject, guest, host), Party::Owner);
+        }
+        let is_overdue = incident.is_some_and(|incident| {
+            let waited = incident.elapsed(self.inputs.observations.wall);
+            waited - incident.elapsed(incident.proven.unwrap_or(incident.opened)) > START_TIME_MAX
+        });
+        let is_at_work = match guest {
+            Some(guest) => is_being_started(self.state, guest),
+            None => !self.state.is_server_parked(host, id),
+        };
+        let name = subject.name();
+        match finding {
+            Some(finding) if finding.accepted.is_some() => (finding.clone(), Party::Owner),
+            Some(finding) if is_overdue || !is_at_work || finding.code == Code::RunsTwice => {
+                (finding.clone(), Party::Person)
+            }
+            None if is_overdue => {
+                let finding = Finding::new(Code::Down, subject, format!("{name} has not been started again"));
+                (finding.advise("{} says why.", [Op::ExplainHost.plain().on(host)]), Party::Person)
+            }
+            Some(_) | None => {
+                let finding = Finding::new(Code::Down, subject, format!("{name} is being started again"));
+                (finding.plural("guests are being started again"), Party::Cluster)
+            }
+        }
+    }
+}
+
+fn is_being_started(state: &State, guest: &Instance) -> bool {
+    match &guest.recovery {
+        Some(recovery) => !matches!(recovery.stage, RecoveryStage::Parked(_)),
+        // A host that has rebooted is about to be fenced or admitted.
+        None if guest.state == InstanceState::Running && state.presence(guest) == Presence::Down => true,
+        None => guest.is_requested_to_run() && state.is_armed_for(&guest.owner),
+    }
+}
+
+fn unprotected(state: &State, subject: Subject, guest: Option<&Instance>, host: &Host) -> Finding {
+    let text = format!("{} is not protected, so the cluster does not restart it", subject.name());
+    let finding = Finding::new(Code::Down, subject, text).plural("guests are not protected, so they stay down");
+    let Some(guest) = guest else { return finding.advise("'openstack server evacuate {id}' moves it.", []) };
+    let [start, stop] = [Op::StartGuest.plain(), Op::StopGuest.plain()];
+    if host.fence().is_none() {
+        finding.advise("Run {}, or {} to leave it down.", [start, stop])
+    } else if state.why_unprotected_guest_stays(guest, host).is_some() {
+        finding.advise("It has to wait for its host; {} says why. To leave it down, run {}.", [start, stop])
+    } else if guest.has_libvirt_autostart() && host.maintenance.is_none() {
+        let keep_off = Op::StartMaintenance.with("--reason down").on(host);
+        finding.advise(
+            "It starts when its host is back. To start it elsewhere instead, keep the host off with {}, and run {}.",
+            [keep_off, start],
+        )
+    } else {
+        finding.advise("To start it on another host, run {}. To leave it down, run {}.", [start, stop])
+    }
+}
+
+impl Present {
+    /// Returns the number of guests that run or should.
+    pub fn total(&self) -> usize {
+        self.running + self.outages.iter().map(|outage| outage.guests.len()).sum::<usize>()
+    }
+
+    /// Returns the number of guests that are affected in this way.
+    pub fn count(&self, impact: Impact) -> usize {
+        self.outages.iter().filter(|outage| outage.impact == impact).map(|outage| outage.guests.len()).sum()
+    }
+
+    /// Returns the outages of each incident, worst first.
+    pub fn by_incident(&self) -> BTreeMap<u64, Vec<&Outage>> {
+        let mut all: BTreeMap<u64, Vec<&Outage>> = BTreeMap::new();
+        for outage in &self.outages {
+            if let Some(number) = outage.incident {
+                all.entry(number).or_default().push(outage);
+            }
+        }
+        all
+    }
+
+    /// Returns the outages of some incidents, worst first.
+    pub fn of_incidents(&self, numbers: &BTreeSet<u64>) -> Vec<&Outage> {
+        self.outages.iter().filter(|outage| outage.incident.is_some_and(|number| numbers.contains(&number))).collect()
+    }
+}
+
+impl Outage {
+    /// Returns whether its incident waits for this party. None waits for a fenced host to be switched on.
+    pub fn holds_incident_for(&self, party: Party) -> bool {
+        self.waits_for == party && self.reason.code != Code::Fenced
+    }
+}
