@@ -108,7 +108,7 @@ fn a_guest_on_shared_storage_moves_there_and_back_with_its_tpm_and_uefi_variable
 fn a_local_disk_is_copied_but_never_over_a_file_and_the_old_definition_does_not_autostart() {
     let site = connected(Site::observing());
     let shared = site.shared("data.qcow2");
-    site.sh(1, &format!("qemu-img create -f qcow2 {shared} 8M; truncate -s 1M /run/extra"));
+    site.sh(1, &format!("qemu-img create -f qcow2 {shared} 8M"));
     start_local(&site, &disk(&shared).replace("vda", "vdb"));
     site.sh(2, &format!("echo foreign >{IMAGE}"));
     fails(&site, "host1", &format!("{IMAGE} exists on host2"));
@@ -118,8 +118,12 @@ fn a_local_disk_is_copied_but_never_over_a_file_and_the_old_definition_does_not_
     assert_eq!(site.sh(1, "virsh list --all --autostart --name").trim(), "db");
 
     site.start(1, "plugged", &guest("plugged", ""));
-    site.sh(1, "virsh attach-disk plugged /run/extra vdc");
-    fails(&site, "host1 --to host2 --unsafe", "its disk /run/extra is not in its persistent definition");
+    let extra = format!("{POOL}/extra");
+    site.sh(2, &format!("echo foreign >{extra}"));
+    site.sh(1, &format!("truncate -s 1M {extra}; virsh attach-disk plugged {extra} vdc"));
+    site.says("instance show plugged -o json", &extra);
+    fails(&site, "host1 --to host2 --unsafe", &format!("{extra} exists on host2"));
+    assert_eq!(site.sh(2, &format!("cat {extra}")), "foreign\n");
     site.runs_on("db", &[2]);
     assert!(!is_in_maintenance(&site));
     assert_eq!(site.sh(1, "virsh list --all --autostart --name").trim(), "");

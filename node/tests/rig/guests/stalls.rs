@@ -27,7 +27,7 @@ fn a_guest_that_qemu_has_paused_and_a_qemu_that_hangs_are_down_until_they_go_on(
     site.sh(1, &format!("virsh resume db; kill -STOP {pid}"));
     fails_the_check(&site, "web is down on host1: its QEMU does not answer");
     site.sh(1, &format!("kill -CONT {pid}"));
-    until(|| site.run("status"), |said| !said.contains("is down"));
+    until(|| site.run("status"), |said| said.starts_with("No guest is down") && !said.contains("is down on"));
     assert_eq!(site.events("requested restart"), 0);
 }
 
