@@ -152,7 +152,13 @@ fn open_for_host(state: &mut State, record: &EventRecord, now: WallMillis) {
         return;
     }
     let guests = guests::of_host(state, host);
-    let is_planned_reboot = host.fence().is_none() && state.planned_stop(host, state.clock()) == Some(StopKind::Host);
+    let is_announced = match state.planned_stop(host, state.clock()) {
+        Some(StopKind::Host) => true,
+        // The cluster takes a reboot after the agent's stop as planned, but not a loss of power.
+        Some(StopKind::Agent) => cause == IncidentCause::Reboot,
+        None => false,
+    };
+    let is_planned_reboot = is_announced && host.fence().is_none();
     let is_planned_work = host.open_recovery_drill().is_some() || (host.maintenance.is_some() && guests.is_empty());
     if is_planned_reboot || is_planned_work {
         return;

@@ -410,3 +410,15 @@ fn a_host_that_survived_its_fence_is_not_released() {
     let mut rig = fenced_but_alive();
     assert!(rig.refused(Change::HostRelease { host: host(1) }).to_string().contains("still running"));
 }
+
+#[test]
+fn only_an_unannounced_reboot_is_an_incident() {
+    for (stop, incidents) in [(Some(StopKind::Host), 0), (Some(StopKind::Agent), 0), (None, 1)] {
+        let mut rig = rig().upgraded();
+        announce(&mut rig, 1, stop);
+        let report = crate::AgentReport { as_of: Some(LogIndex(u64::MAX)), ..Rig::list(9, &[]) };
+        rig.ok(Change::AgentReport { host: host(1), report });
+        assert!(matches!(first(&rig).state, HostState::Lost { .. }));
+        assert_eq!(rig.state.incidents().len(), incidents, "{stop:?}");
+    }
+}
