@@ -33,6 +33,9 @@ const FIRST_DELAY_MAX: Millis = Millis(2500);
 const WAITING_DELAY_MAX: Millis = Millis(15_000);
 const END_DELAY_MAX: Millis = Millis(120_000);
 
+/// A guest that fails again is announced only with its restart, unless that takes longer than this.
+const REPEAT_DELAY_MAX: Millis = Millis(30_000);
+
 /// Incidents in one message.
 const INCIDENTS_MAX: usize = 200;
 
@@ -98,8 +101,24 @@ impl Batcher {
 
 fn statuses(protection: &Protection) -> Vec<Status<'_>> {
     let mut outages = protection.health.present.by_incident();
-    let unfinished = protection.state.unannounced_incidents();
-    unfinished.map(|incident| Status::of(incident, &outages.remove(&incident.number).unwrap_or_default())).collect()
+    let mut all = Vec::new();
+    for incident in protection.state.unannounced_incidents() {
+        let status = Status::of(incident, &outages.remove(&incident.number).unwrap_or_default());
+        let is_restarting_again = status.phase == IncidentPhase::Working && restarts(&protection.state, incident) > 1;
+        if !is_restarting_again || incident.elapsed(protection.observations.wall) >= REPEAT_DELAY_MAX {
+            all.push(status);
+        }
+    }
+    all
+}
+
+/// Returns how often the failed guests of an incident have been restarted within the hour, at most.
+fn restarts(state: &State, incident: &Incident) -> u32 {
+    if incident.cause.is_host_failure() {
+        return 0;
+    }
+    let guests = incident.guests.keys().filter_map(|id| state.instance(id));
+    guests.map(|guest| guest.tracking.crashes.restarts).max().unwrap_or(0)
 }
 
 fn news(protection: &Protection, batch: &[&Status<'_>], console: Option<&str>) -> IncidentNews {
@@ -136,12 +155,7 @@ fn describe(protection: &Protection, incidents: &[&Incident], console: Option<&s
     } else {
         lines.push(format!("  {}.", causes.join(". ")));
     }
-    let failed = incidents
-        .iter()
-        .filter(|incident| !incident.cause.is_host_failure())
-        .flat_map(|incident| incident.guests.keys());
-    let restarts = failed.filter_map(|id| protection.state.instance(id)).map(|guest| guest.tracking.crashes.restarts);
-    if let Some(count @ 2..) = restarts.max() {
+    if let Some(count @ 2..) = incidents.iter().map(|incident| restarts(&protection.state, incident)).max() {
         lines.push(format!(
             "  It has needed {count} restarts within an hour; its log in /var/log/libvirt/qemu may say why."
         ));

@@ -151,6 +151,7 @@ fn advise_on_silence(state: &State, host: &Host, finding: Finding, cache: &mut L
         return advise_on_fence(state, host, &fence.stage, finding);
     }
     let fence = Op::Fence.with("--reason dead");
+    let is_disarmed = state.cluster().is_some_and(|cluster| !cluster.armed);
     if (host.maintenance.is_some() && finding.needs_person()) || has_failed_in_maintenance(state, host) {
         let advice =
             "It is in maintenance, so the guests that were left on it are not recovered. If it is dead, run {}.";
@@ -160,7 +161,11 @@ fn advise_on_silence(state: &State, host: &Host, finding: Finding, cache: &mut L
     } else if host.life.cancelled {
         finding
             .advise("An operator cancelled its fence, so its guests are not recovered. If it is dead, run {}.", [fence])
-    } else if state.cluster().is_some_and(|cluster| !cluster.armed) {
+    } else if is_disarmed && finding.code == Code::Off {
+        let advice =
+            "The cluster is disarmed, so it recovers nothing. Run {} to have its guests recovered, or power it on.";
+        finding.advise(advice, [Op::Arm.with("--reason outage")])
+    } else if is_disarmed {
         finding.advise(
             "The cluster is disarmed, so it recovers nothing. Run {} to have the host powered off, even if it still runs, \
              and its guests recovered.",
