@@ -44,9 +44,9 @@ impl Resolver {
         Self { lookup, flights: SingleFlight::default(), known: Arc::default() }
     }
 
-    /// Loads the addresses of an earlier run from a file.
-    pub fn read_from(&self, file: &Path) {
-        let saved = input::file_bytes(file, FILE_BYTES_MAX).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+    /// Loads the addresses of an earlier run from a file, and saves new ones there.
+    pub fn keep_in(&self, file: PathBuf) {
+        let saved = input::file_bytes(&file, FILE_BYTES_MAX).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         match saved {
             Ok(mut saved) => lock(&self.known.addresses).append(&mut saved),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -54,11 +54,6 @@ impl Resolver {
                 tracing::warn!(?file, %error, "cannot read the last known addresses; they are collected anew")
             }
         }
-    }
-
-    /// Loads the addresses of an earlier run from a file, and saves new ones there.
-    pub fn keep_in(&self, file: PathBuf) {
-        self.read_from(&file);
         // An operator's context may lie where this user cannot write, such as in a mounted secret.
         if rustix::fs::access(file.with_file_name("."), rustix::fs::Access::WRITE_OK).is_ok() {
             *lock(&self.known.file) = Some(file);

@@ -25,7 +25,7 @@ use super::lab::{Lab, failed};
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// The roles that may call each method. An unlisted method fails the test.
-const MAY: [(&[&str], &[&str]); 7] = [
+const MAY: [(&[&str], &[&str]); 6] = [
     (
         &["stranger", "controller", "agent", "operator", "reader"],
         &["fencing.v1.Join/Authority", "fencing.v1.Join/Join"],
@@ -55,7 +55,6 @@ const MAY: [(&[&str], &[&str]); 7] = [
             "fencing.v1.Raft/Vote",
         ],
     ),
-    (&["agent"], &["fencing.v1.Cluster/GuestOwnership"]),
     (&["agent", "operator", "reader"], &["fencing.v1.Renewal/Renew"]),
     (
         &["operator", "reader"],

@@ -56,8 +56,6 @@ enum Marker {
     Migrated,
     /// A start was refused because the host was not admitted yet.
     Deferred,
-    /// The controllers did not answer the hook. It is about no single guest.
-    Unanswered,
 }
 
 impl GuardFiles {
@@ -141,7 +139,6 @@ impl GuardFiles {
             Marker::Incoming => "incoming",
             Marker::Migrated => "migrated",
             Marker::Deferred => "deferred",
-            Marker::Unanswered => "unanswered",
         };
         self.runtime().join(format!("{kind}.{guest}"))
     }

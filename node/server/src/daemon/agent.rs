@@ -1,6 +1,5 @@
 //! Agent daemon: connects the data directory and the hypervisor to the agent's loops.
 
-mod autostart;
 mod crash_loop;
 mod guard;
 mod monitors;
@@ -26,7 +25,6 @@ use quorumfence_raft::{Peer, SystemClock};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
-pub use self::autostart::ask_controllers;
 use self::crash_loop::StartCounter;
 use super::systemd::{DaemonEvent, ServiceManager};
 use super::{renewal, systemd};

@@ -83,21 +83,6 @@ async fn check_and_seal<E: Environment>(
     Ok(())
 }
 
-/// Tells a host's start guard where a guest belongs.
-pub(crate) async fn ownership<E: Environment>(
-    node: &Node<E>,
-    caller: &Caller,
-    request: pb::InstanceRequest,
-) -> Result<pb::Ownership, Error> {
-    let quorumfence_machine::Actor::Agent(host) = caller.actor() else {
-        return Err(Error::PermissionDenied("this is for the start guard of a host".into()));
-    };
-    let id = InstanceId(convert::uuid(request.instance, "instance")?);
-    node.read_barrier(false).await?;
-    let record = node.controller.replica().read(|state| state.guest_record(&host, id));
-    Ok(record.ok_or(Rejected::UnknownHost(host))?.ownership.into())
-}
-
 /// Removes an instance from the cluster's records.
 pub async fn forget<E: Environment>(
     node: &Node<E>,

@@ -42,7 +42,7 @@ impl Verb {
             Self::Run(args) => run::run(args, globals).await,
             Self::Join(args) => join::run(args, globals).await,
             Self::Release(args) => release::run(args, globals).await,
-            Self::Guard(verb) => verb.run(globals).await,
+            Self::Guard(verb) => verb.run(globals),
             Self::StateService => state_service::run(),
             Self::Feeder { watchdog } => feeder::run_with(&watchdog.unwrap_or_default()).await.map_err(|error| {
                 Failure::new(

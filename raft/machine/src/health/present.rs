@@ -294,12 +294,6 @@ fn unprotected(state: &State, subject: Subject, guest: Option<&Instance>, host: 
         finding.advise("Run {}, or {} to leave it down.", [start, stop])
     } else if state.why_unprotected_guest_stays(guest, host).is_some() {
         finding.advise("It has to wait for its host; {} says why. To leave it down, run {}.", [start, stop])
-    } else if guest.has_libvirt_autostart() && host.maintenance.is_none() {
-        let keep_off = Op::StartMaintenance.with("--reason down").on(host);
-        finding.advise(
-            "It starts when its host is back. To start it elsewhere instead, keep the host off with {}, and run {}.",
-            [keep_off, start],
-        )
     } else {
         finding.advise("To start it on another host, run {}. To leave it down, run {}.", [start, stop])
     }

@@ -96,30 +96,6 @@ impl<'a> Hook<'a> {
         Ok(None)
     }
 
-    /// Returns the guest if [`Self::run`] cannot have judged its start: it is unprotected, and libvirt starts it at boot,
-    /// before the agent runs. An operator may have started it elsewhere meanwhile, so the caller asks the controllers.
-    pub fn unconfirmed_autostart(&self) -> Option<InstanceId> {
-        let table = self.files.table();
-        let known = table.guests.get(&self.instance)?;
-        let is_before_agent = table.enforced && table.boot != Some(self.boot);
-        let has_autostart = self.libvirt_file("etc/libvirt/qemu/autostart", "xml").exists();
-        // Without a quorum only one guest waits. The others may be the controllers.
-        let has_given_up = self.files.marker(Marker::Unanswered, "all").exists();
-        if !is_before_agent || !has_autostart || has_given_up || self.is_protected(Some(known)) {
-            return None;
-        }
-        Some(self.instance)
-    }
-
-    /// Takes the controllers' answer about such a start, and returns the refusal if there is one.
-    pub fn judge_autostart(&self, answer: Option<Ownership>) -> io::Result<Option<String>> {
-        let Some(ownership) = answer else {
-            self.files.mark(Marker::Unanswered, "all")?;
-            return Ok(None);
-        };
-        Ok(self.refusal(&StartVerdict::of(false, Some(&ownership.after_reboot()))))
-    }
-
     fn prepare(&self, table: &GuardTable) -> io::Result<Option<String>> {
         let stored = table.ownership(&self.instance, self.boot);
         if self.take_incoming()? {

@@ -110,7 +110,6 @@ rpcs! {
         examine(ExamineRequest) -> ExamineReply = diagnostics::collect;
         foresee(ForeseeRequest) -> ForeseeReply = dry_run::run;
         what_if(WhatIfRequest) -> WhatIfReply = what_if::show;
-        guest_ownership(InstanceRequest) -> Ownership = instances::ownership;
         finding_set(FindingSetRequest) -> MutationReply = protection::set_finding;
         observe(Unit) -> ObserveReply = protection::observe;
         api_token_create(ApiTokenCreateRequest) -> MutationReply = api_tokens::create;

@@ -60,9 +60,9 @@ impl Printed for Done {
 }
 
 impl Verb {
-    pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
+    pub(super) fn run(self, globals: &Globals) -> Result<(), Failure> {
         let message = match self {
-            Self::Hook { data_dir, phase } => return hook(&data_dir, &phase).await,
+            Self::Hook { data_dir, phase } => return hook(&data_dir, &phase),
             Self::Install { data_dir, hooks_dir } => {
                 if !data_dir.is_dir() {
                     let why = format!(
@@ -113,7 +113,7 @@ fn install(data_dir: &Path, hooks_dir: &Path) -> io::Result<()> {
 }
 
 /// The script tells a refusal from a failure by its exit code.
-async fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
+fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let xml = input::text(io::stdin().lock(), INPUT_BYTES_MAX).map_err(|error| {
         Failure::new(Exit::Failed, "cannot read the guest's definition from standard input").because(Some(&error))
@@ -126,13 +126,5 @@ async fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
         let stamped = hook.stamp_migration(&xml).map_err(|error| failed(&error))?;
         return io::stdout().write_all(stamped.unwrap_or_default().as_bytes()).map_err(|error| failed(&error));
     }
-    let mut refusal = hook.run(phase).map_err(|error| failed(&error))?;
-    if phase == "prepare"
-        && refusal.is_none()
-        && let Some(guest) = hook.unconfirmed_autostart()
-    {
-        let answer = quorumfence_node_server::daemon::agent::ask_controllers(data_dir, guest).await;
-        refusal = hook.judge_autostart(answer.ok()).map_err(|error| failed(&error))?;
-    }
-    refusal.map_or(Ok(()), |refusal| Err(Failure::new(Exit::Held, refusal)))
+    hook.run(phase).map_err(|error| failed(&error))?.map_or(Ok(()), |refusal| Err(Failure::new(Exit::Held, refusal)))
 }

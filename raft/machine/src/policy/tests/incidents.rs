@@ -152,7 +152,7 @@ fn it_is_refused_while_a_second_copy_cannot_be_ruled_out() {
 
     let mut booting = fleet(|details| *details.notes.has_libvirt_autostart = true);
     booting.kill(&[1]);
-    assert!(refusal(&mut booting).contains("host maintenance on host1"));
+    assert!(refusal(&mut booting).contains("libvirt starts it when host1 boots"));
     booting.rig.vote_all(1, Verdict::Alive { boot: boot(9) });
     assert!(refusal(&mut booting).contains("has booted again"));
 }

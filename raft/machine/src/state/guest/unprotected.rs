@@ -3,7 +3,8 @@
 //! A start protects the guest and then recovers it like any other. It must be protected, because only then does the
 //! start guard refuse the definition that is left on its old host.
 //!
-//! That host's own table still has it as unprotected, so its guard depends on an answer of the quorum.
+//! That host's own table still has it as unprotected until its agent reaches a quorum. libvirt's autostart comes
+//! earlier than that, so a guest that has it is not moved.
 
 use crate::state::{Host, Instance, State, vote};
 use crate::{GuestAction, Rejected, TagChange, Version, pinned};
@@ -28,16 +29,7 @@ pub(super) fn check(state: &State, guest: &Instance, action: &GuestAction) -> Re
     if let Some(why) = state.why_unprotected_guest_stays(guest, host) {
         return Err(Rejected::Conflict(format!("{name} cannot start on another host: {why}")));
     }
-    if guest.has_libvirt_autostart() && host.maintenance.is_none() {
-        // Maintenance keeps the cluster from powering the host on, and tells others to leave it off.
-        return Err(Rejected::Conflict(format!(
-            "libvirt starts {name} when {owner} boots, and it would run twice if {owner} then reached no controller. Keep \
-             {owner} off until its network works: run 'quorumfence host maintenance on {owner} --reason down', and start \
-             {name} again"
-        )));
-    }
-    let autostart = if guest.has_libvirt_autostart() { Some(true) } else { None };
-    Ok(Some(TagChange { enabled: Some(true), autostart, ..TagChange::default() }))
+    Ok(Some(TagChange { enabled: Some(true), ..TagChange::default() }))
 }
 
 impl State {
@@ -49,15 +41,22 @@ impl State {
         }
         let by_hand = format!(
             "If {owner} stays away for good, check the output of 'quorumfence instance export {id}', run 'quorumfence \
-             instance forget {id}', and define it on another host"
+             instance forget {id}', and define it on another host. From then on {owner} must not boot with access to its \
+             disks"
         );
         if !host.runs_start_guard() || self.cluster().is_none_or(|cluster| !cluster.was_armed()) {
             return Some(format!("{owner} had no start guard in force, so it could start a second copy. {by_hand}"));
         }
-        if guest.details.as_ref().is_none_or(|details| details.disks_digest.is_none()) {
-            return Some(format!(
-                "it was stopped or its agent is old, so the cluster does not know its disks. {by_hand}"
-            ));
+        let details = match &*guest.details {
+            Some(details) if details.disks_digest.is_some() => details,
+            Some(_) | None => {
+                return Some(format!(
+                    "it was stopped or its agent is old, so the cluster does not know its disks. {by_hand}"
+                ));
+            }
+        };
+        if *details.notes.has_libvirt_autostart {
+            return Some(format!("libvirt starts it when {owner} boots, so it would then run twice. {by_hand}"));
         }
         let Some(segment) = self.segment_of(owner) else { return Some(format!("{owner} is in no segment")) };
         Some(pinned(guest, &segment.placement)?.to_string())
@@ -65,10 +64,6 @@ impl State {
 }
 
 impl Instance {
-    pub(crate) fn has_libvirt_autostart(&self) -> bool {
-        self.details.as_ref().is_some_and(|details| *details.notes.has_libvirt_autostart)
-    }
-
     /// Returns whether a host's start guard watches this guest, and whether a second copy there is stopped.
     pub(super) fn is_guarded_on(&self, state: &State, host: &Host) -> bool {
         // Its new host may not have written the tag yet, or an operator may have switched it off again.
