@@ -52,6 +52,11 @@ impl<'a> Steps<'a> {
             Event::HostLost { host, .. } | Event::HostFenced { host, .. } | Event::HostRegained { host } => {
                 covers(&host.to_string())
             }
+            // "In service" would read as an all-clear while the host's guests are still down.
+            Event::HostAdmitted { host, .. } => {
+                let mut incidents = self.0.get(host.as_str()).into_iter().flatten();
+                incidents.any(|incident| incident.proven.is_none() && is_current(incident, record.wall, 0))
+            }
             Event::RecoveryPlanned { instance, .. }
             | Event::InstanceStarted { instance, .. }
             | Event::InstanceEvacuated { instance, .. }

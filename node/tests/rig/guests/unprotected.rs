@@ -28,7 +28,6 @@ fn it_writes_on_another_host_unless_its_old_one_would_start_it_too() {
     site.run("instance stop local");
     let host = site.runs_on("mail", &[1, 2]);
     until(|| fleet.has_written(host, "mail"), |has_written| *has_written);
-    site.is_green("mail");
 
     let starts = || std::fs::metadata(site.host(3).directory().join("log/mail.out")).unwrap().modified().unwrap();
     let before = starts();
@@ -36,6 +35,7 @@ fn it_writes_on_another_host_unless_its_old_one_would_start_it_too() {
     site.wait_for_admission(3);
     assert_eq!(site.sh(3, "virsh list --name").trim(), "auto");
     assert_eq!(starts(), before);
+    site.is_green("mail");
     site.refuses(3, "mail", &format!("it belongs to host{host}"));
     until(|| site.items("incident list")[0]["stage"].clone(), |stage| stage == "left_stopped");
 }

@@ -71,7 +71,7 @@ fn of_condition(
 ) -> Finding {
     let lasted = clock.since(condition.since);
     let is_stop = matches!(condition.kind, ConditionKind::Rebooting | ConditionKind::AgentStopped);
-    let urgency = if condition.needs_person {
+    let urgency = if condition.needs_person || has_failed_in_maintenance(state, host) {
         Urgency::Now
     } else if host.maintenance.is_some() || condition.kind == ConditionKind::Quarantined {
         Urgency::Note

@@ -292,6 +292,8 @@ fn unprotected(state: &State, subject: Subject, guest: Option<&Instance>, host: 
     let [start, stop] = [Op::StartGuest.plain(), Op::StopGuest.plain()];
     if host.fence().is_none() {
         finding.advise("Run {}, or {} to leave it down.", [start, stop])
+    } else if guest.has_libvirt_autostart() {
+        finding.advise("It starts by itself when its host is back; {} says why it cannot move.", [start])
     } else if state.why_unprotected_guest_stays(guest, host).is_some() {
         finding.advise("It has to wait for its host; {} says why. To leave it down, run {}.", [start, stop])
     } else {

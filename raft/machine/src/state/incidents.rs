@@ -283,7 +283,14 @@ impl Incident {
                     guest.end.get_or_insert((now, GuestOutcome::KeptRunning));
                 }
             }
-            Event::HostAdmitted { .. } | Event::HostReleased { .. } => self.host_back = Some(now),
+            Event::HostAdmitted { .. } => {
+                self.host_back = Some(now);
+                // Without a fence, a host is admitted only in a new boot.
+                if self.cause == IncidentCause::Silence && self.proven.is_none() {
+                    self.cause = IncidentCause::Reboot;
+                }
+            }
+            Event::HostReleased { .. } => self.host_back = Some(now),
             Event::HostChanged { what, .. } => match what {
                 HostEvent::Removed => self.host_back = Some(now),
                 HostEvent::FenceWithdrawn { .. } => self.decided = None,

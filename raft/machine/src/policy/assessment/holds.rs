@@ -207,6 +207,10 @@ impl<'a> Holds<'a> {
                 finding.plural("empty hosts are in maintenance").advise("When the work is over, run {}.", [end]);
             return Gap::certain(finding).hold_back(findings);
         }
+        if host.up_boot().is_none() {
+            // A dead host cannot be drained, and its own finding says what to do.
+            return Gap::certain(finding.advise("When the work is over, run {}.", [end])).report(findings);
+        }
         Gap::certain(finding.advise("Run {}, or {}.", [Op::Drain.plain(), end])).report(findings)
     }
 

@@ -153,6 +153,22 @@ fn it_is_refused_while_a_second_copy_cannot_be_ruled_out() {
     let mut booting = fleet(|details| *details.notes.has_libvirt_autostart = true);
     booting.kill(&[1]);
     assert!(refusal(&mut booting).contains("libvirt starts it when host1 boots"));
+    let mut given_up = booting.clone();
+    given_up.recover();
+    assert!(refusal(&mut given_up).contains("run 'quorumfence host remove host1'"));
+    // The rig's own guest is not part of the fleet, and would keep its host in the cluster.
+    given_up.rig.ok(Change::InstanceForget { instance: instance(1) });
+    given_up.rig.ok(Change::Host { host: host(1), step: crate::HostStep::Remove });
     booting.rig.vote_all(1, Verdict::Alive { boot: boot(9) });
     assert!(refusal(&mut booting).contains("has booted again"));
+}
+
+#[test]
+fn a_lost_host_that_is_admitted_without_a_fence_has_rebooted() {
+    let mut fleet = fleet(|_| {});
+    fleet.rig.ok(Change::Disarm { reason: "work".into() });
+    fleet.rig.vote_all(1, Verdict::Unreachable);
+    assert_eq!(last(&fleet.rig).cause, IncidentCause::Silence);
+    fleet.revive(1);
+    assert_eq!(last(&fleet.rig).cause, IncidentCause::Reboot);
 }

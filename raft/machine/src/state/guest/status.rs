@@ -9,8 +9,8 @@ use super::is_in_service;
 use crate::policy::parked_reasons;
 use crate::state::{Host, Instance, RecoveryStage, State, recovery};
 use crate::{
-    FaultKind, HostId, InstanceId, InstanceState, Obstacle, StopKind, StoreNeed, Verdict, pinned, storage_obstacle,
-    store_needs,
+    FaultKind, HostId, InstanceId, InstanceState, Obstacle, Parking, StopKind, StoreNeed, Verdict, pinned,
+    storage_obstacle, store_needs,
 };
 
 /// How far the stored state of a guest, which is its owner's last report, still holds.
@@ -173,10 +173,10 @@ impl State {
             Some(recovery) => self.why_not_recovered_yet(guest, &recovery.stage, parked_reason)?,
             None => self.why_down_on_owner(guest)?,
         };
-        match guest.tracking.failure.as_str() {
-            "" => Some(format!("is down: {why}")),
-            failure => Some(format!("is down: {why} ({failure})")),
+        if guest.tracking.failure.is_empty() || failed_before_its_recovery(guest) {
+            return Some(format!("is down: {why}"));
         }
+        Some(format!("is down: {why} ({})", guest.tracking.failure))
     }
 
     fn why_not_recovered_yet(
@@ -333,5 +333,14 @@ fn why_misconfigured(state: &State, guest: &Instance) -> Option<String> {
     match state.dormant_disk_conflict(guest) {
         Some(conflict) => Some(format!("{problem}; {conflict}")),
         None => Some(problem),
+    }
+}
+
+/// Returns whether the recorded failure is that of an earlier request, such as a migration, and not a target's refusal.
+fn failed_before_its_recovery(guest: &Instance) -> bool {
+    match &guest.recovery {
+        None => false,
+        Some(recovery) if matches!(recovery.stage, RecoveryStage::Parked(Parking::Refused(_))) => false,
+        Some(_) => guest.tracking.refused_by.is_empty(),
     }
 }

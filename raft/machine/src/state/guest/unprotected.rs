@@ -39,23 +39,21 @@ impl State {
         if vote::is_back(self, owner) {
             return Some(format!("{owner} has booted again; start it there in a moment, when {owner} is admitted"));
         }
+        // Once the host is removed, the cluster neither powers it on nor advises anybody to.
         let by_hand = format!(
-            "If {owner} stays away for good, check the output of 'quorumfence instance export {id}', run 'quorumfence \
-             instance forget {id}', and define it on another host. From then on {owner} must not boot with access to its \
+            "If {owner} stays away for good, save the output of 'quorumfence instance export {id}', run 'quorumfence host \
+             remove {owner}', and define the guest on another host. From then on {owner} must not boot with access to its \
              disks"
         );
         if !host.runs_start_guard() || self.cluster().is_none_or(|cluster| !cluster.was_armed()) {
             return Some(format!("{owner} had no start guard in force, so it could start a second copy. {by_hand}"));
         }
-        let details = match &*guest.details {
-            Some(details) if details.disks_digest.is_some() => details,
-            Some(_) | None => {
-                return Some(format!(
-                    "it was stopped or its agent is old, so the cluster does not know its disks. {by_hand}"
-                ));
-            }
-        };
-        if *details.notes.has_libvirt_autostart {
+        if guest.details.as_ref().is_none_or(|details| details.disks_digest.is_none()) {
+            return Some(format!(
+                "it was stopped or its agent is old, so the cluster does not know its disks. {by_hand}"
+            ));
+        }
+        if guest.has_libvirt_autostart() {
             return Some(format!("libvirt starts it when {owner} boots, so it would then run twice. {by_hand}"));
         }
         let Some(segment) = self.segment_of(owner) else { return Some(format!("{owner} is in no segment")) };
@@ -64,6 +62,10 @@ impl State {
 }
 
 impl Instance {
+    pub(crate) fn has_libvirt_autostart(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| *details.notes.has_libvirt_autostart)
+    }
+
     /// Returns whether a host's start guard watches this guest, and whether a second copy there is stopped.
     pub(super) fn is_guarded_on(&self, state: &State, host: &Host) -> bool {
         // Its new host may not have written the tag yet, or an operator may have switched it off again.

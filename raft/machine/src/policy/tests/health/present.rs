@@ -73,6 +73,9 @@ fn a_host_in_maintenance_that_dies_with_its_guests_needs_a_person_at_once() {
     site.rig.lose(1);
     let (party, text) = words(&mut site).1.remove(0);
     assert!(party == Party::Person && text.contains("run 'quorumfence host fence host1 --reason dead'"), "{text}");
+    let health = site.health();
+    assert!(health.needs_person());
+    assert!(health.findings.iter().all(|finding| !finding.advice.to_string().contains("host drain")));
 }
 
 #[test]

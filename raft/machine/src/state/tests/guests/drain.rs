@@ -80,6 +80,15 @@ fn a_migration_ends_when_its_target_refuses_or_its_source_is_fenced() {
 }
 
 #[test]
+fn a_failed_migration_is_not_given_as_the_reason_why_a_recovery_waits() {
+    let mut rig = site();
+    rig.ok(request(migrate(2, &[])));
+    answer(&mut rig, 2, "exists");
+    rig.fence(1);
+    assert_eq!(rig.state.guest_problems()[0].text, "is down: it is waiting for a target");
+}
+
+#[test]
 fn only_local_writable_files_are_copied() {
     let mut rig = site();
     for (kind, path) in [
