@@ -15,11 +15,13 @@ use quorumfence_node_server::config::Profile;
 use serde_json::{Value, json};
 
 const SERVERS: usize = 20_000;
-const HOSTS: usize = 500;
+const HOSTS: usize = 1000;
+const FLAVORS: usize = 60;
 const PAGE: usize = 1000;
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE: Duration = Duration::from_secs(300);
 
 static REQUESTS: AtomicUsize = AtomicUsize::new(0);
+static PLACEMENT_REQUESTS: AtomicUsize = AtomicUsize::new(0);
 static ROWS: AtomicUsize = AtomicUsize::new(0);
 
 #[tokio::main(flavor = "current_thread")]
@@ -31,17 +33,20 @@ async fn main() {
     controllers.operate(&["segment", "create", "north", "--instances", "nova"]).await.unwrap();
     let began = Instant::now();
     while status(&controllers).await["instances"] != SERVERS {
-        assert!(began.elapsed() < IDLE * 2, "the servers are not listed: {}", status(&controllers).await["servers"]);
+        assert!(began.elapsed() < IDLE, "the servers are not listed: {}", status(&controllers).await["servers"]);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     println!("known after {:.1?}", began.elapsed());
-    tokio::time::sleep(IDLE / 4).await;
+    tokio::time::sleep(IDLE / 2).await;
     println!("until then: {} requests, {} rows", REQUESTS.swap(0, Ordering::SeqCst), ROWS.swap(0, Ordering::SeqCst));
 
     let applied = status(&controllers).await["applied"].as_u64().unwrap();
+    PLACEMENT_REQUESTS.store(0, Ordering::SeqCst);
     tokio::time::sleep(IDLE).await;
     let entries = status(&controllers).await["applied"].as_u64().unwrap() - applied;
     println!("in {IDLE:?} without a change: {REQUESTS:?} requests, {ROWS:?} rows, {entries} log entries");
+    let rounds = PLACEMENT_REQUESTS.load(Ordering::SeqCst) as f64 / (FLAVORS * controllers.ids().len()) as f64;
+    println!("each controller asked about each of {FLAVORS} flavors {rounds:.1} times");
     println!("memory of each controller: {before:?} MiB before, {:?} MiB now", memory_mib(&controllers));
     for command in [&["status"][..], &["instance", "list"]] {
         let began = Instant::now();
@@ -84,7 +89,7 @@ fn memory_mib(controllers: &Controllers) -> Vec<u64> {
     controllers.ids().into_iter().map(|id| of(controllers.process(id).unwrap())).collect()
 }
 
-/// Serves as much of Keystone and Nova as a list needs, until this process ends.
+/// Serves as much of Keystone, Nova and Placement as the list and the forecast need, until this process ends.
 fn start_nova() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -108,10 +113,26 @@ fn serve(stream: TcpStream, address: SocketAddr) -> std::io::Result<()> {
 
 fn answer(path: &str, address: SocketAddr) -> Value {
     if path.starts_with("/v3") {
-        let endpoint = json!({"interface": "public", "url": format!("http://{address}/v2.1")});
-        json!({"token": {"user": {"name": "admin"}, "catalog": [{"type": "compute", "endpoints": [endpoint]}]}})
+        let entry = |kind, root| json!({"type": kind, "endpoints": [{"interface": "public", "url": format!("http://{address}{root}")}]});
+        json!({"token": {"user": {"name": "admin"}, "catalog": [entry("compute", "/v2.1"), entry("placement", "/placement")]}})
     } else if path.contains("os-services") {
-        json!({"services": Vec::from_iter((0..HOSTS).map(|host| json!({"id": "1", "host": format!("compute-{host}")})))})
+        let service =
+            |binary, host| json!({"id": "1", "binary": binary, "host": host, "state": "up", "status": "enabled"});
+        let mut all = Vec::from_iter((0..HOSTS).map(|host| service("nova-compute", format!("compute-{host}"))));
+        if !path.contains("binary") {
+            all.extend(["nova-conductor", "nova-scheduler"].map(|binary| service(binary, "control".into())));
+        }
+        json!({"services": all})
+    } else if path.contains("os-hypervisors") {
+        let row = |host: usize| json!({"id": host.to_string(), "service": {"host": format!("compute-{host}")}});
+        json!({"hypervisors": Vec::from_iter((0..HOSTS).map(row))})
+    } else if path.contains("allocation_candidates") {
+        PLACEMENT_REQUESTS.fetch_add(1, Ordering::SeqCst);
+        let usage = json!({"capacity": 500_000, "used": 100_000});
+        let summary = |host: usize| (host.to_string(), json!({"resources": {"MEMORY_MB": usage, "VCPU": usage}}));
+        json!({"provider_summaries": Value::from_iter((0..HOSTS).map(summary))})
+    } else if path.contains("os-server-groups") || path.contains("os-aggregates") {
+        json!({"server_groups": [], "aggregates": []})
     } else if path.contains("/servers/detail") {
         let first = path.split_once("marker=").map_or(0, |(_, id)| id[24..].parse::<usize>().unwrap() + 1);
         let end = if path.contains("changes-since") { 0 } else { SERVERS.min(first + PAGE) };
@@ -130,7 +151,7 @@ fn server(number: usize) -> Value {
         "id": format!("00000000-0000-0000-0000-{number:012}"),
         "name": format!("application-server-{number}.project.example.org"),
         "image": {"id": format!("image-{}", number % 20)},
-        "flavor": {"ram": 4096, "extra_specs": {"hw:cpu_policy": "shared", "hw_rng:allowed": "true"}},
+        "flavor": {"ram": 512 * (1 + number % FLAVORS), "vcpus": 2, "extra_specs": {"hw:cpu_policy": "shared", "hw_rng:allowed": "true"}},
         "metadata": {"HA_Enabled": "True", "owner": "a team", "role": "application"},
         "OS-EXT-SRV-ATTR:host": format!("compute-{}", number % HOSTS),
         "OS-EXT-STS:vm_state": "active",

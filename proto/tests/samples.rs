@@ -31,6 +31,7 @@ mod state_copies;
 mod stores;
 mod tags;
 mod targets;
+mod unfinished;
 mod wiring;
 
 use std::collections::BTreeSet;

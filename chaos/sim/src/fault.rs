@@ -275,6 +275,14 @@ pub enum NovaTrouble {
     Stalls,
     /// Owners ask for the start of servers whose host is off. The orders wait until it is back.
     Queues,
+    /// Its scheduler is away, so the conductor gives each order up.
+    NoScheduler,
+    /// Its conductor is away, so orders wait on the message bus.
+    NoConductor,
+    /// Tenants stop, start, pause, rescue, reboot and migrate their servers. The list of servers lags behind.
+    Tenants,
+    /// The first server of each of so many hosts joins an anti-affinity group. Nova otherwise goes on as it was.
+    Group(u8),
 }
 
 /// How the group of controllers changes. Tried until it is done, as a person would.

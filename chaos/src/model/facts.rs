@@ -116,7 +116,12 @@ impl Facts {
                 // The model has no operator and no power-on policy, and its proofs are true.
                 Work::Power(_) | Work::Blocklist(_) => {}
                 // The instance is its agent's.
-                Work::Survey(_) | Work::Tags(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
+                Work::Survey(_)
+                | Work::Tags(_)
+                | Work::Evacuate(_)
+                | Work::Watch(_)
+                | Work::Service(_)
+                | Work::Restart(_) => {}
             }
         }
         let permits = state.fences().flat_map(|fence| &fence.permits).map(|permit| (permit.at, permit.ends)).collect();

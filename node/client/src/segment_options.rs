@@ -19,11 +19,13 @@
 //! A new option usually goes at the end of `OptIn`. The location, the platform, the recovery method and Nova's rules
 //! have no row, because each front end presents them in a way of its own.
 
+mod libvirt;
+
 /// Calls a macro with the whole table, in the form `Section { name { parts } ... } ...`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! segment_options {
-    ($front_end:ident) => { $front_end! {
+    ($front_end:ident) => { $crate::with_libvirt_options! { $front_end
         // The console asks for these when a segment is created. Their places in the view and in the listing are fixed.
         // The three that a location passes on share their flags and form fields with it.
         Basic {
@@ -323,150 +325,45 @@ macro_rules! segment_options {
                 }
                 view { announce: bool, |policy| if policy.announce.is_on { None } else { Some(false) } }
             }
-        }
-
-        // These are for libvirt only. Their places in the view and in the listing are fixed.
-        Placement {
-            overcommit {
-                stored { placement.overcommit_percent }
-                given { overcommit_percent }
+            evacuations_at_once {
+                stored { policy.evacuations.at_once }
+                given { policy.evacuations.at_once }
                 flag {
-                    /// Memory overcommit: guests may be given this multiple of a host's available memory, 0.1 to 10.
-                    /// Initially 1.
-                    file::Ratio, value_name = "RATIO"
+                    /// How many servers Nova evacuates at once: 1 to 200. Initially 0, which means 8.
+                    u32, value_name = "COUNT"
                 }
                 site {
-                    /// Guests may be given this multiple of a host's memory.
-                    file::Ratio
+                    /// How many servers Nova evacuates at once. 0 means 8.
+                    u32
                 }
                 rest {
-                    /// The overcommit ratio times 100: 10 to 1000.
-                    key "overcommitPercent": u32
-                }
-                form { number("Memory limit", 10..=1000), "In percent of a host's memory." }
-            }
-            shared_storage {
-                stored { placement.shared_storage }
-                given { shared_storage }
-                flag {
-                    /// A path below which all hosts of the segment see the same storage. Repeat it or use commas; the
-                    /// list replaces the earlier one.
-                    Vec<String>, value_name = "PATH", value_delimiter = ','
-                }
-                site {
-                    /// Paths below which all of its hosts see the same storage.
-                    file::List
-                }
-                rest { key "sharedStorage": Vec<String> }
-                form { list("Shared storage"), "Paths below which all of its hosts see the same storage." }
-            }
-        }
-
-        // These are for libvirt only, and off until an operator sets them.
-        Planning {
-            vcpu_ratio {
-                stored { policy.planning.vcpu_percent }
-                given { policy.planning.vcpu_percent }
-                flag {
-                    /// Guests may be given this multiple of a host's logical CPUs: 0.1 to 64, or off. Initially off.
-                    file::VcpuRatio, value_name = "RATIO"
-                }
-                site {
-                    /// Guests may be given this multiple of a host's logical CPUs, or off.
-                    file::VcpuRatio
-                }
-                rest {
-                    /// The vCPU ratio times 100: 10 to 6400, or 0 for no limit.
-                    key "vcpuPercent": u32
-                }
-                form { number("vCPU limit", 0..=6400), "In percent of a host's logical CPUs. 0 is no limit." }
-                view {
-                    /// The vCPU ratio times 100. This and the following values are left out while they are off.
-                    vcpu_percent: u32, |policy| unless_off(policy.planning.vcpu_percent)
-                }
-                column { "VCPU RATIO", |view| dash(view.vcpu_percent.map(|percent| f64::from(percent) / 100.0)) }
-            }
-            tolerate {
-                stored { policy.planning.losses_wanted }
-                given { policy.planning.losses_wanted }
-                flag {
-                    /// How many hosts it should be able to lose, up to 8. Below that, 'status --check' fails. Initially
-                    /// 0.
-                    u8, value_name = "COUNT"
-                }
-                site {
-                    /// How many hosts it should be able to lose.
-                    u8
-                }
-                rest {
-                    /// How many hosts it should be able to lose: 0 to 8.
-                    key "tolerate": u8
+                    /// How many servers Nova evacuates at once; 0 means 8.
+                    key "evacuationsAtOnce": u32
                 }
                 form {
-                    number("Host losses to tolerate", 0..=machine::LOSSES_MAX as u64),
-                    "A person is called when the segment could not lose so many hosts."
+                    number("Evacuations at once", 0..=machine::EvacuationLimits::AT_ONCE_MAX.into()),
+                    "For Nova. 0 means 8."
                 }
-                view {
-                    /// How many hosts it should be able to lose.
-                    tolerate: u8, |policy| unless_off(policy.planning.losses_wanted)
-                }
-                column { "TOLERATE", |view| dash(view.tolerate) }
+                view { evacuations_at_once: u32, |policy| unless_off(policy.evacuations.at_once) }
             }
-            restore_after {
-                stored { policy.planning.restore_after }
-                given { policy.planning.restore_after }
+            evacuation_timeout {
+                stored { policy.evacuations.timeout }
+                given { policy.evacuations.timeout }
                 flag {
-                    /// A host that is back gets its guests again once it has been stable for this long: 10s to 24h, or
-                    /// off. Initially off.
-                    file::TimeOrOff, value_name = "TIME"
+                    /// An evacuation of Nova's that takes longer needs a person: 1m to 24h. Initially 0, which means
+                    /// 20m.
+                    machine::Millis, value_name = "TIME", value_parser = duration::millis_or_zero
                 }
                 site {
-                    /// How long a host must be stable before it gets its guests back by itself, or off.
+                    /// An evacuation of Nova's that takes longer needs a person. 0 means 20m.
                     file::TimeOrOff
                 }
                 rest {
-                    /// How long a host must be stable before it gets its guests back by itself; 0 for never.
-                    key "restoreAfterMs": u64
+                    /// An evacuation of Nova's that takes longer needs a person; 0 means 20 minutes.
+                    key "evacuationTimeoutMs": u64
                 }
-                form {
-                    duration("Restore hosts after"),
-                    "A host that is back gets its guests again once it has been stable for this long. 0 is never."
-                }
-                view {
-                    /// How long a host must be stable before it gets its guests back by itself.
-                    restore_after_ms: u64, |policy| unless_off(policy.planning.restore_after.0)
-                }
-                column { "RESTORE AFTER", |view| dash(view.restore_after_ms.map(threshold)) }
-            }
-            restore_uri {
-                stored { policy.planning.restore_options().uri }
-                given { policy.planning.restore_uri }
-                flag {
-                    /// The URI for those migrations, as for 'host restore'. Initially qemu+ssh://{host}/system.
-                    String, value_name = "TEMPLATE"
-                }
-                site {
-                    /// The URI for those migrations, with {host} for the target's name.
-                    String
-                }
-                rest {
-                    /// How the sources of those migrations reach the host.
-                    key "restoreUri": String
-                }
-                form { text("Migration URI for that") }
-                view { restore_uri: String, |policy| if_restoring(policy, policy.planning.restore_options().uri) }
-            }
-            restore_tls {
-                stored { policy.planning.restore_tls }
-                given { policy.planning.restore_tls }
-                flag {
-                    /// Whether those migrations use TLS. Initially off.
-                    Switch, value_enum, value_name = "SWITCH"
-                }
-                site { bool }
-                rest { key "restoreTls": bool }
-                form { switch("TLS for that") }
-                view { restore_tls: bool, |policy| if_restoring(policy, policy.planning.restore_tls) }
+                form { duration("Evacuation timeout"), "For Nova. One that takes longer needs a person. 0 means 20 min." }
+                view { evacuation_timeout_ms: u64, |policy| unless_off(policy.evacuations.timeout.0) }
             }
         }
     } };

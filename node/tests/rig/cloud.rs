@@ -1,4 +1,4 @@
-//! OpenStack on real compute hosts: Nova with libvirt and Ceph, RabbitMQ, Glance and Barbican. The truth is which QEMUs
+//! OpenStack on real compute hosts: Nova with libvirt, Neutron, Cinder on Ceph, Glance and Barbican. The truth is which QEMUs
 //! run, and what they wrote.
 //!
 //! Needs root, and what `deploy/test.sh cloud` installs. Building the cloud takes minutes, so one test plays all cases.
@@ -7,6 +7,8 @@ mod cases;
 mod control_plane;
 mod deployment;
 mod operating;
+mod placing;
+mod unfinished;
 
 /// Names the cases to play, separated by commas. All are played without it.
 const CHOSEN: &str = "QUORUMFENCE_TEST_CASES";

@@ -1,8 +1,8 @@
 //! Conversions of Nova evacuations and their results.
 
 use quorumfence_machine::{
-    Added, ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, ForceDownIntent, InstanceId, LogIndex,
-    NovaInstance, Outcome, Route, Stay, Token,
+    Added, ClusterTime, CutOffMove, Ending, Evacuation, EvacuationStage, Evacuee, ForceDownIntent, InstanceId,
+    LogIndex, NovaInstance, Outcome, Route, Stay, Token,
 };
 
 use super::outcome::outcome;
@@ -77,6 +77,11 @@ impl From<Ending> for pb::Ending {
             Ending::Unclear => Kind::Unclear(pb::Unit {}),
             Ending::HostIsUp => Kind::HostIsUp(pb::Unit {}),
             Ending::Stranded(attempt) => Kind::Stranded((*attempt).into()),
+            Ending::OrderFailed(migration) => Kind::OrderFailed(migration),
+            Ending::CutOff(cut_off) => Kind::CutOff(pb::CutOffMove {
+                instance: Some(cut_off.instance.into()),
+                other_host: cut_off.other_host.into(),
+            }),
         };
         Self { kind: Some(kind) }
     }
@@ -95,6 +100,11 @@ impl TryFrom<pb::Ending> for Ending {
             Kind::Unclear(pb::Unit {}) => Self::Unclear,
             Kind::HostIsUp(pb::Unit {}) => Self::HostIsUp,
             Kind::Stranded(attempt) => Self::Stranded(Box::new(required(Some(attempt), "stranded")?)),
+            Kind::OrderFailed(migration) => Self::OrderFailed(migration),
+            Kind::CutOff(cut_off) => Self::CutOff(Box::new(CutOffMove {
+                instance: required(cut_off.instance, "cut_off.instance")?,
+                other_host: name(cut_off.other_host, "cut_off.other_host")?,
+            })),
         })
     }
 }
@@ -124,6 +134,7 @@ impl From<Stay> for pb::Stay {
             Stay::NoReservedHost => Kind::NoReservedHost(pb::Unit {}),
             Stay::TagsUnread => Kind::TagsUnread(pb::Unit {}),
             Stay::FailedTooOften => Kind::FailedTooOften(pb::Unit {}),
+            Stay::OrderFailed => Kind::OrderFailed(pb::Unit {}),
         };
         Self { kind: Some(kind) }
     }
@@ -155,6 +166,7 @@ impl TryFrom<pb::Stay> for Stay {
             Kind::NoReservedHost(pb::Unit {}) => Self::NoReservedHost,
             Kind::TagsUnread(pb::Unit {}) => Self::TagsUnread,
             Kind::FailedTooOften(pb::Unit {}) => Self::FailedTooOften,
+            Kind::OrderFailed(pb::Unit {}) => Self::OrderFailed,
         })
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    Added, GuestCheckTiming, Inheritable, LocationPolicy, Millis, OnByDefault, PolicyChange, PolicyEvent, PolicyField,
-    SegmentPatch, SegmentPolicy,
+    Added, EvacuationLimits, EvacuationLimitsPatch, GuestCheckTiming, Inheritable, LocationPolicy, Millis, OnByDefault,
+    PolicyChange, PolicyEvent, PolicyField, SegmentPatch, SegmentPolicy,
 };
 
 use super::segment::platform;
@@ -36,6 +36,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             planning,
             fencing,
             guest_checks,
+            evacuations,
         } = policy;
         Self {
             disabled: !enabled,
@@ -46,6 +47,8 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             storage_heartbeat: storage_heartbeat.into_set().map(Into::into),
             recover_after_shutdown: *recover_after_shutdown,
             announces_nothing: !announce.is_on,
+            evacuations_at_once: evacuations.at_once,
+            evacuation_timeout_ms: evacuations.timeout.0,
             fencing: fencing.into_set().map(Into::into),
             guest_checks: guest_checks.into_set().map(Into::into),
             planning: planning.into_set().map(Into::into),
@@ -66,6 +69,10 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             storage_heartbeat: Added(policy.storage_heartbeat.map(Into::into).unwrap_or_default()),
             recover_after_shutdown: Added(policy.recover_after_shutdown),
             announce: Added(OnByDefault { is_on: !policy.announces_nothing }),
+            evacuations: Added(EvacuationLimits {
+                at_once: policy.evacuations_at_once,
+                timeout: Millis(policy.evacuation_timeout_ms),
+            }),
             fencing: Added(policy.fencing.map(Into::into).unwrap_or_default()),
             guest_checks: Added(policy.guest_checks.map(Into::into).unwrap_or_default()),
             planning: Added(optional(policy.planning, "planning")?.unwrap_or_default()),
@@ -127,6 +134,8 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             recover_after_shutdown: patch.recover_after_shutdown,
             fencing: patch.fencing.into_set().map(Into::into),
             announce: patch.announce.0,
+            evacuations_at_once: patch.evacuations.at_once,
+            evacuation_timeout_ms: patch.evacuations.timeout.map(|time| time.0),
             guest_check_interval_ms: patch.guest_check_interval.map(|time| time.0),
             guest_check_threshold: patch.guest_check_threshold,
             planning: patch.planning.into_set().map(Into::into),
@@ -153,6 +162,10 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             recover_after_shutdown: patch.recover_after_shutdown,
             fencing: Added(patch.fencing.map(Into::into).unwrap_or_default()),
             announce: Added(patch.announce),
+            evacuations: Added(EvacuationLimitsPatch {
+                at_once: patch.evacuations_at_once,
+                timeout: patch.evacuation_timeout_ms.map(Millis),
+            }),
             guest_check_interval: patch.guest_check_interval_ms.map(Millis),
             guest_check_threshold: patch.guest_check_threshold,
             planning: Added(optional(patch.planning, "planning")?.unwrap_or_default()),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorumfence_machine::{
     Added, ClusterTime, DownServer, HostServers, InstanceId, LogIndex, PoolImages, ServerList, TargetAttempt,
-    TargetFailures,
+    TargetFailures, UnlikeHosts,
 };
 
 use super::guest::ids;
@@ -73,6 +73,28 @@ impl TryFrom<pb::host_servers::Down> for (InstanceId, DownServer) {
     }
 }
 
+impl From<UnlikeHosts> for pb::UnlikeHosts {
+    fn from(UnlikeHosts { other_zone, other_aggregates }: UnlikeHosts) -> Self {
+        Self {
+            other_zone: other_zone.into_iter().map(Into::into).collect(),
+            other_aggregates: other_aggregates.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::UnlikeHosts> for UnlikeHosts {
+    type Error = Error;
+    fn try_from(message: pb::UnlikeHosts) -> Result<Self, Error> {
+        let hosts = |names, field| -> Result<_, Error> {
+            sorted(names, field)?.into_iter().map(|host| name(host, field)).collect()
+        };
+        Ok(Self {
+            other_zone: hosts(message.other_zone, "other_zone")?,
+            other_aggregates: hosts(message.other_aggregates, "other_aggregates")?,
+        })
+    }
+}
+
 impl From<HostServers> for pb::HostServers {
     fn from(servers: HostServers) -> Self {
         Self {
@@ -81,6 +103,7 @@ impl From<HostServers> for pb::HostServers {
             ran_before: bytes_of(servers.ran_before),
             down: servers.down.into_iter().map(Into::into).collect(),
             is_drained: servers.is_drained,
+            unlike: servers.unlike.into_set().map(Into::into),
         }
     }
 }
@@ -96,6 +119,7 @@ impl TryFrom<pb::HostServers> for HostServers {
             ran_before: ids(message.ran_before, "ran_before")?,
             down: down.into_iter().collect(),
             is_drained: message.is_drained,
+            unlike: Added(optional(message.unlike, "unlike")?.unwrap_or_default()),
         })
     }
 }

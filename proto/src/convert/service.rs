@@ -116,6 +116,7 @@ impl From<ServiceStep> for pb::ServiceStep {
             ServiceStep::Replace => Kind::Replace(pb::Unit {}),
             ServiceStep::Migrate(server) => Kind::Migrate(server.0.into()),
             ServiceStep::Drained => Kind::Drained(pb::Unit {}),
+            ServiceStep::Compared(unlike) => Kind::Compared(unlike.into()),
             ServiceStep::Intent { errand, life } => Kind::Intent(Intent { errand: errand.0, life_ms: life.0 }),
             ServiceStep::Result { intent, outcome } => {
                 Kind::Result(Ended { intent: intent.0, outcome: Some(outcome.into()) })
@@ -135,6 +136,7 @@ impl TryFrom<pb::ServiceStep> for ServiceStep {
             Kind::Replace(pb::Unit {}) => Self::Replace,
             Kind::Migrate(server) => Self::Migrate(InstanceId(uuid(server, "migrate")?)),
             Kind::Drained(pb::Unit {}) => Self::Drained,
+            Kind::Compared(unlike) => Self::Compared(required(Some(unlike), "compared")?),
             Kind::Intent(Intent { errand, life_ms }) => {
                 Self::Intent { errand: LogIndex(errand), life: Millis(life_ms) }
             }

@@ -132,6 +132,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(of_version_5());
     changes.extend(super::targets::changes());
     changes.extend(super::incidents::changes());
+    changes.extend(super::unfinished::changes());
     named(changes, change_name)
 }
 

@@ -62,6 +62,8 @@ fn endings() -> [Ending; 7] {
             Ending::HostIsUp => 6,
             // Among the samples of servers.
             Ending::Stranded(_) => 7,
+            // Among the samples of unfinished evacuations.
+            Ending::OrderFailed(_) | Ending::CutOff(_) => 8,
         };
         assert_eq!(place, at);
     }
@@ -106,6 +108,8 @@ pub(crate) fn stays() -> [Stay; 13] {
             Stay::TagsUnread => 14,
             // Among the samples of servers.
             Stay::FailedTooOften => 15,
+            // Among the samples of unfinished evacuations.
+            Stay::OrderFailed => 16,
         };
         assert_eq!(place, at);
     }

@@ -111,6 +111,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.push(super::fallbacks::host_with_evidence(&records));
     records.extend(super::targets::records(&records));
     records.extend(super::incidents::records(&records));
+    records.extend(super::unfinished::records(&records));
     named(records, record_name)
 }
 

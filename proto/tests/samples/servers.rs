@@ -60,6 +60,7 @@ fn with_servers(record: Record) -> Option<Record> {
         ran_before: [INSTANCE].into(),
         down: [(INSTANCE, down)].into(),
         is_drained: true,
+        unlike: Added::default(),
     };
     Some(Record::Host(row))
 }

@@ -6,8 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Added, FencingOptions, FencingPatch, GuestCheckTiming, HeartbeatSetting, LocationId, Millis, PlacementRule,
-    Planning, PlanningPatch, Platform, RuleId, Segment, SegmentId,
+    Added, EvacuationLimits, EvacuationLimitsPatch, FencingOptions, FencingPatch, GuestCheckTiming, HeartbeatSetting,
+    LocationId, Millis, PlacementRule, Planning, PlanningPatch, Platform, RuleId, Segment, SegmentId,
 };
 
 /// A value that a segment can inherit from its location.
@@ -52,6 +52,9 @@ pub struct SegmentPolicy {
     /// Whether a guest that starts on another host announces its addresses.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub announce: Added<OnByDefault>,
+    /// Its limits on Nova's evacuations.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub evacuations: Added<EvacuationLimits>,
 }
 
 /// A switch that is on until an operator sets it.
@@ -83,6 +86,7 @@ impl Default for SegmentPolicy {
             planning: Added::default(),
             fencing: Added::default(),
             guest_checks: Added::default(),
+            evacuations: Added::default(),
         }
     }
 }
@@ -153,6 +157,9 @@ pub struct SegmentPatch {
     /// Intervals after which a guest hangs; zero leaves it to the agents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guest_check_threshold: Option<u32>,
+    /// Its limits on Nova's evacuations.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub evacuations: Added<EvacuationLimitsPatch>,
 }
 
 /// A change of a segment or a location.
@@ -227,6 +234,12 @@ impl fmt::Display for PolicyEvent {
                 }
                 if policy.guest_checks.threshold != 0 {
                     write!(f, ", a guest hangs after {} checks", policy.guest_checks.threshold)?;
+                }
+                if policy.evacuations.at_once != 0 {
+                    write!(f, ", {} evacuations at once", policy.evacuations.at_once)?;
+                }
+                if policy.evacuations.timeout != Millis::ZERO {
+                    write!(f, ", an evacuation may take {}", policy.evacuations.timeout)?;
                 }
                 policy.planning.fmt(f)?;
                 policy.fencing.fmt(f)?;

@@ -2,6 +2,7 @@
 //!
 //! `policy/assessment` makes the forecast, and [`crate::health`] judges it together with the present.
 
+pub mod cloud;
 mod code;
 mod observations;
 mod record;

@@ -41,6 +41,7 @@
 //! | 6 | guests: pauses, unknown elements, protection that outlasts a lost tag; an event for a second start |
 //! | 6 | the Ceph clients of guests; drills are judged by cause and time; an agent's stop releases its lease |
 //! | 6 | guests' records and targets' answers; incidents; the start of an unprotected guest of a fenced host |
+//! | 6 | Nova: failed orders are repeated; unclear servers are watched; reserved hosts by zone; a segment's limits |
 
 mod change;
 mod guest;
@@ -149,6 +150,8 @@ impl Version {
     pub(crate) const STARTS_UNPROTECTED: Self = Self(6);
     /// From this one on every controller knows that a login can have fewer rights than its user.
     pub const LIMITS_LOGINS: Self = Self(6);
+    /// From this one on orders that failed in Nova's conductor are repeated, and unclear servers are watched.
+    pub const FINISHES_EVACUATIONS: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.
@@ -219,6 +222,7 @@ impl Event {
                 _ => Version::GUARDS_GUESTS,
             },
             Self::InstanceStays { why: Stay::FailedTooOften, .. } => Version::FOLLOWS_SERVERS,
+            Self::InstanceStays { why: Stay::OrderFailed, .. } => Version::FINISHES_EVACUATIONS,
             Self::PolicyChanged(PolicyEvent::Rule { .. } | PolicyEvent::RuleDeleted(_)) => Version::PLANS_PLACEMENT,
             Self::PolicyChanged(_) => Version::PROTECTS_HOSTS,
             Self::FindingChanged(_) => Version::RECORDS_FINDINGS,

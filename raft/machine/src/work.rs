@@ -30,6 +30,8 @@ pub enum Work {
     Power(PowerWork),
     /// Add, watch or remove a host's entries in Ceph's blocklist.
     Blocklist(BlocklistWork),
+    /// Watch a server of a fenced host that may run elsewhere, until Nova shows what has become of it.
+    Watch(EvacuateWork),
 }
 
 /// Power a host off.
@@ -210,6 +212,8 @@ pub enum WorkId {
     Power { host: HostId, job: LogIndex },
     /// One attempt at a host's entries in Ceph's blocklist.
     Blocklist { host: HostId, round: LogIndex, goal: BlocklistGoal },
+    /// The watch over one server of a fenced host.
+    Watch { token: Token, instance: InstanceId },
 }
 
 impl Work {
@@ -225,6 +229,7 @@ impl Work {
             Self::Blocklist(work) => WorkId::Blocklist { host: work.host.clone(), round: work.round, goal: work.goal },
             Self::Survey(work) => WorkId::Survey { token: work.token },
             Self::Tags(work) => WorkId::Tags { token: work.token, instance: work.instance },
+            Self::Watch(work) => WorkId::Watch { token: work.token, instance: work.instance },
             Self::Evacuate(work) => WorkId::Evacuate { token: work.token, instance: work.instance },
         }
     }

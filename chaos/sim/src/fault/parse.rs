@@ -288,6 +288,13 @@ fn nova_trouble(words: &mut Words<'_>) -> Result<NovaTrouble, String> {
         "fails-midway" => Ok(NovaTrouble::FailsMidway),
         "stalls" => Ok(NovaTrouble::Stalls),
         "queues" => Ok(NovaTrouble::Queues),
+        "no-scheduler" => Ok(NovaTrouble::NoScheduler),
+        "no-conductor" => Ok(NovaTrouble::NoConductor),
+        "tenants" => Ok(NovaTrouble::Tenants),
+        "group" => match words.next("a number of hosts")?.parse() {
+            Ok(hosts) => Ok(NovaTrouble::Group(hosts)),
+            Err(error) => Err(format!("a group needs a number of hosts: {error}")),
+        },
         "starts-and-fails" => Ok(NovaTrouble::StartsAndFails),
         other => Err(format!("no Nova is '{other}'")),
     }

@@ -179,6 +179,10 @@ impl fmt::Display for NovaTrouble {
             Self::FailsMidway => f.write_str("fails-midway"),
             Self::Stalls => f.write_str("stalls"),
             Self::Queues => f.write_str("queues"),
+            Self::NoScheduler => f.write_str("no-scheduler"),
+            Self::NoConductor => f.write_str("no-conductor"),
+            Self::Tenants => f.write_str("tenants"),
+            Self::Group(hosts) => write!(f, "group {hosts}"),
             Self::StartsAndFails => f.write_str("starts-and-fails"),
         }
     }

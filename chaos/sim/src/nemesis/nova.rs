@@ -7,7 +7,7 @@ use crate::fault::{Fault, NovaTrouble};
 
 impl Nemesis {
     pub(super) fn nova(&mut self) -> Blowing {
-        let trouble = match self.rng.below(10) {
+        let trouble = match self.rng.below(12) {
             0 => NovaTrouble::Silent,
             1 => NovaTrouble::RefusesLogin,
             2 => NovaTrouble::LosesAnswer,
@@ -16,6 +16,8 @@ impl Nemesis {
             5 => NovaTrouble::FailsMidway,
             6 => NovaTrouble::Stalls,
             7 | 8 => NovaTrouble::Queues,
+            9 => NovaTrouble::NoScheduler,
+            10 => NovaTrouble::NoConductor,
             _ => NovaTrouble::Late(self.rng.time(Millis(300), Millis(290_000))),
         };
         let after = self.rng.time(Millis(1000), Millis(40_000));

@@ -1,4 +1,4 @@
-use quorumfence_machine::{GuestCheckTiming, Millis, Placement, Planning, Segment};
+use quorumfence_machine::{EvacuationLimits, GuestCheckTiming, Millis, Placement, Planning, Segment};
 use serde_json::json;
 
 use crate::operation::segment::SegmentValues;
@@ -25,6 +25,7 @@ fn unusual() -> Segment {
     policy.fencing.lease = Millis(70_000);
     policy.fencing.bmc_heartbeat = true;
     *policy.guest_checks = GuestCheckTiming { interval: Millis(8000), threshold: 9 };
+    *policy.evacuations = EvacuationLimits { at_once: 20, timeout: Millis(600_000) };
     *policy.planning = Planning {
         vcpu_percent: 400,
         losses_wanted: 2,

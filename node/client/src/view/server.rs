@@ -42,6 +42,8 @@ pub struct ServersView {
     /// Those that run, and would stay down if their host died.
     pub unprotected: u32,
     pub in_error: u32,
+    /// Those that their owners have paused or rescued, or that Nova is building, moving or deleting.
+    pub set_aside: u32,
     /// How far the list is out of date, and why; null while it is current.
     pub stale: Option<String>,
     /// Nova fails to give the list.
@@ -49,8 +51,10 @@ pub struct ServersView {
 }
 
 impl From<pb::ServerSummary> for ServersView {
-    fn from(pb::ServerSummary { count, unprotected, in_error, stale, has_failed }: pb::ServerSummary) -> Self {
-        Self { count, unprotected, in_error, stale, failing: has_failed }
+    fn from(
+        pb::ServerSummary { count, unprotected, in_error, set_aside, stale, has_failed }: pb::ServerSummary,
+    ) -> Self {
+        Self { count, unprotected, in_error, set_aside, stale, failing: has_failed }
     }
 }
 

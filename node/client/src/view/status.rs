@@ -227,9 +227,10 @@ fn finding_lines(status: &StatusView) -> Vec<(&'static str, String)> {
     lines
 }
 
-fn server_line(ServersView { count, unprotected, in_error, .. }: &ServersView) -> (&'static str, String) {
+fn server_line(ServersView { count, unprotected, in_error, set_aside, .. }: &ServersView) -> (&'static str, String) {
     let hint = if unprotected + in_error > 0 { "; 'quorumfence instance list' says why" } else { "" };
-    ("servers", format!("{count} in Nova, {unprotected} unprotected, {in_error} in ERROR{hint}"))
+    let apart = if *set_aside > 0 { format!(", {set_aside} paused, in rescue or busy") } else { String::new() };
+    ("servers", format!("{count} in Nova, {unprotected} unprotected, {in_error} in ERROR{apart}{hint}"))
 }
 
 fn present_lines(status: &StatusView) -> String {

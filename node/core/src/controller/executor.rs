@@ -15,6 +15,7 @@ pub(crate) mod restart;
 pub(crate) mod service;
 pub(crate) mod start;
 pub(crate) mod stop;
+pub(crate) mod watch;
 
 use std::collections::BTreeMap;
 
@@ -83,6 +84,7 @@ impl Tasks {
             | WorkId::Survey { .. }
             | WorkId::Tags { .. }
             | WorkId::Evacuate { .. }
+            | WorkId::Watch { .. }
             | WorkId::Service { .. }
             | WorkId::Power { .. }
             | WorkId::Blocklist { .. }

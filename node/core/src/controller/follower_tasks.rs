@@ -170,6 +170,7 @@ fn execute<E: Environment>(shared: Arc<Shared<E>>, due: Millis, work: Work) -> B
             Work::Survey(_)
             | Work::Tags(_)
             | Work::Evacuate(_)
+            | Work::Watch(_)
             | Work::Service(_)
             | Work::Blocklist(_)
             | Work::Restart(_) => {}

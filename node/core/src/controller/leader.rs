@@ -26,7 +26,7 @@ use tokio::sync::watch::Receiver;
 
 use self::proposals::{ProposalKey, ProposalResult, Proposals};
 use super::executor::{
-    ExecutorRole, Tasks, blocklist, evacuate, fence, leader_work, power, restart, service, start, stop,
+    ExecutorRole, Tasks, blocklist, evacuate, fence, leader_work, power, restart, service, start, stop, watch,
 };
 use crate::controller::{Shared, newly_blocked};
 use crate::environment::Environment;
@@ -361,6 +361,7 @@ fn execute<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> Bo
             Work::Survey(work) => evacuate::survey(shared, work).await,
             Work::Tags(work) => evacuate::read_tags(shared, work).await,
             Work::Evacuate(work) => evacuate::run(shared, work).await,
+            Work::Watch(work) => watch::run(shared, work).await,
             Work::Service(work) => service::run(shared, work).await,
             Work::Restart(work) => restart::run(shared, work).await,
         }

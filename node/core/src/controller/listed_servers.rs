@@ -1,11 +1,14 @@
-//! Nova's list of servers, corrected by what the log knows.
+//! Nova's list of servers, corrected by what the log knows. Where Nova and an agent differ, the agent says what runs.
 
 use std::collections::BTreeMap;
 
-use quorumfence_drivers::hypervisor::nova::inventory::{Inventory, ListedServer, ServerStatus};
+use quorumfence_drivers::hypervisor::nova::inventory::{Inventory, ListedServer, ServerDetails, ServerStatus};
 use quorumfence_drivers::hypervisor::nova::obstacles::Obstacle;
+use quorumfence_machine::protection::cloud::ServerException;
 use quorumfence_machine::protection::{Observations, ServerObservation};
-use quorumfence_machine::{DownServer, Evacuee, Host, HostId, HostState, InstanceId, NovaState, State, Stay};
+use quorumfence_machine::{
+    AgentsWord, DownServer, Evacuee, Host, HostId, HostState, InstanceId, NovaState, State, Stay,
+};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::ServerState;
 
@@ -24,6 +27,8 @@ pub struct Server<'a> {
     pub stays: Option<Hindrance>,
     /// Whether Nova or its host's agent sees it run. A failed rebuild clears the power state that Nova has.
     has_power: bool,
+    /// What the agent of its host says; `None` unless that host is up.
+    agents_word: Option<AgentsWord>,
     listed: Option<&'a ListedServer>,
     down: Option<(&'a Host, &'a DownServer)>,
 }
@@ -52,6 +57,34 @@ impl Server<'_> {
     pub fn is_live(&self) -> bool {
         [ServerState::Running, ServerState::Paused, ServerState::Moving].contains(&self.state)
             || (self.state == ServerState::Error && self.has_power)
+            || (self.state == ServerState::Unknown && self.agents_word == Some(AgentsWord::Silent))
+    }
+
+    /// Returns whether it would stay for a reason that its owner chose, or that passes by itself (rule 59).
+    pub fn is_set_aside(&self) -> bool {
+        let Some(listed) = self.listed else { return false };
+        let is_passing =
+            matches!(self.stays, Some(Hindrance::Stay(Stay::State | Stay::Unclear | Stay::Paused | Stay::Resized)));
+        self.is_live() && self.takes_part() && is_passing && listed.status != ServerStatus::Error
+    }
+
+    /// Returns whether Nova has it as running on a host whose agent does not list it.
+    fn is_missing(&self) -> bool {
+        self.state == ServerState::Down && self.agents_word == Some(AgentsWord::Absent)
+    }
+
+    fn exception(&self, has_task: bool) -> Option<ServerException> {
+        if !self.takes_part() {
+            None
+        } else if self.is_missing() {
+            Some(ServerException::NotRunning { has_task })
+        } else if self.is_set_aside() {
+            Some(ServerException::SetAside)
+        } else if self.state == ServerState::Running && self.listed?.status == ServerStatus::Stopped {
+            Some(ServerException::StoppedInNova)
+        } else {
+            None
+        }
     }
 
     /// Returns whether its tags and its segment's rules protect it.
@@ -106,6 +139,7 @@ pub fn all<'a>(state: &'a State, inventory: &'a Inventory) -> Vec<Server<'a>> {
         state: ServerState::Down,
         stays: None,
         has_power: false,
+        agents_word: None,
         listed: None,
         down: Some((host, server)),
     }));
@@ -127,6 +161,7 @@ fn of<'a>(
         ServerStatus::Moving => ServerState::Moving,
         ServerStatus::Error => ServerState::Error,
     };
+    let mut agents_word = None;
     // Nova shows the servers of a dead host as active, and the list lags behind an evacuation.
     if down.is_some() {
         shown = ServerState::Down;
@@ -138,6 +173,19 @@ fn of<'a>(
             None if matches!(failed.state, HostState::Fenced { .. }) => shown = ServerState::Down,
             None => shown = ServerState::Unknown,
         }
+    } else if let Some(own) = host {
+        let word = state.agents_word_on(own, id);
+        agents_word = Some(word);
+        match (shown, word) {
+            (ServerState::Stopped, AgentsWord::Runs) => shown = ServerState::Running,
+            (ServerState::Running, AgentsWord::Silent) => shown = ServerState::Unknown,
+            (ServerState::Running, AgentsWord::Absent) => match state.hosts_running(id).next() {
+                // The list lags behind a migration too.
+                Some(target) => host = state.host(target),
+                None => shown = ServerState::Down,
+            },
+            _ => {}
+        }
     }
     Server {
         id,
@@ -147,6 +195,7 @@ fn of<'a>(
         // The ERROR of a failed evacuation does not keep it from being tried again.
         stays: if down.is_none() { hindrance(state, listed, host) } else { None },
         has_power: listed.has_power || (shown == ServerState::Error && state.hosts_running(id).next().is_some()),
+        agents_word,
         listed: Some(listed),
         down,
     }
@@ -161,16 +210,42 @@ fn hindrance(state: &State, listed: &ListedServer, host: Option<&Host>) -> Optio
     Evacuee::would_stay(&listed.instance, segment.platform).map(Hindrance::Stay).or(other.map(Hindrance::Other))
 }
 
-/// Adds the servers that have a process to the verdict's input.
+/// Adds the servers that have a process to the verdict's input. Their forecast needs [`observe_in_detail`].
 pub fn observe(observations: &mut Observations, state: &State, inventory: &Inventory) {
-    for server in all(state, inventory).into_iter().filter(Server::is_live) {
-        observations.servers.entry(server.host.clone()).or_default().push(ServerObservation {
-            id: server.id,
-            name: server.printable_name(),
-            memory_mib: server.memory_mib(),
-            is_opted_in: server.takes_part(),
-            stays: server.stays.map(Hindrance::text),
-            unread: server.listed.and_then(|row| row.unread.clone()),
-        });
+    observe_in_detail(observations, state, inventory, &ServerDetails::new());
+}
+
+/// Adds the servers that have a process or should have one to the verdict's input, with what they need of a target.
+pub fn observe_in_detail(
+    observations: &mut Observations,
+    state: &State,
+    inventory: &Inventory,
+    details: &ServerDetails,
+) {
+    let cloud = &mut observations.cloud;
+    for server in all(state, inventory) {
+        let Some(listed) = server.listed else { continue };
+        let detail = details.get(&server.id);
+        if cloud.answers.groups.as_ref().is_some_and(|groups| groups.contains_key(&server.id)) {
+            cloud.member_hosts.insert(server.id, listed.host.clone());
+        }
+        if let Some(detail) = detail
+            && server.stays.is_none()
+        {
+            cloud.evacuees.entry(server.host.clone()).or_default().insert(server.id, detail.needs.clone());
+        }
+        if let Some(exception) = server.exception(detail.is_some_and(|detail| detail.has_task)) {
+            cloud.exceptions.insert(server.id, exception);
+        }
+        if server.is_live() || server.is_missing() {
+            observations.servers.entry(server.host.clone()).or_default().push(ServerObservation {
+                id: server.id,
+                name: server.printable_name(),
+                memory_mib: server.memory_mib(),
+                is_opted_in: server.takes_part(),
+                stays: server.stays.map(Hindrance::text),
+                unread: listed.unread.clone(),
+            });
+        }
     }
 }

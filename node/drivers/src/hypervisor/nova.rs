@@ -3,9 +3,11 @@
 //! Nova carries out every call to evacuate, also two for one instance, and then both fail. Nothing here calls twice:
 //! [`Evacuator::poll`] reads back what became of a call whose answer was lost.
 
+pub mod capacity;
 pub mod catalog;
 pub mod clouds;
 pub mod credential;
+mod cut_off;
 mod departures;
 mod dependencies;
 mod details;
@@ -16,11 +18,15 @@ mod locate;
 pub mod masakari;
 mod messages;
 pub mod names;
+mod needs;
 pub mod obstacles;
+mod orders;
 mod pages;
+mod questions;
 mod reading;
 mod restart;
 mod restore;
+mod retarget;
 mod service;
 mod session;
 mod tags;
@@ -30,9 +36,10 @@ pub mod traffic;
 use std::fmt;
 use std::time::Duration;
 
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use quorumfence_machine::{
-    Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Restore, Rules, SurveyWork, WallMillis,
+    Aggregate, CutOffMove, Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Restore, Rules,
+    SurveyWork, WallMillis,
 };
 use tokio::time::timeout;
 
@@ -42,8 +49,9 @@ use self::messages::{
     ComputeHost, Evacuate, EvacuateWithDisk, MarkDown, Migration, Migrations, OnSharedStorage, OneServer, Server,
     Servers, Services, Target, TokenInfo,
 };
+use self::orders::OrderChecks;
 use self::pages::{PAGE, PAGES_MAX};
-use self::reading::{instance, judge, lacked_a_host, never_left, plain, state, state_of_broken};
+use self::reading::{accepted, instance, judge, lacked_a_host, never_left, plain, state, state_of_broken};
 pub use self::session::Source;
 use self::session::{Error, Session};
 use crate::order::{CallOutcome, EvacuationStatus, Evacuator, SendDeadline};
@@ -59,6 +67,7 @@ pub struct Nova {
     session: Session,
     departures: EvacuationLists,
     root_disks: RootDisks,
+    order_checks: OrderChecks,
 }
 
 /// A Keystone user.
@@ -116,7 +125,14 @@ impl Evacuator for Nova {
         deadline: Duration,
     ) -> CallOutcome {
         let (host, deadline) = match to {
-            None => (None, deadline),
+            // The only microversion that keeps a host's disk would skip the scheduler for a host that is named.
+            None if !work.is_retry || work.takes_disk => (None, deadline),
+            None => {
+                match to_outcome("choose a target", &work.host, timeout(deadline / 2, self.other_target(work)).await) {
+                    Outcome::Observed(host) => (host, deadline / 2),
+                    Outcome::Refused(_) | Outcome::Unknown(_) => (None, deadline / 2),
+                }
+            }
             // Nova wants the name as it writes it.
             Some(to) => match to_outcome("ask for", to, timeout(deadline / 2, self.compute_host(to)).await) {
                 Outcome::Observed(service) => (Some(service.host), deadline / 2),
@@ -131,6 +147,14 @@ impl Evacuator for Nova {
 
     async fn restore(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<bool> {
         to_outcome("restore a state", &work.host, timeout(deadline, self.try_restore(work)).await)
+    }
+
+    async fn cut_off(&self, work: &EvacuateWork, rules: &Rules, deadline: Duration) -> Outcome<Option<CutOffMove>> {
+        to_outcome("look", &work.host, timeout(deadline, self.try_cut_off(work, rules)).await)
+    }
+
+    async fn aggregates(&self, host: &HostId, deadline: Duration) -> Outcome<Vec<Aggregate>> {
+        to_outcome("list aggregates", host, timeout(deadline, self.ask_aggregates()).await)
     }
 
     fn slack(&self) -> Duration {
@@ -154,7 +178,12 @@ impl Evacuator for Nova {
 impl Nova {
     /// Returns a driver that reloads the cloud's configuration at each login. The first order logs in.
     pub fn new(source: Source) -> Self {
-        Self { session: Session::new(source), departures: EvacuationLists::default(), root_disks: RootDisks::default() }
+        Self {
+            session: Session::new(source),
+            departures: EvacuationLists::default(),
+            root_disks: RootDisks::default(),
+            order_checks: OrderChecks::default(),
+        }
     }
 
     /// Returns the same driver for periodic readings, which carry a user agent of their own.
@@ -193,6 +222,22 @@ impl Nova {
         send_deadline: &SendDeadline,
     ) -> Result<(), Error> {
         self.make_movable(work, send_deadline).await?;
+        let answer = self.order_evacuation(work, target.clone(), send_deadline).await;
+        // A call that was refused has had no effect, so the intent is still good for one.
+        if answer.as_ref().is_err_and(|error| error.has_status(StatusCode::CONFLICT))
+            && self.clear_conflict(work, send_deadline).await
+        {
+            return self.order_evacuation(work, target, send_deadline).await;
+        }
+        answer
+    }
+
+    async fn order_evacuation(
+        &self,
+        work: &EvacuateWork,
+        target: Target,
+        send_deadline: &SendDeadline,
+    ) -> Result<(), Error> {
         let path = format!("/servers/{}/action", work.instance);
         let to = (&Method::POST, path.as_str());
         if work.takes_disk {
@@ -271,7 +316,9 @@ impl Nova {
                 continue;
             }
             match self.session.get::<OneServer>(&format!("/servers/{}", migration.instance_uuid)).await {
-                Ok(OneServer { server }) => arriving.push(server),
+                Ok(OneServer { server }) if server.is_migrating() || server.is_broken() => arriving.push(server),
+                // The record of a migration whose source has died stays `running` for good.
+                Ok(_) => {}
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error),
             }
@@ -342,6 +389,17 @@ impl Nova {
             && self.is_migration_pending(&server).await?
         {
             return Ok(EvacuationStatus::MigrationPending(disks));
+        }
+        let open = accepted(work, &migrations);
+        let is_on_source = server.host_id().as_ref() == Some(&work.host);
+        if is_on_source && !open.is_empty() && self.order_checks.is_due(work.instance) {
+            match self.status_of_orders(&server, &open).await {
+                Ok(status) => return Ok(status),
+                // An older credential may not read actions. The order then counts as queued.
+                Err(error) => {
+                    tracing::warn!(server = server.id, error = error.with_causes(), "cannot read its actions")
+                }
+            }
         }
         Ok(status)
     }

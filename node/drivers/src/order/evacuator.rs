@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Ending, EvacuateWork, HostId, InstanceId, NovaInstance, Outcome, Refusal, RestartEnding, RestartWork, Rules,
-    ServiceState, ServiceWork, SurveyWork, TagsWork, TargetAttempt, Token,
+    Aggregate, CutOffMove, Ending, EvacuateWork, HostId, InstanceId, NovaInstance, Outcome, Refusal, RestartEnding,
+    RestartWork, Rules, ServiceState, ServiceWork, SurveyWork, TagsWork, TargetAttempt, Token,
 };
 
 /// A cloud that moves its instances away from a fenced host itself, as OpenStack Nova does.
@@ -50,6 +50,21 @@ pub trait Evacuator: Send + Sync + 'static {
 
     /// Takes the next step towards the state that a moved instance had before, and returns whether it has that state.
     fn restore(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
+
+    /// Reads whether the failure of its host has cut a migration of an instance off. Changes nothing.
+    fn cut_off(
+        &self,
+        _work: &EvacuateWork,
+        _rules: &Rules,
+        _deadline: Duration,
+    ) -> impl Future<Output = Outcome<Option<CutOffMove>>> + Send {
+        std::future::ready(Outcome::Refused(Refusal::Unsupported))
+    }
+
+    /// Lists the host aggregates, for the choice of a reserved host in place of this one. Changes nothing.
+    fn aggregates(&self, _host: &HostId, _deadline: Duration) -> impl Future<Output = Outcome<Vec<Aggregate>>> + Send {
+        std::future::ready(Outcome::Refused(Refusal::Unsupported))
+    }
 
     /// Returns the time to add to the deadline of an operation while the cloud answers slowly.
     fn slack(&self) -> Duration;

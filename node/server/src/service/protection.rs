@@ -174,7 +174,7 @@ impl Protection {
 
     /// Returns why a server that runs may stay down if its host died.
     pub(crate) fn why_server_stays(&self, server: &Server<'_>) -> Option<String> {
-        if !server.is_live() {
+        if !server.is_live() || server.is_set_aside() {
             return None;
         }
         match server.stays {

@@ -2,6 +2,7 @@
 
 mod copy;
 pub(crate) mod drain;
+mod inquiry;
 
 use futures_util::stream;
 use futures_util::stream::BoxStream;
@@ -25,6 +26,7 @@ pub(crate) fn summary(servers: &[Server<'_>], listing: &Listing, protection: &Pr
         count: count(&|_| true),
         unprotected: count(&|server| protection.why_server_stays(server).is_some()),
         in_error: count(&|server| server.is_in_error()),
+        set_aside: count(&|server| server.is_set_aside()),
         stale: listing.stale.clone(),
         has_failed: listing.has_failed,
     }

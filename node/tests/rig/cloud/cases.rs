@@ -1,20 +1,24 @@
-//! The cases. Each begins with three hosts in service and no server, and all but the last leave them so. No host is lost
-//! more than twice, since a third loss would quarantine it.
+//! The cases. Each begins with three hosts in service and no server, and all but the last leave them so.
 
 use serde_json::{Value, json};
 
 use super::control_plane::BARBICAN;
 use super::deployment::{Cloud, Disk, Server, eventually};
-use super::operating;
+use super::{operating, placing, unfinished};
 use crate::site::has;
 
 type Case = (&'static str, fn(&Cloud));
 
-pub(crate) const ALL: [Case; 10] = [
+pub(crate) const ALL: [Case; 15] = [
     ("ordinary", ordinary_operations_set_nothing_off),
     ("doctor", doctor_claims_only_what_it_has_tested),
     ("list", operating::servers_are_shown_with_their_protection),
     ("drain", operating::a_host_is_drained_through_nova),
+    ("forecast", placing::the_forecast_names_the_servers_for_which_nova_finds_no_host),
+    ("binding", placing::a_retry_avoids_the_host_that_cannot_bind_ports),
+    ("conductor", unfinished::an_order_that_failed_in_the_conductor_is_repeated),
+    ("states", unfinished::servers_in_rescue_in_a_resize_or_with_a_task_are_recovered_or_named),
+    ("migration", unfinished::a_server_whose_live_migration_was_cut_off_is_recovered),
     ("queue", orders_that_were_sent_to_a_dead_host_do_no_harm),
     ("reset", servers_run_again_after_a_reset),
     ("drill", a_recovery_drill_moves_a_server_and_sees_it_write),
@@ -65,7 +69,7 @@ fn doctor_claims_only_what_it_has_tested(cloud: &Cloud) {
     let key = cloud.store_key();
     let encrypted = cloud.create("enc", 1, &Disk::Encrypted(key));
     let with_tpm = cloud.admin.upload(&cloud.guest, &json!({"hw_tpm_version": "2.0", "hw_tpm_model": "tpm-tis"}));
-    let tpm = cloud.request_server("tpm", 1, json!({"imageRef": with_tpm}));
+    let tpm = cloud.request_server("tpm", 1, json!({"imageRef": with_tpm}), &json!({}));
     eventually(|| cloud.doctor().1, |said| said.contains("tpm host1 Nova evacuates no server with a vTPM"));
     let (code, said) = cloud.doctor();
     assert_eq!(code, 0, "{said}");
@@ -133,7 +137,7 @@ fn orders_that_were_sent_to_a_dead_host_do_no_harm(cloud: &Cloud) {
     cloud.settles(&db, "ACTIVE");
     cloud.settles(&migrated, "VERIFY_RESIZE");
     assert_eq!([&db, &migrated].map(|server| cloud.qemus(server)), [[1], [1]]);
-    cloud.says("status --check", "because: migrated would stay on host1: its resize is not confirmed");
+    cloud.forecasts(&migrated, "ok");
     cloud.act(&cloud.admin, &migrated, &json!({"confirmResize": null}));
     cloud.is_green();
     [db, rebuilt, migrated].iter().for_each(|server| cloud.delete(server));

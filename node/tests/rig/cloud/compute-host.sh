@@ -25,6 +25,7 @@ libvirtd --daemon --listen
 printf '#!/bin/sh\nshift 3\nexec "$@"\n' >/run/compute-host/ssh
 chmod +x /run/compute-host/ssh
 
+# Every host has 1 GiB for servers.
 mkdir -p "$directory/nova" "$cloud/instances"
 cat >"$directory/nova.conf" <<END
 [DEFAULT]
@@ -36,6 +37,7 @@ compute_driver = libvirt.LibvirtDriver
 cpu_allocation_ratio = 16
 disk_allocation_ratio = 64
 shutdown_timeout = 1
+reserved_host_memory_mb = $(($(sed -n 's/^MemTotal: *\([0-9]*\) kB/\1/p' /proc/meminfo) / 1024 - 1024))
 [libvirt]
 virt_type = qemu
 cpu_mode = none
@@ -49,9 +51,28 @@ swtpm_user = root
 swtpm_group = root
 [nova_sys_admin]
 helper_command = privsep-helper --config-file $cloud/compute.conf
+[vif_plug_ovs_privileged]
+helper_command = privsep-helper
 END
+printf '[DEFAULT]\nhost = %s\nstate_path = %s\n[oslo_concurrency]\nlock_path = %s\n' "$name" "$directory/nova" "$directory/nova" \
+    >"$directory/switch.conf"
 
 unset PYTHONDONTWRITEBYTECODE
-PATH="/run/compute-host:$1/bin:/usr/sbin:/usr/bin:/sbin:/bin" HOME=$directory OPENBLAS_NUM_THREADS=1 \
-    setsid --fork python "$here/compute.py" --config-file "$cloud/compute.conf" --config-file "$directory/nova.conf" \
+export PATH="/run/compute-host:$1/bin:/usr/sbin:/usr/bin:/sbin:/bin" HOME="$directory" OPENBLAS_NUM_THREADS=1
+{
+    mkdir -p /run/openvswitch
+    ovsdb-tool create /run/openvswitch/conf.db
+    ovsdb-server /run/openvswitch/conf.db --remote=punix:/run/openvswitch/db.sock --remote=ptcp:6640:127.0.0.1 --pidfile --detach
+    ovs-vsctl --no-wait init
+    ovs-vswitchd --pidfile --detach
+    ovs-vsctl add-br br-ex -- set bridge br-ex datapath_type=netdev
+} >>"$directory/switch.log" 2>&1 </dev/null
+# A test ends Neutron's agent by its process id, and starts it again with this script.
+cat >/run/compute-host/switch-agent <<END
+export PATH='$PATH' HOME='$HOME' OPENBLAS_NUM_THREADS=1
+echo \$\$ >/run/compute-host/switch-agent.pid
+exec neutron-openvswitch-agent --config-file '$cloud/switch.conf' --config-file '$directory/switch.conf' >>'$directory/switch.log' 2>&1 </dev/null
+END
+setsid --fork sh /run/compute-host/switch-agent
+setsid --fork python "$here/compute.py" --config-file "$cloud/compute.conf" --config-file "$directory/nova.conf" \
     >>"$directory/compute.log" 2>&1 </dev/null

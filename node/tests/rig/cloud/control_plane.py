@@ -1,14 +1,16 @@
-"""The control plane of the lane `cloud`: Keystone, Placement, Glance, Barbican and Nova on MariaDB and RabbitMQ.
+"""The control plane of the lane `cloud`: Keystone, Placement, Glance, Barbican, Neutron, Cinder and Nova.
 
     control_plane.py prepare DIRECTORY               makes the databases
     control_plane.py run DIRECTORY ADDRESS CEPH_CONF runs it on a copy of them, as process 1 of a namespace
 
-`run` prints "ready", and ends with its standard input. Each service logs to DIRECTORY/NAME.log.
+`run` prints "ready", obeys the lines "stop scheduler" and "start scheduler" on its standard input, and ends with it.
+Each service logs to DIRECTORY/NAME.log.
 """
 
 import base64
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -23,7 +25,8 @@ PASSWORD = 'adm1n-secret'
 PORTS = {'identity': 5000, 'compute': 8774, 'placement': 8778, 'image': 9292, 'network': 9696, 'block-storage': 8776,
          'key-manager': 9311}
 BUS_PORT = 5672
-START_SECONDS = 400
+CEPH_SECRET = '5ec4e700-0000-4000-8000-000000000001'
+START_SECONDS = 600
 
 mode = sys.argv[1]
 directory = Path(sys.argv[2]).resolve()
@@ -54,7 +57,6 @@ def configure():
     def checks_tokens(service):
         return {'keystone_authtoken': {**middleware, 'service_type': service}}
 
-    write_ini('stub.conf', {'keystone_authtoken': middleware})
     write_ini('placement.conf', {**checks_tokens('placement'), 'placement_database': database('placement')})
     write_ini('glance-api.conf', {
         **checks_tokens('image'),
@@ -81,6 +83,33 @@ def configure():
         'oslo_messaging_notifications': {'driver': 'noop'},
         'vnc': {'enabled': False}}
     write_ini('compute.conf', everywhere)
+    write_ini('neutron.conf', {
+        **checks_tokens('network'),
+        'DEFAULT': {**everywhere['DEFAULT'], 'core_plugin': 'ml2', 'rpc_workers': 1, 'rpc_state_report_workers': 0,
+                    'dhcp_agent_notification': False, 'api_paste_config': PREFIX / 'etc/neutron/api-paste.ini'},
+        'nova': login,
+        'placement': login,
+        'database': database('neutron'),
+        'oslo_concurrency': everywhere['oslo_concurrency'],
+        'quotas': {'quota_port': -1},
+        'ml2': {'type_drivers': 'vlan', 'project_network_types': 'vlan', 'mechanism_drivers': 'openvswitch'},
+        'ml2_type_vlan': {'network_vlan_ranges': 'physnet1:100:110'}})
+    write_ini('switch.conf', {
+        'DEFAULT': everywhere['DEFAULT'],
+        'ovs': {'datapath_type': 'netdev', 'bridge_mappings': 'physnet1:br-ex'},
+        'securitygroup': {'firewall_driver': 'noop'},
+        'agent': {'root_helper': 'env'},
+        **{name: {'helper_command': 'privsep-helper'} for name in ('privsep', 'privsep_link')}})
+    write_ini('cinder.conf', {
+        **checks_tokens('block-storage'),
+        'DEFAULT': {**everywhere['DEFAULT'], 'my_ip': address, 'enabled_backends': 'ceph', 'quota_volumes': -1,
+                    'quota_gigabytes': -1, 'api_paste_config': PREFIX / 'etc/cinder/api-paste.ini'},
+        'nova': login,
+        'service_user': everywhere['service_user'],
+        'database': database('cinder'),
+        'oslo_concurrency': everywhere['oslo_concurrency'],
+        'ceph': {'volume_driver': 'cinder.volume.drivers.rbd.RBDDriver', 'rbd_pool': 'vms', 'rbd_user': 'libvirt',
+                 'rbd_ceph_conf': ceph_conf, 'rbd_secret_uuid': CEPH_SECRET, 'max_over_subscription_ratio': 1000}})
     write_ini('nova.conf', {
         **everywhere,
         **checks_tokens('compute'),
@@ -98,7 +127,7 @@ def configure():
 
 def start(name, *command, **variables):
     with open(directory / f'{name}.log', 'ab') as log:
-        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
                                 env={**os.environ, **variables})
 
 
@@ -138,11 +167,13 @@ def start_mariadb():
 def prepare():
     server = start_mariadb()
     try:
-        for name in ('placement', 'nova_api', 'nova', 'nova_cell0'):
+        for name in ('placement', 'nova_api', 'nova', 'nova_cell0', 'neutron', 'cinder'):
             sql(f'create database {name}')
         finish('keystone', sys.executable, KEYSTONE, directory / 'keystone')
         finish('glance', 'glance-manage', '--config-file', 'glance-api.conf', 'db_sync')
         finish('placement', 'placement-manage', '--config-file', 'placement.conf', 'db', 'sync')
+        finish('neutron', 'neutron-db-manage', '--config-file', 'neutron.conf', 'upgrade', 'heads')
+        finish('cinder', 'cinder-manage', '--config-file', 'cinder.conf', 'db', 'sync')
         manage = ('nova', 'nova-manage', '--config-file', 'nova.conf')
         finish(*manage, 'api_db', 'sync')
         # Templates, which Nova fills in from the configuration of each run.
@@ -201,10 +232,17 @@ def register():
     roles = {role['name']: role['id'] for role in keystone('GET', '/roles', None, token)[1]['roles']}
     for user, role in ((member, 'member'), (login['token']['user']['id'], 'admin')):
         keystone('PUT', f'/projects/{project}/users/{user}/roles/{roles[role]}', None, token)
+    # The services log in as admin, and Neutron lets only a service bind ports.
+    own = f"/projects/{login['token']['project']['id']}/users/{login['token']['user']['id']}"
+    keystone('PUT', f"{own}/roles/{roles['service']}", None, token)
 
 
 def serve(service):
     start(service, sys.executable, HERE / 'serve.py', service, f'{address}:{PORTS[service]}')
+
+
+def start_nova(service):
+    return start(service, f'nova-{service}', '--config-file', 'nova.conf')
 
 
 def run():
@@ -215,24 +253,33 @@ def run():
     start('keystone', sys.executable, KEYSTONE, directory / 'keystone', *addresses)
     start_mariadb()
     start_ceph_manager()
-    for service in ('placement', 'image', 'network', 'block-storage', 'key-manager'):
+    for service in ('placement', 'image', 'key-manager'):
         serve(service)
     wait_for('Keystone', lambda: 'ready\n' in (directory / 'keystone.log').read_text())
     register()
     wait_for('Placement', lambda: listens(PORTS['placement']))
     wait_for('RabbitMQ', lambda: listens(BUS_PORT))
-    serve('compute')
-    for service in ('conductor', 'scheduler'):
-        start(service, f'nova-{service}', '--config-file', 'nova.conf')
+    for service in ('compute', 'network', 'block-storage'):
+        serve(service)
+    start('neutron-rpc', 'neutron-rpc-server', '--config-file', 'neutron.conf')
+    for service in ('cinder-scheduler', 'cinder-volume'):
+        start(service, service, '--config-file', 'cinder.conf')
+    running = {service: start_nova(service) for service in ('conductor', 'scheduler')}
     for service, port in PORTS.items():
         wait_for(service, lambda port=port: listens(port))
     print('ready', flush=True)
-    sys.stdin.read()
+    for line in sys.stdin:
+        verb, service = line.split()
+        if verb == 'start':
+            running[service] = start_nova(service)
+        else:
+            os.killpg(running[service].pid, signal.SIGKILL)
 
 
 directory.mkdir(exist_ok=True)
 os.chdir(directory)
-os.environ.update({f'OS_{name}_CONFIG_DIR': str(directory) for name in ('PLACEMENT', 'GLANCE', 'NOVA')},
+os.environ.update({f'OS_{name}_CONFIG_DIR': str(directory) for name in ('PLACEMENT', 'GLANCE', 'NOVA', 'NEUTRON')},
+                  OS_NEUTRON_CONFIG_FILES='neutron.conf', TMPDIR=str(directory),
                   HOME=str(directory), PATH=f'{PREFIX}/bin:/usr/sbin:/usr/bin:/sbin:/bin', OPENBLAS_NUM_THREADS='1')
 # Without compiled modules each service takes several times as long to start.
 os.environ.pop('PYTHONDONTWRITEBYTECODE', None)

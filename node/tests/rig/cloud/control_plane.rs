@@ -1,6 +1,6 @@
 //! OpenStack's control plane on the rig's bridge, and a client of its APIs.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -16,6 +16,7 @@ pub(crate) const PASSWORD: &str = "adm1n-secret";
 pub(crate) const NOVA: u16 = 8774;
 pub(crate) const GLANCE: u16 = 9292;
 pub(crate) const CINDER: u16 = 8776;
+pub(crate) const NEUTRON: u16 = 9696;
 pub(crate) const BARBICAN: u16 = 9311;
 pub(crate) const KEYSTONE: u16 = 5000;
 
@@ -70,6 +71,18 @@ impl ControlPlane {
         let answer = keystone.send("POST", "/auth/tokens", &[], &login.to_string());
         let id = answer.json()["token"]["user"]["id"].as_str().unwrap().into();
         User { id, token: answer.header("x-subject-token").into(), address: self.address }
+    }
+
+    /// Takes `stop scheduler` or `start scheduler`.
+    pub(crate) fn order(&self, line: &str) {
+        writeln!(self.services.stdin.as_ref().unwrap(), "{line}").unwrap();
+    }
+
+    pub(crate) fn sql(&self, statement: &str) {
+        sh(&format!(
+            "mariadb --no-defaults --socket={}/mariadb.sock --execute \"{statement}\"",
+            self.directory.display()
+        ));
     }
 
     /// Runs `nova-manage`, and returns what it printed.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumfence_node_demo::hosts::ceph::Ceph;
 use serde_json::{Value, json};
 
-use super::control_plane::{BARBICAN, CINDER, ControlPlane, PASSWORD, User};
+use super::control_plane::{BARBICAN, CINDER, ControlPlane, NEUTRON, PASSWORD, User};
 use crate::site::{Site, until_within};
 use crate::writer::sh;
 
@@ -24,6 +24,10 @@ pub(crate) struct Cloud {
     /// The guest, as a file and as an image in Glance.
     pub(crate) guest: String,
     image: String,
+    /// The network on which every server has a port.
+    network: String,
+    /// The type of encrypted volumes.
+    luks_type: String,
     /// Where the first controller serves its metrics.
     pub(crate) metrics: String,
 }
@@ -66,14 +70,16 @@ impl Cloud {
         let tenant = plane.log_in("tenant");
         let guest = site.image("guest.raw");
         let image = admin.upload(&guest, &Value::Null);
-        for (name, ram) in [("small", 64), ("large", 96)] {
+        for (name, ram) in [("small", 64), ("large", 96), ("huge", 600)] {
             admin.nova(
                 "POST",
                 "/flavors",
                 &json!({"flavor": {"id": name, "name": name, "ram": ram, "vcpus": 1, "disk": 0}}),
             );
         }
-        let cloud = Self { plane, site, ceph, admin, tenant, guest, image, metrics };
+        let network = create_network(&admin);
+        let luks_type = create_luks_type(&admin);
+        let cloud = Self { plane, site, ceph, admin, tenant, guest, image, network, luks_type, metrics };
         eventually(|| cloud.services(), |services| services.len() == 3);
         eventually(
             || {
@@ -82,6 +88,7 @@ impl Cloud {
             },
             |hosts| *hosts == 3,
         );
+        eventually(|| cloud.switch_agents(), |alive| *alive == 3);
         cloud.enrol();
         cloud
     }
@@ -111,33 +118,73 @@ impl Cloud {
         (code, Vec::from_iter(said.split_whitespace()).join(" "))
     }
 
+    /// Returns how many of Neutron's agents are alive.
+    pub(crate) fn switch_agents(&self) -> usize {
+        let agents = self.admin.ask("GET", NEUTRON, "/v2.0/agents", &Value::Null);
+        agents["agents"].as_array().unwrap().iter().filter(|agent| agent["alive"] == true).count()
+    }
+
     /// Boots a tenant's server on a host, and waits until it has written to its disk.
     pub(crate) fn create(&self, name: &str, host: u8, disk: &Disk) -> Server {
-        let volume = match disk {
-            Disk::Image => None,
-            Disk::Volume => Some(json!({"file": self.guest})),
-            Disk::Encrypted(key) => Some(json!({"file": self.encrypted_guest(), "key": key})),
-        };
-        let volume =
-            volume.map(|volume| self.admin.ask("POST", CINDER, "/v3/volumes", &volume)["volume"]["id"].clone());
-        let source = match &volume {
+        let server = self.request(name, host, disk, "small", None);
+        self.boots_up(&server);
+        server
+    }
+
+    /// Asks for a server, perhaps in a server group.
+    pub(crate) fn request(&self, name: &str, host: u8, disk: &Disk, flavor: &str, group: Option<&str>) -> Server {
+        let volume = if let Disk::Image = disk { None } else { Some(self.create_volume(disk)) };
+        let mut source = match &volume {
             None => json!({"imageRef": self.image}),
             Some(id) => json!({"block_device_mapping_v2": [
                 {"uuid": id, "source_type": "volume", "destination_type": "volume", "boot_index": 0}
             ]}),
         };
-        let id = self.request_server(name, host, source);
-        let rbd = volume.map_or_else(|| format!("{id}_disk"), |volume| volume.as_str().unwrap().into());
-        let server = Server { id, rbd };
-        self.settles(&server, "ACTIVE");
-        eventually(|| self.console(&server), |printed| printed.ends_with('1'));
-        server
+        source["flavorRef"] = flavor.into();
+        let hints = group.map_or(json!({}), |group| json!({"group": group}));
+        let id = self.request_server(name, host, source, &hints);
+        let rbd = volume.map_or_else(|| format!("{id}_disk"), |volume| format!("volume-{volume}"));
+        Server { id, rbd }
     }
 
-    pub(crate) fn request_server(&self, name: &str, host: u8, mut server: Value) -> String {
-        let usual = json!({"name": name, "flavorRef": "small", "networks": "none", "host": format!("host{host}")});
-        server.as_object_mut().unwrap().extend(usual.as_object().unwrap().clone());
-        self.admin.nova("POST", "/servers", &json!({"server": server}))["server"]["id"].as_str().unwrap().into()
+    /// Waits until a new server has written to its disk.
+    pub(crate) fn boots_up(&self, server: &Server) {
+        self.settles(server, "ACTIVE");
+        eventually(|| self.console(server), |printed| printed.ends_with('1'));
+    }
+
+    /// Returns the id of a new volume that holds the guest.
+    pub(crate) fn create_volume(&self, disk: &Disk) -> String {
+        let created = self.admin.ask("POST", CINDER, "/v3/volumes", &json!({"volume": {"size": 1}}));
+        let id = created["volume"]["id"].as_str().unwrap().to_string();
+        let path = format!("/v3/volumes/{id}");
+        let status = || self.admin.ask("GET", CINDER, &path, &Value::Null)["volume"]["status"].take();
+        eventually(status, |status| status != "creating");
+        assert_eq!(status(), "available");
+        self.admin.ask("POST", CINDER, &format!("{path}/action"), &json!({"os-set_bootable": {"bootable": true}}));
+        let mut file = self.guest.clone();
+        if let Disk::Encrypted(key) = disk {
+            // Cinder would make a key of its own, and format the whole volume with it.
+            let luks = &self.luks_type;
+            self.plane.sql(&format!(
+                "update cinder.volumes set volume_type_id='{luks}', encryption_key_id='{key}' where id='{id}'"
+            ));
+            file = self.encrypted_guest();
+        }
+        sh(&format!(
+            "qemu-img convert -n -f raw -O raw {file} rbd:vms/volume-{id}:conf={}",
+            self.ceph.config().display()
+        ));
+        id
+    }
+
+    pub(crate) fn request_server(&self, name: &str, host: u8, more: Value, hints: &Value) -> String {
+        let networks = json!([{"uuid": self.network}]);
+        let mut server =
+            json!({"name": name, "flavorRef": "small", "networks": networks, "host": format!("host{host}")});
+        server.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        let request = json!({"server": server, "os:scheduler_hints": hints});
+        self.admin.nova("POST", "/servers", &request)["server"]["id"].as_str().unwrap().into()
     }
 
     /// Stores a tenant's key of three zero bytes, and returns its id.
@@ -248,13 +295,32 @@ impl Cloud {
             let state = || self.site.items("host list")[usize::from(*host) - 1]["state"].clone();
             eventually(state, |state| state == "up");
             self.site.run(&format!("host maintenance off host{host} --reason repaired"));
+            // The third loss within an hour quarantines a host. Otherwise there is nothing to end.
+            self.site.attempt(&format!("host set host{host} --end-quarantine"));
         }
         let is_in_service = |service: &Value| service["status"] == "enabled" && service["state"] == "up";
         eventually(|| self.services(), |services| services.iter().all(is_in_service));
+        eventually(|| self.switch_agents(), |alive| *alive == 3);
     }
 }
 
-/// Starts `nova-compute` on each host, now and at each boot.
+fn create_network(admin: &User) -> String {
+    let network = admin.ask("POST", NEUTRON, "/v2.0/networks", &json!({"network": {"name": "net"}}));
+    let id = network["network"]["id"].as_str().unwrap();
+    let subnet = json!({"network_id": id, "cidr": "192.0.2.0/24", "ip_version": 4, "enable_dhcp": false});
+    admin.ask("POST", NEUTRON, "/v2.0/subnets", &json!({"subnet": subnet}));
+    id.into()
+}
+
+fn create_luks_type(admin: &User) -> String {
+    let created = admin.ask("POST", CINDER, "/v3/types", &json!({"volume_type": {"name": "luks"}}));
+    let id = created["volume_type"]["id"].as_str().unwrap();
+    let encryption = json!({"encryption": {"provider": "luks", "control_location": "front-end"}});
+    admin.ask("POST", CINDER, &format!("/v3/types/{id}/encryption"), &encryption);
+    id.into()
+}
+
+/// Starts `nova-compute` and Neutron's agent on each host, now and at each boot.
 fn make_compute_hosts(site: &Site, plane: &ControlPlane) {
     let names = (1..=3).map(|host| format!("{} host{host}\n", site.host(host).address()));
     std::fs::write(plane.directory.join("hosts"), names.collect::<String>() + "127.0.0.1 localhost\n").unwrap();

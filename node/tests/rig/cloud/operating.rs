@@ -48,6 +48,12 @@ pub(crate) fn servers_are_shown_with_their_protection(cloud: &Cloud) {
     metrics.until("/metrics", "quorumfence_cloud_servers{state=\"running\"} 3\n");
     metrics.until("/metrics", "quorumfence_cloud_servers_unprotected 2\n");
 
+    // Nova does not count an attached volume as a change of the server.
+    let volume = cloud.create_volume(&Disk::Encrypted(cloud.store_key()));
+    let attachment = json!({"volumeAttachment": {"volumeId": volume}});
+    cloud.tenant.nova("POST", &format!("/servers/{}/os-volume_attachments", db.id), &attachment);
+    cloud.says(&format!("instance show {}", db.id), "it has an encrypted volume");
+
     [db, encrypted, scratch].iter().for_each(|server| cloud.delete(server));
     cloud.says("status", "0 in Nova");
 }

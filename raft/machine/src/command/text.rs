@@ -70,6 +70,7 @@ impl fmt::Display for Change {
                 ServiceStep::Replace => write!(f, "find a reserved host for {host}"),
                 ServiceStep::Migrate(server) => write!(f, "have Nova migrate {server} away from {host}"),
                 ServiceStep::Drained => write!(f, "disable the compute service of the drained host {host}"),
+                ServiceStep::Compared(_) => write!(f, "note which hosts could replace {host}"),
                 ServiceStep::Intent { .. } => write!(f, "tell Nova of the compute service of {host}"),
                 ServiceStep::Result { outcome, .. } => {
                     write!(f, "result of telling Nova of {host}: {}", outcome_text(outcome, "answered"))

@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{HostId, InstanceId, Refusal};
+use crate::{HostId, InstanceId, Millis, Refusal};
 
 /// One instance as Nova lists it on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +116,19 @@ pub enum Ending {
     Deleted,
     /// Nova began it on a known host, where it failed or which died. The guest may run there.
     Stranded(Box<TargetAttempt>),
+    /// Nova's conductor gave the order up before it chose a target. This is the number of that evacuation.
+    OrderFailed(u64),
+    /// No evacuation has begun: the failure of its host cut a migration or a resize off.
+    CutOff(Box<CutOffMove>),
+}
+
+/// A migration or a resize that cannot go on, because the host on which Nova has the server is dead.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CutOffMove {
+    /// The server, as a survey would have listed it without that task.
+    pub instance: NovaInstance,
+    /// The host at the other end. The guest may run there.
+    pub other_host: HostId,
 }
 
 /// An evacuation that its target has begun.
@@ -175,6 +189,8 @@ pub enum Stay {
     TagsUnread,
     /// Too many targets failed to start it.
     FailedTooOften,
+    /// Nova's conductor gave the order up before it chose a target; tried again.
+    OrderFailed,
 }
 
 impl Stay {
@@ -200,6 +216,7 @@ impl Stay {
             | Self::Refused(_)
             | Self::HostSpeaks
             | Self::NoAnswer
+            | Self::OrderFailed
             | Self::NoReservedHost
             | Self::TagsUnread => true,
         }
@@ -222,6 +239,7 @@ impl fmt::Display for Stay {
             Self::Refused(refusal) => write!(f, "Nova refuses to move it, {}; it is tried again", refusal.of_nova()),
             Self::Unclear => f.pad("it was on its way to another host and may run there; look before you evacuate it"),
             Self::NoAnswer => f.pad("Nova does not take the call, and does not say why; it is tried again"),
+            Self::OrderFailed => f.pad("Nova failed before it chose a host, as without a scheduler; it is tried again"),
             Self::OptedOut => f.pad("its metadata says quorumfence:policy=ignore"),
             Self::NotOptedIn => f.pad("no tag asks to move it, and its segment does not evacuate all instances"),
             Self::Broken => f.pad("it is in ERROR, and it did not run or its segment ignores such instances"),
@@ -234,5 +252,62 @@ impl fmt::Display for Stay {
             Self::Released => f.pad("its host was taken out of its segment before it was moved"),
             Self::WouldStart => f.pad("it was stopped, Nova found no host for it, and would start it at the next try"),
         }
+    }
+}
+
+/// A segment's limits on evacuations. Zero stands for the default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct EvacuationLimits {
+    /// No further evacuation begins while this many are in flight.
+    pub at_once: u32,
+    /// An evacuation that takes longer needs a person.
+    pub timeout: Millis,
+}
+
+/// New values of [`EvacuationLimits`]; `None` leaves a value as it is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EvacuationLimitsPatch {
+    /// The evacuations in flight at once.
+    pub at_once: Option<u32>,
+    /// The time after which one needs a person.
+    pub timeout: Option<Millis>,
+}
+
+impl EvacuationLimits {
+    /// Each target carries out its evacuations one after the other, so more would mostly wait there.
+    const AT_ONCE_DEFAULT: u32 = 8;
+
+    /// Each evacuation in flight polls Nova.
+    pub const AT_ONCE_MAX: u32 = 200;
+
+    /// A target may first have to download a large image.
+    const TIMEOUT_DEFAULT: Millis = Millis(1_200_000);
+
+    /// Nova's own calls time out after a minute.
+    const TIMEOUT: RangeInclusive<Millis> = Millis(60_000)..=Millis(86_400_000);
+
+    /// Returns the number of evacuations at once that is in force.
+    pub fn at_once(&self) -> usize {
+        let count = if self.at_once == 0 { Self::AT_ONCE_DEFAULT } else { self.at_once };
+        count as usize
+    }
+
+    /// Returns the timeout that is in force.
+    pub fn timeout(&self) -> Millis {
+        if self.timeout == Millis::ZERO { Self::TIMEOUT_DEFAULT } else { self.timeout }
+    }
+
+    /// Returns the first value that is out of range, by its key in JSON, and why it is refused.
+    pub(crate) fn invalid_value(&self) -> Option<(&'static str, String)> {
+        if self.at_once > Self::AT_ONCE_MAX {
+            let why =
+                format!("the evacuations at once are a number from 1 to {}, or 0 for the default", Self::AT_ONCE_MAX);
+            return Some(("evacuationsAtOnce", why));
+        }
+        if !Self::TIMEOUT.contains(&self.timeout()) {
+            let why = "the timeout of an evacuation is a time from 1 min to 24 h, or 0 for the default";
+            return Some(("evacuationTimeoutMs", why.into()));
+        }
+        None
     }
 }

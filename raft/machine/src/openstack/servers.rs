@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, InstanceId, InstanceReport, InstanceState, NetworkDisk, RestartEnding, Stay, Store};
+use crate::{
+    Added, ClusterTime, Host, HostId, InstanceId, InstanceReport, InstanceState, NetworkDisk, RestartEnding, Stay,
+    Store,
+};
 
 /// The servers that have a process on a compute host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -18,6 +21,21 @@ pub struct ServerList {
     /// Those with such an image that can also write elsewhere.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub outside_ceph: Added<BTreeSet<InstanceId>>,
+}
+
+/// What the agent of a compute host says about one server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AgentsWord {
+    /// It runs there.
+    Runs,
+    /// It is starting, arriving or leaving.
+    Moving,
+    /// It has no process there.
+    Absent,
+    /// The agent is not heard, so its list may be out of date.
+    Silent,
+    /// The agent has not listed any servers.
+    NoList,
 }
 
 /// The images of one Ceph pool that the servers of a host write.
@@ -42,6 +60,59 @@ pub struct HostServers {
     pub down: BTreeMap<InstanceId, DownServer>,
     /// A drain has put it into maintenance, so its compute service is disabled until that ends.
     pub is_drained: bool,
+    /// From its fence to its admission: the hosts of its segment that are unlike it.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub unlike: Added<UnlikeHosts>,
+}
+
+/// A host aggregate of Nova's.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Aggregate {
+    /// The availability zone that it stands for.
+    pub zone: Option<String>,
+    /// The names of its compute services, in lower case.
+    pub hosts: BTreeSet<HostId>,
+}
+
+/// The hosts that would be a poor replacement for a dead one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct UnlikeHosts {
+    /// These are in another availability zone, and never replace it.
+    pub other_zone: BTreeSet<HostId>,
+    /// These are missing from one of its aggregates, and come after all others.
+    pub other_aggregates: BTreeSet<HostId>,
+}
+
+impl UnlikeHosts {
+    /// Compares some hosts with a dead one. With `joins`, a replacement first joins the aggregates of the dead host.
+    pub fn among<'a>(
+        hosts: impl Iterator<Item = &'a Host>,
+        dead: &Host,
+        aggregates: &[Aggregate],
+        joins: bool,
+    ) -> Self {
+        let dead_name = dead.compute_id();
+        let wanted_zone = zone_of(aggregates, &dead_name);
+        let mut unlike = Self::default();
+        for host in hosts {
+            let name = host.compute_id();
+            let zone = zone_of(aggregates, &name);
+            // Nova lets a host into a zone's aggregate only while it is in no other zone.
+            let will_join_zone = joins && zone.is_none();
+            let is_missing = |group: &Aggregate| group.hosts.contains(&dead_name) && !group.hosts.contains(&name);
+            if zone != wanted_zone && !will_join_zone {
+                unlike.other_zone.insert(host.id.clone());
+            } else if aggregates.iter().any(is_missing) {
+                unlike.other_aggregates.insert(host.id.clone());
+            }
+        }
+        unlike
+    }
+}
+
+/// Returns `None` for a host in Nova's default zone.
+fn zone_of<'a>(aggregates: &'a [Aggregate], host: &HostId) -> Option<&'a str> {
+    aggregates.iter().filter(|group| group.hosts.contains(host)).find_map(|group| group.zone.as_deref())
 }
 
 /// A server that went down with its host, or crashed there.

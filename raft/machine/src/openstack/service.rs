@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, HostId, HostServers, InstanceId, LogIndex, Millis, Outcome};
+use crate::{Added, ClusterTime, HostId, HostServers, InstanceId, LogIndex, Millis, Outcome, UnlikeHosts};
 
 /// Whether a host takes instances, and the pending update of its compute service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -97,6 +97,8 @@ pub enum ServiceStep {
     Migrate(InstanceId),
     /// A drain has put it into maintenance.
     Drained,
+    /// It is fenced, and the leader has compared it with the other hosts of its segment.
+    Compared(UnlikeHosts),
 }
 
 /// The desired state of a compute service.

@@ -131,6 +131,10 @@ codes! {
         "While that controller leads, a dead host is powered off and its servers stay down.";
     CloudListStale = "cloud_list_stale", Cluster, "",
         "While Nova does not answer, dead hosts are fenced and their servers wait.";
+    CloudServiceDown = "cloud_service_down", Cluster, "",
+        "Nova evacuates nothing without it. Dead hosts are fenced, and their servers wait.";
+    CloudUnchecked = "cloud_unchecked", Cluster, "",
+        "Nothing shows that the servers of a dead host would find a place. Their evacuation is still tried.";
     ProtectionLost = "protection_lost", Guest, "guests have lost their protection",
         "Nobody has switched it off. If its host dies, it stays down.";
     Pinned = "pinned", Guest, "guests cannot leave their host",
@@ -144,7 +148,9 @@ codes! {
     ServerUnchecked = "server_unchecked", Guest, "servers have an image or a volume that could not be read",
         "If it has a vTPM or an encrypted volume, its evacuation fails.";
     RoomUnknown = "room_unknown", Guest, "servers may find no room",
-        "Nova may overcommit or use other hosts. If it does not, the server stays down.";
+        "There is room for it, but Nova may give that room to other servers of its host first.";
+    PortsUnbindable = "ports_unbindable", Host, "compute hosts cannot bind ports",
+        "Nova's scheduler still chooses it, and every evacuation to it fails.";
     WeakStorageKey = "weak_storage_key", Host, "hosts have a Ceph key that is too weak",
         "Every write of a guest that is restarted after a crash may fail.";
     StorageUnchecked = "storage_unchecked", Guest, "guests would start on storage that is not checked",

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::cloud::CloudObservation;
 use crate::health::RESTART_GRACE;
 use crate::{
     BootId, ClusterTime, ControllerId, Host, HostId, InstanceId, Millis, Outcome, Power, State, Verdict, WallMillis,
@@ -24,6 +25,8 @@ pub struct Observations {
     pub stale_servers: Option<String>,
     /// Whether that is because Nova keeps failing.
     pub has_nova_failed: bool,
+    /// What OpenStack says about places for those servers.
+    pub cloud: CloudObservation,
 }
 
 impl Observations {

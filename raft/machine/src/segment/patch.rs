@@ -27,6 +27,7 @@ impl Segment {
             fencing,
             guest_check_interval,
             guest_check_threshold,
+            evacuations,
         } = patch;
         set_if_given(&mut self.failure_threshold, failure_threshold);
         set_if_given(&mut self.evacuation_enabled, evacuation_enabled);
@@ -41,6 +42,8 @@ impl Segment {
         set_if_given(&mut policy.storage_heartbeat.0, storage_heartbeat);
         set_if_given(&mut policy.recover_after_shutdown.0, recover_after_shutdown);
         set_if_given(&mut policy.announce.is_on, announce);
+        set_if_given(&mut policy.evacuations.at_once, &evacuations.at_once);
+        set_if_given(&mut policy.evacuations.timeout, &evacuations.timeout);
         *policy.planning = policy.planning.patched(planning);
         *policy.fencing = policy.fencing.patched(fencing);
         *policy.guest_checks = policy.guest_checks.patched(*guest_check_interval, *guest_check_threshold);

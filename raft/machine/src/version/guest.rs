@@ -142,5 +142,6 @@ pub(super) fn of_evacuation_ending(ending: &Ending) -> Version {
         | Ending::HostIsUp
         | Ending::Deleted => Version(2),
         Ending::Stranded(_) => Version::FOLLOWS_SERVERS,
+        Ending::OrderFailed(_) | Ending::CutOff(_) => Version::FINISHES_EVACUATIONS,
     }
 }

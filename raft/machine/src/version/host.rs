@@ -61,6 +61,7 @@ pub(super) fn of_service_step(step: &ServiceStep) -> Version {
         | ServiceStep::Intent { errand: _, life: _ }
         | ServiceStep::Result { intent: _, outcome: _ } => Version(2),
         ServiceStep::Migrate(_) | ServiceStep::Drained => Version::FOLLOWS_SERVERS,
+        ServiceStep::Compared(_) => Version::FINISHES_EVACUATIONS,
     }
 }
 

@@ -85,6 +85,7 @@ fn of_policy(policy: &SegmentPolicy) -> Version {
         planning,
         fencing,
         guest_checks,
+        evacuations,
     } = policy;
     let default = SegmentPolicy::default();
     newest([
@@ -96,6 +97,7 @@ fn of_policy(policy: &SegmentPolicy) -> Version {
         if_set(storage_heartbeat, Version::IDENTIFIES_STORAGE),
         if_set(announce, Version::ASKS_TARGETS),
         if_set(recover_after_shutdown, Version::RECORDS_GUESTS),
+        if_set(evacuations, Version::FINISHES_EVACUATIONS),
         of_planning(planning),
         of_fencing(fencing),
         of_guest_checks(guest_checks),
@@ -167,6 +169,7 @@ fn of_patch(patch: &SegmentPatch) -> Version {
         fencing,
         guest_check_interval,
         guest_check_threshold,
+        evacuations,
     } = patch;
     newest([
         Version::PROTECTS_HOSTS,
@@ -175,6 +178,7 @@ fn of_patch(patch: &SegmentPatch) -> Version {
         if_set(recover_after_shutdown, Version::RECORDS_GUESTS),
         if_set(guest_check_interval, Version::TUNES_MONITORS),
         if_set(guest_check_threshold, Version::TUNES_MONITORS),
+        if_set(evacuations, Version::FINISHES_EVACUATIONS),
         of_inheritable(own),
         of_planning_patch(planning),
         of_fencing_patch(fencing),

@@ -188,6 +188,7 @@ fn task(work: &Work) -> String {
             let and = if work.takes_down { " and take down" } else { "" };
             format!("survey{and} {}, token {}, not before {}", work.host, work.token, work.not_before.0)
         }
+        Work::Watch(work) => format!("watch {} of {}, token {}", work.instance, work.host, work.token),
         Work::Tags(work) => {
             format!(
                 "read the tags of {} on {}, token {}, not before {}",

@@ -82,6 +82,7 @@ impl Scenario {
                 Work::Survey(_)
                 | Work::Tags(_)
                 | Work::Evacuate(_)
+                | Work::Watch(_)
                 | Work::Service(_)
                 | Work::Power(_)
                 | Work::Blocklist(_)

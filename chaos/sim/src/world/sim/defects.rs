@@ -17,6 +17,10 @@ use crate::swarm::{Lifecycle, Plan, Profile, Shape, Workload};
 /// Time between two faults of the defects.
 const STEP: Millis = Millis(1000);
 
+/// How long tenants are at work in a seed of routine work.
+const TENANTS_SHORT: Millis = Millis(240_000);
+const TENANTS_LONG: Millis = Millis(3_600_000);
+
 /// How long the outcome is watched.
 const OUTCOME: Millis = Millis(110_000);
 
@@ -100,6 +104,12 @@ fn routine(seed: u64, shape: &Shape) -> Vec<Action> {
         for (step, line) in (1..).zip(lines) {
             actions.push(action(SETTLE.times(turn) + STEP.times(10 * step), &line));
         }
+    }
+    // A full hour in every such seed would take most of a sweep's time.
+    if shape.nova {
+        let lasts = if seed.is_multiple_of(50) { TENANTS_LONG } else { TENANTS_SHORT };
+        actions.push(action(SETTLE.times(3), "nova tenants"));
+        actions.push(action(SETTLE.times(3) + lasts, "nova works"));
     }
     actions
 }
@@ -249,8 +259,10 @@ impl Defects<'_> {
             0 => vec!["operator disarm".into()],
             1 => vec!["operator segment off".into()],
             2 => vec![format!("operator start-maintenance {}", self.mostly_victim())],
-            // Placement rules are for libvirt's guests.
-            3 | 4 if self.shape.nova => Vec::new(),
+            3 if self.shape.nova => vec![format!("nova group {}", self.rng.between(2, self.shape.hosts.into()))],
+            4 if self.shape.nova => {
+                vec![format!("nova no-{}", if self.rng.percent(50) { "scheduler" } else { "conductor" })]
+            }
             3 => {
                 let guests = Vec::from_iter((1..=self.shape.hosts).map(|number| format!("vm{number}a"))).join(",");
                 vec![format!(

@@ -5,9 +5,10 @@
 
 mod listing;
 mod restart;
+mod tenants;
 mod waiting;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorumfence_drivers::lab::{Fact, FactKind, Laboratory};
@@ -18,6 +19,7 @@ use quorumfence_machine::{
 };
 use tokio::time::sleep;
 
+use self::tenants::Tenants;
 use self::waiting::QueuedStart;
 use super::record::Record;
 use super::runtime::in_the_world;
@@ -56,6 +58,9 @@ struct Database {
     late_until: Millis,
     /// The starts that wait for their host.
     queued: Vec<QueuedStart>,
+    /// The members of its one anti-affinity group.
+    group: BTreeSet<InstanceId>,
+    tenants: Tenants,
 }
 
 #[derive(Debug)]
@@ -96,6 +101,8 @@ enum Status {
     Done,
     /// No host was found.
     Error,
+    /// The conductor gave up before a host was found.
+    OrderFailed,
     /// The host that was found did not take it.
     Failed,
     /// The guest runs on the host that was found, and Nova has it where it was, as broken.
@@ -124,7 +131,18 @@ impl Nova {
     }
 
     pub(super) fn set_trouble(&self, trouble: NovaTrouble) {
-        self.database().trouble = trouble;
+        let mut database = self.database();
+        let NovaTrouble::Group(count) = trouble else {
+            database.trouble = trouble;
+            return;
+        };
+        let mut members = BTreeSet::new();
+        for host in database.hosts.keys().take(count.into()) {
+            if let Some((id, _)) = database.servers.iter().find(|(_, server)| server.host == *host) {
+                members.insert(*id);
+            }
+        }
+        database.group = members;
     }
 
     /// Works again, and people say where the guests are of which Nova knows no better.
@@ -144,6 +162,7 @@ impl Nova {
                 same @ (Status::Running
                 | Status::Done
                 | Status::Error
+                | Status::OrderFailed
                 | Status::Failed
                 | Status::GivenUp
                 | Status::Stalled) => same,
@@ -162,6 +181,7 @@ impl Nova {
             back.for_each(|(_, row)| row.is_forced_down = false);
             let is_off = |(id, server): &(&InstanceId, &Server)| {
                 !server.has_crashed
+                    && !database.tenants.is_busy_with(**id)
                     && !database.is_moving(**id)
                     && self.laboratory.runs_on(**id).is_empty()
                     && is_up(&server.host)
@@ -196,6 +216,10 @@ impl Nova {
             | NovaTrouble::FailsMidway
             | NovaTrouble::Stalls
             | NovaTrouble::Queues
+            | NovaTrouble::NoScheduler
+            | NovaTrouble::NoConductor
+            | NovaTrouble::Tenants
+            | NovaTrouble::Group(_)
             | NovaTrouble::StartsAndFails => Some(poll(self)),
         }
     }
@@ -220,6 +244,10 @@ impl Nova {
             | NovaTrouble::FailsMidway
             | NovaTrouble::Stalls
             | NovaTrouble::Queues
+            | NovaTrouble::NoScheduler
+            | NovaTrouble::NoConductor
+            | NovaTrouble::Tenants
+            | NovaTrouble::Group(_)
             | NovaTrouble::StartsAndFails => Some(act(self)),
         }
     }
@@ -288,6 +316,9 @@ impl Nova {
                 }
             }
             Some((number, Migration { status: Status::Failed, .. })) => EvacuationStatus::Ended(Ending::Failed(number)),
+            Some((number, Migration { status: Status::OrderFailed, .. })) => {
+                EvacuationStatus::Ended(Ending::OrderFailed(number))
+            }
             Some((number, _)) => EvacuationStatus::Ended(Ending::NoHost(number)),
         })
     }
@@ -332,6 +363,10 @@ impl Nova {
         let takes = REBUILD + Millis(more.0 % REBUILD_MAX.0);
         in_the_world(async move {
             sleep(takes.into()).await;
+            // The run's end ends this task too.
+            while nova.trouble() == NovaTrouble::NoConductor {
+                sleep(REBUILD.into()).await;
+            }
             nova.rebuild(number, instance);
         });
         Outcome::Observed(())
@@ -374,6 +409,9 @@ impl Nova {
         if orders != 1 || database.trouble == NovaTrouble::Fails {
             return (Status::Failed, None);
         }
+        if database.trouble == NovaTrouble::NoScheduler {
+            return (Status::OrderFailed, None);
+        }
         let need = database.servers.get(&instance).map_or(0, |server| server.domain.memory_mib);
         // It would choose a host that died a moment ago, too, and wait for it.
         let has_room = |(host, row): &(&HostId, &ComputeHost)| {
@@ -382,7 +420,8 @@ impl Nova {
         let asked = database.migrations_of(instance).last().and_then(|(_, row)| row.to.as_ref());
         let may_be =
             |(host, row): &(&HostId, &ComputeHost)| !row.is_disabled && asked.is_none_or(|asked| asked == *host);
-        match database.hosts.iter().filter(may_be).find(has_room) {
+        let keeps_group_apart = |(host, _): &(&HostId, &ComputeHost)| !database.would_join_member(instance, host);
+        match database.hosts.iter().filter(may_be).filter(keeps_group_apart).find(has_room) {
             Some((host, _)) if database.trouble == NovaTrouble::StartsAndFails => (Status::Broken, Some(host.clone())),
             Some((host, _)) if database.trouble == NovaTrouble::FailsMidway => (Status::GivenUp, Some(host.clone())),
             Some((host, _)) if database.trouble == NovaTrouble::Stalls => (Status::Stalled, Some(host.clone())),
@@ -434,6 +473,11 @@ impl Database {
     fn last_ended(&self, server: InstanceId) -> u64 {
         let ended = self.migrations_of(server).take_while(|(_, row)| !row.is_under_way());
         ended.last().map_or(0, |(number, _)| number)
+    }
+
+    /// Returns whether a server is in the group, and a host has another member of it.
+    fn would_join_member(&self, server: InstanceId, host: &HostId) -> bool {
+        self.group.contains(&server) && self.group.iter().any(|member| self.servers[member].host == *host)
     }
 
     /// Returns how much of a host's memory its servers take.

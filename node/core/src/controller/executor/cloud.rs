@@ -8,8 +8,8 @@ use quorumfence_drivers::order::{
     Whereabouts,
 };
 use quorumfence_machine::{
-    DesiredService, Ending, EvacuateWork, Host, HostId, InstanceId, NovaInstance, Outcome, RestartWork, Rules,
-    ServiceState, ServiceWork, SurveyWork, TagsWork,
+    Aggregate, CutOffMove, DesiredService, Ending, EvacuateWork, Host, HostId, InstanceId, NovaInstance, Outcome,
+    RestartWork, Rules, ServiceState, ServiceWork, SurveyWork, TagsWork,
 };
 
 use crate::controller::Shared;
@@ -79,6 +79,18 @@ impl<'a, E: Environment> Cloud<'a, E> {
             Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => {}
         }
         seen
+    }
+
+    pub(super) async fn cut_off(&self, work: &EvacuateWork, rules: &Rules) -> Outcome<Option<CutOffMove>> {
+        let mut seen = self.nova.cut_off(&self.evacuation(work), rules, TAGS_DEADLINE + self.slack()).await;
+        if let Outcome::Observed(Some(cut_off)) = &mut seen {
+            self.rename(&mut cut_off.other_host);
+        }
+        seen
+    }
+
+    pub(super) async fn aggregates(&self, host: &HostId) -> Outcome<Vec<Aggregate>> {
+        self.nova.aggregates(&self.name(host), self.poll_deadline()).await
     }
 
     pub(crate) async fn locate(&self, instance: InstanceId, host: &HostId) -> Outcome<Whereabouts> {

@@ -8,15 +8,15 @@
 //!
 //! Like a permit, an intent's life counts from before it was requested. A call whose reply is lost is never repeated.
 //! The instance's state in Nova shows whether it arrived or, once no call can still arrive, that none did. An
-//! evacuation that Nova does not finish is left to an operator.
+//! evacuation that Nova does not finish in time needs a person, and is then followed by `watch`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_drivers::order::{CallOutcome, Disks, EvacuationStatus, Evacuator, SendDeadline};
 use quorumfence_machine::{
-    Actor, Change, Doubt, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, Refusal, Reply, State,
-    SurveyWork, TagsWork, Version,
+    Actor, Change, Doubt, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, RecoveryMethod,
+    Refusal, Reply, ServiceStep, State, SurveyWork, TagsWork, UnlikeHosts, Version,
 };
 use quorumfence_raft::{Clock, Runtime};
 
@@ -42,9 +42,6 @@ const SERVICE_REPORT_WAIT: Duration = Duration::from_secs(25);
 
 /// No host boots and takes a server from Nova sooner.
 const BOOT_TIME_MIN: Millis = Millis(15_000);
-
-/// An evacuation still in progress this long after its call's latest possible arrival is stuck.
-const STUCK_AFTER: Millis = Millis(900_000);
 
 /// How long after a fence's decision an evacuation waits for Nova to give up a live migration from the dead host. That
 /// takes Nova a minute for each target that it tries, and it never does if its conductor was restarted meanwhile.
@@ -86,8 +83,33 @@ pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyW
         Some(nova) => (None, nova.survey(&work).await),
         None => (None, Outcome::Refused(Refusal::Unsupported)),
     };
+    if matches!(instances, Outcome::Observed(_)) {
+        compare_hosts(&shared, &work.host).await;
+    }
     let instances = for_version(shared.replica.version(), instances);
     log::report_result(&shared, Change::EvacuationPlan { token: work.token, instances, settled }).await;
+}
+
+/// Tells the log which hosts are unlike the dead one, if its segment uses reserved hosts. Without Nova's answer, none is.
+async fn compare_hosts<E: Environment>(shared: &Shared<E>, dead: &HostId) {
+    let uses_reserve =
+        |state: &State| state.segment_of(dead).is_some_and(|segment| segment.method != RecoveryMethod::Auto);
+    if shared.replica.version() < Version::FINISHES_EVACUATIONS || !shared.replica.read(uses_reserve) {
+        return;
+    }
+    let Some(nova) = Cloud::of(shared, dead) else { return };
+    let Outcome::Observed(aggregates) = nova.aggregates(dead).await else { return };
+    let unlike = shared.replica.read(|state| {
+        let segment = state.segment_of(dead)?;
+        let members = state.hosts().filter(|host| host.segment() == Some(&segment.id));
+        Some(UnlikeHosts::among(members, state.host(dead)?, &aggregates, segment.rules.add_reserved_host_to_aggregate))
+    });
+    if let Some(unlike) = unlike
+        && unlike != UnlikeHosts::default()
+    {
+        log::report_result(shared, Change::HostService { host: dead.clone(), step: ServiceStep::Compared(unlike) })
+            .await;
+    }
 }
 
 /// A host that has booted between its proof and the force-down may have got servers from Nova, which the proof does not
@@ -325,6 +347,7 @@ async fn follow<E: Environment>(
     loop {
         let quiet_from =
             shared.replica.read(|state| state.evacuee(&work.token, &work.instance).map(|row| row.quiet_from))?;
+        let deadline = shared.replica.read(|state| state.evacuation_deadline(&work.token, &work.instance))?;
         // Read the time first: a call that the poll does not show had not arrived by then.
         let now = shared.replica.cluster_time().unwrap_or_default();
         let seen = match nova {
@@ -347,9 +370,7 @@ async fn follow<E: Environment>(
                 {
                     return Some(Ending::NeverBegan);
                 }
-                Outcome::Observed(EvacuationStatus::Moving | EvacuationStatus::Arriving(_))
-                    if now >= quiet_from.after(STUCK_AFTER) =>
-                {
+                Outcome::Observed(EvacuationStatus::Moving | EvacuationStatus::Arriving(_)) if now >= deadline => {
                     return Some(Ending::Unclear);
                 }
                 Outcome::Refused(_) | Outcome::Unknown(_) if now >= quiet_from.after(LOST_AFTER) => {
@@ -368,16 +389,24 @@ async fn follow<E: Environment>(
     }
 }
 
-/// Leaves the target out of a status while the cluster version cannot store it.
+/// Leaves out of a status what the cluster version cannot store.
 fn for_log<E: Environment>(shared: &Shared<E>, seen: Outcome<EvacuationStatus>) -> Outcome<EvacuationStatus> {
-    match seen {
-        _ if shared.replica.version() >= Version::FOLLOWS_SERVERS => seen,
-        Outcome::Observed(EvacuationStatus::Arriving(_)) => Outcome::Observed(EvacuationStatus::Moving),
-        Outcome::Observed(EvacuationStatus::Ended(Ending::Stranded(_))) => {
-            Outcome::Observed(EvacuationStatus::Ended(Ending::Unclear))
+    let Outcome::Observed(status) = seen else { return seen };
+    let version = shared.replica.version();
+    Outcome::Observed(match status {
+        EvacuationStatus::Ended(Ending::OrderFailed(_)) if version < Version::FINISHES_EVACUATIONS => {
+            EvacuationStatus::Moving
         }
-        Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => seen,
-    }
+        EvacuationStatus::Arriving(_) if version < Version::FOLLOWS_SERVERS => EvacuationStatus::Moving,
+        EvacuationStatus::Ended(Ending::Stranded(_)) if version < Version::FOLLOWS_SERVERS => {
+            EvacuationStatus::Ended(Ending::Unclear)
+        }
+        EvacuationStatus::Untouched(_)
+        | EvacuationStatus::MigrationPending(_)
+        | EvacuationStatus::Moving
+        | EvacuationStatus::Arriving(_)
+        | EvacuationStatus::Ended(_) => status,
+    })
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ impl TakeoverTimers {
             | Work::Survey(_)
             | Work::Tags(_)
             | Work::Evacuate(_)
+            | Work::Watch(_)
             | Work::Service(_)
             | Work::Power(_)
             | Work::Blocklist(_)

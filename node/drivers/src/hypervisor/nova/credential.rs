@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Nova;
 use super::dependencies::CINDER_TYPES;
+use super::questions::{NEUTRON, PLACEMENT};
 use super::session::Error;
 use crate::secret::Secret;
 
@@ -12,7 +13,7 @@ use crate::secret::Secret;
 pub use self::CredentialError as NotMade;
 
 /// Every request that a controller sends to Nova, relative to its catalog URL. `*` matches one path segment.
-const RULES: [(&str, &str); 15] = [
+const RULES: [(&str, &str); 16] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
@@ -24,6 +25,7 @@ const RULES: [(&str, &str); 15] = [
     ("GET", "/os-migrations"),
     ("GET", "/os-server-groups"),
     ("GET", "/os-aggregates"),
+    ("GET", "/os-hypervisors/detail"),
     ("POST", "/os-aggregates/*/action"),
     ("GET", "/images/*"),
     ("GET", "/os-volumes/*"),
@@ -97,6 +99,15 @@ impl Nova {
             // Cinder looks for a rule under the type that its own configuration names.
             let path = format!("{}/volumes/*", cinder.path().trim_end_matches('/'));
             access_rules.extend(CINDER_TYPES.map(|service| Rule { service, method: "GET", path: path.clone() }));
+        }
+        if let Some(placement) = self.endpoint_among(&[PLACEMENT]).await.and_then(|url| url.parse::<Uri>().ok()) {
+            for resource in ["allocation_candidates", "resource_providers"] {
+                let path = format!("{}/{resource}", placement.path().trim_end_matches('/'));
+                access_rules.push(Rule { service: PLACEMENT, method: "GET", path });
+            }
+        }
+        if let Some(agents) = self.agents_url().await.ok().and_then(|url| url.parse::<Uri>().ok()) {
+            access_rules.push(Rule { service: NEUTRON, method: "GET", path: agents.path().into() });
         }
         let wanted = CredentialRequest {
             application_credential: Description {

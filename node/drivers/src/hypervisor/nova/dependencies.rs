@@ -40,20 +40,22 @@ const DEPENDENCIES: [Dependency; 2] = [
 ];
 
 impl Nova {
-    /// Tests that the services behind Nova accept a token with access rules. They refuse it if their `service_type` is
-    /// not in the catalog, or if Nova sends no token of its own along. Other logins have nothing to test.
+    /// Tests that the services behind Nova answer, and accept the token. They refuse one with access rules if their
+    /// `service_type` is not in the catalog, or if Nova sends no token of its own along.
     pub async fn check_dependencies(&self, deadline: Duration) -> Vec<AccessCheck> {
         let Ok(Ok(token)) = timeout(deadline, self.session.own()).await else { return Vec::new() };
-        let Some(rules) = token.application_credential.and_then(|credential| credential.access_rules) else {
-            return Vec::new();
-        };
+        let rules = token.application_credential.and_then(|credential| credential.access_rules);
         let mut checks = Vec::new();
         for dependency in &DEPENDENCIES {
             if self.endpoint_among(dependency.types).await.is_none() {
                 continue;
             }
             let path = format!("{}/*", dependency.proxy);
-            checks.push(if rules.iter().any(|rule| rule.path.ends_with(&path)) {
+            let is_allowed = match &rules {
+                Some(rules) => rules.iter().any(|rule| rule.path.ends_with(&path)),
+                None => true,
+            };
+            checks.push(if is_allowed {
                 self.check_dependency(dependency, deadline).await
             } else {
                 let why = format!(
@@ -74,7 +76,7 @@ impl Nova {
             Ok(Err(error)) if error.is_not_found() => AccessCheck::passed(what),
             Ok(Err(error)) if error.is_server_error() || error.is_unauthorized() => {
                 let why = format!(
-                    "{name} is down or refuses this credential, so {needed_by} would end in ERROR; its \
+                    "{name} is down or refuses this credential, so {needed_by} would end in ERROR; for access rules its \
                      [keystone_authtoken] needs a service_type that the catalog has, and Nova needs a [service_user] \
                      ({})",
                     error.with_causes().split_whitespace().collect::<Vec<_>>().join(" ")

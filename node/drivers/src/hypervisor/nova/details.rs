@@ -123,16 +123,23 @@ impl Nova {
     }
 
     async fn all_groups(&self) -> Result<BTreeMap<String, String>, Error> {
-        let (mut groups, mut seen) = (BTreeMap::new(), 0);
+        let mut groups = BTreeMap::new();
+        for group in self.server_groups().await? {
+            groups.extend(group.members.into_iter().map(|member| (member, group.id.clone())));
+        }
+        Ok(groups)
+    }
+
+    /// Lists the server groups of all projects.
+    pub(super) async fn server_groups(&self) -> Result<Vec<Group>, Error> {
+        let mut groups = Vec::new();
         for _ in 0..PAGES_MAX {
-            let path = format!("/os-server-groups?all_projects=True&limit={PAGE}&offset={seen}");
+            let path = format!("/os-server-groups?all_projects=True&limit={PAGE}&offset={}", groups.len());
             let Groups { server_groups } = self.session.get(&path).await?;
             if server_groups.is_empty() {
                 return Ok(groups);
             }
-            seen += server_groups.len();
-            let of = |group: Group| group.members.into_iter().map(move |member| (member, group.id.clone()));
-            groups.extend(server_groups.into_iter().flat_map(of));
+            groups.extend(server_groups);
         }
         Err(Error::Endless)
     }

@@ -2,7 +2,6 @@
 
 use hyper::Method;
 use quorumfence_machine::{HostId, InstanceId};
-use serde::Deserialize;
 
 use super::Nova;
 use super::diagnostics::LookupError;
@@ -36,24 +35,6 @@ pub enum ServerStep {
     Blocked(String),
     /// It need not move, for this reason.
     Stays(&'static str),
-}
-
-#[derive(Deserialize)]
-struct OneAction {
-    #[serde(rename = "instanceAction")]
-    action: ActionEvents,
-}
-
-#[derive(Deserialize)]
-struct ActionEvents {
-    #[serde(default)]
-    events: Vec<ActionEvent>,
-}
-
-#[derive(Deserialize)]
-struct ActionEvent {
-    /// Of one that failed, from microversion 2.84 on.
-    details: Option<String>,
 }
 
 impl Nova {
@@ -100,11 +81,10 @@ impl Nova {
 
     /// Returns Nova's reason why the last live migration of a server failed, if it gives one.
     pub async fn migration_failure(&self, id: InstanceId) -> Option<String> {
-        let path = format!("/servers/{id}/os-instance-actions");
-        let actions: Actions = self.session.get(&path).await.ok()?;
+        let actions: Actions = self.session.get(&format!("/servers/{id}/os-instance-actions")).await.ok()?;
         let last = actions.rows.iter().find(|action| action.kind == "live-migration")?;
-        let OneAction { action } = self.session.get(&format!("{path}/{}", last.request_id)).await.ok()?;
-        action.events.iter().find_map(|event| event.details.as_deref()).map(one_line)
+        let events = self.events_of(&id.to_string(), &last.request_id).await.ok()?;
+        events.iter().find_map(|event| event.details.as_deref()).map(one_line)
     }
 }
 

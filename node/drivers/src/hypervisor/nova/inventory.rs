@@ -1,16 +1,18 @@
 //! A copy of Nova's list of servers, for display and the forecast. No recovery depends on it.
 //!
 //! After one whole list it asks only for what has changed. Nova does not count the removal of a tag, or new tags of an
-//! image or an aggregate, as a change of the server, so the whole list is read again every hour.
+//! image or an aggregate, as a change of the server, so the whole list is read again every hour. Nor does it count an
+//! attached volume, so Cinder is asked for those.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorumfence_machine::protection::cloud::{ServerKind, ServerNeeds};
 use quorumfence_machine::{HostId, InstanceId, NovaInstance, Rules, WallMillis};
 use tokio::time::{Instant, timeout};
 
-use super::messages::{Server, Servers, Services};
+use super::messages::{OneServer, Server, Servers, Services};
 use super::obstacles::{Obstacle, Obstacles};
 use super::session::Error;
 use super::{Nova, instance};
@@ -26,6 +28,26 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time for the images of one page, and for its volumes.
 const OBSTACLES_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Time between two questions for the volumes that have changed.
+const VOLUMES_INTERVAL: Duration = Duration::from_secs(25);
+
+/// The first microversion that says whether a server's owner asked for its availability zone.
+const PINNED_ZONES: ((u32, u32), &str) = ((2, 96), "compute 2.96");
+
+/// The details of each server of an [`Inventory`].
+pub type ServerDetails = BTreeMap<InstanceId, Arc<ServerDetail>>;
+
+/// What the verdict needs to know of a server, beyond what operators see.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ServerDetail {
+    /// What it needs of a target.
+    pub needs: ServerNeeds,
+    /// Whether Nova is doing something with it.
+    pub has_task: bool,
+    /// Its volumes that are an obstacle.
+    pub hindering_volumes: BTreeSet<String>,
+}
 
 /// The servers that are on a host.
 pub type Inventory = BTreeMap<InstanceId, Arc<ListedServer>>;
@@ -81,6 +103,14 @@ pub struct Lister {
     knows_volumes: Option<bool>,
     /// The servers with an image or a volume that could not be read. Nova would not list them again.
     unread: BTreeMap<InstanceId, Server>,
+    details: ServerDetails,
+    /// Each kind of server is kept once.
+    kinds: BTreeSet<Arc<ServerKind>>,
+    /// Whether Nova lists the zones that owners have asked for.
+    knows_pinned_zones: bool,
+    volumes_read_at: Option<Instant>,
+    /// The servers whose volumes have changed, and that are still to be read again.
+    outdated: BTreeSet<InstanceId>,
 }
 
 impl Lister {
@@ -93,7 +123,17 @@ impl Lister {
             listed: None,
             knows_volumes: None,
             unread: BTreeMap::new(),
+            details: ServerDetails::new(),
+            kinds: BTreeSet::new(),
+            knows_pinned_zones: false,
+            volumes_read_at: None,
+            outdated: BTreeSet::new(),
         }
+    }
+
+    /// Returns the details of the servers in the last inventory.
+    pub fn details(&self) -> &ServerDetails {
+        &self.details
     }
 
     /// Returns the inventory that follows `known`, which MUST be the last one that it returned.
@@ -124,16 +164,78 @@ impl Lister {
             }
         };
         let nova = Arc::clone(&self.nova);
+        self.knows_pinned_zones = in_time(nova.session.has_version(PINNED_ZONES.0)).await?;
         let mut pages = nova.pages(&path);
+        pages.version = self.version();
         while let Some(mut page) = in_time(pages.next::<Servers>()).await? {
             read_obstacles(&self.nova, &mut self.obstacles, &mut self.knows_volumes, &page).await;
             self.read_tags(&mut page).await;
             page.iter().for_each(|server| self.take(&mut inventory, server));
         }
         in_time(self.check_cells()).await?;
+        self.note_volume_changes().await;
+        drop(timeout(OBSTACLES_TIMEOUT, self.read_outdated(&mut inventory)).await);
         self.retry_unread(&mut inventory).await;
+        self.details.retain(|id, _| inventory.contains_key(id));
+        self.kinds.retain(|kind| Arc::strong_count(kind) > 1);
         self.listed = Some((whole_at, now));
         Ok(inventory)
+    }
+
+    fn version(&self) -> Option<&'static str> {
+        if self.knows_pinned_zones { Some(PINNED_ZONES.1) } else { None }
+    }
+
+    /// Finds the servers that have got or lost a volume which is an obstacle.
+    async fn note_volume_changes(&mut self) {
+        if self.volumes_read_at.is_some_and(|at| at.elapsed() < VOLUMES_INTERVAL) {
+            return;
+        }
+        self.volumes_read_at = Some(Instant::now());
+        // The next reading covers the time of a failed one, and a Cinder that stays away has a finding of its own.
+        let Ok(Ok(changes)) = timeout(OBSTACLES_TIMEOUT, self.obstacles.read_volume_changes(&self.nova)).await else {
+            return;
+        };
+        for (id, detail) in &self.details {
+            let name = id.to_string();
+            let differs = |(volume, servers): (&String, &Vec<String>)| {
+                servers.contains(&name) != detail.hindering_volumes.contains(volume)
+            };
+            if changes.iter().any(differs) {
+                self.outdated.insert(*id);
+            }
+        }
+    }
+
+    async fn read_outdated(&mut self, inventory: &mut Inventory) {
+        for id in self.outdated.clone() {
+            match self.nova.session.get_in(self.version(), &format!("/servers/{id}")).await {
+                Ok(OneServer { server }) => {
+                    let mut alone = [server];
+                    self.read_tags(&mut alone).await;
+                    self.take(inventory, &alone[0]);
+                }
+                Err(error) if error.is_not_found() => {}
+                Err(_) => return,
+            }
+            self.outdated.remove(&id);
+        }
+    }
+
+    fn detail_of(&mut self, server: &Server, listed: &ListedServer) -> ServerDetail {
+        let kind = Arc::new(server.kind());
+        let kind = self.kinds.get(&kind).cloned().unwrap_or(kind);
+        self.kinds.insert(Arc::clone(&kind));
+        // An older Nova does not say whether the owner asked for the zone, so every server counts as bound to its own.
+        let zone = if self.knows_pinned_zones { &server.pinned_availability_zone } else { &server.zone };
+        let needs = ServerNeeds {
+            kind,
+            zone: zone.clone().filter(|zone| !zone.is_empty()),
+            has_ports: !server.addresses.is_empty(),
+            takes_disk: listed.instance.has_local_disk,
+        };
+        let hindering_volumes = self.obstacles.hindering_volumes(server);
+        ServerDetail { needs, has_task: server.task_state.is_some(), hindering_volumes }
     }
 
     async fn retry_unread(&mut self, inventory: &mut Inventory) {
@@ -169,7 +271,11 @@ impl Lister {
     fn take(&mut self, inventory: &mut Inventory, server: &Server) {
         let Ok(id) = server.id.parse() else { return };
         match self.listed_server(server) {
-            Some(listed) => inventory.insert(id, Arc::new(listed)),
+            Some(listed) => {
+                let detail = self.detail_of(server, &listed);
+                self.details.insert(id, Arc::new(detail));
+                inventory.insert(id, Arc::new(listed))
+            }
             None => inventory.remove(&id),
         };
         if inventory.contains_key(&id) && !self.obstacles.knows(server) {

@@ -6,6 +6,7 @@ use quorumfence_machine::{HostId, InstanceId, Outcome};
 use tokio::time::timeout;
 
 use super::messages::{Migration, OneServer, Server};
+use super::reading::newest;
 use super::session::Error;
 use super::{Nova, to_outcome};
 use crate::order::{Locator, Whereabouts};
@@ -30,7 +31,7 @@ impl Nova {
 
 fn whereabouts(host: &HostId, server: &Server, migrations: &[Migration]) -> Whereabouts {
     let is_this = |name: &Option<String>| name.as_deref().is_some_and(|name| name.eq_ignore_ascii_case(host.as_str()));
-    let last = migrations.iter().max_by_key(|migration| migration.id);
+    let last = newest(migrations);
     if is_this(&server.host) {
         let is_leaving = last.is_some_and(|last| last.kind == "evacuation" && !last.has_ended() && last.leaves(host));
         return if is_leaving && server.is_being_rebuilt() { Whereabouts::Unsettled } else { Whereabouts::Here };

@@ -223,6 +223,11 @@ pub(super) struct ComputeHost {
     pub(super) state: String,
     #[serde(default)]
     pub(super) forced_down: bool,
+    /// Its program; some lists have other services than `nova-compute` too.
+    #[serde(default)]
+    pub(super) binary: String,
+    #[serde(default)]
+    pub(super) zone: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -273,6 +278,13 @@ pub(super) struct Server {
     pub(super) root_device: Option<String>,
     #[serde(default, rename = "os-extended-volumes:volumes_attached")]
     pub(super) volumes: Vec<AttachedVolume>,
+    #[serde(rename = "OS-EXT-AZ:availability_zone")]
+    pub(super) zone: Option<String>,
+    /// The zone that its owner asked for, from microversion 2.96 on.
+    pub(super) pinned_availability_zone: Option<String>,
+    /// Its addresses, by network.
+    #[serde(default)]
+    pub(super) addresses: BTreeMap<String, IgnoredAny>,
     /// Only where a single server is read, from microversion 2.71 on.
     pub(super) server_groups: Option<Vec<String>>,
     /// Whether it names an image although its root disk is a volume, if that was read.
@@ -309,6 +321,14 @@ pub(super) struct Flavor {
     /// Its memory, in MiB.
     #[serde(default)]
     pub(super) ram: u64,
+    #[serde(default)]
+    pub(super) vcpus: u64,
+    /// Its root disk, in GB.
+    #[serde(default)]
+    pub(super) disk: u64,
+    /// In MiB; some microversions write an empty text for none.
+    #[serde(default)]
+    pub(super) swap: serde_json::Value,
     #[serde(default)]
     pub(super) extra_specs: BTreeMap<String, String>,
 }
@@ -363,6 +383,9 @@ pub(super) struct Migration {
     pub(super) source_compute: Option<String>,
     #[serde(default)]
     pub(super) dest_compute: Option<String>,
+    /// In ISO 8601, so texts compare like times.
+    #[serde(default)]
+    pub(super) created_at: Option<String>,
 }
 
 impl Page for Migrations {
@@ -388,6 +411,17 @@ pub(super) struct Group {
     pub(super) id: String,
     #[serde(default)]
     pub(super) members: Vec<String>,
+    /// From microversion 2.64 on. Before that, `policies` has it.
+    pub(super) policy: Option<String>,
+    #[serde(default)]
+    pub(super) policies: Vec<String>,
+    #[serde(default)]
+    pub(super) rules: GroupRules,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct GroupRules {
+    pub(super) max_server_per_host: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -401,6 +435,7 @@ pub(super) struct Aggregate {
     #[serde(default)]
     pub(super) name: String,
     pub(super) hosts: Vec<String>,
+    pub(super) availability_zone: Option<String>,
     #[serde(default)]
     pub(super) metadata: ImageProperties,
 }
@@ -449,7 +484,7 @@ pub(super) struct OnSharedStorage {
     pub(super) target: Target,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct Target {
     /// Without one the scheduler chooses.
     #[serde(skip_serializing_if = "Option::is_none")]

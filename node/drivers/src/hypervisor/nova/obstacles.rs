@@ -1,6 +1,6 @@
 //! Obstacles to moving a server that show only in its flavor, its image or its volumes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyper::Method;
@@ -15,6 +15,9 @@ use super::{Nova, PAGE, PAGES_MAX};
 
 /// An image or a volume that could not be read is asked for again after this time.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Volumes in one page of recent changes.
+const CHANGES_PAGE: usize = 100;
 
 /// Why the evacuation of a server would fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +47,8 @@ pub(super) struct Obstacles {
     expired: BTreeMap<String, Option<Obstacle>>,
     /// When each was last asked for by its id.
     attempts: BTreeMap<String, Instant>,
+    /// The time of the last change of a volume that has been seen, by Cinder's clock.
+    last_volume_change: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -63,7 +68,19 @@ struct Volume {
     encrypted: bool,
     #[serde(default)]
     volume_image_metadata: ImageProperties,
+    /// In ISO 8601, so texts compare like times.
+    updated_at: Option<String>,
+    #[serde(default)]
+    attachments: Vec<Attachment>,
 }
+
+#[derive(Deserialize)]
+struct Attachment {
+    server_id: Option<String>,
+}
+
+/// The volumes with an obstacle that have changed, each with the servers to which it is attached.
+pub(super) type VolumeChanges = BTreeMap<String, Vec<String>>;
 
 impl ImageProperties {
     fn obstacle(&self) -> Option<Obstacle> {
@@ -93,6 +110,12 @@ impl Obstacles {
     pub(super) fn of(&self, server: &Server) -> Option<Obstacle> {
         let read = server.sources().filter_map(|(_, id)| *self.last_reading(id)?);
         read.chain(server.has_tpm().then_some(Obstacle::Tpm)).min()
+    }
+
+    /// Returns the volumes of a server that are an obstacle.
+    pub(super) fn hindering_volumes(&self, server: &Server) -> BTreeSet<String> {
+        let hinders = |id: &&String| matches!(self.last_reading(id), Some(Some(_)));
+        server.volumes.iter().map(|volume| &volume.id).filter(hinders).cloned().collect()
     }
 
     /// Says which image or volume of a server was never read.
@@ -167,6 +190,37 @@ impl Obstacles {
             }
         }
         Ok(())
+    }
+
+    /// Reads the volumes that have changed since the last call, or the newest few at the first one.
+    pub(super) async fn read_volume_changes(&mut self, nova: &Nova) -> Result<VolumeChanges, Error> {
+        let list =
+            format!("{}/volumes/detail?all_tenants=1&sort=updated_at:desc&limit={CHANGES_PAGE}", nova.cinder().await?);
+        let mut changes = VolumeChanges::new();
+        let mut newest = self.last_volume_change.clone();
+        let mut url = list.clone();
+        for _ in 0..PAGES_MAX {
+            let Volumes { volumes } = nova.session.read(&url, None).await?;
+            let changed = Vec::from_iter(volumes.iter().filter(|volume| volume.updated_at >= self.last_volume_change));
+            for volume in &changed {
+                newest = newest.max(volume.updated_at.clone());
+                self.volumes.insert(volume.id.clone(), volume.obstacle());
+                if volume.obstacle().is_some() {
+                    let servers = volume.attachments.iter().filter_map(|attachment| attachment.server_id.clone());
+                    changes.insert(volume.id.clone(), servers.collect());
+                }
+            }
+            match changed.last() {
+                Some(last) if changed.len() == CHANGES_PAGE && self.last_volume_change.is_some() => {
+                    url = format!("{list}&marker={}", last.id);
+                }
+                Some(_) | None => {
+                    self.last_volume_change = newest;
+                    return Ok(changes);
+                }
+            }
+        }
+        Err(Error::Endless)
     }
 
     /// Lists the volumes of all projects.

@@ -14,6 +14,8 @@ pub(super) const PAGES_MAX: usize = 100;
 pub(super) struct Pages<'a> {
     nova: &'a Nova,
     path: &'a str,
+    /// A microversion other than the usual one.
+    pub(super) version: Option<&'static str>,
     /// The end of the next request's query; `None` after the last page.
     marker: Option<String>,
     read: usize,
@@ -26,7 +28,7 @@ impl Pages<'_> {
             return Err(Error::Endless);
         }
         self.read += 1;
-        let page = self.nova.session.get::<T>(&format!("{}&limit={PAGE}{marker}", self.path)).await?;
+        let page = self.nova.session.get_in::<T>(self.version, &format!("{}&limit={PAGE}{marker}", self.path)).await?;
         let is_last = !page.has_next();
         let rows = page.rows();
         if is_last {
@@ -41,7 +43,7 @@ impl Pages<'_> {
 impl Nova {
     /// Begins a list. Its path has a query.
     pub(super) fn pages<'a>(&'a self, path: &'a str) -> Pages<'a> {
-        Pages { nova: self, path, marker: Some(String::new()), read: 0 }
+        Pages { nova: self, path, version: None, marker: Some(String::new()), read: 0 }
     }
 
     pub(super) async fn list<T: Page>(&self, path: &str) -> Result<Vec<T::Row>, Error> {

@@ -53,6 +53,7 @@ pub(super) fn state(server: &Server) -> NovaState {
         Some("stopped") => NovaState::Stopped,
         Some("error") => NovaState::Broken,
         Some("paused" | "suspended" | "rescued") => NovaState::Paused,
+        Some("resized") if server.ran() => NovaState::Running,
         Some("resized") => NovaState::Resized,
         Some("shelved" | "shelved_offloaded") => NovaState::Shelved,
         Some(_) | None => NovaState::Other,
@@ -69,7 +70,7 @@ pub(super) fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migr
         "reverted" => row.leaves(host),
         _ => false,
     };
-    let last = migrations.iter().max_by_key(|row| row.id);
+    let last = newest(migrations);
     if lacked_a_host(host, migrations) && !may_run_elsewhere(server, host, 0, migrations) {
         // Its only fault is that no host had room.
         return NovaState::Running;
@@ -81,15 +82,27 @@ pub(super) fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migr
     }
 }
 
+/// Returns a server's last migration. Each cell numbers its own, and a server may have moved between cells.
+pub(super) fn newest(migrations: &[Migration]) -> Option<&Migration> {
+    migrations.iter().max_by_key(|row| (&row.created_at, row.id))
+}
+
+/// Returns the evacuations from a host since the server last left it, newest first. They are all of that host's cell.
+pub(super) fn attempts_to_leave<'a>(host: &HostId, migrations: &'a [Migration]) -> Vec<&'a Migration> {
+    let mut from_here = Vec::from_iter(migrations.iter().filter(|row| row.kind == "evacuation" && row.leaves(host)));
+    from_here.sort_by_key(|row| std::cmp::Reverse(row.id));
+    from_here.into_iter().take_while(|row| !["done", "completed"].contains(&row.status.as_str())).collect()
+}
+
 /// Returns whether the last migration is an evacuation from this host for which no other had room.
 pub(super) fn lacked_a_host(host: &HostId, migrations: &[Migration]) -> bool {
-    let last = migrations.iter().max_by_key(|row| row.id);
+    let last = newest(migrations);
     last.is_some_and(|row| row.kind == "evacuation" && row.status == "error" && row.leaves(host))
 }
 
 /// Returns whether the last migration is a live one for which no target was chosen, so that the guest is nowhere else.
 pub(super) fn never_left(migrations: &[Migration]) -> bool {
-    let last = migrations.iter().max_by_key(|row| row.id);
+    let last = newest(migrations);
     last.is_some_and(|row| row.kind == "live-migration" && row.status == "accepted" && row.dest_compute.is_none())
 }
 
@@ -105,9 +118,9 @@ impl Migration {
     }
 
     /// Returns whether it may be a record that Nova never updates. Its conductor takes a server's first `accepted`
-    /// record for the evacuation's, and that can be a live migration which waits for the dead host.
+    /// record for the evacuation's, and that can be a failed order's, or a live migration's that waits for the dead host.
     fn may_be_passed_over(&self) -> bool {
-        self.status == "accepted" && self.dest_compute.is_none()
+        self.status == "accepted"
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -137,8 +150,11 @@ impl Server {
 
     /// Returns whether a disk of it was made on its host: from an image, or as a flavor's second one.
     pub(super) fn has_local_disk(&self) -> bool {
-        let is_on_volume = self.boots_from_volume || matches!(&self.image, Image::None(none) if none.is_empty());
-        !is_on_volume || self.flavor.ephemeral > 0
+        !self.boots_from_a_volume() || self.flavor.ephemeral > 0
+    }
+
+    pub(super) fn boots_from_a_volume(&self) -> bool {
+        self.boots_from_volume || matches!(&self.image, Image::None(none) if none.is_empty())
     }
 
     pub(super) fn has_tpm(&self) -> bool {
@@ -202,6 +218,13 @@ fn under_way(later: &[&Migration]) -> Option<EvacuationStatus> {
 /// Returns the evacuations that are of this fence.
 fn later<'a>(work: &EvacuateWork, migrations: &'a [Migration]) -> Vec<&'a Migration> {
     migrations.iter().filter(|migration| migration.id > work.last_migration && migration.leaves(&work.host)).collect()
+}
+
+/// Returns the records of this fence that are still `accepted`, unless some other evacuation is under way.
+pub(super) fn accepted<'a>(work: &EvacuateWork, migrations: &'a [Migration]) -> Vec<&'a Migration> {
+    let mut open = later(work, migrations);
+    open.retain(|migration| !migration.has_ended());
+    if open.iter().all(|migration| migration.may_be_passed_over()) { open } else { Vec::new() }
 }
 
 /// Returns an instance's evacuation status, if its migration records alone determine it.

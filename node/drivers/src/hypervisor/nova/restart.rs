@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use quorumfence_machine::{Outcome, Remedy, RestartEnding, RestartWork};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::messages::{OneServer, Server};
 use super::session::Error;
-use super::{Nova, called, tags, to_outcome};
+use super::{Nova, called, restore, tags, to_outcome};
 use crate::calendar::parse_time;
 use crate::order::{CallOutcome, Condition, Restarter, SendDeadline};
 
@@ -69,12 +69,29 @@ impl Restarter for Nova {
             Remedy::Migrate => ("migrate", Order::live_migration(None)),
         };
         let path = format!("/servers/{}/action", work.restart.instance);
-        let answer = timeout(deadline, self.session.change((&Method::POST, &path), None, &order, send_deadline)).await;
-        called(name, &work.host, answer)
+        let to = (&Method::POST, path.as_str());
+        let call = async {
+            let answer = self.session.change(to, None, &order, send_deadline).await;
+            let is_conflict = answer.as_ref().is_err_and(|error| error.has_status(StatusCode::CONFLICT));
+            if !is_conflict || !self.has_task_of_failed_order(work).await {
+                return answer;
+            }
+            self.session.change(to, None, &restore::Action::Reset { state: "error" }, send_deadline).await?;
+            self.session.change(to, None, &order, send_deadline).await
+        };
+        called(name, &work.host, timeout(deadline, call).await)
     }
 }
 
 impl Nova {
+    /// Returns whether only the task that a failed order has left behind keeps a server from its reboot.
+    async fn has_task_of_failed_order(&self, work: &RestartWork) -> bool {
+        let path = format!("/servers/{}", work.restart.instance);
+        let Ok(OneServer { server }) = self.session.get(&path).await else { return false };
+        let Ok(Actions { rows }) = self.session.get(&format!("{path}/os-instance-actions")).await else { return false };
+        server.is_being_rebuilt() && was_left_by_evacuation(work, &server, &rows)
+    }
+
     async fn try_condition(&self, work: &RestartWork) -> Result<Condition, Error> {
         let path = format!("/servers/{}", work.restart.instance);
         let actions = format!("{path}/os-instance-actions");
@@ -89,6 +106,17 @@ impl Nova {
 
 fn mark(actions: &[Action]) -> String {
     actions.first().map(|action| action.request_id.clone()).unwrap_or_default()
+}
+
+/// Returns whether a server went down with its host, and an evacuation that failed has left it there in ERROR or with a task.
+///
+/// The log asks for such a restart only if no target can have started the guest.
+fn was_left_by_evacuation(work: &RestartWork, server: &Server, actions: &[Action]) -> bool {
+    let last_boot = actions.iter().find(|action| BOOTS.contains(&&*action.kind));
+    *work.restart.after_host_failure
+        && server.host_id().as_ref() == Some(&work.host)
+        && (server.is_broken() || server.is_being_rebuilt())
+        && last_boot.is_some_and(|action| action.kind == "evacuate" && action.message.is_some())
 }
 
 fn judge(work: &RestartWork, server: &Server, actions: &[Action]) -> Condition {
@@ -106,6 +134,9 @@ fn judge(work: &RestartWork, server: &Server, actions: &[Action]) -> Condition {
     let is_untouched = since(&BOOTS).or_else(|| since(&["live-migration"]).filter(|_| !is_here)).is_none();
     Condition::Ended(match work.restart.remedy {
         _ if is_untouched && !tags::restarts(&server.metadata, &work.rules) => RestartEnding::NotOptedIn,
+        Remedy::Reboot if is_untouched && !has_booted && was_left_by_evacuation(work, server, actions) => {
+            return Condition::Untouched { mark: mark(actions) };
+        }
         _ if (is_booting || has_booted) && work.restart.mark.is_none() => RestartEnding::LeftAlone,
         _ if server.task_state.is_some() => return Condition::Busy,
         Remedy::Migrate if is_active && !is_here => RestartEnding::Moved,
@@ -126,14 +157,14 @@ fn judge(work: &RestartWork, server: &Server, actions: &[Action]) -> Condition {
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::{ClusterTime, InstanceId, LogIndex, Restart, Rules};
+    use quorumfence_machine::{Added, ClusterTime, InstanceId, LogIndex, Restart, Rules};
 
     use super::*;
 
     /// `state` is a host, a state and perhaps a task. `actions` are oldest first: `nova:` did it by itself, `!` failed, `|` is the mark,
     /// `+` ended after the crash.
     fn seen(remedy: Remedy, state: &str, actions: &str) -> Condition {
-        let mut words = state.split(' ').map(String::from);
+        let mut words = state.trim_end_matches(" (host is back)").split(' ').map(String::from);
         let tagged: Server = serde_json::from_str(r#"{"id": "", "metadata": {"HA_Enabled": "True"}}"#).unwrap();
         let (host, vm_state, task_state) = (words.next(), words.next(), words.next());
         let server = Server { host, vm_state, task_state, power_state: Some(1), ..tagged };
@@ -153,7 +184,7 @@ mod tests {
             calls: 0,
             not_before: ClusterTime(0),
             rebooted: None,
-            after_host_failure: Default::default(),
+            after_host_failure: Added(state.ends_with(" (host is back)")),
         };
         let (host, crashed) = ("here".parse().unwrap(), parse_time("2026-12-24T01:38:50").unwrap());
         let work = RestartWork { notification: LogIndex(1), host, crashed, restart, rules: Rules::default() };
@@ -186,6 +217,11 @@ mod tests {
             ("here stopped", "nova:stop start+ nova:stop+", &alone),
             ("here paused", "create pause", &alone),
             ("there active", "create", &gone),
+            ("here error", "create evacuate!", &alone),
+            ("here error (host is back)", "create evacuate!", &untouched("evacuate!")),
+            ("here active rebuilding (host is back)", "create evacuate!", &untouched("evacuate!")),
+            ("here active rebuilding (host is back)", "evacuate! evacuate", &alone),
+            ("here error (host is back)", "create live-migration!", &alone),
         ] {
             assert_eq!(&seen(Remedy::Reboot, state, actions), expected, "{state} after {actions}");
         }

@@ -1,6 +1,9 @@
-//! Restores the state that a server had before its evacuation. Nova starts every server that was not stopped.
+//! Changes of a server's state around its evacuation. Nova evacuates only from some states, and starts every server that
+//! was not stopped.
 
-use hyper::Method;
+use std::time::Duration;
+
+use hyper::{Method, StatusCode};
 use quorumfence_machine::{EvacuateWork, Restore};
 use serde::Serialize;
 
@@ -9,11 +12,16 @@ use super::messages::OneServer;
 use super::session::Error;
 use crate::order::SendDeadline;
 
+/// The other host of a resize needs a moment to confirm it. If it takes longer, the next attempt evacuates the server.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
+
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Action {
+pub(super) enum Action {
     Pause(()),
     Suspend(()),
+    #[serde(rename = "confirmResize")]
+    ConfirmResize(()),
     #[serde(rename = "os-stop")]
     Stop(()),
     #[serde(rename = "os-resetState")]
@@ -30,6 +38,51 @@ impl Nova {
                 self.act(work, &Action::Reset { state: "active" }, send_deadline).await
             }
             Some(Restore::Error | Restore::ErrorStopped) | None => Ok(()),
+        }
+    }
+
+    /// Ends the state or the task for which Nova has refused an evacuation. Returns whether another call may succeed.
+    pub(super) async fn clear_conflict(&self, work: &EvacuateWork, send_deadline: &SendDeadline) -> bool {
+        self.try_clear_conflict(work, send_deadline).await.unwrap_or_else(|error| {
+            tracing::warn!(server = %work.instance, error = error.with_causes(), "cannot make the server fit for evacuation");
+            false
+        })
+    }
+
+    async fn try_clear_conflict(&self, work: &EvacuateWork, send_deadline: &SendDeadline) -> Result<bool, Error> {
+        let OneServer { server } = self.session.get(&format!("/servers/{}", work.instance)).await?;
+        if server.host_id().as_ref() != Some(&work.host) || server.is_being_deleted() {
+            return Ok(false);
+        }
+        let state = match (server.vm_state.as_deref(), &server.task_state) {
+            (Some("resized"), _) => {
+                // A revert would need the dead host. Confirming frees the server's room on its former host, and also
+                // deletes a disk there, which may be the last copy of one that is about to be recreated.
+                let may_lose_disk = server.has_local_disk() && !work.takes_disk;
+                if !may_lose_disk && self.confirm_resize(work, send_deadline).await? {
+                    return Ok(true);
+                }
+                "active"
+            }
+            // Before Zed, Nova evacuates no server that has a task.
+            (Some("active"), Some(_)) => "active",
+            (Some("error"), Some(_)) => "error",
+            _ => return Ok(false),
+        };
+        self.act(work, &Action::Reset { state }, send_deadline).await.map(|()| true)
+    }
+
+    /// Returns false if Nova has nothing to confirm, as when the former host has not answered an earlier confirmation.
+    async fn confirm_resize(&self, work: &EvacuateWork, send_deadline: &SendDeadline) -> Result<bool, Error> {
+        match self.act(work, &Action::ConfirmResize(()), send_deadline).await {
+            Ok(()) => {
+                tokio::time::sleep(CONFIRMATION_TIME).await;
+                Ok(true)
+            }
+            Err(error) if error.has_status(StatusCode::BAD_REQUEST) || error.has_status(StatusCode::CONFLICT) => {
+                Ok(false)
+            }
+            Err(error) => Err(error),
         }
     }
 

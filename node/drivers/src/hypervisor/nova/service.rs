@@ -94,12 +94,16 @@ fn is_others(service: &ComputeHost) -> bool {
         && !service.disabled_reason.as_ref().is_some_and(|reason| reason.starts_with(REASON_PREFIX))
 }
 
-/// Returns the state of a service that must not be changed. Operators' settings are kept, except the marks of a spare:
-/// disabled without a reason (Masakari) or as "reserved" (instanceha).
-fn left_as_it_is(service: &ComputeHost, duty: &DesiredService) -> Option<ServiceState> {
+/// Returns whether the cluster may enable a reserved host. Masakari disables a spare without a reason, and instanceha
+/// as "reserved".
+pub(super) fn may_stand_in(service: &ComputeHost) -> bool {
     let reason = service.disabled_reason.as_deref().unwrap_or_default();
+    !is_others(service) || reason.is_empty() || reason.trim().eq_ignore_ascii_case("reserved")
+}
+
+/// Returns the state of a service that must not be changed. Operators' settings are kept, except the marks of a spare.
+fn left_as_it_is(service: &ComputeHost, duty: &DesiredService) -> Option<ServiceState> {
     let is_others = is_others(service);
-    let is_spare = reason.is_empty() || reason.trim().eq_ignore_ascii_case("reserved");
     match duty {
         // It could not replace a host, and operators must learn that before one dies.
         DesiredService::Reserved if service.forced_down => Some(ServiceState::ForcedDown),
@@ -107,7 +111,7 @@ fn left_as_it_is(service: &ComputeHost, duty: &DesiredService) -> Option<Service
             is_others.then_some(ServiceState::Disabled)
         }
         DesiredService::Works if is_others => Some(ServiceState::DisabledByOthers),
-        DesiredService::StandsIn { .. } if is_others && !is_spare => Some(ServiceState::DisabledByOthers),
+        DesiredService::StandsIn { .. } if is_others && !may_stand_in(service) => Some(ServiceState::DisabledByOthers),
         DesiredService::Works | DesiredService::StandsIn { .. } if service.forced_down => {
             Some(ServiceState::ForcedDown)
         }
@@ -131,6 +135,8 @@ mod tests {
             updated_at: None,
             state: "up".into(),
             forced_down: false,
+            binary: String::new(),
+            zone: None,
         };
         let duties =
             [DesiredService::Works, DesiredService::StandsIn { aggregates_of: None }, DesiredService::Reserved];

@@ -239,6 +239,12 @@ impl Session {
         Ok(url.path().trim_end_matches('/').into())
     }
 
+    /// Returns whether Nova has a microversion.
+    pub(super) async fn has_version(&self, version: (u32, u32)) -> Result<bool, Error> {
+        let authenticated = self.authenticated_for(Recipient::Nova, None).await?;
+        Ok(authenticated.api.get().is_some_and(|api| api.newest >= version))
+    }
+
     /// Returns Keystone's URL.
     pub(super) async fn keystone_url(&self) -> Result<String, Error> {
         Ok(self.authenticated(None).await?.keystone.clone())
@@ -271,6 +277,22 @@ impl Session {
             let request =
                 request.header(CONTENT_TYPE, "application/json").body(Full::new(body.map(encode).unwrap_or_default()));
             request.map_err(|_| Error::Unreachable(url.into(), crate::http::Error::Address))
+        });
+        parse(url, answer.await?.body())
+    }
+
+    /// Reads from another service than Nova, in one of its microversions if it has those.
+    pub(super) async fn read<T: DeserializeOwned>(&self, url: &str, version: Option<&'static str>) -> Result<T, Error> {
+        let answer = self.send_authenticated(Recipient::Keystone, |authenticated| {
+            let mut request = Request::get(url).header("X-Auth-Token", &authenticated.token);
+            request = request.header(hyper::header::ACCEPT, "application/json");
+            if let Some(version) = version {
+                request = request.header("OpenStack-API-Version", version);
+            }
+            if self.is_background {
+                request = request.header(hyper::header::USER_AGENT, BACKGROUND_AGENT);
+            }
+            request.body(Full::default()).map_err(|_| Error::Unreachable(url.into(), crate::http::Error::Address))
         });
         parse(url, answer.await?.body())
     }

@@ -8,6 +8,7 @@ use crate::order::Disks;
 
 const ID: &str = "0781c0b5-ff22-4c6d-9eba-f47c28ff4c49";
 
+mod capacity;
 mod consent;
 mod endpoints;
 mod inventory;
@@ -52,12 +53,15 @@ pub(super) fn server(host: &str, vm_state: &str, task_state: Option<&str>) -> Se
         root_device: None,
         volumes: Vec::new(),
         server_groups: None,
+        zone: None,
+        pinned_availability_zone: None,
+        addresses: BTreeMap::new(),
         boots_from_volume: false,
         tags_unread: false,
     }
 }
 
-fn migration(id: u64, status: &str) -> Migration {
+pub(super) fn migration(id: u64, status: &str) -> Migration {
     Migration {
         id,
         uuid: String::new(),
@@ -66,6 +70,7 @@ fn migration(id: u64, status: &str) -> Migration {
         kind: "evacuation".into(),
         source_compute: Some("Cmp-1".into()),
         dest_compute: None,
+        created_at: None,
     }
 }
 
@@ -122,7 +127,7 @@ fn an_evacuation_that_reached_its_target_names_that_host() {
     let broken = Server { fault: Some(Fault { message: "Unauthorized\n".into() }), ..server("cmp-1", "error", None) };
     let begun = TargetAttempt { migration: 8, target: host("cmp-2"), has_failed: false, fault: String::new() };
     let failed = TargetAttempt { has_failed: true, fault: "Unauthorized".into(), ..begun.clone() };
-    assert_eq!(plain(&work(), &[to(8, "accepted")]), Some(EvacuationStatus::Moving));
+    assert_eq!(judge(&work(), &broken, &[to(8, "accepted")]), EvacuationStatus::Moving);
     assert_eq!(plain(&work(), &[to(8, "pre-migrating")]), Some(EvacuationStatus::Arriving(begun)));
     let stranded = EvacuationStatus::Ended(Ending::Stranded(failed.into()));
     assert_eq!(judge(&work(), &broken, &[to(8, "failed")]), stranded);
@@ -265,7 +270,7 @@ fn each_state_of_a_server_has_its_row() {
         ("paused", NovaState::Paused),
         ("suspended", NovaState::Paused),
         ("rescued", NovaState::Paused),
-        ("resized", NovaState::Resized),
+        ("resized", NovaState::Running),
         ("shelved", NovaState::Shelved),
         ("building", NovaState::Other),
     ];
@@ -308,9 +313,24 @@ fn only_one_evacuation_that_is_done_spares_the_question_for_the_server() {
     let to = |id, status| Migration { dest_compute: Some("Cmp-2".into()), ..migration(id, status) };
     let check = |migrations: &[Migration], expect| assert_eq!(plain(&work(), migrations), expect, "{migrations:?}");
     check(&[to(7, "done"), to(8, "done")], Some(EvacuationStatus::Ended(Ending::On(host("cmp-2")))));
-    check(&[to(8, "done"), to(9, "accepted")], Some(EvacuationStatus::Moving));
+    check(&[to(8, "done"), to(9, "accepted")], None);
     for unclear in [&[][..], &[to(7, "done")], &[to(8, "completed")], &[to(8, "failed")], &[migration(8, "done")]] {
         check(unclear, None);
     }
     check(&[to(8, "failed"), to(9, "done")], None);
+}
+
+#[test]
+fn a_server_that_an_operator_has_evacuated_to_a_named_host_has_left() {
+    let named = |id, status| Migration { dest_compute: Some("cmp-2".into()), ..migration(id, status) };
+    // The conductor has given the operator's order the record of an earlier one that failed.
+    let records = [named(8, "done"), named(9, "accepted")];
+    let status = judge(&work(), &server("cmp-2", "active", None), &records);
+    assert_eq!(status, EvacuationStatus::Ended(Ending::On(host("cmp-2"))));
+}
+
+#[test]
+fn the_last_migration_is_the_latest_whichever_cell_has_numbered_it() {
+    let at = |id, day: &str| Migration { created_at: Some(format!("2027-01-{day}T00:00:00")), ..migration(id, "done") };
+    assert_eq!(reading::newest(&[at(900, "01"), at(3, "02"), at(2, "02")]).map(|last| last.id), Some(3));
 }

@@ -169,7 +169,8 @@ pub(super) fn gather<E: Environment>(node: &Node<E>) -> Inputs {
 }
 
 pub(super) fn add_servers(observations: &mut Observations, state: &State, listing: &Listing) {
-    listed_servers::observe(observations, state, &listing.servers);
+    observations.cloud.answers = listing.answers.current();
+    listed_servers::observe_in_detail(observations, state, &listing.servers, &listing.details);
     observations.stale_servers.clone_from(&listing.stale);
     observations.has_nova_failed = listing.has_failed;
 }

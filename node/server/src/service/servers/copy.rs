@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::hypervisor::nova::inventory::{Inventory, Lister, RulesByHost};
+use quorumfence_drivers::hypervisor::nova::capacity::Answers;
+use quorumfence_drivers::hypervisor::nova::inventory::{Inventory, Lister, RulesByHost, ServerDetails};
 use quorumfence_machine::{Millis, Rules, State};
 use quorumfence_node_client::view::age;
 use quorumfence_node_core::environment::Environment;
@@ -27,6 +29,9 @@ const CURRENT_FOR: Millis = Millis(60_000);
 #[derive(Debug, Clone, Default)]
 pub struct ServerCopy {
     servers: Arc<Inventory>,
+    pub(super) details: Arc<ServerDetails>,
+    /// What the cloud says about places for them.
+    pub(super) answers: Answers,
     /// When its reading ended.
     read_at: Option<Millis>,
     /// The failures since then, and the reason of the last one.
@@ -38,6 +43,8 @@ pub struct ServerCopy {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Listing {
     pub(crate) servers: Arc<Inventory>,
+    pub(crate) details: Arc<ServerDetails>,
+    pub(crate) answers: Answers,
     /// How far it is out of date, and why.
     pub(crate) stale: Option<String>,
     /// It is stale, and Nova has failed more than once.
@@ -65,7 +72,13 @@ impl ServerCopy {
             Some(old) => Some(format!("it is {} old: {why}", age(Some(old.0)))),
             None => Some(format!("it has never been read: {why}")),
         };
-        Listing { servers: Arc::clone(&self.servers), has_failed: stale.is_some() && self.failures > 1, stale }
+        Listing {
+            servers: Arc::clone(&self.servers),
+            details: Arc::clone(&self.details),
+            answers: self.answers.clone(),
+            has_failed: stale.is_some() && self.failures > 1,
+            stale,
+        }
     }
 }
 
@@ -86,28 +99,35 @@ fn rules_by_host(state: &State) -> RulesByHost {
     all.filter(|(_, rules)| **rules != usual).map(|(host, rules)| (host.compute_id(), rules.clone())).collect()
 }
 
-/// Reads Nova's list for as long as the cluster has a segment of Nova. Never returns.
+/// Reads Nova's list, and the cloud's answers about it, for as long as the cluster has a segment of Nova. Never returns.
 pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>, nova: Arc<Nova>) {
+    join(follow_list(&node, Arc::clone(&nova)), super::inquiry::follow(&node, nova)).await;
+}
+
+async fn follow_list<E: Environment>(node: &Node<E>, nova: Arc<Nova>) {
     let mut lister = Lister::new(nova);
     loop {
-        wait_for_nova_segment(&node).await;
+        wait_for_nova_segment(node).await;
         let rules = node.controller.replica().read(rules_by_host);
-        let mut copy = node.servers.borrow().clone();
-        match lister.refresh(&copy.servers, rules, node.clock.wall()).await {
+        let known = Arc::clone(&node.servers.borrow().servers);
+        let result = lister.refresh(&known, rules, node.clock.wall()).await;
+        node.servers.send_modify(|copy| match result {
             Ok(servers) => {
-                copy =
-                    ServerCopy { servers: Arc::new(servers), read_at: Some(node.clock.now()), ..ServerCopy::default() };
+                copy.servers = Arc::new(servers);
+                copy.details = Arc::new(lister.details().clone());
+                copy.read_at = Some(node.clock.now());
+                copy.failures = 0;
             }
             Err(why) => {
                 if copy.failures == 0 {
                     tracing::warn!(why, "cannot list Nova's servers, so the last list is shown");
                 }
-                (copy.failures, copy.failure) = (copy.failures.saturating_add(1), why);
+                copy.failures = copy.failures.saturating_add(1);
+                copy.failure = why;
             }
-        }
-        let pause = INTERVAL * (1 << copy.failures.saturating_sub(1).min(DOUBLINGS_MAX));
-        node.servers.send_replace(copy);
-        sleep(pause).await;
+        });
+        let failures = node.servers.borrow().failures;
+        sleep(INTERVAL * (1 << failures.saturating_sub(1).min(DOUBLINGS_MAX))).await;
     }
 }
 

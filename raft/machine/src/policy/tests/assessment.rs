@@ -1,5 +1,7 @@
 //! The assessment: each obstacle withdraws the word "recovered", for the failures that it affects.
 
+mod cloud;
+
 use std::collections::BTreeMap;
 
 use super::fleet::{FIRST, Fleet, Vm, machine, rule, set, vm};
@@ -295,31 +297,6 @@ fn server() -> ServerObservation {
         stays: None,
         unread: None,
     }
-}
-
-#[test]
-fn nothing_is_promised_for_a_server_whose_image_was_not_read() {
-    let mut site = Site::with(Vec::new());
-    let rig = &mut site.fleet.rig;
-    let cloud = Segment {
-        id: "cloud".parse().unwrap(),
-        platform: Platform::Nova,
-        minimum_healthy_percent: 30,
-        ..Segment::default()
-    };
-    rig.ok(Change::SegmentCreate { segment: cloud.clone() });
-    for number in 1..=3 {
-        let Change::HostEnrol { host, mut enrolment } = rig.enrolment(number, 1) else { panic!("not an enrolment") };
-        enrolment.segment = cloud.id.clone();
-        rig.ok(Change::HostEnrol { host, enrolment });
-    }
-    site.seen.servers.insert(host(1), vec![server()]);
-    assert_eq!(site.assessment().tally(None).recovered, 1);
-
-    let unread = Some("its image could not be read".into());
-    site.seen.servers.insert(host(1), vec![ServerObservation { unread, ..server() }]);
-    assert_eq!(site.assessment().tally(None).recovered, 0);
-    assert_eq!(site.urgent(), ["server_unchecked"]);
 }
 
 #[test]

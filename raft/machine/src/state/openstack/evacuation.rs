@@ -8,11 +8,20 @@
 //! Nova carries out every call, and two concurrent ones for one instance both fail. So a call needs an intent, an
 //! instance has one intent at a time, and the next waits until no earlier call can arrive (promise S9). An instance
 //! that may already run on another host waits until that is ruled out, or for an operator.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | `schedule` | which calls are due |
+//! | `route` | the scheduler's choice, or a reserved host |
+//! | `result` | what follows from each way in which a call can end |
+//! | `stranded` | servers that may run on another host |
+//! | `down` | the list of servers that are down |
 
 mod down;
 mod evacuee;
 mod force_down;
 mod life;
+mod result;
 mod route;
 mod schedule;
 mod stranded;
@@ -25,9 +34,10 @@ use serde::{Deserialize, Serialize};
 pub use self::evacuee::{EvacuationStage, Evacuee};
 pub use self::force_down::ForceDownIntent;
 pub(in crate::state) use self::life::check_life;
+pub(in crate::state) use self::result::{CallResult, result};
 use self::route::Candidates;
 pub use self::route::Route;
-pub(in crate::state) use self::route::{ENABLE_FAILURES_MAX, replace};
+pub(in crate::state) use self::route::{ENABLE_FAILURES_MAX, note_unlike_hosts, replace};
 use self::schedule::next;
 pub(crate) use self::schedule::work;
 pub use self::stranded::TargetFailures;
@@ -37,8 +47,8 @@ use super::servers;
 use crate::state::apply::Effect;
 use crate::state::{Host, HostState, State, recovery, vote};
 use crate::{
-    ClusterTime, Ending, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, NovaState, Outcome, Platform,
-    Reason, RecoveryMethod, Rejected, Reply, Stay, Token,
+    ClusterTime, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, Outcome, Platform, Reason, RecoveryMethod,
+    Rejected, Reply, Stay, Token,
 };
 
 /// The most doublings of a backoff.
@@ -96,6 +106,20 @@ impl State {
         self.evacuations.get(token)?.evacuees.get(instance)
     }
 
+    /// Returns when the evacuation of an instance that is under way needs a person.
+    pub fn evacuation_deadline(&self, token: &Token, instance: &InstanceId) -> Option<ClusterTime> {
+        let row = self.evacuations.get(token)?;
+        let last_moment_to_call = row.evacuees.get(instance)?.quiet_from.0.saturating_sub(LATE_CALL.0);
+        Some(ClusterTime(last_moment_to_call).after(self.evacuation_limits(&row.host).timeout()))
+    }
+
+    fn evacuation_limits(&self, host: &HostId) -> crate::EvacuationLimits {
+        match self.segment_of(host) {
+            Some(segment) => *segment.policy.evacuations,
+            None => crate::EvacuationLimits::default(),
+        }
+    }
+
     /// Returns who starts and stops the instances of a host.
     pub fn platform(&self, host: &HostId) -> Platform {
         self.segment_of(host).map_or(Platform::Libvirt, |segment| segment.platform)
@@ -128,6 +152,7 @@ fn forget(state: &mut State, host: &HostId) {
     for fence in of_host {
         state.evacuations.remove(&fence);
     }
+    route::forget_unlike_hosts(state, host);
 }
 
 /// Ends the evacuation of a host that is admitted again, or leaves its segment.
@@ -255,7 +280,7 @@ pub(in crate::state) fn intend(
         row.quiet_from = clock.after(life).after(LATE_CALL);
         return Ok((Reply::Permit(at), Vec::new()));
     };
-    let next = next(state).find(|(row, evacuee)| row.fence == token && evacuee.instance.id == id);
+    let next = next(state).into_iter().find(|(row, evacuee)| row.fence == token && evacuee.instance.id == id);
     let (row, evacuee) = next.filter(|(_, evacuee)| evacuee.intent().is_none()).ok_or(Rejected::NoAssignment(id))?;
     if clock < evacuee.quiet_from {
         return Err(Rejected::Held(Reason::WaitsForPermits));
@@ -272,85 +297,6 @@ pub(in crate::state) fn intend(
     servers::departs(state, &host, id);
     let begun = Event::EvacuationBegun { instance: id, host, token };
     Ok((Reply::Permit(at), is_first.then_some(begun).into_iter().collect()))
-}
-
-/// The result of one intent.
-pub(in crate::state) struct CallResult<'a> {
-    pub(in crate::state) instance: InstanceId,
-    pub(in crate::state) intent: LogIndex,
-    pub(in crate::state) outcome: &'a Outcome<Ending>,
-    pub(in crate::state) is_settled: bool,
-}
-
-pub(in crate::state) fn result(state: &mut State, at: LogIndex, token: Token, told: CallResult<'_>) -> Effect {
-    let CallResult { instance, outcome, .. } = told;
-    let (reply, mut events) = record_result(state, token, told)?;
-    if let Outcome::Observed(Ending::Stranded(attempt)) = outcome {
-        events = stranded::open(state, at, token, instance, attempt);
-    }
-    down::result(state, token, instance);
-    Ok((reply, events))
-}
-
-fn record_result(state: &mut State, token: Token, told: CallResult<'_>) -> Effect {
-    let CallResult { instance: id, intent, outcome, is_settled } = told;
-    let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
-    let settings = state.settings();
-    let host = state.evacuations.get(&token).ok_or(Rejected::NoParent(token.0))?.host.clone();
-    let candidates = Candidates::of(state, &host).names();
-    let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
-    let evacuee = row.evacuees.get_mut(&id).filter(|row| row.intent() == Some(intent));
-    let evacuee = evacuee.ok_or(Rejected::NoAssignment(id))?;
-    if is_settled {
-        evacuee.quiet_from = ClusterTime::default();
-    }
-    let why = match outcome {
-        // The intent stays open, and its result is read back from Nova.
-        Outcome::Unknown(_) => return Ok((Reply::Done, Vec::new())),
-        Outcome::Observed(Ending::NeverBegan) if clock < evacuee.quiet_from => {
-            return Err(Rejected::Held(Reason::WaitsForPermits));
-        }
-        // The call was never sent. That is no failure of the instance, and a parked one stays parked.
-        Outcome::Observed(Ending::NeverBegan) if is_settled => {
-            evacuee.stage = evacuee.told.map_or(EvacuationStage::Waiting, EvacuationStage::Stays);
-            evacuee.not_before = clock.after(doubled(settings.retry_pause, DOUBLINGS_MAX));
-            return Ok((Reply::Done, Vec::new()));
-        }
-        Outcome::Observed(Ending::On(to)) => {
-            evacuee.stage = EvacuationStage::Evacuated(to.clone());
-            evacuee.quiet_from = ClusterTime::default();
-            if let Some(fence) = state.fences.get_mut(&token) {
-                fence.started += 1;
-            }
-            let moved = Event::InstanceEvacuated { instance: id, from: host, to: to.clone(), token };
-            return Ok((Reply::Done, and_finished(state, token, moved)));
-        }
-        Outcome::Observed(Ending::Deleted) => {
-            row.evacuees.remove(&id);
-            let deleted = Event::InstanceStays { instance: id, host, token, why: Stay::Deleted };
-            return Ok((Reply::Done, and_finished(state, token, deleted)));
-        }
-        Outcome::Observed(Ending::NoHost(migration)) => {
-            evacuee.instance.last_migration = *migration;
-            if evacuee.instance.state == NovaState::Stopped { Stay::WouldStart } else { Stay::NoHost }
-        }
-        Outcome::Observed(Ending::Failed(migration)) => {
-            (evacuee.instance.last_migration, evacuee.instance.harmless_to) = (*migration, *migration);
-            Stay::Failed
-        }
-        Outcome::Observed(Ending::NeverBegan) => Stay::NoAnswer,
-        Outcome::Observed(Ending::Unclear | Ending::Stranded(_)) => Stay::Unclear,
-        Outcome::Observed(Ending::HostIsUp) => Stay::HostSpeaks,
-        Outcome::Refused(refusal) => Stay::Refused(*refusal),
-    };
-    if evacuee.route.try_next(why, &candidates) {
-        evacuee.stage = evacuee.told.map_or(EvacuationStage::Waiting, EvacuationStage::Stays);
-        evacuee.not_before = clock.after(settings.retry_pause);
-        return Ok((Reply::Done, Vec::new()));
-    }
-    let emits_event = evacuee.failed(why, &settings, clock);
-    let stays = Event::InstanceStays { instance: id, host, token, why };
-    Ok((Reply::Done, if emits_event { and_finished(state, token, stays) } else { Vec::new() }))
 }
 
 fn and_finished(state: &State, token: Token, event: Event) -> Vec<Event> {

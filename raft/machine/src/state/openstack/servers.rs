@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use crate::state::{AgentFacts, Host, HostState, State, monitor, vote};
 use crate::{
-    Added, AgentReport, BootId, Event, Failure, FaultKind, GuestEvent, HostId, InstanceId, Location, LogIndex, Millis,
-    Ownership, RestartEnding, ServerList, Stay, Version,
+    Added, AgentReport, AgentsWord, BootId, Event, Failure, FaultKind, GuestEvent, HostId, InstanceId, Location,
+    LogIndex, Millis, Ownership, RestartEnding, ServerList, Stay, Verdict, Version,
 };
 
 /// A `nova-compute` that takes orders has carried out those of its queue within this time.
@@ -59,6 +59,21 @@ impl State {
             }
         };
         agent.servers().filter(|_| !is_over)
+    }
+
+    /// Returns what the agent of a host that is up says about a server.
+    pub fn agents_word_on(&self, host: &Host, server: InstanceId) -> AgentsWord {
+        let Some(listed) = self.live_servers(host) else { return AgentsWord::NoList };
+        let is_heard = host.votes.values().any(|vote| matches!(vote.verdict, Verdict::Alive { .. }));
+        if !is_heard || host.announced_stop().is_some() {
+            AgentsWord::Silent
+        } else if listed.running.contains(&server) {
+            AgentsWord::Runs
+        } else if listed.moving.contains(&server) {
+            AgentsWord::Moving
+        } else {
+            AgentsWord::Absent
+        }
     }
 
     /// Returns the living hosts whose agents list a server as running.

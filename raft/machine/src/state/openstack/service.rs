@@ -55,6 +55,7 @@ pub(in crate::state) fn step(state: &mut State, at: LogIndex, name: &HostId, ste
         ServiceStep::Replace => Ok((Reply::Done, evacuation::replace(state, at, name))),
         ServiceStep::Migrate(server) => drain::migrate(state, name, *server),
         ServiceStep::Drained => drain::drained(state, at, name),
+        ServiceStep::Compared(unlike) => evacuation::note_unlike_hosts(state, name, unlike),
         ServiceStep::Intent { errand, life } => intend(state, at, name, *errand, *life),
         ServiceStep::Result { intent, outcome } => result(state, name, *intent, outcome),
     }

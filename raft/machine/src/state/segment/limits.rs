@@ -54,6 +54,7 @@ impl Segment {
             .or_else(|| invalid_planning(self))
             .or_else(|| self.policy.fencing.invalid_value())
             .or_else(|| self.policy.guest_checks.invalid_value())
+            .or_else(|| invalid_evacuation_limits(self))
     }
 }
 
@@ -90,6 +91,18 @@ fn invalid_rules(segment: &Segment) -> Option<InvalidValue> {
         return Some(("rules", why));
     }
     None
+}
+
+fn invalid_evacuation_limits(segment: &Segment) -> Option<InvalidValue> {
+    let limits = &segment.policy.evacuations;
+    if !segment.platform.is_nova() && !limits.is_unset() {
+        let key = if limits.at_once == 0 { "evacuationTimeoutMs" } else { "evacuationsAtOnce" };
+        return Some((
+            key,
+            format!("that limit is for Nova, and the instances of segment {} are libvirt's", segment.id),
+        ));
+    }
+    limits.invalid_value()
 }
 
 fn is_metadata_key(key: &str) -> bool {

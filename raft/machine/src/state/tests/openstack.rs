@@ -8,3 +8,4 @@ pub(super) mod notifications;
 mod restart;
 mod servers;
 mod tags;
+mod unfinished;

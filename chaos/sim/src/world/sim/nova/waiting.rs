@@ -28,6 +28,7 @@ impl Nova {
         }
         self.carry_out_starts();
         self.end_stalls();
+        self.let_tenants_work();
     }
 
     fn queue_starts(&self) {

@@ -21,6 +21,8 @@ const VERSION_MIN: (u32, u32) = (2, 59);
 pub(super) struct Api {
     pub(super) url: String,
     pub(super) version: HeaderValue,
+    /// The newest microversion that Nova has.
+    pub(super) newest: (u32, u32),
 }
 
 /// The document of one version, or the list of all.
@@ -89,7 +91,11 @@ pub(super) async fn negotiate(login: &Authenticated, meter: &Meter) -> Result<Ap
     let numbers = newest.split_once('.').and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
     let Some(numbers) = numbers.filter(|numbers| *numbers >= VERSION_MIN) else { return Err(Error::TooOld(newest)) };
     let (major, minor) = numbers.min(PREFERRED_VERSION);
-    Ok(Api { url, version: format!("compute {major}.{minor}").try_into().map_err(|_| Error::Catalog)? })
+    Ok(Api {
+        url,
+        version: format!("compute {major}.{minor}").try_into().map_err(|_| Error::Catalog)?,
+        newest: numbers,
+    })
 }
 
 #[cfg(test)]

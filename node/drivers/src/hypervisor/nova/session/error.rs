@@ -45,6 +45,8 @@ pub(in super::super) enum Error {
     CellDown,
     #[error("a cell of Nova is down")]
     CellsDown,
+    #[error("it lists no {0} at all")]
+    Empty(&'static str),
     #[error("two lists of the host's servers differ")]
     Unsteady,
     #[error("Nova has {0} compute services of that name; the host's name must match exactly one")]
@@ -58,7 +60,7 @@ impl Error {
             Self::Unreachable(..) => Outcome::Unknown(Doubt::Unreachable),
             Self::CellDown | Self::CellsDown => Outcome::Unknown(Doubt::Unreachable),
             Self::Unsteady => Outcome::Unknown(Doubt::Busy),
-            Self::Garbled { .. } | Self::Endless => Outcome::Unknown(Doubt::Garbled),
+            Self::Garbled { .. } | Self::Endless | Self::Empty(_) => Outcome::Unknown(Doubt::Garbled),
             Self::Login(error) => error.outcome(),
             Self::LoginPause | Self::Source(_) | Self::Authorities(_) => Outcome::Refused(Refusal::Credentials),
             Self::Catalog
@@ -91,6 +93,11 @@ impl Error {
     /// Returns whether the token was not accepted.
     pub(in super::super) fn is_unauthorized(&self) -> bool {
         matches!(self, Self::Status { status: StatusCode::UNAUTHORIZED, .. })
+    }
+
+    /// Returns whether the answer had this status.
+    pub(in super::super) fn has_status(&self, wanted: StatusCode) -> bool {
+        matches!(self, Self::Status { status, .. } if *status == wanted)
     }
 
     /// Returns whether Nova knows no such thing.

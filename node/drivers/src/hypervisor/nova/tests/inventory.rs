@@ -107,6 +107,8 @@ async fn serve_with_outage(listener: TcpListener, is_down: &Cell<bool>, failed: 
             }
             "/v2.1/servers/detail" => (200, json!({"servers": []})),
             "/v2.1/images/plain" => (200, json!({"image": {}})),
+            // The question for changed volumes, which would otherwise count as one for an obstacle.
+            "/v2.1/volumes/detail" => (200, json!({"volumes": []})),
             _ if is_down.get() => {
                 failed.set(failed.get() + 1);
                 (500, json!({}))

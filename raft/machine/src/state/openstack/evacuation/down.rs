@@ -1,36 +1,45 @@
 //! Keeps a host's list of servers that are down in step with its evacuation.
 
 use super::{EvacuationStage, Evacuee};
-use crate::state::State;
 use crate::state::openstack::servers;
-use crate::{DownServer, HostId, InstanceId, NovaState, Stay, Token};
+use crate::state::{Host, State};
+use crate::{DownServer, HostId, InstanceId, NovaInstance, NovaState, Stay, Token, Version};
 
 /// Lists the protected servers that ran when their host failed.
 pub(super) fn planned(state: &mut State, token: Token) {
-    let Some(row) = state.evacuations.get(&token).filter(|_| state.follows_servers()) else { return };
+    if !state.follows_servers() {
+        return;
+    }
+    let Some(row) = state.evacuations.get(&token) else { return };
     let Some(host) = state.host(&row.host) else { return };
-    let has_run = |evacuee: &&Evacuee| match evacuee.instance.state {
-        NovaState::Running | NovaState::Moving => evacuee.instance.restore.is_none(),
-        // A nova-compute that is back stops what it finds off, perhaps before the survey.
-        NovaState::Stopped => host.service.servers.ran_before.contains(&evacuee.instance.id),
-        NovaState::Other
-        | NovaState::OptedOut
-        | NovaState::NotOptedIn
-        | NovaState::Broken
-        | NovaState::Paused
-        | NovaState::Resized
-        | NovaState::Shelved => false,
-    };
-    let instances = row.evacuees.values().filter(has_run).map(|evacuee| &evacuee.instance);
-    let down: Vec<_> = instances
-        .filter(|instance| state.hosts_running(instance.id).next().is_none())
-        .map(|instance| (instance.id, DownServer { name: instance.name.clone(), ..DownServer::default() }))
-        .collect();
+    let mut down = std::collections::BTreeMap::new();
+    for Evacuee { instance, .. } in row.evacuees.values() {
+        if has_run(state, host, instance) && state.hosts_running(instance.id).next().is_none() {
+            down.insert(instance.id, DownServer { name: instance.name.clone(), ..DownServer::default() });
+        }
+    }
     let name = row.host.clone();
     // A server whose target has died is on the source's list too.
-    servers::take_off_down_lists(state, |server| down.iter().any(|(id, _)| id == server));
+    servers::take_off_down_lists(state, |server| down.contains_key(server));
     if let Some(host) = state.hosts.get_mut(&name) {
         host.service.servers.down.extend(down);
+    }
+}
+
+/// Returns whether a server is protected, and ran when its host failed.
+fn has_run(state: &State, host: &Host, instance: &NovaInstance) -> bool {
+    // A nova-compute that is back stops what it finds off, perhaps before the survey.
+    let ran_before_reboot = host.service.servers.ran_before.contains(&instance.id);
+    let was_listed = match host.agent.as_ref().and_then(|agent| agent.servers()) {
+        Some(listed) => ran_before_reboot || listed.running.contains(&instance.id),
+        None => ran_before_reboot,
+    };
+    let agent_saw_it_run = was_listed && state.version() >= Version::FINISHES_EVACUATIONS;
+    match instance.state {
+        NovaState::Running | NovaState::Moving => instance.restore.is_none(),
+        NovaState::Stopped => ran_before_reboot || agent_saw_it_run,
+        NovaState::Paused | NovaState::Resized | NovaState::Broken => agent_saw_it_run,
+        NovaState::Other | NovaState::OptedOut | NovaState::NotOptedIn | NovaState::Shelved => false,
     }
 }
 
@@ -62,5 +71,9 @@ pub(super) fn closed(state: &mut State, name: &HostId) {
 fn reason(evacuee: &Evacuee) -> Option<Stay> {
     let is_protected = !evacuee.instance.tags_unread || evacuee.is_wanted;
     let is_here = evacuee.is_due() || evacuee.stays() == Some(Stay::LocalDisk);
-    if is_here { is_protected.then_some(Stay::HostIsBack) } else { evacuee.stays() }
+    match (is_here, is_protected) {
+        (true, true) => Some(Stay::HostIsBack),
+        (true, false) => None,
+        (false, _) => evacuee.stays(),
+    }
 }

@@ -79,20 +79,18 @@ impl Evacuee {
             NovaState::Running | NovaState::Stopped if is_lost => EvacuationStage::Stays(Stay::LocalDisk),
             NovaState::Running | NovaState::Stopped => EvacuationStage::Waiting,
         };
-        let (not_before, quiet_from) = (ClusterTime::default(), ClusterTime::default());
         let told = match stage {
             EvacuationStage::Stays(why) => Some(why),
             EvacuationStage::Waiting | EvacuationStage::Begun(_) | EvacuationStage::Evacuated(_) => None,
         };
-        let (instance, route) = (instance.clone(), Route::default());
         Self {
-            instance,
+            instance: instance.clone(),
             stage,
             failures: 0,
-            not_before,
-            quiet_from,
+            not_before: ClusterTime::default(),
+            quiet_from: ClusterTime::default(),
             told,
-            route,
+            route: Route::default(),
             is_wanted: false,
             target_failures: Added::default(),
         }
@@ -124,11 +122,22 @@ impl Evacuee {
         self.stage == EvacuationStage::Waiting || self.stays().is_some_and(Stay::may_change)
     }
 
+    /// Lets it wait for another attempt. One that was parked is shown as parked meanwhile.
+    pub(super) fn queue_again(&mut self, not_before: ClusterTime) {
+        self.stage = match self.told {
+            // Only the watch brings such a server here, once it is no longer unclear.
+            None | Some(Stay::Unclear) => EvacuationStage::Waiting,
+            Some(why) => EvacuationStage::Stays(why),
+        };
+        self.not_before = not_before;
+    }
+
     /// Records a failed attempt. The instance is parked if it needs an operator, finds no host or failed too often;
     /// retries are slow from then on. Returns whether to emit an event.
     pub(super) fn failed(&mut self, why: Stay, settings: &Settings, clock: ClusterTime) -> bool {
         self.failures += 1;
-        let may_pass = matches!(why, Stay::Failed | Stay::Refused(_) | Stay::NoAnswer | Stay::TagsUnread);
+        let may_pass =
+            matches!(why, Stay::Failed | Stay::Refused(_) | Stay::NoAnswer | Stay::OrderFailed | Stay::TagsUnread);
         let is_parked = !may_pass || self.failures >= settings.max_restart_attempts;
         let pause = if is_parked { settings.human_retry_pause } else { settings.retry_pause };
         self.not_before = clock.after(doubled(pause, self.failures - 1));

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Evacuation, EvacuationStage, Evacuee, may_begin};
 use crate::policy::Pool;
+use crate::state::apply::Effect;
 use crate::state::{recovery, reserve};
-use crate::{Event, Host, HostId, LogIndex, Refusal, Reserve, State, Stay};
+use crate::{Event, Host, HostId, LogIndex, Refusal, Reply, Reserve, State, Stay, UnlikeHosts};
 
 /// A reserved host is skipped after this many failed attempts to enable it, until one succeeds.
 pub(in crate::state) const ENABLE_FAILURES_MAX: u32 = 3;
@@ -57,9 +58,9 @@ pub(super) struct Candidates<'a>(Vec<Option<&'a Host>>);
 impl<'a> Candidates<'a> {
     pub(super) fn of(state: &'a State, dead: &HostId) -> Self {
         let Some(segment) = state.segment_of(dead) else { return Self(Vec::new()) };
+        let Some(unlike) = state.host(dead).map(|host| &host.service.servers.unlike) else { return Self(Vec::new()) };
         let may_stand_in = |host: &&Host| {
-            let is_willing = host.service.errand.as_ref().is_none_or(|errand| errand.failures < ENABLE_FAILURES_MAX);
-            host.segment() == Some(&segment.id) && host.is_available() && !host.service.is_stopped && is_willing
+            host.segment() == Some(&segment.id) && can_be_enabled(host) && !unlike.other_zone.contains(&host.id)
         };
         let mut candidates = Vec::new();
         for pool in segment.method.pools() {
@@ -69,7 +70,7 @@ impl<'a> Candidates<'a> {
                     let rank = |host: &&Host| pool.rank(&host.service.reserve, dead);
                     let mut hosts: Vec<&Host> =
                         state.hosts().filter(|host| rank(host).is_some()).filter(may_stand_in).collect();
-                    hosts.sort_by_key(rank);
+                    hosts.sort_by_key(|host| (unlike.other_aggregates.contains(&host.id), rank(host)));
                     candidates.extend(hosts.into_iter().map(Some));
                 }
             }
@@ -92,6 +93,32 @@ impl<'a> Candidates<'a> {
     pub(super) fn is_open(&self, evacuee: &Evacuee) -> bool {
         let is_ready = |host: &Host| host.service.reserve != Reserve::Reserved && host.service.errand.is_none();
         !self.0.is_empty() && self.target(evacuee).is_none_or(is_ready)
+    }
+}
+
+fn can_be_enabled(host: &Host) -> bool {
+    let failures = match &host.service.errand {
+        Some(update) => update.failures,
+        None => 0,
+    };
+    host.is_available() && !host.service.is_stopped && failures < ENABLE_FAILURES_MAX
+}
+
+/// Records which hosts are unlike a fenced one, for as long as its evacuation lasts.
+pub(in crate::state) fn note_unlike_hosts(state: &mut State, dead: &HostId, unlike: &UnlikeHosts) -> Effect {
+    if state.evacuations.values().any(|row| row.host == *dead)
+        && let Some(host) = state.hosts.get_mut(dead)
+    {
+        *host.service.servers.unlike = unlike.clone();
+    }
+    Ok((Reply::Done, Vec::new()))
+}
+
+pub(super) fn forget_unlike_hosts(state: &mut State, dead: &HostId) {
+    if state.host(dead).is_some_and(|host| !host.service.servers.unlike.is_unset())
+        && let Some(host) = state.hosts.get_mut(dead)
+    {
+        *host.service.servers.unlike = UnlikeHosts::default();
     }
 }
 

@@ -1,14 +1,18 @@
-//! Evacuations that failed on their target, or whose target died.
+//! Servers that may run on another host: their evacuation failed there, that host died meanwhile, or a migration
+//! between the two hosts was cut off.
 //!
-//! Nova reports a failure also for a guest that has booted there. So the evacuation is tried again only once the target
-//! is proven dead, or has given it up and lists no process of the server.
+//! Nova reports a failure also for a guest that has booted there. So the server is evacuated only once the other host
+//! is proven dead, or has ended its part and lists no process of the server.
 
 use serde::{Deserialize, Serialize};
 
-use super::{EvacuationStage, Evacuee, and_finished};
+use super::{EvacuationStage, Evacuee, and_finished, down};
 use crate::state::openstack::servers;
 use crate::state::{HostState, State, vote};
-use crate::{AgentReport, Event, GuestEvent, HostId, InstanceId, LogIndex, Stay, TargetAttempt, Token};
+use crate::{
+    AgentReport, CutOffMove, Event, GuestEvent, HostId, InstanceId, LogIndex, NovaInstance, Stay, TargetAttempt, Token,
+    Version,
+};
 
 /// A server is left to an operator after this many failures on targets. With the backoff they take about 15 minutes.
 const FAILURES_MAX: u32 = 5;
@@ -31,7 +35,7 @@ impl State {
             && !vote::is_back(self, name)
     }
 
-    /// The same, unless one of Nova's servers may still write there: a blocklisting stops only some.
+    /// Returns whether a host is proven dead and cannot write a server's disks. A blocklisting stops only some servers.
     pub fn is_proven_dead_for(&self, name: &HostId, server: InstanceId) -> bool {
         self.is_proven_dead(name) && self.host(name).is_some_and(|host| !host.may_write_server(server))
     }
@@ -68,8 +72,10 @@ pub(super) fn open(
     evacuee.target_failures.count += 1;
     evacuee.target_failures.open = Some((at, attempt.clone()));
     let source = row.host.clone();
+    let names_target = state.version() >= Version::FINISHES_EVACUATIONS && !attempt.fault.is_empty();
     if let Some(server) = state.hosts.get_mut(&source).and_then(|host| host.service.servers.down.get_mut(&id)) {
-        server.fault.clone_from(&attempt.fault);
+        server.fault =
+            if names_target { format!("{}, on {}", attempt.fault, attempt.target) } else { attempt.fault.clone() };
     }
     let why = match (attempt.has_failed, attempt.fault.as_str()) {
         (false, _) => "the host died",
@@ -89,21 +95,55 @@ pub(super) fn open(
     events
 }
 
-/// Schedules another evacuation of each server that is now known not to run on its last target.
+/// Records a migration that was cut off, and has the host at its other end list what runs there.
+pub(super) fn open_cut_off(
+    state: &mut State,
+    at: LogIndex,
+    token: Token,
+    id: InstanceId,
+    cut_off: &CutOffMove,
+) -> Vec<Event> {
+    let Some(row) = state.evacuations.get_mut(&token) else { return Vec::new() };
+    let Some(evacuee) = row.evacuees.get_mut(&id) else { return Vec::new() };
+    let NovaInstance { state: nova_state, has_local_disk, restore, tags_unread, .. } = cut_off.instance;
+    evacuee.instance =
+        NovaInstance { state: nova_state, has_local_disk, restore, tags_unread, ..evacuee.instance.clone() };
+    // The other host starts nothing more: each step that is left would need an order from the dead one.
+    let attempt =
+        TargetAttempt { migration: 0, target: cut_off.other_host.clone(), has_failed: true, fault: String::new() };
+    evacuee.target_failures.open = Some((at, attempt));
+    retry_stranded(state)
+}
+
+/// Schedules an evacuation of each server that is now known not to run on the other host.
 pub(in crate::state) fn retry_stranded(state: &mut State) -> Vec<Event> {
-    let cleared = state.stranded().filter(|(_, evacuee, (at, attempt))| {
-        let is_absent = || servers::is_shown_absent(state, &attempt.target, evacuee.instance.id, *at);
-        state.is_proven_dead_for(&attempt.target, evacuee.instance.id) || (attempt.has_failed && is_absent())
-    });
-    let cleared: Vec<_> = cleared.map(|(token, evacuee, _)| (token, evacuee.instance.id)).collect();
-    cleared.into_iter().filter_map(|(token, id)| retry(state, token, id)).collect()
+    let mut cleared = Vec::new();
+    for (token, evacuee, (at, attempt)) in state.stranded() {
+        let id = evacuee.instance.id;
+        let is_absent = attempt.has_failed && servers::is_shown_absent(state, &attempt.target, id, *at);
+        if is_absent || state.is_proven_dead_for(&attempt.target, id) {
+            cleared.push((token, id));
+        }
+    }
+    let mut events = Vec::new();
+    for (token, id) in cleared {
+        events.extend(retry(state, token, id));
+        down::result(state, token, id);
+    }
+    events
 }
 
 fn retry(state: &mut State, token: Token, id: InstanceId) -> Option<Event> {
     let clock = state.clock();
-    let row = state.evacuations.get_mut(&token)?;
-    let evacuee = row.evacuees.get_mut(&id)?;
+    let host = state.evacuations.get(&token)?.host.clone();
+    let platform = state.platform(&host);
+    let evacuee = state.evacuations.get_mut(&token)?.evacuees.get_mut(&id)?;
     let (_, attempt) = evacuee.target_failures.open.take()?;
+    if evacuee.target_failures.count == 0 {
+        // Its migration was cut off. It now gets the treatment of any other server, in which it may have to stay.
+        *evacuee = Evacuee { not_before: clock, ..Evacuee::of(&evacuee.instance, platform) };
+        return Some(Event::InstanceStays { instance: id, host, token, why: evacuee.stays()? });
+    }
     evacuee.instance.last_migration = evacuee.instance.last_migration.max(attempt.migration);
     evacuee.instance.harmless_to = evacuee.instance.last_migration;
     if !attempt.has_failed {
@@ -113,5 +153,5 @@ fn retry(state: &mut State, token: Token, id: InstanceId) -> Option<Event> {
     let why = if evacuee.target_failures.count < FAILURES_MAX { Stay::Failed } else { Stay::FailedTooOften };
     evacuee.stage = EvacuationStage::Stays(why);
     evacuee.told = Some(why);
-    Some(Event::InstanceStays { instance: id, host: row.host.clone(), token, why })
+    Some(Event::InstanceStays { instance: id, host, token, why })
 }

@@ -287,7 +287,8 @@ fn server_that_may_run_elsewhere_or_would_start_unasked_is_left_to_an_operator()
         assert_eq!(events[0], stays(number, host(1), token, why));
     }
     rig.clock += 24 * 3_600_000;
-    assert_eq!(rig.state.work(), []);
+    let [Work::Watch(first), Work::Watch(third)] = &rig.state.work()[..] else { panic!("{:?}", rig.state.work()) };
+    assert_eq!((first.instance, third.instance), (instance(1), instance(3)), "they are watched, and not ordered");
     assert!(reasons(&rig, 1).contains(&Reason::InstancesStay { instances: 2, why: Stay::Unclear }));
 }
 

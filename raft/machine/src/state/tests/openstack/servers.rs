@@ -26,14 +26,14 @@ pub(super) fn lists(rig: &mut Rig, number: u8, boot_number: u8, servers: &[u8]) 
 }
 
 /// Server 1 runs on host 1.
-fn site() -> Rig {
+pub(super) fn site() -> Rig {
     let mut rig = cloud(Platform::Nova);
     lists(&mut rig, 1, 1, &[1]);
     (2..=3).for_each(|number| drop(lists(&mut rig, number, number, &[])));
     rig
 }
 
-fn evacuate(rig: &mut Rig, token: Token, ending: Ending) -> Vec<String> {
+pub(super) fn evacuate(rig: &mut Rig, token: Token, ending: Ending) -> Vec<String> {
     let intent = intend(rig, token, 1).unwrap();
     let outcome = Outcome::Observed(ending);
     messages(rig, Change::EvacuationResult { token, instance: instance(1), intent, outcome, is_settled: true })
@@ -43,7 +43,7 @@ fn on_host_2(migration: u64, has_failed: bool) -> Ending {
     Ending::Stranded(TargetAttempt { migration, target: host(2), has_failed, fault: "Unauthorized".into() }.into())
 }
 
-fn admit_host_1(rig: &mut Rig) {
+pub(super) fn admit_host_1(rig: &mut Rig) {
     lists(rig, 1, 11, &[]);
     rig.clock += 400_000;
     rig.vote_all(1, Verdict::Alive { boot: boot(11) });
@@ -92,7 +92,7 @@ fn a_failed_evacuation_is_tried_again_only_after_a_later_inventory_of_its_target
     assert!(events[0].ends_with("on host2: its evacuation to this host failed: Unauthorized"), "{events:?}");
     assert_eq!(rig.state.unlisted(), [(host(2), LogIndex(rig.index))].into());
     assert_eq!(asked(&rig), []);
-    assert!(problems(&rig)[0].ends_with("(Nova: Unauthorized)"), "{:?}", problems(&rig));
+    assert!(problems(&rig)[0].ends_with("(Nova: Unauthorized, on host2)"), "{:?}", problems(&rig));
 
     lists(&mut rig, 2, 2, &[1]);
     assert_eq!(asked(&rig), [], "it has booted there");

@@ -93,8 +93,13 @@ fn no_other_target_is_tried_for_a_server_that_may_run_or_would_start_unasked() {
         let mut rig = site(cloud(Platform::Nova), RhPriority);
         let token = planned(&mut rig, 1, vec![NovaInstance { state, ..running(1) }]);
         attempt(&mut rig, token, 1, ending);
-        assert_eq!((decided(&rig), rig.state.work()), (Vec::new(), Vec::new()));
+        assert_eq!((decided(&rig), orders(&rig)), (Vec::new(), Vec::new()));
     }
+}
+
+/// Returns the work that changes something in Nova. A watch only reads.
+fn orders(rig: &Rig) -> Vec<Work> {
+    rig.state.work().into_iter().filter(|work| !matches!(work, Work::Watch(_))).collect()
 }
 
 #[test]
@@ -152,10 +157,7 @@ fn without_a_reserved_host_at_hand_guests_are_parked_until_there_is_one() {
     assert_eq!(messages(&mut rig, step(4, ServiceStep::Reserve)), NOTHING);
     assert_eq!(lead(&mut rig), [stands_in(4, 1)]);
     update(&mut rig, 4, ENABLED);
-    assert!(
-        matches!(rig.state.work().as_slice(), [Work::Evacuate(work)] if work.is_retry),
-        "its host may be on by now"
-    );
+    assert!(matches!(orders(&rig).as_slice(), [Work::Evacuate(work)] if work.is_retry), "its host may be on by now");
 }
 
 #[test]
