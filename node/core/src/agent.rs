@@ -196,8 +196,9 @@ impl<E: AgentEnvironment> Agent<E> {
         let handles = self.shared.outbound();
         let acknowledged = handles.iter().filter_map(|(id, handle)| Some((*id, now - handle.acknowledged?))).collect();
         drop(handles);
+        let report = self.shared.report.borrow().clone();
         let mut instances = BTreeMap::new();
-        for row in self.shared.report.borrow().iter().flat_map(|report| &report.instances) {
+        for row in report.iter().flat_map(|report| &report.instances) {
             *instances.entry(row.state).or_default() += 1;
         }
         let activity = *self.shared.activity();
@@ -206,7 +207,8 @@ impl<E: AgentEnvironment> Agent<E> {
             lease_left,
             acknowledged,
             controllers: self.shared.controllers.borrow().peers.clone(),
-            hypervisor_answers: activity.hypervisor_answers,
+            // Until the first list is in a report, `instances` would pass for that of an empty host.
+            hypervisor_answers: activity.hypervisor_answers && report.is_some(),
             instances,
             idle: now - activity.last_sent.min(activity.listed),
         }
