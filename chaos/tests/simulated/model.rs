@@ -40,12 +40,6 @@ fn a_fence_a_recovery_and_a_return_with_two_leaders_keep_every_promise() {
 }
 
 #[test]
-fn three_hosts_keep_every_promise() {
-    let bounds = Bounds { hosts: 3, log: 8, ..WHOLE };
-    holds(bounds, &[RECOVERED, RETURNED, LATE_OFF, LATE_OFF_TO_NEW_BOOT, LATE_START, TWO_EXECUTORS, REBOOT]);
-}
-
-#[test]
 fn three_faults_from_the_beginning_keep_every_promise() {
     let bounds = Bounds { log: 5, faults: 3, ..WHOLE };
     holds(bounds, &[LATE_OFF]);
@@ -61,31 +55,6 @@ fn a_recovery_whose_target_fails_keeps_every_promise() {
 fn a_second_fault_under_a_second_leader_keeps_every_promise() {
     let bounds = Bounds { log: 6, faults: 2, steps: 0, ..FENCED };
     holds(bounds, &[RECOVERED, RETURNED, SECOND_FAULT, LATE_OFF, LATE_OFF_TO_NEW_BOOT, LATE_START]);
-}
-
-#[test]
-fn a_third_fault_keeps_every_promise() {
-    let bounds = Bounds { log: 5, faults: 3, steps: 0, ..FENCED };
-    holds(bounds, &[RECOVERED, LATE_OFF, LATE_START]);
-}
-
-#[test]
-fn the_return_from_total_loss_keeps_every_promise() {
-    let bounds = Bounds { controllers: 1, log: 9, faults: 1, steps: 1, ..FENCED };
-    holds(bounds, &[RECOVERED, RETURNED, TOTAL_LOSS, REBOOT]);
-}
-
-#[test]
-fn agents_that_restart_and_forget_keep_every_promise() {
-    let bounds = Bounds { hosts: 3, log: 3, faults: 3, steps: 0, agents_restart: true, ..FENCED };
-    holds(bounds, &[RECOVERED, LATE_START]);
-}
-
-#[test]
-fn every_guard_is_missed() {
-    let changed: Vec<String> =
-        Guard::ALL.iter().filter_map(|guard| compared(&guard.to_string(), &without(*guard)).err()).collect();
-    assert!(changed.is_empty(), "{}", changed.join("\n"));
 }
 
 #[test]
@@ -110,13 +79,6 @@ fn a_host_is_reset_before_its_lease_is_a_proof() {
     let verdict = lease::check(None);
     println!("{} states", verdict.states);
     assert_eq!((verdict.broken, verdict.unreached), Default::default());
-}
-
-#[test]
-fn every_weakened_lease_lets_a_host_outlive_its_proof() {
-    for weakening in lease::Weakening::ALL {
-        assert_eq!(lease::check(Some(weakening)).broken, [lease::NEVER_ALIVE].into(), "{weakening:?}");
-    }
 }
 
 #[test]
@@ -176,4 +138,53 @@ fn without(guard: Guard) -> String {
     let (name, scenario) = checked.shortest().unwrap_or_else(|| panic!("{guard} is not missed in {bounds}"));
     write!(text, "broken:  {name}\n\n{scenario}").unwrap();
     text
+}
+
+/// These tests run in a lane, not in the gate.
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs up to a minute"]
+    fn three_hosts_keep_every_promise() {
+        let bounds = Bounds { hosts: 3, log: 8, ..WHOLE };
+        holds(bounds, &[RECOVERED, RETURNED, LATE_OFF, LATE_OFF_TO_NEW_BOOT, LATE_START, TWO_EXECUTORS, REBOOT]);
+    }
+
+    #[test]
+    #[ignore = "needs up to a minute"]
+    fn a_third_fault_keeps_every_promise() {
+        let bounds = Bounds { log: 5, faults: 3, steps: 0, ..FENCED };
+        holds(bounds, &[RECOVERED, LATE_OFF, LATE_START]);
+    }
+
+    #[test]
+    #[ignore = "needs up to a minute"]
+    fn the_return_from_total_loss_keeps_every_promise() {
+        let bounds = Bounds { controllers: 1, log: 9, faults: 1, steps: 1, ..FENCED };
+        holds(bounds, &[RECOVERED, RETURNED, TOTAL_LOSS, REBOOT]);
+    }
+
+    #[test]
+    #[ignore = "needs up to a minute"]
+    fn agents_that_restart_and_forget_keep_every_promise() {
+        let bounds = Bounds { hosts: 3, log: 3, faults: 3, steps: 0, agents_restart: true, ..FENCED };
+        holds(bounds, &[RECOVERED, LATE_START]);
+    }
+
+    #[test]
+    #[ignore = "needs up to a minute"]
+    fn every_guard_is_missed() {
+        let changed: Vec<String> =
+            Guard::ALL.iter().filter_map(|guard| compared(&guard.to_string(), &without(*guard)).err()).collect();
+        assert!(changed.is_empty(), "{}", changed.join("\n"));
+    }
+
+    #[test]
+    #[ignore = "needs up to a minute"]
+    fn every_weakened_lease_lets_a_host_outlive_its_proof() {
+        for weakening in lease::Weakening::ALL {
+            assert_eq!(lease::check(Some(weakening)).broken, [lease::NEVER_ALIVE].into(), "{weakening:?}");
+        }
+    }
 }

@@ -18,7 +18,7 @@ use crate::stalls;
 /// Seeds of the gate with transient guests, with persistent ones, and with monitors too. The lane `soak` goes on from there.
 const TRANSIENT_SEEDS: u64 = 10;
 const DEFINED_SEEDS: u64 = 10;
-const MONITORED_SEEDS: u64 = 50;
+const MONITORED_SEEDS: u64 = 20;
 const FALLBACK_SEEDS: u64 = 10;
 
 /// Seeds of the `soak` lane, which nobody has played before. More of them: `quorumfence-chaos soak --hours 1`.
@@ -310,6 +310,7 @@ mod slow {
     fn every_promise_holds_under_further_fixed_seeds() {
         sweep(100 - TRANSIENT_SEEDS, &["--from", &(TRANSIENT_SEEDS + 1).to_string()]);
         sweep(20, &["--nova"]);
+        sweep(50 - MONITORED_SEEDS, &["--monitors", "--from", &(MONITORED_SEEDS + 1).to_string()]);
         sweep(60 - FALLBACK_SEEDS, &["--fallbacks", "--from", &(FALLBACK_SEEDS + 1).to_string()]);
         sweep(60 - DEFINED_SEEDS, &["--defined", "--from", &(DEFINED_SEEDS + 1).to_string()]);
         sweep(
