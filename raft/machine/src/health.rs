@@ -75,6 +75,7 @@ pub fn health(state: &State, inputs: &Inputs, plans: &LossPlans, history: &Histo
     let mut guest_problems = state.guest_problems();
     guests::check(state, &guest_problems, &assessment, &mut findings);
     servers::check(&inputs.observations, &mut findings);
+    servers::check_returns(state, &inputs.observations, &mut findings);
     checks::run(state, inputs, &mut findings);
 
     let (findings, history) = triage::triage(state, inputs, &assessment, findings, history);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use quorumfence_drivers::hypervisor::nova::inventory::{Inventory, ListedServer, ServerDetails, ServerStatus};
-use quorumfence_drivers::hypervisor::nova::obstacles::Obstacle;
 use quorumfence_machine::protection::cloud::ServerException;
 use quorumfence_machine::protection::{Observations, ServerObservation};
 use quorumfence_machine::{
@@ -65,7 +64,9 @@ impl Server<'_> {
         let Some(listed) = self.listed else { return false };
         let is_passing =
             matches!(self.stays, Some(Hindrance::Stay(Stay::State | Stay::Unclear | Stay::Paused | Stay::Resized)));
-        self.is_live() && self.takes_part() && is_passing && listed.status != ServerStatus::Error
+        // It has no process for a while as it leaves its rescue, or is deleted.
+        let is_active = self.is_live() || self.is_missing();
+        is_active && self.takes_part() && is_passing && listed.status != ServerStatus::Error
     }
 
     /// Returns whether Nova has it as running on a host whose agent does not list it.
@@ -76,10 +77,10 @@ impl Server<'_> {
     fn exception(&self, has_task: bool) -> Option<ServerException> {
         if !self.takes_part() {
             None
-        } else if self.is_missing() {
-            Some(ServerException::NotRunning { has_task })
         } else if self.is_set_aside() {
             Some(ServerException::SetAside)
+        } else if self.is_missing() {
+            Some(ServerException::NotRunning { has_task })
         } else if self.state == ServerState::Running && self.listed?.status == ServerStatus::Stopped {
             Some(ServerException::StoppedInNova)
         } else {
@@ -179,6 +180,10 @@ fn of<'a>(
         match (shown, word) {
             (ServerState::Stopped, AgentsWord::Runs) => shown = ServerState::Running,
             (ServerState::Running, AgentsWord::Silent) => shown = ServerState::Unknown,
+            // Nova has one state for all unconfirmed resizes, and this server was stopped before its own.
+            (ServerState::Running, AgentsWord::Absent) if listed.instance.state == NovaState::Resized => {
+                shown = ServerState::Stopped;
+            }
             (ServerState::Running, AgentsWord::Absent) => match state.hosts_running(id).next() {
                 // The list lags behind a migration too.
                 Some(target) => host = state.host(target),
@@ -206,8 +211,14 @@ fn hindrance(state: &State, listed: &ListedServer, host: Option<&Host>) -> Optio
     let Some(segment) = segment else {
         return Some(Hindrance::Other("its host is in no segment of Nova"));
     };
-    let other = listed.obstacle.map(Obstacle::text);
-    Evacuee::would_stay(&listed.instance, segment.platform).map(Hindrance::Stay).or(other.map(Hindrance::Other))
+    match Evacuee::would_stay(&listed.instance, segment.platform) {
+        // The list lacks the server's migrations, which decide that.
+        Some(Stay::Broken) => Some(Hindrance::Other(
+            "Nova has it in ERROR, so its evacuation is in doubt; if it works, run 'openstack server set --state active' for it",
+        )),
+        Some(why) => Some(Hindrance::Stay(why)),
+        None => listed.obstacle.map(|obstacle| Hindrance::Other(obstacle.text())),
+    }
 }
 
 /// Adds the servers that have a process to the verdict's input. Their forecast needs [`observe_in_detail`].
@@ -246,6 +257,58 @@ pub fn observe_in_detail(
                 stays: server.stays.map(Hindrance::text),
                 unread: listed.unread.clone(),
             });
+        } else if matches!(server.state, ServerState::Unknown | ServerState::Down) {
+            cloud.names.insert(server.id, server.printable_name());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::NovaInstance;
+
+    use super::*;
+    use crate::sample::host;
+
+    #[test]
+    fn a_server_without_a_process_is_no_alarm_while_it_leaves_its_rescue_or_is_deleted() {
+        let instance = NovaInstance {
+            id: InstanceId([1; 16]),
+            name: "web".into(),
+            state: NovaState::Running,
+            has_local_disk: false,
+            group: None,
+            last_migration: 0,
+            harmless_to: 0,
+            priority: 500,
+            tags_unread: false,
+            restore: None,
+        };
+        let listed = ListedServer {
+            instance,
+            host: host("a"),
+            status: ServerStatus::Running,
+            has_power: true,
+            obstacle: None,
+            unread: None,
+            memory_mib: 64,
+            fault: String::new(),
+        };
+        let exception = |stays: Option<Stay>| {
+            let server = Server {
+                id: listed.instance.id,
+                name: "web",
+                host: &listed.host,
+                state: ServerState::Down,
+                stays: stays.map(Hindrance::Stay),
+                has_power: true,
+                agents_word: Some(AgentsWord::Absent),
+                listed: Some(&listed),
+                down: None,
+            };
+            server.exception(true)
+        };
+        assert_eq!([Some(Stay::Paused), Some(Stay::State)].map(exception), [Some(ServerException::SetAside); 2]);
+        assert_eq!(exception(None), Some(ServerException::NotRunning { has_task: true }));
     }
 }

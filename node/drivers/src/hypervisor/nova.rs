@@ -3,6 +3,8 @@
 //! Nova carries out every call to evacuate, also two for one instance, and then both fail. Nothing here calls twice:
 //! [`Evacuator::poll`] reads back what became of a call whose answer was lost.
 
+mod attachments;
+mod bindings;
 pub mod capacity;
 pub mod catalog;
 pub mod clouds;
@@ -41,7 +43,7 @@ use quorumfence_machine::{
     Aggregate, CutOffMove, Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Restore, Rules,
     SurveyWork, WallMillis,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::departures::EvacuationLists;
 use self::details::RootDisks;
@@ -52,6 +54,7 @@ use self::messages::{
 use self::orders::OrderChecks;
 use self::pages::{PAGE, PAGES_MAX};
 use self::reading::{accepted, instance, judge, lacked_a_host, never_left, plain, state, state_of_broken};
+use self::retarget::Retry;
 pub use self::session::Source;
 use self::session::{Error, Session};
 use crate::order::{CallOutcome, EvacuationStatus, Evacuator, SendDeadline};
@@ -124,24 +127,31 @@ impl Evacuator for Nova {
         send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> CallOutcome {
-        let (host, deadline) = match to {
-            // The only microversion that keeps a host's disk would skip the scheduler for a host that is named.
-            None if !work.is_retry || work.takes_disk => (None, deadline),
-            None => {
-                match to_outcome("choose a target", &work.host, timeout(deadline / 2, self.other_target(work)).await) {
-                    Outcome::Observed(host) => (host, deadline / 2),
-                    Outcome::Refused(_) | Outcome::Unknown(_) => (None, deadline / 2),
-                }
+        // Each step before the call gets half of the time that is left, at most.
+        let end = Instant::now() + deadline;
+        let half = || end.saturating_duration_since(Instant::now()) / 2;
+        let send_deadline = send_deadline.under(work.token);
+        if work.is_retry {
+            let prepared = timeout(half(), self.prepare_retry(work, &send_deadline)).await;
+            if to_outcome("prepare a retry", &work.host, prepared) == Outcome::Observed(Retry::Later) {
+                return CallOutcome::NotSent;
             }
+        }
+        let host = match to {
+            // The only microversion that keeps a host's disk would skip the scheduler for a host that is named.
+            None if !work.is_retry || work.takes_disk => None,
+            None => match to_outcome("choose a target", &work.host, timeout(half(), self.other_target(work)).await) {
+                Outcome::Observed(host) => host,
+                Outcome::Refused(_) | Outcome::Unknown(_) => None,
+            },
             // Nova wants the name as it writes it.
-            Some(to) => match to_outcome("ask for", to, timeout(deadline / 2, self.compute_host(to)).await) {
-                Outcome::Observed(service) => (Some(service.host), deadline / 2),
+            Some(to) => match to_outcome("ask for", to, timeout(half(), self.compute_host(to)).await) {
+                Outcome::Observed(service) => Some(service.host),
                 Outcome::Refused(refusal) => return CallOutcome::Refused(refusal),
                 Outcome::Unknown(_) => return CallOutcome::NotSent,
             },
         };
-        let answer =
-            timeout(deadline, self.try_evacuate(work, Target { host }, &send_deadline.under(work.token))).await;
+        let answer = timeout_at(end, self.try_evacuate(work, Target { host }, &send_deadline)).await;
         called("evacuate", &work.host, answer)
     }
 

@@ -34,7 +34,13 @@ fn migrate_live(to: Option<&str>) -> Value {
 fn ordinary_operations_set_nothing_off(cloud: &Cloud) {
     let server = cloud.create("web", 1, &Disk::Image);
     let image = cloud.show(&server)["image"]["id"].clone();
+    cloud.forecasts(&server, "ok");
+    cloud.is_green();
     let events = cloud.site.run("event list");
+    let stays_green = || {
+        let (code, said) = cloud.site.attempt("status --check");
+        assert_eq!(code, 0, "{said}");
+    };
     for (action, status) in [
         (json!({"os-stop": null}), "SHUTOFF"),
         (json!({"os-start": null}), "ACTIVE"),
@@ -45,6 +51,8 @@ fn ordinary_operations_set_nothing_off(cloud: &Cloud) {
         (json!({"resume": null}), "ACTIVE"),
         (json!({"createImage": {"name": "snapshot"}}), "ACTIVE"),
         (json!({"rebuild": {"imageRef": image}}), "ACTIVE"),
+        (json!({"rescue": {}}), "RESCUE"),
+        (json!({"unrescue": null}), "ACTIVE"),
         (migrate_live(None), "ACTIVE"),
         (json!({"resize": {"flavorRef": "large"}}), "VERIFY_RESIZE"),
         (json!({"confirmResize": null}), "ACTIVE"),
@@ -52,7 +60,11 @@ fn ordinary_operations_set_nothing_off(cloud: &Cloud) {
         (json!({"unshelve": null}), "ACTIVE"),
     ] {
         cloud.act(&cloud.admin, &server, &action);
-        cloud.settles(&server, status);
+        let shown = || {
+            stays_green();
+            cloud.show(&server)
+        };
+        eventually(shown, |shown| shown["status"] == status && shown["OS-EXT-STS:task_state"].is_null());
     }
     let actions = cloud.admin.nova("GET", &format!("/servers/{}/os-instance-actions", server.id), &Value::Null);
     assert!(
@@ -60,8 +72,9 @@ fn ordinary_operations_set_nothing_off(cloud: &Cloud) {
         "{actions}"
     );
     assert_eq!(cloud.qemus(&server).len(), 1);
-    assert_eq!(cloud.site.run("event list"), events);
     cloud.delete(&server);
+    stays_green();
+    assert_eq!(cloud.site.run("event list"), events);
 }
 
 fn doctor_claims_only_what_it_has_tested(cloud: &Cloud) {
@@ -101,14 +114,18 @@ fn orders_that_were_sent_to_a_dead_host_do_no_harm(cloud: &Cloud) {
     cloud.act(&cloud.tenant, &db, &json!({"os-stop": null}));
     cloud.settles(&db, "SHUTOFF");
     [&rebuilt, &migrated].iter().for_each(|server| cloud.forecasts(server, "ok"));
+    let removed_locks = || {
+        let logs = [2, 3].map(|host| std::fs::read_to_string(cloud.site.host(host).command_log()).unwrap());
+        logs.concat().matches("locks=1").count()
+    };
+    let removed_before = removed_locks();
     cloud.site.host(1).isolate().unwrap();
     cloud.act(&cloud.tenant, &db, &json!({"os-start": null}));
     cloud.act(&cloud.tenant, &rebuilt, &json!({"rebuild": {"imageRef": cloud.show(&rebuilt)["image"]["id"]}}));
     cloud.act(&cloud.admin, &migrated, &migrate_live(None));
     cloud.is_recovered(&rebuilt);
     cloud.is_recovered(&migrated);
-    let logs = [2, 3].map(|host| std::fs::read_to_string(cloud.site.host(host).command_log()).unwrap()).concat();
-    assert_eq!(logs.matches("locks=1").count(), 2, "the agents have removed the dead host's locks:\n{logs}");
+    assert_eq!(removed_locks() - removed_before, 2, "the agents have removed the dead host's locks");
     cloud.says("event list", "recovery of host1 finished");
     cloud.settles(&db, "SHUTOFF");
     cloud.act(&cloud.tenant, &db, &json!({"os-start": null}));
@@ -236,12 +253,16 @@ fn an_evacuation_is_tried_again_when_its_cause_has_passed(cloud: &Cloud) {
     cloud.is_recovered(&db);
     eventually(|| cloud.console(&allowed), |printed| printed.ends_with('2'));
     cloud.says("event list", "its evacuation to this host failed: KeyManagerError");
-    cloud.bring_back(&[3]);
     cloud.says("status --check", "locked is down since host3 failed");
-    has(&cloud.site.run("instance forget locked"), "locked is dismissed");
+    cloud.bring_back(&[3]);
+    // No target has started it, and its own host still has its key.
+    eventually(|| cloud.console(&locked), |printed| printed.ends_with('2'));
+    assert_eq!(cloud.qemus(&locked), [3]);
     // The controllers cannot know that they may read the other key.
     cloud.says("status --check", "because: allowed would stay on");
-    cloud.site.run(&format!("finding accept server_stays {} --reason ACL", allowed.id));
+    for server in [&allowed, &locked] {
+        cloud.site.run(&format!("finding accept server_stays {} --reason known", server.id));
+    }
     cloud.is_green();
     [db, locked, allowed].iter().for_each(|server| cloud.delete(server));
 }

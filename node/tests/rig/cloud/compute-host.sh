@@ -38,6 +38,9 @@ cpu_allocation_ratio = 16
 disk_allocation_ratio = 64
 shutdown_timeout = 1
 reserved_host_memory_mb = $(($(sed -n 's/^MemTotal: *\([0-9]*\) kB/\1/p' /proc/meminfo) / 1024 - 1024))
+[compute]
+# Neutron sends no such event for a port whose new binding is not active yet.
+live_migration_wait_for_vif_plug = false
 [libvirt]
 virt_type = qemu
 cpu_mode = none
@@ -67,12 +70,16 @@ export PATH="/run/compute-host:$1/bin:/usr/sbin:/usr/bin:/sbin:/bin" HOME="$dire
     ovs-vswitchd --pidfile --detach
     ovs-vsctl add-br br-ex -- set bridge br-ex datapath_type=netdev
 } >>"$directory/switch.log" 2>&1 </dev/null
-# A test ends Neutron's agent by its process id, and starts it again with this script.
+# A test ends a service by its process id, and starts it again with its script.
 cat >/run/compute-host/switch-agent <<END
 export PATH='$PATH' HOME='$HOME' OPENBLAS_NUM_THREADS=1
 echo \$\$ >/run/compute-host/switch-agent.pid
 exec neutron-openvswitch-agent --config-file '$cloud/switch.conf' --config-file '$directory/switch.conf' >>'$directory/switch.log' 2>&1 </dev/null
 END
+cat >/run/compute-host/nova-compute <<END
+export PATH='$PATH' HOME='$HOME' OPENBLAS_NUM_THREADS=1
+echo \$\$ >/run/compute-host/nova-compute.pid
+exec python '$here/compute.py' --config-file '$cloud/compute.conf' --config-file '$directory/nova.conf' >>'$directory/compute.log' 2>&1 </dev/null
+END
 setsid --fork sh /run/compute-host/switch-agent
-setsid --fork python "$here/compute.py" --config-file "$cloud/compute.conf" --config-file "$directory/nova.conf" \
-    >>"$directory/compute.log" 2>&1 </dev/null
+setsid --fork sh /run/compute-host/nova-compute

@@ -188,10 +188,17 @@ def prepare():
         server.wait(START_SECONDS)
 
 
+def free_port():
+    with socket.create_server(('127.0.0.1', 0)) as probe:
+        return str(probe.getsockname()[1])
+
+
 def start_rabbitmq():
     (directory / 'rabbitmq.conf').write_text(f'loopback_users = none\nlisteners.tcp.1 = {address}:{BUS_PORT}\n')
     erlang = '+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}'
     start('rabbitmq', '/usr/lib/rabbitmq/bin/rabbitmq-server', ERL_EPMD_ADDRESS='127.0.0.1',
+          # Erlang's own ports may belong to another RabbitMQ on this machine.
+          ERL_EPMD_PORT=free_port(), RABBITMQ_DIST_PORT=free_port(),
           RABBITMQ_NODENAME='rabbit@localhost', RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=erlang,
           RABBITMQ_CONFIG_FILE=f'{directory}/rabbitmq.conf', RABBITMQ_MNESIA_BASE=f'{directory}/mnesia',
           RABBITMQ_LOG_BASE=str(directory), RABBITMQ_ENABLED_PLUGINS_FILE=f'{directory}/plugins')
@@ -250,7 +257,9 @@ def run():
     start_rabbitmq()
     addresses = [f'{address}:{port}' for port in (PORTS['identity'], PORTS['compute'], 15868)]
     (directory / 'keystone.log').unlink()
-    start('keystone', sys.executable, KEYSTONE, directory / 'keystone', *addresses)
+    # Without a cache and cheap hashes, Keystone takes a whole core.
+    start('keystone', sys.executable, KEYSTONE, directory / 'keystone', *addresses, OS_CACHE__ENABLED='true',
+          OS_CACHE__BACKEND='dogpile.cache.memory', OS_IDENTITY__PASSWORD_HASH_ROUNDS='4')
     start_mariadb()
     start_ceph_manager()
     for service in ('placement', 'image', 'key-manager'):

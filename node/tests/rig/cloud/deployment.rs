@@ -226,6 +226,8 @@ impl Cloud {
 
     pub(crate) fn delete(&self, server: &Server) {
         self.admin.nova("DELETE", &format!("/servers/{}", server.id), &Value::Null);
+        let listed = || self.admin.nova("GET", "/servers", &Value::Null).to_string();
+        eventually(listed, |servers| !servers.contains(&server.id));
         eventually(|| self.qemus(server), Vec::is_empty);
     }
 
@@ -298,8 +300,13 @@ impl Cloud {
             // The third loss within an hour quarantines a host. Otherwise there is nothing to end.
             self.site.attempt(&format!("host set host{host} --end-quarantine"));
         }
-        let is_in_service = |service: &Value| service["status"] == "enabled" && service["state"] == "up";
-        eventually(|| self.services(), |services| services.iter().all(is_in_service));
+        self.is_in_service();
+    }
+
+    /// Waits until Nova and Neutron use all hosts.
+    pub(crate) fn is_in_service(&self) {
+        let works = |service: &Value| service["status"] == "enabled" && service["state"] == "up";
+        eventually(|| self.services(), |services| services.iter().all(works));
         eventually(|| self.switch_agents(), |alive| *alive == 3);
     }
 }

@@ -4,9 +4,20 @@ use serde_json::{Value, json};
 
 use super::deployment::{Cloud, Disk, Server, eventually};
 
+fn migrations(cloud: &Cloud, server: &Server) -> Vec<Value> {
+    let listed = cloud.admin.nova("GET", &format!("/os-migrations?instance_uuid={}", server.id), &Value::Null);
+    listed["migrations"].as_array().unwrap().clone()
+}
+
 fn last_migration(cloud: &Cloud, server: &Server) -> Value {
-    cloud.admin.nova("GET", &format!("/os-migrations?instance_uuid={}", server.id), &Value::Null)["migrations"][0]
-        .take()
+    migrations(cloud, server).first().cloned().unwrap_or_default()
+}
+
+/// Returns how often the controllers have held an order back.
+fn waits_for_scheduler(cloud: &Cloud) -> usize {
+    let log_of = |id| std::fs::read_to_string(cloud.site.0.context().with_file_name(format!("{id}.log"))).unwrap();
+    let logs = String::from_iter(cloud.site.0.controllers().into_iter().map(log_of));
+    logs.matches("waiting for Nova's scheduler").count()
 }
 
 pub(crate) fn an_order_that_failed_in_the_conductor_is_repeated(cloud: &Cloud) {
@@ -16,15 +27,19 @@ pub(crate) fn an_order_that_failed_in_the_conductor_is_repeated(cloud: &Cloud) {
     cloud.plane.order("stop scheduler");
     cloud.site.kill(2);
     eventually(|| last_migration(cloud, &by_hand)["status"].take(), |status| status == "accepted");
-    // This holds the retries back, so that an operator is quicker.
-    cloud.site.run("segment set north --evacuation off --yes");
     cloud.says("status --check", "no nova-scheduler is up");
     for server in [&web, &by_hand] {
         let path = format!("/servers/{}/os-instance-actions", server.id);
-        let last_action = || cloud.admin.nova("GET", &path, &Value::Null)["instanceActions"][0].take();
+        let last_action = || cloud.admin.nova("GET", &path, &Value::Null)["instanceActions"][0].clone();
         eventually(last_action, |action| action["action"] == "evacuate" && action["message"] == "Error");
     }
 
+    // Without a scheduler, another order would only leave another record behind.
+    eventually(|| waits_for_scheduler(cloud), |retries| *retries >= 2);
+    assert_eq!([&web, &by_hand].map(|server| migrations(cloud, server).len()), [1, 1]);
+
+    // This holds the retries back, so that an operator is quicker.
+    cloud.site.run("segment set north --evacuation off --yes");
     cloud.plane.order("start scheduler");
     eventually(|| cloud.site.attempt("status").1, |said| !said.contains("no nova-scheduler is up"));
     cloud.act(&cloud.admin, &by_hand, &json!({"evacuate": {"host": "host3"}}));
@@ -32,7 +47,17 @@ pub(crate) fn an_order_that_failed_in_the_conductor_is_repeated(cloud: &Cloud) {
     cloud.site.run("segment set north --evacuation on --yes");
     cloud.is_recovered(&web);
     cloud.says("event list", "recovery of host2 finished");
-    cloud.bring_back(&[2]);
+
+    // The host's boot cleans up one of each server's two records, and Nova keeps the host down for the other.
+    cloud.site.host(2).power_on().unwrap();
+    cloud.says("status", "host2 is back, and still down in Nova");
+    cloud.site.run("host maintenance off host2 --reason repaired");
+    let is_completed = |record: &Value| record["status"] == "completed";
+    eventually(|| migrations(cloud, &web), |records| records.iter().any(is_completed));
+    cloud.says("status", "Restart nova-compute on host2");
+    let service = "/run/compute-host/nova-compute";
+    cloud.site.sh(2, &format!("kill -KILL -$(cat {service}.pid); setsid --fork sh {service}"));
+    cloud.is_in_service();
     cloud.is_green();
     assert_eq!([&web, &by_hand].map(|server| (cloud.qemus(server).len(), cloud.boots(server))), [(1, 2); 2]);
     [web, by_hand].iter().for_each(|server| cloud.delete(server));

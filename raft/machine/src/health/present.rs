@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::summary::{Paragraph, down_line, paragraphs, recovered_lines};
 use super::{Finding, GuestState, Inputs, Operation as Op, Subject, Urgency, hosts};
 use crate::protection::Code;
+use crate::protection::cloud::ServerException;
 use crate::{Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, Presence, RecoveryStage, State};
 
 /// A start that takes longer needs a person. The longest ordinary wait is 90 s, for a dead host's lock on NFS.
@@ -37,7 +38,7 @@ const HOST_UNKNOWN: [Code; 6] =
 pub struct Present {
     /// The number of guests that run.
     pub running: usize,
-    /// The number of those that somebody has stopped or paused.
+    /// The number of those that somebody has stopped or paused, or that Nova is busy with.
     pub stopped: usize,
     /// The names of those that have crashed, and that the cluster is not meant to restart.
     pub crashed: Vec<String>,
@@ -117,7 +118,8 @@ pub(super) fn present(
         builder.add_guest(guest.id, &guest.name, &guest.owner, !has_ended && !is_paused);
     }
     for (id, (host, name)) in servers(state, inputs) {
-        builder.add_guest(id, &name, host, true);
+        let is_set_aside = inputs.observations.cloud.exceptions.get(&id) == Some(&ServerException::SetAside);
+        builder.add_guest(id, &name, host, !is_set_aside);
     }
 
     let Builder { mut present, of_hosts, .. } = builder;
@@ -134,7 +136,10 @@ pub(super) fn present(
 fn servers<'a>(state: &'a State, inputs: &'a Inputs) -> BTreeMap<InstanceId, (&'a HostId, String)> {
     let mut servers = BTreeMap::new();
     for incident in state.open_incidents() {
-        servers.extend(incident.down_guests().map(|(id, guest)| (*id, (&incident.host, guest.name.clone()))));
+        for (id, guest) in incident.down_guests() {
+            let name = inputs.observations.cloud.names.get(id).unwrap_or(&guest.name);
+            servers.insert(*id, (&incident.host, name.clone()));
+        }
     }
     servers.extend(state.down_servers().map(|(host, id, server)| (id, (&host.id, server.printable_name(id)))));
     for (host, listed) in &inputs.observations.servers {
@@ -264,6 +269,14 @@ impl<'a> Builder<'a> {
             Some(finding) if is_overdue || !is_at_work || finding.code == Code::RunsTwice => {
                 (finding.clone(), Party::Person)
             }
+            None if guest.is_none() && waits_for_nova(self.state, host) => {
+                let text = format!("{name} waits for Nova, which does not list the servers of {}", host.id);
+                let advice =
+                    "The cluster keeps asking. Repair Nova's API, Keystone or their database; {} has the last answer.";
+                let finding = Finding::new(Code::Down, subject, text).plural("servers wait for Nova to answer");
+                let party = if is_overdue { Party::Person } else { Party::Cluster };
+                (finding.advise(advice, [Op::ExplainHost.plain().on(host)]), party)
+            }
             None if is_overdue => {
                 let finding = Finding::new(Code::Down, subject, format!("{name} has not been started again"));
                 (finding.advise("{} says why.", [Op::ExplainHost.plain().on(host)]), Party::Person)
@@ -274,6 +287,11 @@ impl<'a> Builder<'a> {
             }
         }
     }
+}
+
+/// Returns whether Nova has failed to list the servers of a fenced host, so that no evacuation has begun.
+fn waits_for_nova(state: &State, host: &Host) -> bool {
+    state.evacuations().any(|row| row.host == host.id && row.planned_at.is_none() && row.trouble.is_some())
 }
 
 fn is_being_started(state: &State, guest: &Instance) -> bool {

@@ -1,9 +1,9 @@
-//! Findings about Nova's servers that should run, and that their hosts' agents do not list (L4).
+//! Findings where Nova and the agents differ: servers that do not run, and hosts that are back but down in Nova (L4).
 
-use super::{Finding, Findings, Subject, UNKNOWN_GRACE};
-use crate::Millis;
-use crate::protection::cloud::ServerException;
+use super::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
+use crate::protection::cloud::{ComputeStatus, ServerException};
 use crate::protection::{Code, Observations};
+use crate::{Downtime, Millis, Outcome, ServiceState, State};
 
 /// A server may have no process for this long while Nova reboots, suspends, shelves or snapshots it.
 const TASK_GRACE: Millis = Millis(900_000);
@@ -20,10 +20,37 @@ pub(super) fn check(observations: &Observations, findings: &mut Findings) {
                 continue;
             };
             let text = format!("{} does not run on {host}, although Nova has it as active there", server.name);
-            let finding = Finding::new(Code::Down, Subject::guest(server.id, &server.name), text)
-                .advise("'openstack server reboot --hard {id}' starts it.", []);
+            let advice = "That is normal for a moment while its owner stops or changes it. If it lasts, \
+                          'openstack server reboot --hard {id}' starts it.";
+            let finding = Finding::new(Code::Down, Subject::guest(server.id, &server.name), text).advise(advice, []);
             // After a stop, the agent is quicker than the copy of Nova's list.
             findings.add(finding.after(if *has_task { TASK_GRACE } else { UNKNOWN_GRACE }));
         }
+    }
+}
+
+/// These are notes. If a server depends on such a host, its forecast raises the alarm.
+pub(super) fn check_returns(state: &State, observations: &Observations, findings: &mut Findings) {
+    let Some(services) = &observations.cloud.answers.services else { return };
+    for host in state.hosts() {
+        if host.up_boot().is_none() || *host.service.downtime == Downtime::None {
+            continue;
+        }
+        // An operator may have brought it back in Nova itself.
+        if services.computes.get(&host.compute_id()).is_none_or(|service| service.status != ComputeStatus::Down) {
+            continue;
+        }
+        let finding = Finding::note(Code::DownInNova, host, format!("{} is back, and still down in Nova", host.id));
+        let trouble = host.service.errand.as_ref().and_then(|errand| errand.trouble.as_ref());
+        findings.add(match trouble {
+            Some(Outcome::Observed(ServiceState::NotRestarted)) => finding.advise(
+                "Restart nova-compute on {name}. Each start cleans up after only one attempt to evacuate a server.",
+                [],
+            ),
+            _ if host.service.returns => {
+                finding.advise("{} says what its return waits for.", [Op::ExplainHost.plain()])
+            }
+            _ => finding.advise("Once it is repaired, run {}.", [Op::EndMaintenance.with("--reason repaired")]),
+        });
     }
 }

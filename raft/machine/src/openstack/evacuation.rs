@@ -237,7 +237,9 @@ impl fmt::Display for Stay {
                 f.pad("its owner no longer gives up its disk on the dead host; it is tried again")
             }
             Self::Refused(refusal) => write!(f, "Nova refuses to move it, {}; it is tried again", refusal.of_nova()),
-            Self::Unclear => f.pad("it was on its way to another host and may run there; look before you evacuate it"),
+            Self::Unclear => {
+                f.pad("Nova may have started it on another host, or may still do so; look before you evacuate it")
+            }
             Self::NoAnswer => f.pad("Nova does not take the call, and does not say why; it is tried again"),
             Self::OrderFailed => f.pad("Nova failed before it chose a host, as without a scheduler; it is tried again"),
             Self::OptedOut => f.pad("its metadata says quorumfence:policy=ignore"),

@@ -97,8 +97,10 @@ impl UnlikeHosts {
         for host in hosts {
             let name = host.compute_id();
             let zone = zone_of(aggregates, &name);
-            // Nova lets a host into a zone's aggregate only while it is in no other zone.
-            let will_join_zone = joins && zone.is_none();
+            let listed = host.agent.as_ref().and_then(|agent| agent.servers());
+            let runs_servers = listed.is_some_and(|listed| !listed.running.is_empty());
+            // Nova lets a host into a zone's aggregate only while it is in no other zone, and has no server.
+            let will_join_zone = joins && zone.is_none() && !runs_servers;
             let is_missing = |group: &Aggregate| group.hosts.contains(&dead_name) && !group.hosts.contains(&name);
             if zone != wanted_zone && !will_join_zone {
                 unlike.other_zone.insert(host.id.clone());

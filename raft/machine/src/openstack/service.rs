@@ -162,7 +162,7 @@ impl fmt::Display for ServiceState {
             Self::Enabled => "is enabled",
             Self::Disabled => "is disabled",
             Self::DisabledByOthers => "was disabled by somebody else, who has to enable it",
-            Self::NotRestarted => "has not removed what was evacuated; it does when nova-compute starts",
+            Self::NotRestarted => "has not cleaned up after every evacuation; restart nova-compute",
             Self::Silent => "does not report to Nova; start nova-compute",
             Self::ForcedDown => "is forced down; 'openstack compute service set --up' ends that",
         })

@@ -17,6 +17,8 @@ pub struct CloudObservation {
     pub member_hosts: BTreeMap<InstanceId, HostId>,
     /// The protected servers about which more has to be said than Nova's list says.
     pub exceptions: BTreeMap<InstanceId, ServerException>,
+    /// The names of the servers on hosts that have failed. The log learns them only when Nova lists those servers.
+    pub names: BTreeMap<InstanceId, String>,
 }
 
 /// The answers of Nova, Placement and Neutron.

@@ -219,6 +219,8 @@ codes! {
         "It is not powered off during the stop grace of its segment.";
     Quarantined = "quarantined", Host, "",
         "It may fail again, and is not powered on automatically.";
+    DownInNova = "down_in_nova", Host, "hosts are back, and still down in Nova",
+        "Nova places no server on it, also in an evacuation.";
     Relocation = "relocation", Host, "",
         "Guests are being moved, or were left behind.";
     WatchdogStillArmed = "watchdog_still_armed", Host, "hosts have not confirmed that their watchdog is disarmed",

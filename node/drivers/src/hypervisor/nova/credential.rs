@@ -13,7 +13,7 @@ use crate::secret::Secret;
 pub use self::CredentialError as NotMade;
 
 /// Every request that a controller sends to Nova, relative to its catalog URL. `*` matches one path segment.
-const RULES: [(&str, &str); 16] = [
+const RULES: [(&str, &str); 17] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
@@ -21,6 +21,8 @@ const RULES: [(&str, &str); 16] = [
     ("GET", "/servers/*/os-instance-actions"),
     ("GET", "/servers/*/os-instance-actions/*"),
     ("GET", "/servers/*/os-volume_attachments"),
+    // Cinder asks this with our token, before it lets us remove an attachment.
+    ("GET", "/servers/*/os-volume_attachments/*"),
     ("POST", "/servers/*/action"),
     ("GET", "/os-migrations"),
     ("GET", "/os-server-groups"),
@@ -31,6 +33,13 @@ const RULES: [(&str, &str); 16] = [
     ("GET", "/os-volumes/*"),
     ("GET", "/os-networks/*"),
 ];
+
+/// The requests to Neutron, below its version.
+const NEUTRON_RULES: [(&str, &str); 4] =
+    [("GET", "agents"), ("GET", "ports"), ("GET", "ports/*/bindings"), ("DELETE", "ports/*/bindings/*")];
+
+/// Neutron's default policy lets only this role remove a port binding. A credential can have it only if its user has.
+const SERVICE_ROLE: &str = "service";
 
 /// Only this role may list and evacuate the servers of all projects.
 const ROLE: &str = "admin";
@@ -58,7 +67,7 @@ pub(super) struct CredentialRequest<'a> {
 struct Description<'a> {
     name: &'a str,
     description: &'static str,
-    roles: [Role; 1],
+    roles: Vec<Role>,
     access_rules: Vec<Rule>,
 }
 
@@ -97,8 +106,10 @@ impl Nova {
         let mut access_rules = Vec::from(RULES.map(rule));
         if let Some(cinder) = self.endpoint_among(&CINDER_TYPES).await.and_then(|url| url.parse::<Uri>().ok()) {
             // Cinder looks for a rule under the type that its own configuration names.
-            let path = format!("{}/volumes/*", cinder.path().trim_end_matches('/'));
-            access_rules.extend(CINDER_TYPES.map(|service| Rule { service, method: "GET", path: path.clone() }));
+            for (method, resource) in [("GET", "volumes"), ("DELETE", "attachments")] {
+                let path = format!("{}/{resource}/*", cinder.path().trim_end_matches('/'));
+                access_rules.extend(CINDER_TYPES.map(|service| Rule { service, method, path: path.clone() }));
+            }
         }
         if let Some(placement) = self.endpoint_among(&[PLACEMENT]).await.and_then(|url| url.parse::<Uri>().ok()) {
             for resource in ["allocation_candidates", "resource_providers"] {
@@ -106,14 +117,20 @@ impl Nova {
                 access_rules.push(Rule { service: PLACEMENT, method: "GET", path });
             }
         }
-        if let Some(agents) = self.agents_url().await.ok().and_then(|url| url.parse::<Uri>().ok()) {
-            access_rules.push(Rule { service: NEUTRON, method: "GET", path: agents.path().into() });
+        if let Some(neutron) = self.neutron_url("").await.ok().and_then(|url| url.parse::<Uri>().ok()) {
+            for (method, resource) in NEUTRON_RULES {
+                access_rules.push(Rule { service: NEUTRON, method, path: format!("{}{resource}", neutron.path()) });
+            }
+        }
+        let mut roles = vec![Role { name: ROLE }];
+        if self.session.own().await?.roles.iter().any(|role| role.name == SERVICE_ROLE) {
+            roles.push(Role { name: SERVICE_ROLE });
         }
         let wanted = CredentialRequest {
             application_credential: Description {
                 name,
                 description: "Quorumfence controllers: recovery from dead hosts",
-                roles: [Role { name: ROLE }],
+                roles,
                 access_rules,
             },
         };

@@ -238,7 +238,7 @@ impl Obstacles {
 }
 
 impl Nova {
-    async fn cinder(&self) -> Result<String, Error> {
+    pub(super) async fn cinder(&self) -> Result<String, Error> {
         self.endpoint_among(&CINDER_TYPES).await.ok_or(Error::NoService(CINDER_TYPES[0]))
     }
 }

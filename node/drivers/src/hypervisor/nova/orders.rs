@@ -21,7 +21,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::Nova;
-use super::messages::{Migration, Server};
+use super::messages::{Migration, OneServer, Server};
 use super::questions::host_id;
 use super::restart::Actions;
 use super::session::Error;
@@ -149,6 +149,11 @@ impl Nova {
         let mut orders = Vec::new();
         for action in actions.rows.iter().filter(|action| action.kind == "evacuate").take(open.len()) {
             orders.push(order_of(&self.events_of(&server.id, &action.request_id).await?));
+        }
+        // The conductor may have given up since the server was read, and only the server shows that it found no host.
+        if orders.first() == Some(&Order::FailedInConductor) {
+            let OneServer { server } = self.session.get(&format!("/servers/{}", server.id)).await?;
+            return Ok(judge(&orders, newest, &server));
         }
         Ok(judge(&orders, newest, server))
     }

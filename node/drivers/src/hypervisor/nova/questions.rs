@@ -170,14 +170,14 @@ impl Nova {
         Ok(all)
     }
 
-    /// Returns the URL of Neutron's list of agents.
-    pub(super) async fn agents_url(&self) -> Result<String, Error> {
+    /// Returns the URL of one of Neutron's resources.
+    pub(super) async fn neutron_url(&self, resource: &str) -> Result<String, Error> {
         let endpoint = self.session.endpoint_of(NEUTRON).await?;
-        Ok(format!("{}/v2.0/agents", endpoint.trim_end_matches('/').trim_end_matches("/v2.0")))
+        Ok(format!("{}/v2.0/{resource}", endpoint.trim_end_matches('/').trim_end_matches("/v2.0")))
     }
 
     pub(super) async fn ask_port_binding(&self) -> Result<PortBinding, Error> {
-        let url = format!("{}?fields=host&fields=agent_type&fields=alive", self.agents_url().await?);
+        let url = format!("{}?fields=host&fields=agent_type&fields=alive", self.neutron_url("agents").await?);
         let Agents { mut agents } = match self.session.read(&url, None).await {
             // Some network backends do not have this part of the API.
             Err(error) if error.has_status(StatusCode::NOT_FOUND) => return Ok(PortBinding::WithoutAgents),

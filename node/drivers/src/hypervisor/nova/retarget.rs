@@ -1,4 +1,4 @@
-//! Chooses the target for an evacuation that has failed on another.
+//! Prepares the retry of an evacuation, and chooses its target if it has failed on another.
 //!
 //! Left alone, the scheduler would choose the same host again. Nova has no way to exclude a host, so the call names
 //! another one, which the scheduler then checks with all its filters. If it turns that one down, the next call names the
@@ -18,6 +18,7 @@ use super::questions::{compute_status, host_id};
 use super::reading::attempts_to_leave;
 use super::session::Error;
 use super::{Nova, names, needs};
+use crate::order::SendDeadline;
 
 /// Hosts that are named before the scheduler chooses again.
 const NAMED_MAX: usize = 8;
@@ -35,10 +36,24 @@ struct ResourceProvider {
     name: String,
 }
 
+/// Whether an order is to be sent now.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Retry {
+    Now,
+    Later,
+}
+
+/// Returns the live migration that was taking a server away from a host, unless it has succeeded.
+fn unfinished_live_migration<'a>(source: &HostId, migrations: &'a [Migration]) -> Option<&'a Migration> {
+    let last = migrations.iter().filter(|row| row.kind != "evacuation").max_by_key(|row| (&row.created_at, row.id))?;
+    if last.kind == "live-migration" && last.leaves(source) && last.status != "completed" { Some(last) } else { None }
+}
+
 /// The earlier evacuations of a server from its dead host.
 #[derive(Debug, PartialEq, Eq)]
 struct History {
-    /// The targets on which one has failed.
+    /// The targets on which one has failed, and that of an unfinished live migration. Neutron may have kept an inactive
+    /// binding for that host, and then fails to bind the server's port there.
     broken: BTreeSet<HostId>,
     /// How often the scheduler has found no host since the last such failure.
     refusals: usize,
@@ -47,7 +62,8 @@ struct History {
 impl History {
     fn of(source: &HostId, migrations: &[Migration]) -> Self {
         let newest_first = attempts_to_leave(source, migrations);
-        let failed = newest_first.iter().filter(|attempt| attempt.status == "failed");
+        let failed = newest_first.iter().copied().filter(|attempt| attempt.status == "failed");
+        let failed = failed.chain(unfinished_live_migration(source, migrations));
         let since_failure = newest_first.iter().take_while(|attempt| attempt.status != "failed");
         Self {
             broken: failed.filter_map(|attempt| host_id(attempt.dest_compute.as_deref()?)).collect(),
@@ -57,6 +73,46 @@ impl History {
 }
 
 impl Nova {
+    /// Removes what would make another order fail, or finds that it is too early for one.
+    pub(super) async fn prepare_retry(
+        &self,
+        work: &EvacuateWork,
+        send_deadline: &SendDeadline,
+    ) -> Result<Retry, Error> {
+        let migrations = self.migrations_of(&work.instance.to_string()).await?;
+        // An order that fails in the conductor leaves its record `accepted`. The old host clears one such record at each
+        // start of nova-compute, and destroys the server then if it has it. So there should be few.
+        if let Some(last) = attempts_to_leave(&work.host, &migrations).first()
+            && last.status == "accepted"
+            && !self.ask_services().await?.missing.is_empty()
+        {
+            tracing::info!(host = %work.host, instance = %work.instance, "waiting for Nova's scheduler and conductor");
+            return Ok(Retry::Later);
+        }
+        let Some(live_migration) = unfinished_live_migration(&work.host, &migrations) else { return Ok(Retry::Now) };
+        let Some(target) = &live_migration.dest_compute else { return Ok(Retry::Now) };
+        let (attachments, bindings) = join(
+            self.remove_orphaned_attachments(work, send_deadline),
+            self.remove_inactive_bindings(work, target, send_deadline),
+        )
+        .await;
+        let mut retry = Retry::Now;
+        for removal in [attachments, bindings] {
+            match removal {
+                // That has used up much of this intent's time.
+                Ok(true) => retry = Retry::Later,
+                Ok(false) => {}
+                // The evacuation may work all the same.
+                Err(error) => tracing::warn!(
+                    instance = %work.instance,
+                    error = error.with_causes(),
+                    "cannot clean up after its live migration to {target}; see 'When an evacuation fails' in the manual"
+                ),
+            }
+        }
+        Ok(retry)
+    }
+
     /// Returns the host to name, as Nova writes it; `None` leaves the choice to the scheduler.
     pub(super) async fn other_target(&self, work: &EvacuateWork) -> Result<Option<String>, Error> {
         let history = History::of(&work.host, &self.migrations_of(&work.instance.to_string()).await?);
@@ -112,5 +168,15 @@ mod tests {
         ];
         let expected = History { broken: ["cmp-3".parse().unwrap()].into(), refusals: 1 };
         assert_eq!(History::of(&"cmp-1".parse().unwrap(), &records), expected);
+    }
+
+    #[test]
+    fn the_target_of_a_live_migration_is_avoided_unless_it_was_reached() {
+        let avoided = |status| {
+            let live =
+                Migration { kind: "live-migration".into(), dest_compute: Some("b".into()), ..migration(1, status) };
+            History::of(&"cmp-1".parse().unwrap(), &[live, migration(2, "error")]).broken.len()
+        };
+        assert_eq!(["preparing", "running", "completed"].map(avoided), [1, 1, 0]);
     }
 }

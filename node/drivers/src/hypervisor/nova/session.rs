@@ -297,6 +297,24 @@ impl Session {
         parse(url, answer.await?.body())
     }
 
+    /// Deletes something at another service than Nova, before the send deadline.
+    pub(super) async fn delete(
+        &self,
+        url: &str,
+        version: Option<&'static str>,
+        send_deadline: &SendDeadline,
+    ) -> Result<(), Error> {
+        let answer = self.send_authenticated(Recipient::Keystone, |authenticated| {
+            let mut request = Request::delete(url).header("X-Auth-Token", &authenticated.token);
+            request = request.extension(send_deadline.clone());
+            if let Some(version) = version {
+                request = request.header("OpenStack-API-Version", version);
+            }
+            request.body(Full::default()).map_err(|_| Error::Unreachable(url.into(), crate::http::Error::Address))
+        });
+        answer.await.map(drop)
+    }
+
     /// A request with a rejected token had no effect, so it is retried once with a new token.
     async fn send_authenticated(
         &self,

@@ -12,6 +12,7 @@ mod capacity;
 mod consent;
 mod endpoints;
 mod inventory;
+mod retries;
 mod sharing;
 mod troubles;
 
@@ -19,7 +20,7 @@ fn host(name: &str) -> HostId {
     name.parse().expect("a name")
 }
 
-fn work() -> EvacuateWork {
+pub(super) fn work() -> EvacuateWork {
     EvacuateWork {
         token: Token(LogIndex(41)),
         instance: ID.parse().expect("a UUID"),

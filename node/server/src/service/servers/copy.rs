@@ -7,8 +7,7 @@ use futures_util::future::join;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::hypervisor::nova::capacity::Answers;
 use quorumfence_drivers::hypervisor::nova::inventory::{Inventory, Lister, RulesByHost, ServerDetails};
-use quorumfence_machine::{Millis, Rules, State};
-use quorumfence_node_client::view::age;
+use quorumfence_machine::{Millis, Rules, State, span};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_raft::Clock;
 use tokio::time::sleep;
@@ -69,7 +68,7 @@ impl ServerCopy {
         let why = if self.failures == 0 { "Nova has not answered yet" } else { &self.failure };
         let stale = match self.read_at.map(|read_at| now - read_at) {
             Some(old) if old <= CURRENT_FOR => None,
-            Some(old) => Some(format!("it is {} old: {why}", age(Some(old.0)))),
+            Some(old) => Some(format!("it is {} old: {why}", span(old))),
             None => Some(format!("it has never been read: {why}")),
         };
         Listing {

@@ -27,7 +27,7 @@ impl AgentReport {
 }
 
 impl AgentFacts {
-    pub(in crate::state) fn servers(&self) -> Option<&ServerList> {
+    pub(crate) fn servers(&self) -> Option<&ServerList> {
         self.details.as_ref()?.servers.as_ref()
     }
 }

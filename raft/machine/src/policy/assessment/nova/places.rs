@@ -65,13 +65,7 @@ impl<'a> Placer<'a> {
     /// Returns the place of each server that Nova would be asked to move from `dead`, once all of `lost` are fenced.
     pub(super) fn places(&self, segment: &Segment, dead: &Host, lost: &[&Host]) -> BTreeMap<InstanceId, Place> {
         let Some(own) = self.cloud.evacuees.get(&dead.id) else { return BTreeMap::new() };
-        let unlike = match &self.cloud.answers.aggregates {
-            Some(aggregates) => {
-                let joins = segment.rules.add_reserved_host_to_aggregate;
-                UnlikeHosts::among(self.reserved.iter().copied(), dead, aggregates, joins)
-            }
-            None => UnlikeHosts::default(),
-        };
+        let unlike = self.unlike_hosts(segment, dead);
         let loss = Loss { dead, segment, lost: lost.iter().map(|host| &host.id).collect(), unlike };
 
         let movers = self.movers(lost);
@@ -89,6 +83,17 @@ impl<'a> Placer<'a> {
             places.insert(mover.id, self.place(&loss, mover, choices, &rivals));
         }
         places
+    }
+
+    fn unlike_hosts(&self, segment: &Segment, dead: &Host) -> UnlikeHosts {
+        let Some(aggregates) = &self.cloud.answers.aggregates else { return UnlikeHosts::default() };
+        let reserved = self.reserved.iter().copied();
+        let joins = segment.rules.add_reserved_host_to_aggregate;
+        let mut unlike = UnlikeHosts::among(reserved.clone(), dead, aggregates, joins);
+        // A stopped server keeps a host out of a zone too, and no agent lists it.
+        let occupied = reserved.filter(|host| self.cloud.evacuees.contains_key(&host.id));
+        unlike.other_zone.extend(UnlikeHosts::among(occupied, dead, aggregates, false).other_zone);
+        unlike
     }
 
     fn movers(&self, lost: &[&Host]) -> Vec<Mover<'a>> {

@@ -153,6 +153,22 @@ fn a_reserved_host_counts_only_for_a_method_that_uses_it_and_in_its_zone() {
 }
 
 #[test]
+fn a_reserved_host_joins_a_zone_only_while_it_has_no_server() {
+    let mut site = cloud();
+    let needs = site.add_server(40, 64).clone();
+    site.compute(2).status = ComputeStatus::Down;
+    site.fleet.rig.ok(Change::HostService { host: host(3), step: ServiceStep::Reserve });
+    let rules = Some(crate::Rules { add_reserved_host_to_aggregate: true, ..Default::default() });
+    let method = Some(RecoveryMethod::AutoPriority);
+    site.fleet.rig.ok(Change::SegmentRecovery { segment: "cloud".parse().unwrap(), method, rules });
+    site.seen.cloud.answers.aggregates =
+        Some(vec![Aggregate { zone: Some("west".into()), hosts: [host(1)].into() }].into());
+    assert_eq!(site.server_outlooks(), ["ok"]);
+    site.seen.cloud.evacuees.insert(host(3), [(instance(41), needs)].into());
+    assert!(site.obstacle().ends_with("host3 is in another availability zone"));
+}
+
+#[test]
 fn a_host_that_cannot_bind_ports_stops_only_a_server_whose_retry_cannot_name_another() {
     let mut site = cloud();
     site.add_server(40, 64);

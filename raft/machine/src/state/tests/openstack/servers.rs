@@ -227,3 +227,16 @@ fn a_drained_host_is_disabled_in_nova_for_as_long_as_its_maintenance_lasts() {
     rig.ok(Change::HostMaintenance { host: host(1), reason: None });
     assert_eq!(duty(&rig), Some(DesiredService::Works));
 }
+
+#[test]
+fn servers_that_wait_for_nova_have_their_names_and_the_cause() {
+    use crate::health::{History, Inputs, health};
+
+    let mut rig = site();
+    let token = rig.fence(1);
+    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(crate::Doubt::Timeout), settled: None });
+    let mut inputs = Inputs::default();
+    inputs.observations.cloud.names.insert(instance(1), "web".into());
+    let present = health(&rig.state, &inputs, &Default::default(), &History::default()).present;
+    assert_eq!(present.outages[0].reason.text, "web waits for Nova, which does not list the servers of host1");
+}
