@@ -92,3 +92,30 @@ impl<'a> Steps<'a> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::incident::IncidentCause;
+    use quorumfence_machine::{Actor, ClusterTime, LogIndex};
+    use quorumfence_node_core::sample::{boot, host};
+
+    use super::*;
+
+    #[test]
+    fn a_host_that_is_back_sends_no_all_clear_while_its_guests_are_down() {
+        let admitted = EventRecord {
+            sequence: 2,
+            at: LogIndex(2),
+            wall: WallMillis(5000),
+            clock: ClusterTime(5000),
+            by: Actor::Operator("ada".into()),
+            event: Event::HostAdmitted { host: host("a"), boot: boot(2) },
+            instance_name: Default::default(),
+        };
+        let is_held_back = |ended| {
+            let incident = Incident { ended, ..Incident::new(1, host("a"), IncidentCause::Reboot, WallMillis(0)) };
+            Steps([("a".into(), vec![&incident])].into()).contains(&admitted)
+        };
+        assert_eq!([None, Some(WallMillis(4000))].map(is_held_back), [true, false]);
+    }
+}

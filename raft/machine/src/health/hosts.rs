@@ -161,6 +161,10 @@ fn advise_on_silence(state: &State, host: &Host, finding: Finding, cache: &mut L
     } else if host.life.cancelled {
         finding
             .advise("An operator cancelled its fence, so its guests are not recovered. If it is dead, run {}.", [fence])
+    } else if is_disarmed && cache.has_too_few_healthy(state, host) {
+        let advice = "The cluster is disarmed, and too few hosts of its segment are left for it to fence one. Look for a \
+                      common cause, such as a switch. If it is dead, run {} and then {}.";
+        finding.advise(advice, [Op::Arm.with("--reason outage"), fence])
     } else if is_disarmed && finding.code == Code::Off {
         let advice =
             "The cluster is disarmed, so it recovers nothing. Run {} to have its guests recovered, or power it on.";

@@ -53,11 +53,19 @@ impl LimitCache {
         Self { clock, segments: BTreeMap::new() }
     }
 
+    /// Returns whether too few hosts of a host's segment are healthy for a fence, whatever else holds it back.
+    pub(crate) fn has_too_few_healthy(&mut self, state: &State, host: &Host) -> bool {
+        self.limits_of(state, host).is_some_and(|limits| limits.minimum_healthy.is_some())
+    }
+
+    fn limits_of(&mut self, state: &State, host: &Host) -> Option<&SegmentLimits> {
+        let segment = host.segment()?;
+        Some(self.segments.entry(segment.clone()).or_insert_with(|| SegmentLimits::of(state, segment, self.clock)))
+    }
+
     /// Returns the first limit that holds back a fence with this access to a lost host's devices.
     fn limit_reached(&mut self, state: &State, host: &Host, access: Access) -> Option<Reason> {
-        let segment = host.segment()?;
-        let limits =
-            self.segments.entry(segment.clone()).or_insert_with(|| SegmentLimits::of(state, segment, self.clock));
+        let limits = self.limits_of(state, host)?;
         // A fence that only confirms Off sends no order, so the limits on power-offs do not apply.
         if access == Access::Read {
             return limits.minimum_healthy.clone();

@@ -46,7 +46,7 @@ impl Health {
             (0, _) => return "No guest runs".into(),
             (1, 0) => "The only guest runs".into(),
             (_, 0) => format!("All {running} guests run"),
-            (_, stopped) => format!("No guest is down ({running} running, {stopped} stopped)"),
+            (_, stopped) => format!("No guest is down ({running} running, {stopped} stopped or busy)"),
         };
         if recovered == 0 {
             format!("{first}, but none would be recovered")
@@ -109,14 +109,18 @@ pub fn paragraphs(outages: &[&Outage]) -> Vec<Paragraph> {
         }
     }
     let mut all = Vec::new();
+    let mut told = BTreeSet::new();
     for group in groups {
         let is_split = group.len() <= EXPLAINED_MAX && group[0].waits_for != Party::Cluster;
-        all.extend(group.chunks(if is_split { 1 } else { group.len() }).map(paragraph));
+        for alike in group.chunks(if is_split { 1 } else { group.len() }) {
+            all.push(paragraph(alike, &mut told));
+        }
     }
     all
 }
 
-fn paragraph(alike: &[&Outage]) -> Paragraph {
+/// `told` holds the consequences that earlier paragraphs have named.
+fn paragraph<'a>(alike: &[&'a Outage], told: &mut BTreeSet<&'a str>) -> Paragraph {
     let Outage { reason, waits_for, incident, host, .. } = alike[0];
     let mut why =
         if reason.code == Code::Fenced { format!("{host} is fenced and out of service") } else { reason.text.clone() };
@@ -128,10 +132,15 @@ fn paragraph(alike: &[&Outage]) -> Paragraph {
         let names = Vec::from_iter(alike.iter().map(|outage| outage.reason.subject.name()));
         why = format!("{} {}: {}", alike.len(), reason.plural, named(&names));
     }
+    let mut news = Vec::new();
+    for consequence in alike.iter().flat_map(|outage| &outage.consequences) {
+        if told.insert(consequence) {
+            news.push(consequence.as_str());
+        }
+    }
     // In the reverse of the alphabet, the missing controllers come before "another failure".
-    let all = BTreeSet::from_iter(alike.iter().flat_map(|outage| outage.consequences.iter().map(String::as_str)));
-    let all = Vec::from_iter(all.into_iter().rev()).join("; ");
-    let consequences = if all.is_empty() { all } else { format!("Meanwhile {all}.") };
+    news.sort_unstable_by(|one, other| other.cmp(one));
+    let consequences = if news.is_empty() { String::new() } else { format!("Meanwhile {}.", news.join("; ")) };
     Paragraph { why: one_line(&why) + ".", next_step, consequences, waits_for: *waits_for, incident: *incident }
 }
 

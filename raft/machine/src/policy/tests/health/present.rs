@@ -67,6 +67,56 @@ fn a_disarmed_cluster_says_to_arm_it() {
 }
 
 #[test]
+fn the_advice_to_arm_says_so_when_arming_alone_would_fence_nothing() {
+    let mut site = Site::new();
+    site.edit_segment(|segment| segment.minimum_healthy_percent = 100);
+    site.rig.ok(Change::Disarm { reason: "work".into() });
+    site.rig.lose(1);
+    let (_, text) = words(&mut site).1.remove(0);
+    let both = "run 'quorumfence arm --reason outage' and then 'quorumfence host fence host1 --reason dead'";
+    assert!(text.contains(both), "{text}");
+}
+
+#[test]
+fn a_host_that_is_back_and_still_down_in_nova_says_what_it_needs() {
+    use crate::protection::cloud::{ComputeService, ComputeStatus, NovaServices};
+    use crate::{Downtime, Errand, Outcome, ServiceState};
+
+    let advice = |status, trouble: Option<ServiceState>| {
+        let mut site = Site::new();
+        let computes = [(host(1), ComputeService { status, zone: "nova".into() })].into();
+        site.inputs.observations.cloud.answers.services = Some(NovaServices { missing: Vec::new(), computes }.into());
+        site.edit_host(1, |row| {
+            *row.service.downtime = Downtime::Failed;
+            row.service.errand = Some(Errand { trouble: trouble.map(Outcome::Observed), ..Errand::default() });
+        });
+        Vec::from_iter(site.found(Code::DownInNova).iter().map(|finding| finding.advice.to_string())).concat()
+    };
+    assert_eq!(
+        advice(ComputeStatus::Down, None),
+        "Once it is repaired, run 'quorumfence host maintenance off host1 --reason repaired'."
+    );
+    assert!(
+        advice(ComputeStatus::Down, Some(ServiceState::NotRestarted)).starts_with("Restart nova-compute on host1.")
+    );
+    assert_eq!(advice(ComputeStatus::Enabled, None), "");
+}
+
+#[test]
+fn a_consequence_of_two_outages_is_told_once() {
+    let mut site = Site::new();
+    site.rig.ok(Change::Disarm { reason: "work".into() });
+    site.rig.lose(1);
+    site.rig.lose(2);
+    let mut outages = site.health().present.outages;
+    for outage in &mut outages {
+        outage.consequences = vec!["another failure would leave guests down".into()];
+    }
+    let told = Vec::from_iter(paragraphs(&Vec::from_iter(&outages)).into_iter().map(|one| one.consequences));
+    assert_eq!(told, ["Meanwhile another failure would leave guests down.", ""]);
+}
+
+#[test]
 fn a_host_in_maintenance_that_dies_with_its_guests_needs_a_person_at_once() {
     let mut site = Site::new();
     site.rig.ok(Change::HostMaintenance { host: host(1), reason: Some("disk".into()) });
