@@ -39,12 +39,12 @@ pub(crate) fn an_order_that_failed_in_the_conductor_is_repeated(cloud: &Cloud) {
     assert_eq!([&web, &by_hand].map(|server| migrations(cloud, server).len()), [1, 1]);
 
     // This holds the retries back, so that an operator is quicker.
-    cloud.site.run("segment set north --evacuation off --yes");
+    cloud.site.run("segment set north --evacuation off");
     cloud.plane.order("start scheduler");
     eventually(|| cloud.site.attempt("status").1, |said| !said.contains("no nova-scheduler is up"));
     cloud.act(&cloud.admin, &by_hand, &json!({"evacuate": {"host": "host3"}}));
     assert_eq!(cloud.is_recovered(&by_hand), 3);
-    cloud.site.run("segment set north --evacuation on --yes");
+    cloud.site.run("segment set north --evacuation on");
     cloud.is_recovered(&web);
     cloud.says("event list", "recovery of host2 finished");
 

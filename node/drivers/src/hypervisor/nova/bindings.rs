@@ -46,7 +46,7 @@ impl Nova {
             let Bindings { bindings } = self.session.read(&format!("{url}/{port}/bindings"), None).await?;
             if bindings.iter().any(|binding| binding.host == target && binding.status == "INACTIVE") {
                 self.session.delete(&format!("{url}/{port}/bindings/{target}"), None, send_deadline).await?;
-                tracing::info!(instance = %work.instance, port, target, "removed the port binding that a live migration had left");
+                tracing::info!(instance = %work.instance, port, to = target, "removed the port binding that a live migration had left");
                 has_removed = true;
             }
         }

@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use super::Nova;
 use super::dependencies::CINDER_TYPES;
 use super::questions::{NEUTRON, PLACEMENT};
-use super::session::Error;
+use super::session::{Error, SERVICE_ROLE};
 use crate::secret::Secret;
 
 #[doc(hidden)]
 pub use self::CredentialError as NotMade;
 
 /// Every request that a controller sends to Nova, relative to its catalog URL. `*` matches one path segment.
-const RULES: [(&str, &str); 17] = [
+const RULES: [(&str, &str); 16] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
@@ -21,8 +21,6 @@ const RULES: [(&str, &str); 17] = [
     ("GET", "/servers/*/os-instance-actions"),
     ("GET", "/servers/*/os-instance-actions/*"),
     ("GET", "/servers/*/os-volume_attachments"),
-    // Cinder asks this with our token, before it lets us remove an attachment.
-    ("GET", "/servers/*/os-volume_attachments/*"),
     ("POST", "/servers/*/action"),
     ("GET", "/os-migrations"),
     ("GET", "/os-server-groups"),
@@ -37,9 +35,6 @@ const RULES: [(&str, &str); 17] = [
 /// The requests to Neutron, below its version.
 const NEUTRON_RULES: [(&str, &str); 4] =
     [("GET", "agents"), ("GET", "ports"), ("GET", "ports/*/bindings"), ("DELETE", "ports/*/bindings/*")];
-
-/// Neutron's default policy lets only this role remove a port binding. A credential can have it only if its user has.
-const SERVICE_ROLE: &str = "service";
 
 /// Only this role may list and evacuate the servers of all projects.
 const ROLE: &str = "admin";
@@ -123,7 +118,7 @@ impl Nova {
             }
         }
         let mut roles = vec![Role { name: ROLE }];
-        if self.session.own().await?.roles.iter().any(|role| role.name == SERVICE_ROLE) {
+        if self.session.has_service_role().await? {
             roles.push(Role { name: SERVICE_ROLE });
         }
         let wanted = CredentialRequest {

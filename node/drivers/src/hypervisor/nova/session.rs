@@ -144,6 +144,9 @@ fn request_id(token: Token) -> HeaderValue {
     text.try_into().expect("letters and digits are a header")
 }
 
+/// Cinder and Neutron let only this role clean up after a live migration.
+pub(super) const SERVICE_ROLE: &str = "service";
+
 impl Session {
     pub(super) fn new(source: Source) -> Self {
         Self { source, login_state: Mutex::default(), meter: Meter::default(), is_background: false }
@@ -297,15 +300,26 @@ impl Session {
         parse(url, answer.await?.body())
     }
 
+    pub(super) async fn has_service_role(&self) -> Result<bool, Error> {
+        Ok(self.own().await?.roles.iter().any(|role| role.name == SERVICE_ROLE))
+    }
+
     /// Deletes something at another service than Nova, before the send deadline.
+    ///
+    /// A login with the role `service` asks as a service. For a mere user, Cinder would trade the token for another one
+    /// to ask Nova, and Keystone refuses that for an application credential.
     pub(super) async fn delete(
         &self,
         url: &str,
         version: Option<&'static str>,
         send_deadline: &SendDeadline,
     ) -> Result<(), Error> {
+        let is_service = self.has_service_role().await?;
         let answer = self.send_authenticated(Recipient::Keystone, |authenticated| {
             let mut request = Request::delete(url).header("X-Auth-Token", &authenticated.token);
+            if is_service {
+                request = request.header("X-Service-Token", &authenticated.token);
+            }
             request = request.extension(send_deadline.clone());
             if let Some(version) = version {
                 request = request.header("OpenStack-API-Version", version);
