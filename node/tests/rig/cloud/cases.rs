@@ -87,6 +87,7 @@ fn doctor_claims_only_what_it_has_tested(cloud: &Cloud) {
     let (code, said) = cloud.doctor();
     assert_eq!(code, 0, "{said}");
     has(&said, "evacuate a server ok have Nova use its token at Cinder ok have Nova use its token at Neutron ok");
+    has(&said, "remove an attachment that a live migration has left ok");
     has(&said, "enc host1 it has an encrypted volume");
     cloud.admin.nova("DELETE", &format!("/servers/{tpm}"), &Value::Null);
 

@@ -7,6 +7,8 @@ use quorumfence_machine::EvacuateWork;
 use serde::Deserialize;
 
 use super::Nova;
+use super::dependencies::CINDER_TYPES;
+use super::diagnostics::AccessCheck;
 use super::session::Error;
 use crate::order::SendDeadline;
 
@@ -54,6 +56,24 @@ impl CinderAttachment {
 }
 
 impl Nova {
+    /// Checks that this login could remove an attachment. Returns `None` for a cloud without Cinder.
+    pub(super) async fn check_attachment_removal(&self) -> Option<AccessCheck> {
+        const WHAT: &str = "remove an attachment that a live migration has left";
+        self.endpoint_among(&CINDER_TYPES).await?;
+        let (version, _) = WITH_ATTACHMENT_IDS;
+        let why = match (self.session.has_version(version).await, self.session.has_service_role().await) {
+            (Ok(true), Ok(true)) => return Some(AccessCheck::passed(WHAT)),
+            (Ok(false), _) => "it needs Nova Xena or later".into(),
+            (Ok(true), Ok(false)) => {
+                "this login lacks the role 'service', so a server whose host dies during its live \
+                                      migration may stay down; add the role, and create a new credential"
+                    .into()
+            }
+            (Err(error), _) | (_, Err(error)) => error.with_causes(),
+        };
+        Some(AccessCheck::untested(WHAT, why))
+    }
+
     /// Returns whether it has removed any. The server's host MUST be proven dead.
     pub(super) async fn remove_orphaned_attachments(
         &self,
@@ -62,6 +82,11 @@ impl Nova {
     ) -> Result<bool, Error> {
         let (version, header) = WITH_ATTACHMENT_IDS;
         if !self.session.has_version(version).await? {
+            tracing::warn!(
+                instance = %work.instance,
+                "Nova before Xena does not say which volume attachment it uses, so none is removed; see 'When an \
+                 evacuation fails' in the manual"
+            );
             return Ok(false);
         }
         let path = format!("/servers/{}/os-volume_attachments", work.instance);
@@ -96,8 +121,12 @@ mod tests {
     fn only_an_unused_attachment_of_this_server_on_its_dead_host_is_an_orphan() {
         let own = work().instance.to_string();
         let is_orphan = |id: &str, server: &str, host: Option<&str>| {
-            let (server_id, host_name) = (Some(server.into()), host.map(Into::into));
-            CinderAttachment { attachment_id: id.into(), server_id, host_name }.is_orphan(&work(), "used")
+            let attachment = CinderAttachment {
+                attachment_id: id.into(),
+                server_id: Some(server.into()),
+                host_name: host.map(Into::into),
+            };
+            attachment.is_orphan(&work(), "used")
         };
         assert!(is_orphan("old", &own, Some("Cmp-1")));
         assert!(!is_orphan("used", &own, Some("Cmp-1")));

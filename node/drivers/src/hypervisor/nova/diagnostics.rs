@@ -218,6 +218,7 @@ impl Nova {
         run_check(&mut access_checks, "take a compute service for down", self.check_force_down()).await;
         self.check_evacuate(&mut access_checks, &servers).await;
         access_checks.extend(self.check_dependencies(TIMEOUT).await);
+        access_checks.extend(self.check_attachment_removal().await);
         access_checks.extend(self.optional_checks().await);
         let (with_tpm, encrypted) = self.unmovable(&mut access_checks, &servers).await;
 

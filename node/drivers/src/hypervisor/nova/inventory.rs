@@ -193,8 +193,17 @@ impl Lister {
         }
         self.volumes_read_at = Some(Instant::now());
         // The next reading covers the time of a failed one, and a Cinder that stays away has a finding of its own.
-        let Ok(Ok(changes)) = timeout(OBSTACLES_TIMEOUT, self.obstacles.read_volume_changes(&self.nova)).await else {
-            return;
+        let changes = match timeout(OBSTACLES_TIMEOUT, self.obstacles.read_volume_changes(&self.nova)).await {
+            Ok(Ok(changes)) => changes,
+            Ok(Err(Error::NoService(_))) => return,
+            Ok(Err(error)) => {
+                tracing::warn!(error = error.with_causes(), "Cinder does not list the volumes that have changed");
+                return;
+            }
+            Err(_) => {
+                tracing::warn!("Cinder does not list the volumes that have changed in time");
+                return;
+            }
         };
         for (id, detail) in &self.details {
             let name = id.to_string();

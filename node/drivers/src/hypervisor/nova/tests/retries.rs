@@ -43,7 +43,8 @@ async fn an_order_that_failed_in_the_conductor_is_not_repeated_until_the_schedul
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let nova = nova_at(&listener.local_addr().unwrap().to_string());
-        let (retry, send_deadline) = (EvacuateWork { is_retry: true, ..work() }, true.into());
+        let retry = EvacuateWork { is_retry: true, ..work() };
+        let send_deadline = true.into();
         tokio::select! {
             called = nova.evacuate(&retry, None, &send_deadline, Duration::from_secs(60)) => {
                 assert_eq!(called, expected, "{last_attempt}, {scheduler}");
