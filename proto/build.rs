@@ -5,13 +5,14 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 18] = [
+const FILES: [&str; 19] = [
     "fencing/v1/incident.proto",
     "fencing/v1/store.proto",
     "fencing/v1/server.proto",
     "fencing/v1/monitor.proto",
     "fencing/v1/fallback.proto",
     "fencing/v1/start_check.proto",
+    "fencing/v1/reaction.proto",
     "fencing/v1/types.proto",
     "fencing/v1/state_copy.proto",
     "fencing/v1/placement.proto",

@@ -31,6 +31,7 @@ mod outcome;
 mod placement;
 mod protection;
 mod quorum_tests;
+mod reaction;
 mod reason;
 mod record;
 mod recovery;

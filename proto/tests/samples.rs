@@ -22,6 +22,7 @@ mod logins;
 mod masakari;
 mod monitor_tuning;
 mod placement;
+mod reactions;
 mod records;
 mod rejections;
 mod restarts;

@@ -365,6 +365,46 @@ macro_rules! segment_options {
                 form { duration("Evacuation timeout"), "For Nova. One that takes longer needs a person. 0 means 20 min." }
                 view { evacuation_timeout_ms: u64, |policy| unless_off(policy.evacuations.timeout.0) }
             }
+            recover_from {
+                stored { policy.reactions.failures }
+                given { policy.reactions.failures }
+                flag {
+                    /// The failures of a host that still answers from which its guests are recovered: some of
+                    /// uplink,storage,frozen, or off. Initially off.
+                    machine::PartialFailures, value_name = "FAILURES"
+                }
+                site {
+                    /// The failures of a host that still answers from which its guests are recovered: some of
+                    /// uplink,storage,frozen, or off.
+                    file::FailureNames
+                }
+                rest {
+                    /// Some of uplink,storage,frozen with commas between them, or off.
+                    key "recoverFrom": String
+                }
+                form { text("Recover from: off, or some of uplink,storage,frozen"), machine::ReactionOptions::RISK }
+                view {
+                    /// The failures of a host that still answers from which its guests are recovered.
+                    recover_from: String, |policy| unless_off(policy.reactions.failures.clone()).map(|set| set.to_string())
+                }
+                column { "RECOVER FROM", |view| dash(view.recover_from.as_ref()) }
+            }
+            recover_after {
+                stored { policy.reactions.wait }
+                given { policy.reactions.wait }
+                flag {
+                    /// How long such a failure must last: 20s to 30m. Initially 5m.
+                    machine::Millis, value_name = "TIME", value_parser = duration::millis
+                }
+                site {
+                    /// How long such a failure must last.
+                    file::Time
+                }
+                rest { key "recoverAfterMs": u64 }
+                form { duration("Recover after"), "How long such a failure must last. Keep it longer than a failover of your storage." }
+                view { recover_after_ms: u64, |policy| policy.reactions.clone().into_set().map(|options| options.wait.0) }
+                column { "RECOVER AFTER", |view| dash(view.recover_after_ms.map(threshold)) }
+            }
         }
     } };
 }

@@ -69,7 +69,7 @@ pub trait Devices: Clone + Send + Sync + 'static {
 
 /// Ping and health probes.
 ///
-/// Both methods MUST return within their deadline. `Observed(true)` is an answer from the host; silence is `Unknown`,
+/// All methods MUST return within their deadline. `Observed(true)` is an answer from the host; silence is `Unknown`,
 /// never `Observed(false)`. A probe that could not be sent is `Refused`, which is not silence.
 pub trait Probes: Clone + Send + Sync + 'static {
     /// Sends one echo request.
@@ -77,6 +77,12 @@ pub trait Probes: Clone + Send + Sync + 'static {
 
     /// Asks a health endpoint once.
     fn health(&self, endpoint: &str, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
+
+    /// Returns whether a process behind a health endpoint sends anything. A driver that cannot tell that from the
+    /// kernel's own answers takes every answer for a process's.
+    fn responds(&self, endpoint: &str, deadline: Duration) -> impl Future<Output = bool> + Send {
+        async move { self.health(endpoint, deadline).await == Outcome::Observed(true) }
+    }
 }
 
 /// How an agent reaches one controller.

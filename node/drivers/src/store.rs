@@ -39,12 +39,13 @@ const POOLS_MAX: usize = 32;
 pub struct Stores {
     keys: Arc<dyn Keys>,
     calls: SingleFlight<Store, StoreReading>,
+    stamps: SingleFlight<String, Result<u64, String>>,
     pools: Mutex<BTreeMap<Store, Arc<PoolCheck>>>,
 }
 
 impl Stores {
     pub(crate) fn new(keys: Arc<dyn Keys>) -> Self {
-        Self { keys, calls: SingleFlight::default(), pools: Mutex::default() }
+        Self { keys, calls: SingleFlight::default(), stamps: SingleFlight::default(), pools: Mutex::default() }
     }
 
     /// Checks each store anew. Returns the connections to those that are Ceph pools, or why the guest must not run here.
@@ -112,6 +113,13 @@ impl StorageAccess for Stores {
         let Store::Ceph(pool) = &disk.store else { return Err("it is no RBD image".into()) };
         let check = self.pool_check(&disk.store).ok_or("its host uses too many Ceph pools and logins")?;
         check.clients(pool, &*self.keys, &disk.image).await
+    }
+
+    async fn file_stamp(&self, path: &str) -> Result<u64, String> {
+        let file = path.to_owned();
+        let stamp =
+            self.stamps.run(&path.to_owned(), ANSWER_TIMEOUT, move || folder::file_stamp(Path::new(&file))).await;
+        stamp.unwrap_or_else(|| Err("its storage does not answer".into()))
     }
 
     fn is_movable(&self, address: &str) -> Option<bool> {

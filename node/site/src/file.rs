@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::segment::Segment;
 pub use self::values::{
-    CephCluster, Driver, HeartbeatPlace, List, MailboxDirectory, Method, Name, Platform, Protocol, Ratio, Scalar,
-    SecretRef, TimeOrOff, VcpuRatio,
+    CephCluster, Driver, FailureNames, HeartbeatPlace, List, MailboxDirectory, Method, Name, Platform, Protocol, Ratio,
+    Scalar, SecretRef, TimeOrOff, VcpuRatio,
 };
 use crate::{FILE_BYTES_MAX, refused, yaml};
 

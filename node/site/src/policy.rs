@@ -44,6 +44,11 @@ pub(crate) fn segment(declared: &Segment, known: Option<&machine::Segment>) -> (
     let accepted = known.map(|known| known.policy.fencing.0.clone()).unwrap_or_default();
     let risks = accepted.patched(&values.policy.fencing).risks_beyond(&accepted);
     described.extend(risks.into_iter().map(|risk| format!("risk: {risk}")));
+    if values.policy.reactions.failures.as_ref().is_some_and(machine::PartialFailures::has_risk)
+        && known.is_none_or(|known| !known.policy.reactions.failures.has_risk())
+    {
+        described.push(format!("risk: {}", machine::ReactionOptions::RISK));
+    }
     let Some(current) = current else { return (described, Call::Segment(Box::new(SegmentOperation::Create(values)))) };
 
     // What is in force already gets no entry.

@@ -80,6 +80,32 @@ fn an_opt_in_against_dark_hosts_names_its_risk_once_and_refuses_wrong_values() {
 }
 
 #[test]
+fn the_failures_to_recover_from_name_their_risk_and_may_be_a_list_in_a_site_file() {
+    let (lab, _) = Lab::with_one_controller();
+    assert!(!change(&lab, "segment create a --recover-from uplink").contains("loses its memory"));
+    assert!(
+        change(&lab, "segment set a --recover-from storage,uplink --recover-after 2m").contains("loses its memory")
+    );
+    let segment = &segments(&lab)[0];
+    assert_eq!(json!([segment["recoverFrom"], segment["recoverAfterMs"]]), json!(["uplink,storage", 120_000]));
+
+    let site = tempfile::NamedTempFile::new().unwrap();
+    for (value, expected) in [
+        ("[storage, uplink]", "The cluster matches the file"),
+        ("'uplink, storage'", "The cluster matches the file"),
+        ("off", "uplink,storage to off"),
+        ("[]", "uplink,storage to off"),
+        ("[uplink, disks]", "some of uplink, storage and frozen"),
+        ("[frozen]", "set --bmc-heartbeat on"),
+    ] {
+        std::fs::write(&site, format!("segments: [{{name: a, recover_from: {value}}}]")).unwrap();
+        let plan = lab.run(&words(&format!("site apply {} --dry-run", site.path().display())));
+        let plan = plan.out + &plan.err;
+        assert!(plan.contains(expected), "{value}: {plan}");
+    }
+}
+
+#[test]
 fn a_refused_or_rehearsed_change_of_a_segment_changes_nothing() {
     let lab = lab_with_a_host();
     change(&lab, "host enrol host1 --segment default");

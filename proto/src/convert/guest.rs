@@ -27,7 +27,11 @@ pub(super) fn shared<P, M: TryFrom<P, Error = Error>>(value: Option<P>, field: &
     Ok(optional(value, field)?.map(Arc::new))
 }
 
-fn set<P, M: Ord>(values: Vec<P>, field: &str, convert: impl Fn(P) -> Result<M, Error>) -> Result<BTreeSet<M>, Error> {
+pub(super) fn set<P, M: Ord>(
+    values: Vec<P>,
+    field: &str,
+    convert: impl Fn(P) -> Result<M, Error>,
+) -> Result<BTreeSet<M>, Error> {
     Ok(sorted(each(values, field, convert)?, field)?.into_iter().collect())
 }
 
@@ -222,6 +226,7 @@ impl From<HostDetails> for pb::HostDetails {
             feeder: details.feeder.0.map(|feeder| (*feeder).into()),
             writing: super::servers::bytes_of(details.writing.0),
             start_checks: details.start_checks.0.map(Into::into),
+            failure_signs: details.failure_signs.into_set().map(Into::into),
         }
     }
 }
@@ -244,6 +249,7 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             feeder: Added(optional(message.feeder, "feeder")?.map(Box::new)),
             writing: Added(ids(message.writing, "writing")?),
             start_checks: Added(optional(message.start_checks, "start_checks")?),
+            failure_signs: Added(optional(message.failure_signs, "failure_signs")?.unwrap_or_default()),
         })
     }
 }

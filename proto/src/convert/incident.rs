@@ -9,7 +9,17 @@ use super::{Error, each, name, number, plain_enum, sorted, sorted_map, uuid};
 use crate::pb;
 use crate::pb::affected_guest::{End, Start};
 
-plain_enum!(IncidentCause { PowerLoss, Silence, Reboot, Order, GuestCrash, GuestHang, IoError });
+plain_enum!(IncidentCause {
+    PowerLoss,
+    Silence,
+    Reboot,
+    Order,
+    GuestCrash,
+    GuestHang,
+    IoError,
+    GuestStall,
+    LostStorage
+});
 plain_enum!(IncidentPhase { Working, Waiting, Ended });
 
 fn guest_message((id, guest): (InstanceId, AffectedGuest)) -> pb::AffectedGuest {

@@ -47,6 +47,8 @@ impl From<HostLife> for pb::HostLife {
             relocation: life.relocation.0.map(|relocation| (*relocation).into()),
             recovery_drill: life.recovery_drill.0.map(|drill| (*drill).into()),
             fallbacks: life.fallbacks.0.map(|fallbacks| (*fallbacks).into()),
+            reaction: life.reaction.0.map(|reaction| (*reaction).into()),
+            past_reaction: life.past_reaction.0.map(|past| (*past).into()),
         }
     }
 }
@@ -77,6 +79,8 @@ impl TryFrom<pb::HostLife> for HostLife {
             relocation: Added(optional(life.relocation, "relocation")?.map(Box::new)),
             recovery_drill: Added(optional(life.recovery_drill, "recovery_drill")?.map(Box::new)),
             fallbacks: Added(optional(life.fallbacks, "fallbacks")?.map(Box::new)),
+            reaction: Added(optional(life.reaction, "reaction")?.map(Box::new)),
+            past_reaction: Added(optional(life.past_reaction, "past_reaction")?.map(Box::new)),
         })
     }
 }
@@ -147,6 +151,7 @@ impl From<HostStep> for pb::HostStep {
             HostStep::RecoveryTour { guest } => Kind::RecoveryTour(guest.0.into()),
             HostStep::RecoveryDrillAdvance => Kind::RecoveryDrillAdvance(pb::Unit {}),
             HostStep::Fallback(step) => Kind::Fallback(step.into()),
+            HostStep::Reaction(step) => Kind::Reaction(step.into()),
             HostStep::Declare => Kind::Declare(pb::Unit {}),
             HostStep::Remove => Kind::Remove(pb::Unit {}),
             HostStep::Drill { level, assume_empty } => {
@@ -188,6 +193,7 @@ impl TryFrom<pb::HostStep> for HostStep {
             Kind::RecoveryTour(guest) => Self::RecoveryTour { guest: InstanceId(uuid(guest, "recovery_tour")?) },
             Kind::RecoveryDrillAdvance(pb::Unit {}) => Self::RecoveryDrillAdvance,
             Kind::Fallback(step) => Self::Fallback(required(Some(step), "fallback")?),
+            Kind::Reaction(step) => Self::Reaction(required(Some(step), "reaction")?),
             Kind::Declare(pb::Unit {}) => Self::Declare,
             Kind::Remove(pb::Unit {}) => Self::Remove,
             Kind::Drill(Drill { level, assume_empty }) => {
@@ -241,6 +247,10 @@ impl From<HostEvent> for pb::HostEvent {
             }
             HostEvent::RecoveryDrill(drill) => Kind::RecoveryDrill((*drill).into()),
             HostEvent::Fallback(what) => Kind::Fallback(what.into()),
+            HostEvent::Reaction { failure, what } => Kind::Reaction(pb::ReactionChanged {
+                failure: pb::PartialFailure::from(failure).into(),
+                what: pb::ReactionEvent::from(what).into(),
+            }),
             HostEvent::Removed => Kind::Removed(pb::Unit {}),
             HostEvent::Monitor(what) => Kind::Monitor(what.into()),
             HostEvent::DeviceTrusted { device } => Kind::DeviceTrusted(device),
@@ -283,6 +293,10 @@ impl TryFrom<pb::HostEvent> for HostEvent {
                 why: required(why, "power_failed.why")?,
             },
             Kind::AgentResumed(pb::Unit {}) => Self::AgentResumed,
+            Kind::Reaction(pb::ReactionChanged { failure, what }) => Self::Reaction {
+                failure: number::<pb::PartialFailure, _>(failure, "reaction.failure")?,
+                what: number::<pb::ReactionEvent, _>(what, "reaction.what")?,
+            },
             Kind::OrderLapsed(pb::Unit {}) => Self::OrderLapsed,
             Kind::ReadsOff(pb::Unit {}) => Self::ReadsOff,
             Kind::FencedBootHeard(pb::Unit {}) => Self::FencedBootHeard,

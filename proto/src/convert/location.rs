@@ -37,6 +37,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             fencing,
             guest_checks,
             evacuations,
+            reactions,
         } = policy;
         Self {
             disabled: !enabled,
@@ -52,6 +53,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             fencing: fencing.into_set().map(Into::into),
             guest_checks: guest_checks.into_set().map(Into::into),
             planning: planning.into_set().map(Into::into),
+            reactions: reactions.into_set().map(Into::into),
         }
     }
 }
@@ -76,6 +78,7 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             fencing: Added(policy.fencing.map(Into::into).unwrap_or_default()),
             guest_checks: Added(policy.guest_checks.map(Into::into).unwrap_or_default()),
             planning: Added(optional(policy.planning, "planning")?.unwrap_or_default()),
+            reactions: Added(optional(policy.reactions, "reactions")?.unwrap_or_default()),
         })
     }
 }
@@ -139,6 +142,7 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             guest_check_interval_ms: patch.guest_check_interval.map(|time| time.0),
             guest_check_threshold: patch.guest_check_threshold,
             planning: patch.planning.into_set().map(Into::into),
+            reactions: patch.reactions.into_set().map(Into::into),
             platform: patch.platform.map(|platform| pb::Platform::from(platform).into()),
         }
     }
@@ -169,6 +173,7 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             guest_check_interval: patch.guest_check_interval_ms.map(Millis),
             guest_check_threshold: patch.guest_check_threshold,
             planning: Added(optional(patch.planning, "planning")?.unwrap_or_default()),
+            reactions: Added(optional(patch.reactions, "reactions")?.unwrap_or_default()),
             platform: patch.platform.map(platform).transpose()?,
         })
     }

@@ -17,7 +17,8 @@ plain_enum!(Uncertainty {
     Booting,
     ProbeFailed,
     Writing,
-    Dumping
+    Dumping,
+    Frozen
 });
 
 impl From<Verdict> for pb::Verdict {
@@ -36,11 +37,12 @@ impl From<Verdict> for pb::Verdict {
                 | Uncertainty::Dumping),
             ) => {
                 let kind = Some(Kind::CannotTell(pb::Uncertainty::AgentSilent.into()));
-                return Self { kind, exactly: Some(pb::Uncertainty::from(why).into()) };
+                return Self { kind, exactly: Some(pb::Uncertainty::from(why).into()), is_frozen: false };
             }
+            Verdict::CannotTell(Uncertainty::Frozen) => Kind::CannotTell(pb::Uncertainty::AgentSilent.into()),
             Verdict::CannotTell(why) => Kind::CannotTell(pb::Uncertainty::from(why).into()),
         };
-        Self { kind: Some(kind), exactly: None }
+        Self { kind: Some(kind), exactly: None, is_frozen: verdict == Verdict::CannotTell(Uncertainty::Frozen) }
     }
 }
 
@@ -52,6 +54,7 @@ impl TryFrom<pb::Verdict> for Verdict {
             Kind::Alive(boot) => Self::Alive { boot: BootId(uuid(boot, "alive")?) },
             Kind::Unreachable(pb::Unit {}) => Self::Unreachable,
             Kind::PoweredOff(pb::Unit {}) => Self::PoweredOff,
+            Kind::CannotTell(_) if message.is_frozen => Self::CannotTell(Uncertainty::Frozen),
             Kind::CannotTell(why) => {
                 Self::CannotTell(number::<pb::Uncertainty, _>(message.exactly.unwrap_or(why), "cannot_tell")?)
             }

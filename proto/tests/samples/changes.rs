@@ -133,6 +133,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::targets::changes());
     changes.extend(super::incidents::changes());
     changes.extend(super::unfinished::changes());
+    changes.extend(super::reactions::changes());
     named(changes, change_name)
 }
 
@@ -302,8 +303,9 @@ pub(crate) fn verdicts() -> [Verdict; 7] {
                 | Uncertainty::Booting
                 | Uncertainty::ProbeFailed
                 | Uncertainty::Writing
-                | Uncertainty::Dumping,
-            ) => unreachable!("their samples are in lifecycle.rs and crashes.rs"),
+                | Uncertainty::Dumping
+                | Uncertainty::Frozen,
+            ) => unreachable!("their samples are in lifecycle.rs, crashes.rs and reactions.rs"),
         };
         assert_eq!(place, at);
     }

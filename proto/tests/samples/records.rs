@@ -106,13 +106,18 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::masakari::records(&records));
     records.extend(super::crashes::records(&records));
     add_version_5(&mut records);
-    records.extend(super::guest_notes::records(&records));
-    records.extend(super::guest_notes::restored(&records));
-    records.push(super::fallbacks::host_with_evidence(&records));
-    records.extend(super::targets::records(&records));
-    records.extend(super::incidents::records(&records));
-    records.extend(super::unfinished::records(&records));
+    add_version_6(&mut records);
     named(records, record_name)
+}
+
+fn add_version_6(records: &mut Vec<Record>) {
+    records.extend(super::guest_notes::records(records));
+    records.extend(super::guest_notes::restored(records));
+    records.push(super::fallbacks::host_with_evidence(records));
+    records.extend(super::targets::records(records));
+    records.extend(super::incidents::records(records));
+    records.extend(super::unfinished::records(records));
+    records.extend(super::reactions::records(records));
 }
 
 fn add_version_5(records: &mut Vec<Record>) {

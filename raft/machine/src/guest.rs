@@ -25,8 +25,8 @@ pub use self::state_copy::{
     CopySummary, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateDigest, StateFileId, StateRestore, StateUpload,
 };
 use crate::{
-    Added, ClusterTime, FeederReport, GuestSize, Hardware, HostId, InstanceId, MonitorReport, NetworkDisk, ServerList,
-    StorageReport, StoreIdentities, Token,
+    Added, ClusterTime, FailureSigns, FeederReport, GuestSize, Hardware, HostId, InstanceId, MonitorReport,
+    NetworkDisk, ServerList, StorageReport, StoreIdentities, Token,
 };
 
 /// The highest recovery priority.
@@ -204,6 +204,9 @@ pub struct HostDetails {
     /// Whether it could start other hosts' guests; `None` from an agent that does not check that.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub start_checks: Added<Option<StartChecks>>,
+    /// What it knows about partial failures.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub failure_signs: Added<FailureSigns>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.

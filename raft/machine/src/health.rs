@@ -7,7 +7,7 @@
 //! | --- | --- | --- |
 //! | 1 | `hosts` | What is the matter with each host right now? |
 //! | 2 | `policy/assessment` | What would follow if each host failed now? |
-//! | 3 | `guests`, `servers` | What is the matter with each guest right now? |
+//! | 3 | `guests`, `reactions`, `servers` | What is the matter with each guest right now, and what will be done? |
 //! | 4 | `checks` | Is anything set up in a way that would do harm, or weaken a fence? |
 //! | 5 | `triage` | Which findings follow from another, and which need a person by now? |
 //! | 6 | `present` | Which guests are down, why, and who takes the next step? |
@@ -23,6 +23,7 @@ mod inputs;
 mod losses;
 mod names;
 pub mod present;
+mod reactions;
 mod remedy;
 mod servers;
 mod triage;
@@ -74,6 +75,7 @@ pub fn health(state: &State, inputs: &Inputs, plans: &LossPlans, history: &Histo
     let assessment = assessment::assess_each_host(state, &inputs.observations, plans, &mut findings);
     let mut guest_problems = state.guest_problems();
     guests::check(state, &guest_problems, &assessment, &mut findings);
+    reactions::check(state, inputs, &assessment, &mut findings);
     servers::check(&inputs.observations, &mut findings);
     servers::check_returns(state, &inputs.observations, &mut findings);
     checks::run(state, inputs, &mut findings);

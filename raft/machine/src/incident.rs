@@ -68,6 +68,10 @@ pub enum IncidentCause {
     GuestHang,
     /// Guests were paused by I/O errors.
     IoError,
+    /// Guests were stopped, because they were stalled on storage that their host had lost.
+    GuestStall,
+    /// The host was fenced, because it had lost the storage of its guests.
+    LostStorage,
 }
 
 /// One guest's part in an incident.
@@ -133,6 +137,8 @@ impl IncidentCause {
             Self::GuestCrash => "guest_crash",
             Self::GuestHang => "guest_hang",
             Self::IoError => "io_error",
+            Self::GuestStall => "guest_stall",
+            Self::LostStorage => "lost_storage",
         }
     }
 
@@ -146,12 +152,13 @@ impl IncidentCause {
             Self::GuestCrash => format!("A guest crashed on {hosts}"),
             Self::GuestHang => format!("A guest hung on {hosts}"),
             Self::IoError => format!("A guest got I/O errors on {hosts}"),
+            Self::GuestStall | Self::LostStorage => format!("{hosts} lost the storage of its guests"),
         }
     }
 
     /// Returns whether the host itself failed.
     pub fn is_host_failure(self) -> bool {
-        matches!(self, Self::PowerLoss | Self::Silence | Self::Reboot | Self::Order)
+        matches!(self, Self::PowerLoss | Self::Silence | Self::Reboot | Self::Order | Self::LostStorage)
     }
 }
 

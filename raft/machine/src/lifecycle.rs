@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, FallbackEvent, FallbackStep, Fallbacks, HostId,
-    InstanceId, Labels, LogIndex, Millis, MonitorEvent, MonitorState, Outcome, Power, Reason, RecoveryDrill,
-    Relocation, RelocationEnd, RelocationKind, Token,
+    InstanceId, Labels, LogIndex, Millis, MonitorEvent, MonitorState, Outcome, PartialFailure, PastReaction, Power,
+    Reaction, ReactionEvent, ReactionStep, Reason, RecoveryDrill, Relocation, RelocationEnd, RelocationKind, Token,
 };
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
@@ -77,6 +77,12 @@ pub struct HostLife {
     /// Its lease and its entries in Ceph's blocklist.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub fallbacks: Added<Option<Box<Fallbacks>>>,
+    /// The reaction to its present partial failure.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub reaction: Added<Option<Box<Reaction>>>,
+    /// Its last reaction that did something.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub past_reaction: Added<Option<Box<PastReaction>>>,
 }
 
 /// An operator's order to fence a host.
@@ -216,6 +222,8 @@ pub enum HostStep {
     Fallback(FallbackStep),
     /// An operator starts a recovery drill, whose guest is then started on every other target too.
     RecoveryTour { guest: InstanceId },
+    /// Changes the reaction to its partial failure.
+    Reaction(ReactionStep),
 }
 
 impl HostStep {
@@ -226,6 +234,7 @@ impl HostStep {
             Self::Drill { .. } | Self::Declare | Self::Vouch { .. } => true,
             Self::RecoveryDrill { .. } | Self::RecoveryTour { .. } => true,
             Self::Fallback(step) => *step == FallbackStep::Drill,
+            Self::Reaction(step) => *step == ReactionStep::Hurry,
             Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
             Self::DrillAdvance { .. } | Self::DeviceRead { .. } | Self::Monitor | Self::RecoveryDrillAdvance => false,
         }
@@ -289,6 +298,8 @@ pub enum HostEvent {
     RecoveryDrill(Box<RecoveryDrill>),
     /// Something happened to its lease or its entries in Ceph's blocklist.
     Fallback(FallbackEvent),
+    /// Something happened to the reaction to its partial failure.
+    Reaction { failure: PartialFailure, what: ReactionEvent },
 }
 
 /// Why a host is not powered off, beside the limits.

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Added, EvacuationLimits, EvacuationLimitsPatch, FencingOptions, FencingPatch, GuestCheckTiming, HeartbeatSetting,
-    LocationId, Millis, PlacementRule, Planning, PlanningPatch, Platform, RuleId, Segment, SegmentId,
+    LocationId, Millis, PlacementRule, Planning, PlanningPatch, Platform, ReactionOptions, ReactionPatch, RuleId,
+    Segment, SegmentId,
 };
 
 /// A value that a segment can inherit from its location.
@@ -55,6 +56,9 @@ pub struct SegmentPolicy {
     /// Its limits on Nova's evacuations.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub evacuations: Added<EvacuationLimits>,
+    /// Its reactions to partial failures.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub reactions: Added<ReactionOptions>,
 }
 
 /// A switch that is on until an operator sets it.
@@ -87,6 +91,7 @@ impl Default for SegmentPolicy {
             fencing: Added::default(),
             guest_checks: Added::default(),
             evacuations: Added::default(),
+            reactions: Added::default(),
         }
     }
 }
@@ -160,6 +165,9 @@ pub struct SegmentPatch {
     /// Its limits on Nova's evacuations.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub evacuations: Added<EvacuationLimitsPatch>,
+    /// Its reactions to partial failures.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub reactions: Added<ReactionPatch>,
 }
 
 /// A change of a segment or a location.
@@ -240,6 +248,9 @@ impl fmt::Display for PolicyEvent {
                 }
                 if policy.evacuations.timeout != Millis::ZERO {
                     write!(f, ", an evacuation may take {}", policy.evacuations.timeout)?;
+                }
+                if !policy.reactions.is_unset() {
+                    write!(f, ", recovery from {} after {}", policy.reactions.failures, policy.reactions.wait)?;
                 }
                 policy.planning.fmt(f)?;
                 policy.fencing.fmt(f)?;

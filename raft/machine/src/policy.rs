@@ -26,6 +26,7 @@ mod offline;
 mod openstack;
 mod planner;
 mod quorum;
+mod reaction;
 mod recovery;
 mod relocation;
 mod report;
@@ -95,6 +96,7 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     recovery::decide(state, &healthy, clock, &mut decision);
     // A controller that has just started has not heard from every host yet, so a drain could miss targets.
     if now - view.since > RECONNECT_TIME {
+        reaction::decide(state, &view.hypervisors_down, clock, &mut decision);
         relocation::decide(state, &healthy, clock, &mut decision);
     }
     openstack::decide(state, &mut decision);

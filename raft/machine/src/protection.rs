@@ -15,7 +15,9 @@ pub use self::observations::{
     ControllerObservation, LevelCheck, LinkTest, Observations, QuorumTests, ServerObservation, describe_check,
 };
 pub use self::record::{Acceptance, FindingChange, FindingEvent, FindingRecord};
-pub use crate::policy::assessment::{LossPlans, assess, assess_loss, plan_losses};
+pub use crate::policy::assessment::{
+    LossPlans, PartialOutlook, assess, assess_loss, assess_partial_failure, plan_losses,
+};
 use crate::{HostId, InstanceId, Millis};
 
 /// A way in which a host fails.

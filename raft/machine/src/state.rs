@@ -27,6 +27,7 @@ mod location;
 pub(crate) mod monitor;
 mod openstack;
 mod placement;
+pub(crate) mod reaction;
 mod recovery;
 mod reserve;
 mod segment;

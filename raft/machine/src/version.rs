@@ -42,6 +42,7 @@
 //! | 6 | the Ceph clients of guests; drills are judged by cause and time; an agent's stop releases its lease |
 //! | 6 | guests' records and targets' answers; incidents; the start of an unprotected guest of a fenced host |
 //! | 6 | Nova: failed orders are repeated; unclear servers are watched; reserved hosts by zone; a segment's limits |
+//! | 6 | reactions to a lost uplink, lost storage and a frozen host |
 
 mod change;
 mod guest;
@@ -152,6 +153,8 @@ impl Version {
     pub const LIMITS_LOGINS: Self = Self(6);
     /// From this one on orders that failed in Nova's conductor are repeated, and unclear servers are watched.
     pub const FINISHES_EVACUATIONS: Self = Self(6);
+    /// From this one on a segment can recover from a lost uplink, lost storage and a frozen host.
+    pub const HAS_REACTIONS: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.
@@ -209,6 +212,7 @@ impl Event {
                 }
                 HostEvent::RecoveryDrill(drill) if drill.tour.is_some() => Version::ASKS_TARGETS,
                 HostEvent::RecoveryDrill(_) => Version::RECORDS_FINDINGS,
+                HostEvent::Reaction { .. } => Version::HAS_REACTIONS,
                 HostEvent::Fallback(_) => Version::HAS_FALLBACKS,
                 _ => Version::PROTECTS_HOSTS,
             },

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU8;
 
-use quorumfence_machine::{Change, FallbackStep, HostId, HostStep, InstanceId, ServiceStep};
+use quorumfence_machine::{Change, FallbackStep, HostId, HostStep, InstanceId, ReactionStep, ServiceStep};
 
 use super::{Context, Outcome, read};
 use crate::Failure;
@@ -32,6 +32,8 @@ pub enum HostOperation {
     Remove,
     /// A recovery drill, after which the guest is started on every other target.
     RecoveryTour(InstanceId),
+    /// Ends the wait before the reaction to its partial failure.
+    RecoverNow,
 }
 
 async fn is_drilled(client: &mut Client, name: &HostId) -> Result<bool, Failure> {
@@ -64,6 +66,7 @@ impl HostOperation {
             Self::Reserve(true) => Change::HostService { host, step: ServiceStep::Reserve },
             Self::Reserve(false) => Change::HostService { host, step: ServiceStep::Unreserve },
             Self::EndQuarantine => Change::Host { host, step: HostStep::EndQuarantine },
+            Self::RecoverNow => Change::Host { host, step: HostStep::Reaction(ReactionStep::Hurry) },
             Self::Cancel => Change::Host { host, step: HostStep::Cancel { reason } },
             Self::Drill { level, assume_empty } => {
                 Change::Host { host, step: HostStep::Drill { level: level.map(|level| level.get() - 1), assume_empty } }
@@ -94,9 +97,12 @@ impl HostOperation {
                 "The cluster forgets host {host}, its fencing devices and the guests left on it, and revokes its \
                  agent's certificates."
             )),
-            Self::StartMaintenance | Self::EndMaintenance | Self::Reserve(_) | Self::EndQuarantine | Self::Cancel => {
-                None
-            }
+            Self::StartMaintenance
+            | Self::EndMaintenance
+            | Self::Reserve(_)
+            | Self::EndQuarantine
+            | Self::Cancel
+            | Self::RecoverNow => None,
         }
     }
 
@@ -107,6 +113,9 @@ impl HostOperation {
             Self::Reserve(true) => format!("host {host} is reserved"),
             Self::Reserve(false) => format!("host {host} is not reserved"),
             Self::EndQuarantine => format!("host {host} is not quarantined"),
+            Self::RecoverNow => {
+                format!("the wait for host {host} has ended; 'quorumfence status' says what happens to its guests")
+            }
             Self::Cancel if is_drilled(client, host).await? => format!(
                 "drill of host {host} cancelled; if a power-off was sent, the power returns once none can arrive any more"
             ),

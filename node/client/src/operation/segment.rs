@@ -215,6 +215,9 @@ fn risks(before: &Segment, after: &Segment) -> String {
     if new.contains(&FencingOptions::WATCHDOG_RISK) {
         new.push("A watchdog counts once its host has passed 'quorumfence fence drill HOST --watchdog'.");
     }
+    if after.policy.reactions.failures.has_risk() && !before.policy.reactions.failures.has_risk() {
+        new.push(quorumfence_machine::ReactionOptions::RISK);
+    }
     if new.is_empty() { String::new() } else { format!(". {}", new.join(" ").trim_end_matches('.')) }
 }
 

@@ -26,6 +26,8 @@ fn unusual() -> Segment {
     policy.fencing.bmc_heartbeat = true;
     *policy.guest_checks = GuestCheckTiming { interval: Millis(8000), threshold: 9 };
     *policy.evacuations = EvacuationLimits { at_once: 20, timeout: Millis(600_000) };
+    policy.reactions.failures = "uplink,storage".parse().unwrap();
+    policy.reactions.wait = Millis(90_000);
     *policy.planning = Planning {
         vcpu_percent: 400,
         losses_wanted: 2,

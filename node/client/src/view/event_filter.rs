@@ -3,8 +3,8 @@
 use quorumfence_drivers::calendar::parse_time;
 use quorumfence_machine::protection::FindingEvent;
 use quorumfence_machine::{
-    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent, RelocationEnd,
-    Verdict, WallMillis,
+    Destination, Event, EventRecord, Finding, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent, ReactionEvent,
+    RelocationEnd, Verdict, WallMillis,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -239,6 +239,7 @@ pub fn status_of(event: &Event) -> EventStatus {
                 | HostEvent::RelocationEnded { end: RelocationEnd::Incomplete(_) | RelocationEnd::Interrupted, .. }
                 | HostEvent::DeviceDistrusted { .. }
                 | HostEvent::DrillSilenced { .. }
+                | HostEvent::Reaction { what: ReactionEvent::Noticed | ReactionEvent::Fences | ReactionEvent::GaveUp, .. }
                 | HostEvent::Monitor(
                     MonitorEvent::Failed { .. }
                     | MonitorEvent::Degraded

@@ -1,5 +1,7 @@
 //! The answer of `whatif`.
 
+mod partial;
+
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{Destination, HostLabel, InstanceId, Loss, State};
@@ -8,6 +10,7 @@ use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use self::partial::PartialOutlookView;
 use super::instance::InstanceView;
 use super::protection::{ForecastView, OutlookView};
 use super::rule::breaking;
@@ -30,6 +33,9 @@ pub struct LossView {
     pub servers: Vec<InstanceView>,
     /// How far the list of servers is out of date, and why; null while it is current.
     pub stale: Option<String>,
+    /// What would follow if it answered and did not serve. Left out if several hosts are asked about.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub partial_failures: Vec<PartialOutlookView>,
 }
 
 /// What would become of one guest once its host is fenced.
@@ -87,6 +93,7 @@ pub fn message(state: &State, loss: Loss<'_>) -> pb::what_if_reply::Loss {
         stale: None,
         fence: None,
         forecasts: Vec::new(),
+        partial_failures: Vec::new(),
     }
 }
 
@@ -97,7 +104,8 @@ impl LossView {
     }
 
     fn of(loss: pb::what_if_reply::Loss) -> Result<Self, Failure> {
-        let pb::what_if_reply::Loss { host, held, is_nova, guests, servers, stale, fence, forecasts } = loss;
+        let pb::what_if_reply::Loss { host, held, is_nova, guests, servers, stale, fence, forecasts, partial_failures } =
+            loss;
         let mut forecasts = BTreeMap::from_iter(forecasts.into_iter().map(|row| (row.instance.clone(), row)));
         let mut forecast = |id: InstanceId| forecasts.remove(&id.0[..]).map(ForecastView::from);
         let servers = servers
@@ -114,6 +122,7 @@ impl LossView {
             nova: is_nova,
             servers,
             stale,
+            partial_failures: partial_failures.into_iter().filter_map(PartialOutlookView::of).collect(),
         })
     }
 
@@ -175,6 +184,7 @@ impl LossView {
             .failures()
             .iter()
             .map(|(failure, outlook)| format!("If it {failure}: {}.", outlook.description("fenced")))
+            .chain(partial::lines(&self.partial_failures, self.nova))
             .collect()
     }
 

@@ -3,6 +3,7 @@
 //! They only report. Every restart comes back from the log, as a request or in the custody.
 
 mod ceph_clients;
+mod disk_watch;
 mod feeder;
 pub(super) mod guests;
 mod locks;
@@ -23,8 +24,8 @@ use quorumfence_drivers::order::{
     UnitGroup,
 };
 use quorumfence_machine::{
-    Added, AgentReport, HostDetails, InstanceId, Millis, MonitorReport, StartAnswer, StartChecks, StorageReport,
-    UnitFault,
+    Added, AgentReport, FailureSigns, HostDetails, InstanceId, Millis, MonitorReport, StartAnswer, StartChecks,
+    StorageReport, UnitFault,
 };
 
 use super::Shared;
@@ -70,6 +71,9 @@ pub struct GuestChecks {
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     ceph_clients: ceph_clients::Findings,
+    disk_watch: disk_watch::Findings,
+    /// Its own guests that write although the check of their storage fails.
+    own_writers: BTreeSet<InstanceId>,
     feeder: feeder::Findings,
     guests: guests::Findings,
     start_answers: BTreeMap<InstanceId, StartAnswer>,
@@ -107,6 +111,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     loops.extend(guests.iter().map(|checks| guests::run(&shared, checks).boxed()));
     loops.extend(guests.iter().map(|checks| guests::ask_awaited(&shared, checks).boxed()));
     loops.extend(guests.iter().map(|checks| writes::run(&shared, &*checks.probe).boxed()));
+    loops.extend(guests.iter().map(|checks| disk_watch::watch_own_guests(&shared, &*checks.probe).boxed()));
     loops.extend(services.iter().map(|(control, groups)| services::run(&shared, &**control, groups).boxed()));
     loops.extend(shared.monitors.state.iter().map(|reader| state_copies::run(&shared, &**reader).boxed()));
     loops.extend(shared.monitors.feeder.iter().map(|link| feeder::run(&shared, &**link).boxed()));
@@ -116,6 +121,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
         loops.push(stores::stop_cut_off_guests(&shared).boxed());
         loops.push(ceph_clients::run(&shared, &**access).boxed());
         loops.push(locks::run(&shared, &**access).boxed());
+        loops.push(disk_watch::run(&shared, &**access).boxed());
         loops.push(storage::follow_segment(&shared, &**access).boxed());
         loops.extend(directories.iter().map(|directory| storage::watch_link(&shared, &**directory).boxed()));
         if shared.monitors.feeder.is_some() {
@@ -142,6 +148,7 @@ impl<E: AgentEnvironment> Shared<E> {
         *details.writing = self.findings().writing.clone();
         *details.start_checks = self.start_checks(details.start_checks.take());
         *details.storage = self.storage_report(details.storage.take());
+        *details.failure_signs = self.failure_signs(&details.failure_signs);
     }
 
     fn monitor_report(&self) -> MonitorReport {
@@ -167,6 +174,16 @@ impl<E: AgentEnvironment> Shared<E> {
         })
     }
 
+    /// Adds the watched guests to what the hypervisor has said about this one's uplinks.
+    fn failure_signs(&self, of_hypervisor: &FailureSigns) -> FailureSigns {
+        let found = self.findings();
+        FailureSigns {
+            lost_uplinks: of_hypervisor.lost_uplinks.clone(),
+            active_guests: &found.disk_watch.active | &found.own_writers,
+            still_guests: found.disk_watch.still.clone(),
+        }
+    }
+
     /// Adds the answers to what the hypervisor has said about starts; `None` if this agent gives none.
     fn start_checks(&self, of_hypervisor: Option<StartChecks>) -> Option<StartChecks> {
         self.monitors.starts.as_ref()?;
@@ -183,10 +200,12 @@ impl<E: AgentEnvironment> Shared<E> {
             let storage = self.storage_report(details.storage.0.clone());
             let feeder = self.feeder_report();
             let starts = self.start_checks(details.start_checks.0.clone());
+            let signs = self.failure_signs(&details.failure_signs);
             if monitors == details.monitors
                 && storage == *details.storage
                 && feeder == *details.feeder
                 && starts == *details.start_checks
+                && signs == *details.failure_signs
             {
                 return false;
             }
@@ -197,6 +216,7 @@ impl<E: AgentEnvironment> Shared<E> {
                 *details.storage = storage;
                 *details.feeder = feeder;
                 *details.start_checks = starts;
+                *details.failure_signs = signs;
             }
             *report = Arc::new(amended);
             true

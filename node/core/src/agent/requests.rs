@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use quorumfence_drivers::order::{GuestControl, MigrationPlan, Operation, StartPlan};
 use quorumfence_machine::{GuestAction, InstanceId, Location, Millis, Outcome, RequestResult, Token};
 use quorumfence_raft::{Clock, Runtime};
@@ -24,6 +24,13 @@ const RETRY_REFUSED: Millis = Millis(30_000);
 /// How often an eviction or a release looks whether the start guard has its table.
 const RETRY_GUARD: Millis = Millis(100);
 
+/// libvirt waits 10 s for a stalled QEMU before it kills it, so this many are stopped at once. One more call must be
+/// left for the inventory.
+const STALLED_AT_ONCE: usize = 3;
+
+/// libvirt may list nothing during those stops. This pause lets their results reach the log before the next ones begin.
+const PAUSE_AFTER_STALLED: Duration = Duration::from_secs(2);
+
 /// The one outgoing migration, by its request. It yields the pause before its next try, and dropping it aborts it.
 type Outgoing<'a> = Option<((InstanceId, Token), BoxFuture<'a, Option<Millis>>)>;
 
@@ -35,8 +42,8 @@ struct Progress {
     is_destroyed: bool,
 }
 
-/// Carries out requests one after another, as libvirt's own autostart does, and a migration beside them. Never ends by
-/// itself.
+/// Carries out requests one after another, as libvirt's own autostart does, and a migration beside them. Only stalled
+/// guests are stopped together. Never ends by itself.
 pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
     let mut custody_updates = shared.guests.custody.subscribe();
     // When a request is tried next; `None` once it is finished.
@@ -53,7 +60,21 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
         let due = open
             .iter()
             .filter_map(|request| Some((*next_try.get(request).unwrap_or(&Some(Millis::ZERO)).as_ref()?, *request)));
-        let due = due.min_by_key(|(at, _)| *at);
+        let mut queue = Vec::from_iter(due);
+        queue.sort_by_key(|(at, _)| *at);
+        let custody = shared.guests.custody();
+        let is_stalled = |(at, (id, _)): &&(Millis, _)| *at <= now && custody.reactions.stalled_guests.contains(id);
+        let stalled =
+            Vec::from_iter(queue.iter().take_while(is_stalled).take(STALLED_AT_ONCE).map(|(_, request)| *request));
+        if !stalled.is_empty() {
+            let pauses =
+                join_all(stalled.iter().map(|(instance, token)| evict_stalled(shared, *instance, *token))).await;
+            for (request, pause) in stalled.into_iter().zip(pauses) {
+                next_try.insert(request, pause.map(|pause| shared.clock.now() + pause));
+            }
+            continue;
+        }
+        let due = queue.first().copied();
         if let Some((_, (instance, token))) = due.filter(|(at, _)| *at <= now) {
             let progress =
                 progress.entry((instance, token)).or_insert(Progress { first_tried: now, is_destroyed: false });
@@ -83,6 +104,18 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
             () = retry => {}
         }
     }
+}
+
+/// Tries to stop a stalled guest and to report that, in one go. Returns the pause before the next try, if any.
+async fn evict_stalled<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId, token: Token) -> Option<Millis> {
+    let mut progress = Progress { first_tried: shared.clock.now(), is_destroyed: false };
+    let pause = attempt(shared, instance, token, &mut progress, &mut None).await;
+    if !progress.is_destroyed {
+        return pause;
+    }
+    let pause = attempt(shared, instance, token, &mut progress, &mut None).await;
+    E::Runtime::sleep(PAUSE_AFTER_STALLED).await;
+    pause
 }
 
 /// Tries a request once. Returns the pause before the next try, or `None` if it is finished or goes on in `outgoing`.

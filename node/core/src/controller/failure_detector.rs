@@ -18,8 +18,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{
-    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, Power, Settings, State, Verdict, Version,
-    Vote, judge_changes, outage, storage_witnesses, suspects,
+    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, PartialFailure, Power, Settings, State,
+    Verdict, Version, Vote, judge_changes, outage, storage_witnesses, suspects,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, Members, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
@@ -262,7 +262,12 @@ impl<E: Environment> FailureDetector<E> {
             // A later reconnect storm does not withdraw a cast vote, or the controllers might never agree at once.
             let cast = |vote: &Vote| Some(state.host(&vote.host)?.votes.get(&self.me)?.verdict);
             let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
-            self.overload_guard.withhold(uncast, &mut local, is_unprobed, now);
+            // The kernel of a frozen host answers every probe, and its verdict has allowed for that.
+            let awaits_probe = |id: &HostId, observation: &HostObservation| {
+                let is_frozen = state.host(id).and_then(|host| host.to_be_fenced_for(PartialFailure::Frozen)).is_some();
+                !is_frozen && is_unprobed(id, observation)
+            };
+            self.overload_guard.withhold(uncast, &mut local, awaits_probe, now);
             local.judged = now;
             local.witnesses = storage_witnesses(state, &local.view, now);
             if let Some(outage) = outage(state, &local.view, now) {

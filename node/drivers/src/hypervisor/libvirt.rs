@@ -296,7 +296,7 @@ impl Hypervisor for Libvirt {
         };
         let mut listed = self.call(Call::Read, deadline, deadline, list).await;
         if let (Outcome::Observed((domains, host, _)), Some(records)) = (&mut listed, &self.records) {
-            records.complete(domains, host).await;
+            host.details.failure_signs.lost_uplinks = records.complete(domains, host).await;
             *host.details.start_checks = Some(self.start_checks(domains));
         }
         let ending_with_host = match &listed {

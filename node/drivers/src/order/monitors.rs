@@ -23,6 +23,11 @@ pub trait GuestProbe: Debug + Send + Sync {
         false
     }
 
+    /// Returns how many writes a guest has completed; `None` if that is unknown. MUST return in bounded time.
+    async fn completed_writes(&self, _instance: InstanceId) -> Option<u64> {
+        None
+    }
+
     /// Returns whether a guest is known to have no process on this host. MUST return in bounded time.
     async fn has_no_process(&self, _instance: InstanceId) -> bool {
         false
@@ -116,6 +121,11 @@ pub trait StorageAccess: Debug + Send + Sync {
     /// Returns the clients that watch or lock an RBD image, without becoming one. MUST return in bounded time.
     async fn image_clients(&self, _disk: &NetworkDisk) -> Result<Vec<ImageClient>, String> {
         Err("this storage driver cannot list the clients of an image".into())
+    }
+
+    /// Returns a number that changes when any host writes to a file. MUST return in bounded time.
+    async fn file_stamp(&self, _path: &str) -> Result<u64, String> {
+        Err("this storage driver cannot watch files".into())
     }
 
     /// Returns whether this host has an address that could move to another; `None` if that is unknown.

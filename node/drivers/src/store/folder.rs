@@ -101,6 +101,15 @@ fn marker(folder: &Path) -> io::Result<StoreReading> {
     Ok(StoreReading::with_problem(StoreStatus::Reached, problem))
 }
 
+/// Returns a number made of a file's size and of the time of its last write. The server is asked, and not the cache.
+pub(super) fn file_stamp(path: &Path) -> Result<u64, String> {
+    use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+    let facts = statx(CWD, path, AtFlags::STATX_FORCE_SYNC, StatxFlags::MTIME | StatxFlags::SIZE)
+        .map_err(|error| error.to_string())?;
+    let seconds = facts.stx_mtime.tv_sec.cast_unsigned();
+    Ok(seconds.wrapping_mul(1_000_000_000).wrapping_add(facts.stx_mtime.tv_nsec.into()).wrapping_add(facts.stx_size))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -185,6 +185,11 @@ mod tests {
                 feeder: FeederOrders::default(),
                 behind_blocklist: [InstanceId([6; 16])].into(),
                 start_questions: [(InstanceId([7; 16]), 8)].into(),
+                reactions: quorumfence_machine::ReactionOrders {
+                    watched_guests: [InstanceId([8; 16])].into(),
+                    watched_addresses: ["192.0.2.1".into()].into(),
+                    stalled_guests: [InstanceId([9; 16])].into(),
+                },
                 guest_checks: quorumfence_machine::GuestCheckTiming { interval: Millis(5000), threshold: 4 },
                 mode: CustodyMode::Guard,
                 takes_details: true,

@@ -66,6 +66,7 @@ fn of_hosts(api: &mut Api) {
     api.change(DELETE, "/hosts/{host}/maintenance", "End maintenance", hosts::end_maintenance);
     api.change(PUT, "/hosts/{host}/reserve", "Reserve a host or end that", hosts::reserve);
     api.change(DELETE, "/hosts/{host}/quarantine", "End a quarantine", hosts::end_quarantine);
+    api.change(POST, "/hosts/{host}/recover-now", "End the wait after a partial failure", hosts::recover_now);
     api.change(POST, "/hosts/{host}/drain", "Start a drain", hosts::drain);
     api.read("/hosts/{host}/drain", "Show a host's last drain", reads::drain);
     api.change(POST, "/hosts/{host}/fence", "Fence a silent host", hosts::fence);

@@ -133,6 +133,30 @@ impl Probe {
         Err(failure)
     }
 
+    /// Returns whether a process behind the endpoint sends anything: an HTTP response, or a greeting such as sshd's.
+    async fn responds(&self, deadline: Duration) -> bool {
+        let until = Instant::now() + deadline;
+        let Ok(targets) = self.resolve(deadline / 2).await else { return false };
+        let mut tries: FuturesUnordered<_> = targets.into_iter().map(|target| self.first_byte(target, until)).collect();
+        while let Some(byte) = tries.next().await {
+            if byte.is_some() {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn first_byte(&self, target: SocketAddr, until: Instant) -> Option<u8> {
+        let mut connection = connect(target, until).await.ok()??;
+        let exchange = async {
+            if let Protocol::Http { request } = &self.protocol {
+                connection.write_all(request.as_bytes()).await?;
+            }
+            connection.read_u8().await
+        };
+        timeout_at(until, exchange).await.ok()?.ok()
+    }
+
     async fn resolve(&self, limit: Duration) -> Result<Vec<SocketAddr>, ProbeError> {
         let found = NAMES.resolve(&self.host, self.port, limit).await;
         let found = found.map_err(|error| ProbeError::NotSent(format!("{} was not resolved ({error})", self.host)))?;
@@ -218,6 +242,13 @@ impl Probes for NetworkProbes {
 
     async fn health(&self, endpoint: &str, deadline: Duration) -> Outcome<bool> {
         outcome(endpoint, async { Probe::health(endpoint)?.send(deadline).await }.await)
+    }
+
+    async fn responds(&self, endpoint: &str, deadline: Duration) -> bool {
+        match Probe::health(endpoint) {
+            Ok(probe) => probe.responds(deadline).await,
+            Err(_) => false,
+        }
     }
 }
 

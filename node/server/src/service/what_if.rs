@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::protection::{Outlook, assess_loss};
-use quorumfence_machine::{Destination, HostId, HostLabel, what_if_without};
+use quorumfence_machine::protection::{Outlook, assess_loss, assess_partial_failure};
+use quorumfence_machine::{Destination, HostId, HostLabel, PartialFailure, what_if_without};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
@@ -62,6 +62,10 @@ pub(crate) fn of(protection: &Protection, request: pb::WhatIfRequest) -> Result<
         if let Some(fence) = assessment.hosts.get(&host.id) {
             message.held = if let Outlook::Blocked(why) = fence.overall() { Some(why.text.clone()) } else { None };
             message.fence = Some(fence.into());
+        }
+        if lost.len() == 1 && host.up_boot().is_some() {
+            let outlook = |failure| assess_partial_failure(state, observations, &assessment, host, failure);
+            message.partial_failures = PartialFailure::ALL.map(|failure| (failure, outlook(failure)).into()).into();
         }
         message.forecasts =
             assessment.guests.iter().filter(|(_, guest)| guest.host == host.id).map(Into::into).collect();

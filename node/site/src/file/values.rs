@@ -134,6 +134,48 @@ text_or_off! {
     MailboxDirectory(machine::WatchdogFencing), "^(off$|/.)"
 }
 
+/// Partial failures: `off`, a list, or a text with commas between them.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FailureNames(pub machine::PartialFailures);
+
+schema!(FailureNames, {
+    "type": ["array", "string"],
+    "items": { "enum": ["uplink", "storage", "frozen"] },
+    "pattern": "^(off|(uplink|storage|frozen)(, ?(uplink|storage|frozen))*)$"
+});
+wraps!(FailureNames(machine::PartialFailures));
+
+impl Serialize for FailureNames {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for FailureNames {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Names;
+        impl<'de> Visitor<'de> for Names {
+            type Value = FailureNames;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("'off', or a list of uplink, storage and frozen")
+            }
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<FailureNames, E> {
+                let text = if is_off(text) { "off" } else { text };
+                text.parse().map(FailureNames).map_err(E::custom)
+            }
+            // YAML takes a plain `off` for false.
+            fn visit_bool<E: de::Error>(self, is_on: bool) -> Result<FailureNames, E> {
+                self.visit_str(if is_on { "on" } else { "off" })
+            }
+            fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<FailureNames, A::Error> {
+                let names = Vec::<String>::deserialize(de::value::SeqAccessDeserializer::new(items))?;
+                self.visit_str(&if names.is_empty() { "off".into() } else { names.join(",") })
+            }
+        }
+        deserializer.deserialize_any(Names)
+    }
+}
+
 /// A list of texts. A single one needs no brackets.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(transparent)]

@@ -155,6 +155,7 @@ impl fmt::Display for Verdict {
             Self::CannotTell(Uncertainty::Stopping) => "stopped as announced",
             Self::CannotTell(Uncertainty::Booting) => "booting (was off, is on again)",
             Self::CannotTell(Uncertainty::Writing) => "cannot tell (agent silent, host writes to shared storage)",
+            Self::CannotTell(Uncertainty::Frozen) => "cannot tell (host is frozen, its kernel answers)",
             Self::CannotTell(Uncertainty::Dumping) => "cannot tell (host saves a crash dump)",
             Self::CannotTell(Uncertainty::ProbeFailed) => "cannot tell (agent silent, a probe cannot be sent)",
             Self::CannotTell(Uncertainty::NeverSeen) => "cannot tell (never seen alive)",

@@ -54,6 +54,8 @@ pub enum Uncertainty {
     Writing,
     /// The host sends kdump messages.
     Dumping,
+    /// Only the host's kernel answers, and its BMC heartbeat has stopped together with its agent.
+    Frozen,
 }
 
 /// The evidence under a vote, in short. Ages are the voter's own, at the moment of the vote.

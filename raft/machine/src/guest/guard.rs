@@ -67,6 +67,8 @@ pub struct Custody {
     pub guest_checks: GuestCheckTiming,
     /// The guests of other hosts that this one is to check, each with the fingerprint of its record.
     pub start_questions: BTreeMap<InstanceId, u64>,
+    /// The agent's part in reactions to partial failures.
+    pub reactions: crate::ReactionOrders,
 }
 
 /// Where a guest belongs, seen from one host.

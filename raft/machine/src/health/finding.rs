@@ -184,6 +184,12 @@ impl Finding {
         self
     }
 
+    /// Puts a sentence in front of the advice.
+    pub(super) fn preface(mut self, sentence: &str) -> Self {
+        self.advice.parts.insert(0, AdvicePart::Words(format!("{sentence} ")));
+        self
+    }
+
     pub(crate) fn meaning(self, meaning: impl Into<Cow<'static, str>>) -> Self {
         Self { meaning: meaning.into(), ..self }
     }

@@ -148,7 +148,10 @@ fn down(state: &State, finding: Finding, guest: Option<&Instance>) -> Finding {
     }
     if guest.recovery.is_none() && guest.state == InstanceState::Running {
         // It has a process, or its host is not fenced yet. A start would change nothing.
-        return finding.advise("{} says more.", [Op::ShowGuest.plain()]);
+        let finding = finding.advise("{} says more.", [Op::ShowGuest.plain()]);
+        // Its host's finding about the uplink has this grace too.
+        let is_only_cut_off = state.why_not_working(guest).is_some_and(|why| Some(why) == state.why_cut_off(guest));
+        return if is_only_cut_off { finding.after(RESTART_GRACE) } else { finding };
     }
     if let Some(recovery) = &guest.recovery
         && let RecoveryStage::Parked(why) = recovery.stage

@@ -6,8 +6,8 @@ use super::{Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GR
 use crate::policy::guard::{LimitCache, reason_to_hold_fence};
 use crate::protection::Code;
 use crate::{
-    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, Reason, Stage, State, Verdict,
-    failure_timeout, span,
+    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, PartialFailure, Reason, Stage, State,
+    Verdict, failure_timeout, span,
 };
 
 /// Failed stores that a finding names. `doctor` has all.
@@ -40,7 +40,8 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
         let mut found = Vec::from_iter(crashing_agent(inputs, host));
         found.extend(unsent_probes(inputs, host));
         // Without heartbeats, what the agent last reported is stale.
-        if host.up_boot().is_some() && matches!(kind, None | Some(ConditionKind::Quarantined)) {
+        let is_reporting = host.up_boot().is_some() || host.to_be_fenced_for(PartialFailure::Storage).is_some();
+        if is_reporting && matches!(kind, None | Some(ConditionKind::Quarantined)) {
             found.extend(silent_hypervisor(inputs, host));
             found.extend(of_monitors(host));
             found.extend(missed_by_some(state, inputs, host));
@@ -275,6 +276,10 @@ fn crashing_agent(inputs: &Inputs, host: &Host) -> Option<Finding> {
 }
 
 fn silent_hypervisor(inputs: &Inputs, host: &Host) -> Option<Finding> {
+    // libvirt answers nothing while it waits for a stalled QEMU to end.
+    if host.is_stopping_stalled_guests() {
+        return None;
+    }
     // An agent that keeps crashing also reports its hypervisor as down, and has its own finding.
     let current = inputs.checks_of(host).filter(|(_, checks)| !checks.is_unheard && !checks.is_crash_looping);
     let lasted = current.filter_map(|(_, checks)| checks.hypervisor_down_for).max()?;

@@ -37,7 +37,7 @@ const LACK_OF_HOSTS: [Code; 5] =
 const LOSS_OF_OWN_HOST: [Code; 6] =
     [Code::Down, Code::VoterMissing, Code::LinkBroken, Code::Unfenceable, Code::DevicesUnread, Code::OffInDoubt];
 
-/// These can follow when a guest's own host cannot use its storage.
+/// These can follow when a guest's own host cannot use its storage or its uplink.
 const LOSS_OF_STORAGE: [Code; 3] = [Code::Down, Code::NoTarget, Code::Pinned];
 
 /// What one verdict remembers for the next. All times are on the clock of [`Inputs::now`].
@@ -131,7 +131,7 @@ struct Triage<'a> {
     earlier: &'a History,
     history: History,
     gone_hosts: BTreeMap<HostId, Cause>,
-    hosts_without_storage: BTreeMap<HostId, Cause>,
+    cut_off_hosts: BTreeMap<HostId, Cause>,
     /// The hosts of each segment that are gone or out of service.
     absences: BTreeMap<SegmentId, Vec<Cause>>,
     /// The causes of the missing voters; a voter's own finding if it has none.
@@ -154,7 +154,7 @@ impl<'a> Triage<'a> {
             earlier,
             history: History { controller_hosts, ..History::default() },
             gone_hosts: BTreeMap::new(),
-            hosts_without_storage: BTreeMap::new(),
+            cut_off_hosts: BTreeMap::new(),
             absences: BTreeMap::new(),
             missing_voters: Vec::new(),
         }
@@ -183,10 +183,9 @@ impl<'a> Triage<'a> {
             let Subject::Host(host) = &finding.subject else { continue };
             if GONE.contains(&finding.code) || OUT_OF_SERVICE.contains(&finding.code) {
                 by_host.entry(host).or_default().push(finding);
-            } else if finding.code == Code::StorageLost && finding.needs_person() {
+            } else if matches!(finding.code, Code::StorageLost | Code::UplinkLost) && finding.needs_person() {
                 let since = self.history.began.get(&finding.key()).copied().unwrap_or(self.now);
-                self.hosts_without_storage
-                    .insert(host.clone(), Cause { key: finding.key(), urgency: Urgency::Now, since });
+                self.cut_off_hosts.insert(host.clone(), Cause { key: finding.key(), urgency: Urgency::Now, since });
             }
         }
         for (host, findings) in by_host {
@@ -245,7 +244,7 @@ impl<'a> Triage<'a> {
         };
         if LOSS_OF_STORAGE.contains(&finding.code)
             && let Some(host) = self.host_of(&finding.subject)
-            && let Some(cause) = self.hosts_without_storage.get(host).filter(explains)
+            && let Some(cause) = self.cut_off_hosts.get(host).filter(explains)
         {
             Some(cause)
         } else if LOSS_OF_OWN_HOST.contains(&finding.code) {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{Hold, HostEvent, HostStep, StopKind};
 use crate::event::describe_failure;
-use crate::{HostLabel, RelocationKind};
+use crate::{HostLabel, ReactionStep, RelocationKind};
 
 impl fmt::Display for HostStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -24,6 +24,8 @@ impl fmt::Display for HostStep {
             Self::Drill { level: Some(level), .. } => write!(f, "drill its fencing level {}", u16::from(*level) + 1),
             Self::Fallback(step) => step.fmt(f),
             Self::Monitor => f.write_str("act on its monitors"),
+            Self::Reaction(ReactionStep::Hurry) => f.write_str("recover its guests without further wait"),
+            Self::Reaction(_) => f.write_str("react to its partial failure"),
             Self::RecoveryDrill { guest } => write!(f, "drill the recovery of {guest}"),
             Self::RecoveryTour { guest } => write!(f, "drill the recovery of {guest} on every target"),
             Self::DrillAdvance { .. } | Self::RecoveryDrillAdvance => f.write_str("go on with its drill"),
@@ -55,6 +57,7 @@ impl fmt::Display for HostEvent {
             Self::Monitor(what) => what.fmt(f),
             Self::Fallback(what) => what.fmt(f),
             Self::RecoveryDrill(drill) => drill.fmt(f),
+            Self::Reaction { failure, what } => f.write_str(&what.describe(*failure)),
             Self::Vouched { devices, reason } => {
                 write!(f, "can be fenced by {devices}, as an operator vouches: {reason}")
             }

@@ -6,15 +6,15 @@
 //! | It takes the voters that read it Off to make a majority. | [`Access::Read`] |
 //! | No majority finds it dead. | None: the fence is held. |
 //!
-//! Disarming, maintenance, operators' orders and planned stops come before the votes. A decision can be carried out long
+//! Disarming, maintenance, operators' orders, lost storage and planned stops come before the votes. A decision can be carried out long
 //! after it was made, so access is checked at the decision, for each permit, and right before each power-off.
 
 use std::collections::BTreeMap;
 
 use super::quorum::boot_of;
 use crate::{
-    BootId, CastVote, ClusterTime, Fence, Hold, Host, ORDER_LIFE, ProofClass, Reason, Stage, State, Token, Uncertainty,
-    Verdict, Version,
+    BootId, CastVote, ClusterTime, Fence, Hold, Host, ORDER_LIFE, PartialFailure, ProofClass, Reason, Stage, State,
+    Token, Uncertainty, Verdict, Version,
 };
 
 /// The attempts that a read-only fence gets against a majority of silence. The first is the leader's, which may not reach
@@ -75,7 +75,9 @@ impl VoteCount {
             Verdict::CannotTell(uncertainty) => uncertainty,
         };
         match uncertainty {
-            Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing => Some(Hold::Answers),
+            Uncertainty::AgentSilent | Uncertainty::Frozen | Uncertainty::RunsThere | Uncertainty::Writing => {
+                Some(Hold::Answers)
+            }
             Uncertainty::Dumping => Some(Hold::Dumping),
             Uncertainty::Waiting => Some(Hold::Waiting),
             Uncertainty::Stopping => Some(Hold::PlannedStop),
@@ -175,6 +177,10 @@ pub(crate) fn to_host(state: &State, host: &Host, clock: ClusterTime) -> Result<
         if votes.is_heard() && !is_forced {
             return Err(Reason::Host(Hold::Heard));
         }
+        return Ok(Access::Order);
+    }
+    // Only guests that are stalled on its lost storage are left there (rule 71 in deploy/docs/safety.md).
+    if host.to_be_fenced_for(PartialFailure::Storage).is_some() && !votes.reads_off() {
         return Ok(Access::Order);
     }
     let stop = state.planned_stop(host, clock);

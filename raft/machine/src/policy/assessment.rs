@@ -20,6 +20,7 @@ mod feeder;
 mod fence;
 mod holds;
 mod nova;
+mod partial;
 pub(super) mod plans;
 mod questions;
 mod quorum;
@@ -29,6 +30,7 @@ use std::collections::BTreeSet;
 
 use self::fence::{FenceForecaster, Fences};
 use self::holds::Holds;
+pub use self::partial::{PartialOutlook, assess_partial_failure};
 pub use self::plans::{LossPlans, plan_losses};
 use super::recovery::loss;
 use crate::health::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};

@@ -23,6 +23,9 @@ pub const TIMER_STOPPED_AFTER: Millis = Millis(TIMER_INTERVAL.0 + 10_000);
 /// A timer that has run down this far has missed two restarts, so it does not show that its host runs.
 const TIMER_LATE_AFTER: Millis = Millis(3000);
 
+/// The processes of a host that freezes stop within this time of each other.
+const STOP_SPREAD: Millis = Millis(10_000);
+
 /// For how long a timer counts after it was seen to work. Every controller reads it about once a minute.
 const TRUSTED_FOR: Millis = Millis(600_000);
 
@@ -54,6 +57,19 @@ impl HostObservation {
         let Some((worked_at, boot)) = self.timer.worked else { return false };
         let Some(beat) = self.heartbeat else { return false };
         boot == beat.boot && beat.at - worked_at <= TRUSTED_FOR
+    }
+
+    /// Returns when the timer was last read as stopped, if it stopped together with the heartbeats.
+    ///
+    /// If it went on for longer, the agent failed on a host that was running. The feeder may have ended later for the
+    /// same reason, such as a broken upgrade.
+    pub(super) fn timer_stopped_with_agent(&self) -> Option<Millis> {
+        let beat = self.heartbeat?;
+        let outlasted_agent = self.timer.restarted.is_some_and(|at| at - beat.at > STOP_SPREAD);
+        if self.timer_verdict() != TimerVerdict::Hung || outlasted_agent {
+            return None;
+        }
+        self.timer.stopped
     }
 
     pub(super) fn timer_verdict(&self) -> TimerVerdict {
@@ -97,6 +113,9 @@ impl View {
             timer.worked = None;
         } else if run_down >= TIMER_STOPPED_AFTER {
             timer.stopped = Some(at);
+            if last_restart - beat.at > STOP_SPREAD {
+                timer.restarted = timer.restarted.max(Some(last_restart));
+            }
         }
     }
 }

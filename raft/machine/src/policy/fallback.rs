@@ -61,7 +61,12 @@ fn after_the_wait(state: &State, host: &Host, view: &View, now: Millis, clock: C
         return Some(FallbackStep::Refute { epoch });
     }
     let may_run = verdicts.any(|verdict| {
-        matches!(verdict, Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing))
+        matches!(
+            verdict,
+            Verdict::CannotTell(
+                Uncertainty::AgentSilent | Uncertainty::Frozen | Uncertainty::RunsThere | Uncertainty::Writing
+            )
+        )
     });
     if may_run || !lease::is_awaited(state, host) {
         return None;

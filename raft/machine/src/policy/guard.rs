@@ -115,7 +115,7 @@ pub(crate) fn reason_to_hold_fence(state: &State, host: &Host, cache: &mut Limit
 }
 
 /// Returns what would hold back the fence of a host that dies together with the others in `lost`, and reads Off.
-pub(super) fn reason_to_hold_if_dead(state: &State, host: &Host, lost: &BTreeSet<HostId>) -> Option<Reason> {
+pub(crate) fn reason_to_hold_if_dead(state: &State, host: &Host, lost: &BTreeSet<HostId>) -> Option<Reason> {
     let Some(enrolment) = &host.enrolment else { return Some(Reason::NotEnrolled) };
     if let Err(reason) = access::check_armed(state, host) {
         return Some(reason);
@@ -168,7 +168,7 @@ fn storm_limit(state: &State) -> Option<Reason> {
 }
 
 /// Returns how many more power-offs the storm limit allows at this time.
-pub(super) fn power_offs_left(state: &State, clock: ClusterTime) -> usize {
+pub(crate) fn power_offs_left(state: &State, clock: ClusterTime) -> usize {
     let Some(cluster) = state.cluster() else { return usize::MAX };
     // A brake that has tripped waits for a person, also when its window has moved on.
     if cluster.storm.is_some() {

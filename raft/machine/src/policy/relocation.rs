@@ -76,7 +76,11 @@ fn next_step(
     }
     let excluded = |target: &HostId| why_excluded(state, open, target, healthy);
     let was_tried = |guest: &Instance| open.has_tried(guest.id);
-    let plan = if open.kind.is_drain() {
+    let plan = if let Some(reaction) = host.reaction_behind_drain(open.began) {
+        let is_left_out = |guest: &Instance| was_tried(guest) || !reaction.drains(guest.id);
+        let plan = plan_drain_without(state, &host.id, &excluded, &is_left_out);
+        plan.map(|steps| steps.into_iter().filter(|(guest, _)| reaction.drains(guest.id)).collect())
+    } else if open.kind.is_drain() {
         plan_drain_without(state, &host.id, &excluded, &was_tried)
     } else {
         plan_restore_without(state, &host.id, &excluded, &was_tried)

@@ -11,6 +11,7 @@ mod placement_rules;
 mod planner;
 mod planner_properties;
 mod quorum;
+mod reactions;
 mod recovery;
 mod recovery_drill;
 mod relocation;

@@ -14,18 +14,22 @@
 //! wait depends on the evidence (`deploy/docs/hosts.md`).
 //!
 //! Invariant: a controller gives no dead verdict on a host that answers probes or writes storage heartbeats (S10), nor
-//! on the host that the controller itself runs on (rule 27).
+//! on the host that the controller itself runs on (rule 27). The one exception is a frozen host after its segment's wait
+//! (rule 72).
 
 use super::bmc_heartbeat::TimerVerdict;
 use super::liveness::{failure_timeout_under, silence_min};
 use super::quorum::boot_of;
 use crate::{
-    Added, Evidence, Heartbeat, Host, HostObservation, Millis, Power, STORAGE_SILENCE, Segment, Settings, State,
-    StopKind, Uncertainty, Verdict, View, Vote,
+    Added, Evidence, Heartbeat, Host, HostObservation, HostState, Millis, PartialFailure, Power, STORAGE_SILENCE,
+    Segment, Settings, State, StopKind, Uncertainty, Verdict, View, Vote,
 };
 
 /// A probe's answer shows for this long that the host is running. Several probes are sent in that time.
 pub const ANSWER_FRESH: Millis = Millis(10_000);
+
+/// A reading of the BMC's timer, or a response to a probe, counts for this long. A suspect's BMC is read every 8 s.
+const FROZEN_EVIDENCE_FRESH: Millis = Millis(30_000);
 
 /// A kdump message counts for this long. `fence_kdump_send` repeats it every 10 s.
 const DUMP_FRESH: Millis = Millis(30_000);
@@ -166,7 +170,12 @@ impl VerdictInput<'_> {
             return Some(Uncertainty::Booting);
         }
         if protects_hosts && self.is_recent(answered, timeout.min(ANSWER_FRESH)) {
-            return Some(Uncertainty::AgentSilent);
+            if !self.is_frozen() {
+                return Some(Uncertainty::AgentSilent);
+            }
+            // The log keeps the wait, and knows whether the host's guests still write.
+            let is_wait_over = self.host.to_be_fenced_for(PartialFailure::Frozen).is_some();
+            return if is_wait_over { None } else { Some(Uncertainty::Frozen) };
         }
         if self.may_still_write() {
             return Some(Uncertainty::Writing);
@@ -191,6 +200,24 @@ impl VerdictInput<'_> {
             return Some(Uncertainty::ProbeFailed);
         }
         None
+    }
+
+    /// Returns whether a host that answers probes shows no life above its kernel, and its segment recovers from that
+    /// (rule 72).
+    fn is_frozen(&self) -> bool {
+        let Some(segment) = self.state.segment_of(&self.host.id) else { return false };
+        let Some(beat) = self.observed.heartbeat else { return false };
+        if !segment.policy.reactions.covers(PartialFailure::Frozen) || beat.stop.is_some() {
+            return false;
+        }
+        let Some(read_at) = self.observed.timer_stopped_with_agent() else { return false };
+        // Voters leave the BMC to the executor of a fence, so the last reading before that stands.
+        let is_being_fenced = matches!(self.host.state, HostState::Fencing { .. });
+        if self.now - read_at > FROZEN_EVIDENCE_FRESH && !is_being_fenced {
+            return false;
+        }
+        let has_responded = self.is_recent(self.observed.responded, FROZEN_EVIDENCE_FRESH);
+        self.has_heard_host() && !has_responded && !self.may_still_write() && !self.is_dumping()
     }
 
     fn controller_runs_on_host(&self) -> bool {

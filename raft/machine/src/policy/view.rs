@@ -59,6 +59,8 @@ pub struct HostObservation {
     pub dumping: Option<Millis>,
     /// What was read of the timer that it restarts in its BMC.
     pub timer: TimerEvidence,
+    /// When a process behind its health endpoint last responded. The kernel alone can accept a connection.
+    pub responded: Option<Millis>,
 }
 
 impl HostObservation {
@@ -206,6 +208,7 @@ impl View {
             storage: StorageEvidence { wrote: None, stopped: None },
             dumping: None,
             timer: TimerEvidence { worked: None, restarted: None, stopped: None },
+            responded: None,
         };
         let mut observations = self.hosts.iter().peekable();
         state.named_hosts().map(move |(name, host)| {

@@ -181,6 +181,8 @@ codes! {
         "No guest is recovered there, and changes of its guests are not seen.";
     StorageLost = "storage_lost", Host, "",
         "Its guests on that storage may be stalled, and it gets no others that need it.";
+    UplinkLost = "uplink_lost", Host, "hosts have a network whose uplink has no carrier",
+        "Its guests on that network cannot be reached, and it gets no others that need it.";
     ServiceFailed = "service_failed", Host, "",
         "If this lasts, it takes no guests. Its own stay where they are.";
     MonitorError = "monitor_error", Host, "",

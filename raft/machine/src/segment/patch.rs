@@ -28,6 +28,7 @@ impl Segment {
             guest_check_interval,
             guest_check_threshold,
             evacuations,
+            reactions,
         } = patch;
         set_if_given(&mut self.failure_threshold, failure_threshold);
         set_if_given(&mut self.evacuation_enabled, evacuation_enabled);
@@ -44,6 +45,8 @@ impl Segment {
         set_if_given(&mut policy.announce.is_on, announce);
         set_if_given(&mut policy.evacuations.at_once, &evacuations.at_once);
         set_if_given(&mut policy.evacuations.timeout, &evacuations.timeout);
+        set_if_given(&mut policy.reactions.failures, &reactions.failures);
+        set_if_given(&mut policy.reactions.wait, &reactions.wait);
         *policy.planning = policy.planning.patched(planning);
         *policy.fencing = policy.fencing.patched(fencing);
         *policy.guest_checks = policy.guest_checks.patched(*guest_check_interval, *guest_check_threshold);

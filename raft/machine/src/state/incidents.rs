@@ -12,11 +12,11 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::indexed::Grouped;
-use super::{Host, State, vote};
+use super::{Host, Instance, State, vote};
 use crate::incident::{GuestOutcome, INCIDENTS_MAX, Incident, IncidentCause, IncidentNews, IncidentPhase};
 use crate::{
-    AgentReport, Event, EventRecord, FaultKind, GuestEvent, HostEvent, HostId, InstanceId, Millis, Power, Proof,
-    StopKind, Verdict, Version, WallMillis,
+    AgentReport, Event, EventRecord, FaultKind, GuestAction, GuestEvent, HostEvent, HostId, InstanceId, Millis,
+    PartialFailure, Power, Proof, StopKind, Verdict, Version, WallMillis,
 };
 
 /// Secondary index keys of incidents.
@@ -167,11 +167,19 @@ fn open_for_host(state: &mut State, record: &EventRecord, now: WallMillis) {
     let silence = silence_of(state, host);
     if host.votes.values().any(|vote| vote.verdict == Verdict::PoweredOff) {
         cause = IncidentCause::PowerLoss;
+    } else if host.to_be_fenced_for(PartialFailure::Storage).is_some() {
+        cause = IncidentCause::LostStorage;
     } else if host.life.order.is_some() && silence.is_none() {
         cause = IncidentCause::Order;
     }
-    let began = WallMillis(now.0.saturating_sub(silence.unwrap_or_default().0));
+    let down_for = if cause == IncidentCause::LostStorage { stalled_for(state, name) } else { silence };
+    let began = WallMillis(now.0.saturating_sub(down_for.unwrap_or_default().0));
     insert(state, Incident { began, guests, ..Incident::new(record.sequence, name.clone(), cause, now) });
+}
+
+/// Returns the time since a host reported the failure that its reaction is about.
+fn stalled_for(state: &State, name: &HostId) -> Option<Millis> {
+    Some(state.clock().since(state.host(name)?.reaction()?.noticed))
 }
 
 /// Returns the time since any of the voters that miss a host last heard it.
@@ -189,20 +197,32 @@ fn silence_of(state: &State, host: &Host) -> Option<Millis> {
     silences.into_iter().min()
 }
 
+/// Returns the cause if an event says that a guest has failed.
+fn guest_failure(state: &State, guest: &Instance, what: &GuestEvent) -> Option<IncidentCause> {
+    if let GuestEvent::Fault(fault) = what {
+        return Some(match fault {
+            FaultKind::Crashed => IncidentCause::GuestCrash,
+            FaultKind::Hung => IncidentCause::GuestHang,
+            FaultKind::IoError => IncidentCause::IoError,
+        });
+    }
+    let is_chosen = state.host(&guest.owner)?.reaction()?.chosen.contains(&guest.id);
+    if is_chosen && *what == GuestEvent::Requested(GuestAction::Evict) { Some(IncidentCause::GuestStall) } else { None }
+}
+
 fn open_for_guest(state: &mut State, record: &EventRecord, first_event: u64, now: WallMillis) {
-    let Event::InstanceChanged { instance, host, what: GuestEvent::Fault(fault) } = &record.event else { return };
+    let Event::InstanceChanged { instance, host, what } = &record.event else { return };
     let Some(guest) = state.instance(instance) else { return };
+    let Some(cause) = guest_failure(state, guest, what) else { return };
     if state.incident_of_guest(guest.id).is_some() {
         return;
     }
-    let cause = match fault {
-        FaultKind::Crashed => IncidentCause::GuestCrash,
-        FaultKind::Hung => IncidentCause::GuestHang,
-        FaultKind::IoError => IncidentCause::IoError,
-    };
     // Guests that fail in one report, as when their storage goes, share an incident.
     let shared = state.incidents.range(first_event..).find(|other| other.cause == cause && other.host == *host);
     let mut incident = shared.cloned().unwrap_or_else(|| Incident::new(record.sequence, host.clone(), cause, now));
+    if cause == IncidentCause::GuestStall {
+        incident.began = WallMillis(now.0.saturating_sub(stalled_for(state, host).unwrap_or_default().0));
+    }
     incident.guests.insert(guest.id, guests::affected(guest));
     insert(state, incident);
 }

@@ -22,10 +22,11 @@ pub(super) mod wiring;
 
 use self::power::RequestedBy;
 use super::apply::Effect;
-use super::{Certificates, Host, HostState, State, fallback, monitor, recovery, segment};
+use super::{Certificates, Host, HostState, State, fallback, monitor, reaction, recovery, segment};
 use crate::{
     Actor, Announcement, BootId, CertificatesEnd, ClusterTime, Command, DrillPhase, Event, GuestEvent, HostEvent,
-    HostId, HostStep, InstanceState, LogIndex, Millis, Power, Rejected, Reply, SegmentPolicy, StopKind, Trust, Version,
+    HostId, HostStep, InstanceState, LogIndex, Millis, PartialFailure, Power, ReactionStep, Rejected, Reply,
+    SegmentPolicy, StopKind, Trust, Version,
 };
 
 /// A host that is lost this often within [`FLAP_WINDOW`] is quarantined.
@@ -82,10 +83,13 @@ impl Host {
         self.life.announcement?.stop
     }
 
-    /// Returns the entry at which an operator's order or a drill asked to stop this host, which may be running well.
+    /// Returns the entry at which an operator, a reaction or a drill asked to stop this host, which may be running well.
     pub(crate) fn ordered_off_at(&self) -> Option<LogIndex> {
         if let Some(order) = self.life.order {
             return Some(order.at);
+        }
+        if let Some(at) = self.to_be_fenced_for(PartialFailure::Storage) {
+            return Some(at);
         }
         if let Some(drill) = self.life.drill
             && matches!(drill.phase, DrillPhase::Ready | DrillPhase::Off)
@@ -160,6 +164,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         | HostStep::RecoveryTour { .. }
         | HostStep::Declare
         | HostStep::Vouch { .. }
+        | HostStep::Reaction(ReactionStep::Hurry)
             if !by_operator =>
         {
             return Err(Rejected::Invalid("only an operator can ask for this".into()));
@@ -182,6 +187,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         HostStep::DeviceRead { device, power, as_of } => record_device_reading(state, at, host, device, *power, *as_of),
         HostStep::EndQuarantine => end_quarantine(state, host, by_operator),
         HostStep::Fallback(step) => return fallback::step(state, at, command, &host, step),
+        HostStep::Reaction(step) => reaction::step(state, at, name, step)?,
         HostStep::Monitor => monitor::advance(state, at, command.wall, name),
         HostStep::Remove => remove(state, at, &host)?,
         HostStep::Declare => {

@@ -1,7 +1,7 @@
 //! The replicated part of placement: labels, rules, start orders, drains and restores.
 
 pub(super) mod broken;
-mod relocation;
+pub(super) mod relocation;
 pub(super) mod rules;
 mod start_order;
 

@@ -14,7 +14,7 @@
 use super::apply::Effect;
 use super::{CastVote, Host, HostState, State, certificates, fallback, instance, lifecycle};
 use crate::policy::VOTE_REFRESH;
-use crate::{BootId, ControllerId, Event, HostId, LogIndex, Millis, Rejected, Reply, Verdict, Vote};
+use crate::{BootId, ControllerId, Event, HostId, LogIndex, Millis, PartialFailure, Rejected, Reply, Verdict, Vote};
 
 /// How long a dead vote counts: three refresh intervals.
 pub(in crate::state) const VOTE_TTL: Millis = Millis(3 * VOTE_REFRESH.0);
@@ -148,9 +148,9 @@ pub(super) fn recount(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Eve
             // Only votes after the loss count: an earlier one may be that of a controller which has died.
             let alive_votes =
                 count_votes(state, host, |vote| vote.verdict == Verdict::Alive { boot } && vote.at > lost_at);
-            // `host fence --force` is meant for a host that is sending heartbeats.
+            // `host fence --force` is meant for a host that is sending heartbeats, and so is the fence for lost storage.
             let is_forced = host.life.order.is_some_and(|order| order.force);
-            if alive_votes < majority || is_forced {
+            if alive_votes < majority || is_forced || host.to_be_fenced_for(PartialFailure::Storage).is_some() {
                 return Vec::new();
             }
             regain(state, at, name)

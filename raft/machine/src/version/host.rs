@@ -41,6 +41,7 @@ pub(super) fn of_step(step: &HostStep) -> Version {
         | HostStep::Declare => Version::PROTECTS_HOSTS,
         HostStep::Vouch { devices: _, reason: _ } => Version::CONFIRMS_LEVELS,
         HostStep::RecoveryTour { guest: _ } => Version::ASKS_TARGETS,
+        HostStep::Reaction(_) => Version::HAS_REACTIONS,
         HostStep::RecoveryDrill { guest: _ } | HostStep::RecoveryDrillAdvance => Version::RECORDS_FINDINGS,
         HostStep::Fallback(
             FallbackStep::Advance
@@ -98,6 +99,7 @@ fn of_details(details: &HostDetails) -> Version {
         writing,
         feeder,
         start_checks,
+        failure_signs,
     } = details;
     newest([
         Version::GUARDS_GUESTS,
@@ -108,6 +110,7 @@ fn of_details(details: &HostDetails) -> Version {
         if_set(writing, Version::RECORDS_FINDINGS),
         if_set(start_checks, Version::ASKS_TARGETS),
         if_set(feeder, Version::HAS_FALLBACKS),
+        if_set(failure_signs, Version::HAS_REACTIONS),
         newest(storage.iter().map(|storage| if_set(&storage.ceph, Version::KNOWS_CEPH_CLIENTS))),
         newest(feeder.iter().map(|feeder| if_set(&feeder.notes, Version::TIMES_DRILLS))),
     ])
@@ -146,6 +149,7 @@ impl Verdict {
                 Version::PROTECTS_HOSTS
             }
             Uncertainty::Writing | Uncertainty::Dumping => Version::HAS_MONITORS,
+            Uncertainty::Frozen => Version::HAS_REACTIONS,
         }
     }
 }

@@ -86,6 +86,7 @@ fn of_policy(policy: &SegmentPolicy) -> Version {
         fencing,
         guest_checks,
         evacuations,
+        reactions,
     } = policy;
     let default = SegmentPolicy::default();
     newest([
@@ -98,6 +99,7 @@ fn of_policy(policy: &SegmentPolicy) -> Version {
         if_set(announce, Version::ASKS_TARGETS),
         if_set(recover_after_shutdown, Version::RECORDS_GUESTS),
         if_set(evacuations, Version::FINISHES_EVACUATIONS),
+        if_set(reactions, Version::HAS_REACTIONS),
         of_planning(planning),
         of_fencing(fencing),
         of_guest_checks(guest_checks),
@@ -170,6 +172,7 @@ fn of_patch(patch: &SegmentPatch) -> Version {
         guest_check_interval,
         guest_check_threshold,
         evacuations,
+        reactions,
     } = patch;
     newest([
         Version::PROTECTS_HOSTS,
@@ -179,6 +182,7 @@ fn of_patch(patch: &SegmentPatch) -> Version {
         if_set(guest_check_interval, Version::TUNES_MONITORS),
         if_set(guest_check_threshold, Version::TUNES_MONITORS),
         if_set(evacuations, Version::FINISHES_EVACUATIONS),
+        if_set(reactions, Version::HAS_REACTIONS),
         of_inheritable(own),
         of_planning_patch(planning),
         of_fencing_patch(fencing),

@@ -149,6 +149,10 @@ async fn check<E: AgentEnvironment>(shared: &Shared<E>, checks: &GuestChecks, id
 ///
 /// It asks anew: since the report, the guest may have recovered, or its owner may have started it.
 pub(in crate::agent) async fn is_alive<E: AgentEnvironment>(shared: &Shared<E>, id: InstanceId) -> Option<bool> {
+    // The cluster has waited for its storage in vain, and that still fails (rule 71 in deploy/docs/safety.md).
+    if shared.guests.custody().reactions.stalled_guests.contains(&id) && shared.findings().stores.is_failing_for(id) {
+        return Some(false);
+    }
     let Outcome::Observed(domains) = shared.hypervisor.inventory(LIST_DEADLINE).await else { return None };
     let paused = shared.hypervisor.host_details().monitors.guests.get(&id).map(|fault| fault.kind);
     let state = domains.iter().find(|domain| domain.instance == id).map(|domain| domain.state);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use quorumfence_machine::{Host, HostId, HostObservation, Millis, Outcome, State, View};
+use quorumfence_machine::{Host, HostId, HostObservation, Millis, Outcome, PartialFailure, State, View};
 
 use super::round_robin;
 use crate::environment::Probes;
@@ -61,6 +61,8 @@ pub(crate) struct ProbeRequest {
     pub(crate) address: String,
     pub(crate) asked: Millis,
     pub(crate) deadline: Duration,
+    /// The host may be frozen, so it matters whether a process answers or only its kernel.
+    pub(crate) wants_response: bool,
 }
 
 /// The result of a probe.
@@ -68,6 +70,8 @@ pub(crate) struct ProbeRequest {
 pub(crate) struct ProbeResult {
     pub(crate) request: ProbeRequest,
     pub(crate) outcome: Outcome<bool>,
+    /// Whether a process has answered, if the request asks for that.
+    has_responded: bool,
 }
 
 /// Runs one probe.
@@ -76,7 +80,10 @@ pub(crate) async fn probe<P: Probes>(probes: P, request: ProbeRequest) -> ProbeR
         Channel::Ping(_) => probes.ping(&request.address, request.deadline).await,
         Channel::Health(_) => probes.health(&request.address, request.deadline).await,
     };
-    ProbeResult { request, outcome }
+    let has_responded = request.wants_response
+        && outcome == Outcome::Observed(true)
+        && probes.responds(&request.address, request.deadline).await;
+    ProbeResult { request, outcome, has_responded }
 }
 
 impl ProbeResult {
@@ -87,6 +94,9 @@ impl ProbeResult {
             return;
         }
         let observation = view.hosts.entry(self.request.host.clone()).or_default();
+        if self.has_responded {
+            observation.responded = asked.max(observation.responded);
+        }
         let last = match self.request.channel {
             _ if matches!(self.outcome, Outcome::Refused(_)) => &mut observation.probe_failed,
             Channel::Ping(_) => &mut observation.ping,
@@ -166,6 +176,8 @@ impl Scheduler {
             Trigger::Late => check,
             Trigger::Sweep => SWEEP_INTERVAL,
         };
+        let may_be_frozen = trigger == Trigger::Late
+            && state.segment(&enrolment.segment).is_some_and(|row| row.policy.reactions.covers(PartialFailure::Frozen));
         let mut requests = Vec::new();
         for (channel, address) in addresses(host) {
             let key = (host.id.clone(), channel);
@@ -180,6 +192,7 @@ impl Scheduler {
                     address: address.clone(),
                     asked: now,
                     deadline,
+                    wants_response: may_be_frozen && matches!(channel, Channel::Health(_)),
                 });
             }
         }
@@ -252,7 +265,8 @@ mod tests {
                 in_flight.extract_if(.., |request| answers(&request.host) || now - request.asked >= DEADLINE_MAX)
             {
                 scheduler.ended(&request);
-                ProbeResult { outcome: Outcome::Observed(answers(&request.host)), request }.record(&mut view);
+                ProbeResult { outcome: Outcome::Observed(answers(&request.host)), request, has_responded: false }
+                    .record(&mut view);
             }
             in_flight.extend(scheduler.due(&log.state, &view, now));
             let living = view.hosts.iter().filter(|(host, _)| answers(host) && now >= Millis(5000));

@@ -85,8 +85,13 @@ impl GuestProbe for GuestAgents {
     }
 
     async fn has_written(&self, instance: InstanceId) -> bool {
+        matches!(self.completed_writes(instance).await, Some(1..))
+    }
+
+    async fn completed_writes(&self, instance: InstanceId) -> Option<u64> {
         // QEMU counts only the requests that have succeeded. An empty name stands for all disks.
-        matches!(self.ask_libvirt(instance, |guest| Ok(guest.block_stats("")?.wr_req)).await, Ok(Some(1..)))
+        let count = self.ask_libvirt(instance, |guest| Ok(guest.block_stats("")?.wr_req)).await.ok()??;
+        count.try_into().ok()
     }
 
     async fn has_no_process(&self, instance: InstanceId) -> bool {

@@ -81,7 +81,7 @@ pub(super) fn cards<'a, 'input>(domain: Node<'a, 'input>) -> impl Iterator<Item 
 pub(super) fn uplinks_of(
     definition: &str,
     networks: &Networks,
-    known: &mut BTreeMap<String, Option<Uplink>>,
+    known: &mut BTreeMap<String, Option<UplinkReading>>,
 ) -> BTreeMap<String, Uplink> {
     let mut uplinks = BTreeMap::new();
     let Ok(document) = document_of_any_length(definition) else { return uplinks };
@@ -90,12 +90,29 @@ pub(super) fn uplinks_of(
             Attachment::Network(name) => networks.get(name).and_then(|network| network.link.as_deref()),
             Attachment::Bridge(link) | Attachment::Interface(link) => Some(link),
         };
-        let read = || Some(Link::find(link?)?.best_uplink(|_| true));
-        if let Some(uplink) = known.entry(attachment.name()).or_insert_with(read) {
-            uplinks.insert(attachment.name(), *uplink);
+        let read = || Some(UplinkReading::of(&Link::find(link?)?));
+        if let Some(reading) = known.entry(attachment.name()).or_insert_with(read) {
+            uplinks.insert(attachment.name(), reading.kind);
         }
     }
     uplinks
+}
+
+/// The way of one network to other hosts.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct UplinkReading {
+    kind: Uplink,
+    /// Whether no port of that kind has a carrier.
+    pub(super) is_lost: bool,
+}
+
+impl UplinkReading {
+    fn of(link: &Link) -> Self {
+        let kind = link.best_uplink(|_| true);
+        let working = if link.is_up() { link.best_uplink(Link::has_carrier) } else { Uplink::Absent };
+        // Only Open vSwitch knows the ports of its bridges, and their own interfaces are usually down.
+        Self { kind, is_lost: working < kind && !link.may_be_open_vswitch() }
+    }
 }
 
 /// A network interface of this host, as sysfs shows it.

@@ -1,6 +1,6 @@
 //! Makes the records of this host's guests, with what only the host knows: backing chains and uplinks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -70,8 +70,8 @@ impl RecordReader {
         })
     }
 
-    /// Completes the records of an inventory.
-    pub(super) async fn complete(&self, domains: &mut [Domain], host: &HostView) {
+    /// Completes the records of an inventory. Returns the networks of its guests whose uplink has no carrier.
+    pub(super) async fn complete(&self, domains: &mut [Domain], host: &HostView) -> BTreeSet<String> {
         lock(&self.forms).retain(|id, _| domains.binary_search_by_key(id, |domain| domain.instance).is_ok());
         let is_stopped = |domain: &&mut Domain| {
             domain.details.record().is_some_and(|facts| facts.origin == RecordOrigin::Persistent)
@@ -92,5 +92,7 @@ impl RecordReader {
             let paths = Vec::from_iter(details.files.iter().map(|file| &file.path));
             facts.fingerprint ^= fingerprint(&format!("{paths:?} {:?}", facts.uplinks));
         }
+        known.retain(|_, reading| reading.is_some_and(|reading| reading.is_lost));
+        known.into_keys().collect()
     }
 }

@@ -131,6 +131,7 @@ const OPTION_FORMS: &[(&str, Route)] = &[
     ("--recover", ("fence drill", "Drill a recovery from {}", "/hosts/{}/recovery-drill")),
     ("--bmc", ("host enrol", "Add a device to {}", "/hosts/{}/add-device")),
     ("--end-quarantine", ("host set", "End quarantine of {}", "/hosts/{}/end-quarantine")),
+    ("--recover-now", ("host set", "Recover the guests of {} now", "/hosts/{}/recover-now")),
     ("--cancel", ("host drain", "Stop moving guests for {}", "/hosts/{}/cancel-moves")),
     ("--cancel", ("host restore", "Stop moving guests for {}", "/hosts/{}/cancel-moves")),
 ];

@@ -39,6 +39,21 @@ async fn a_reset_and_a_handshake_are_answers_and_a_dropped_packet_is_silence() {
 }
 
 #[tokio::test]
+async fn a_handshake_of_the_kernel_is_no_response_and_a_greeting_is() {
+    for scheme in ["tcp", "http"] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = format!("{scheme}://{}", listener.local_addr().unwrap());
+        let greet = async {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            connection.write_all(b"hello").await.unwrap();
+            connection
+        };
+        assert!(tokio::join!(NetworkProbes.responds(&endpoint, DEADLINE), greet).0);
+        assert!(!NetworkProbes.responds(&endpoint, Duration::from_millis(300)).await);
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs the right to ping"]
 async fn this_machine_answers_a_ping() {
     assert_eq!(NetworkProbes.ping("127.0.0.1", DEADLINE).await, Outcome::Observed(true));

@@ -10,8 +10,18 @@ use quorumfence_proto::pb;
 use super::edit::EditArgs;
 use crate::cli::{ChangeArgs, Globals};
 
-const CHANGES: [&str; 9] =
-    ["segment", "ping", "health", "remove_ping", "remove_health", "no_ping", "no_health", "no_bmc", "end_quarantine"];
+const CHANGES: [&str; 10] = [
+    "segment",
+    "ping",
+    "health",
+    "remove_ping",
+    "remove_health",
+    "no_ping",
+    "no_health",
+    "no_bmc",
+    "end_quarantine",
+    "recover_now",
+];
 
 /// Arguments of `host set`.
 #[derive(Debug, clap::Args)]
@@ -30,6 +40,10 @@ pub struct Args {
     /// End the quarantine of a host that was lost too often, so that it is an ordinary target again.
     #[arg(long, conflicts_with = "edit")]
     end_quarantine: bool,
+    /// End the wait of the segment's --recover-after for this host's present failure. Its guests may be stopped, and
+    /// the host powered off.
+    #[arg(long, conflicts_with_all = ["edit", "end_quarantine"])]
+    recover_now: bool,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -39,6 +53,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut context = args.change.context(globals, "")?;
     if args.end_quarantine {
         return HostOperation::EndQuarantine.run(&mut context, host).await?.print(globals.output);
+    }
+    if args.recover_now {
+        return HostOperation::RecoverNow.run(&mut context, host).await?.print(globals.output);
     }
     let mut context = context.identified_by(canonical_text(&format!("host set {host}"), &args.edit));
     let request = pb::HostEnrolRequest { add_probes: true, ..args.edit.request() };

@@ -63,6 +63,7 @@ fn vote_carries_the_ages_of_its_evidence() {
         power: Some(PowerReading { at: NOW, power: Power::On }),
         powered_on: None,
         probe_failed: None,
+        responded: None,
     };
     view.hosts.insert(host(2), sight);
     view.since = NOW;

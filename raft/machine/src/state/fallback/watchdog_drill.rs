@@ -102,7 +102,9 @@ pub(in crate::state) fn note_votes(state: &mut State, name: &HostId) {
 /// Returns when a voter last heard from a host that is silent to it now.
 fn last_sign_of_life(vote: &CastVote) -> Option<ClusterTime> {
     if let Verdict::Alive { .. }
-    | Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing) = vote.verdict
+    | Verdict::CannotTell(
+        Uncertainty::AgentSilent | Uncertainty::Frozen | Uncertainty::RunsThere | Uncertainty::Writing,
+    ) = vote.verdict
     {
         return None;
     }

@@ -144,7 +144,10 @@ fn is_refuted_by_writes(state: &State, host: &Host) -> bool {
 /// Returns whether some voter gets answers to its probes or runs on the host, and no majority finds the host silent.
 fn answers(state: &State, host: &Host) -> bool {
     let is_answer = |vote: &CastVote| {
-        matches!(vote.verdict, Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere))
+        matches!(
+            vote.verdict,
+            Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::Frozen | Uncertainty::RunsThere)
+        )
     };
     host.votes.values().any(is_answer) && silent_since(state, host).is_none()
 }
@@ -242,7 +245,9 @@ fn silent_since(state: &State, host: &Host) -> Option<ClusterTime> {
         )
         | Verdict::Unreachable
         | Verdict::PoweredOff => true,
-        Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere | Uncertainty::Writing)
+        Verdict::CannotTell(
+            Uncertainty::AgentSilent | Uncertainty::Frozen | Uncertainty::RunsThere | Uncertainty::Writing,
+        )
         | Verdict::Alive { .. } => false,
     };
     let silent = host.votes.values().filter(|vote| is_silent(vote.verdict));

@@ -32,8 +32,13 @@ impl Instance {
         self.recovery.as_ref().is_some_and(|recovery| self.tracking.crashes.stopped == Some(recovery.fence))
     }
 
-    pub(super) fn is_being_evicted(&self) -> bool {
+    pub(in crate::state) fn is_being_evicted(&self) -> bool {
         self.has_open_request(&GuestAction::Evict)
+    }
+
+    /// Returns whether a request about its power or its migration is open.
+    pub(in crate::state) fn has_power_request(&self) -> bool {
+        self.tracking.requests.iter().any(|request| !request.action.is_tag())
     }
 }
 
@@ -112,8 +117,7 @@ fn request_remedy(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKi
     }
     let guest = state.instance(&id)?;
     // An open request wins: the guest may be wanted stopped, or may run on the target of its migration.
-    let has_other_request = guest.tracking.requests.iter().any(|request| !request.action.is_tag());
-    if !guest.ha_enabled || has_other_request {
+    if !guest.ha_enabled || guest.has_power_request() {
         return None;
     }
     let owner = state.host(&guest.owner)?;
@@ -140,6 +144,20 @@ fn request_remedy(state: &mut State, at: LogIndex, id: InstanceId, kind: FaultKi
         Some(action) => Some(guest.open_request(at, action)),
         None => Some(park(guest)),
     }
+}
+
+/// Requests the eviction of a guest that is stalled on storage which its host has lost.
+pub(in crate::state) fn evict_stalled(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
+    // The host cannot reach Ceph to remove its QEMU's locks, so the target does that before the start.
+    let owner = state.host(&state.instance(&id)?.owner)?;
+    let clients = owner.storage().and_then(|report| report.ceph.guests.get(&id));
+    let sessions = clients.map(|clients| clients.sessions.clone()).unwrap_or_default();
+    let guest = state.instances.get_mut(&id)?;
+    guest.tracking.dead_sessions = sessions;
+    if guest.is_being_evicted() {
+        return None;
+    }
+    Some(guest.open_request(at, GuestAction::Evict))
 }
 
 /// Returns a guest's record of crashes, or a new one that begins now if it has none within [`RESTART_WINDOW`].

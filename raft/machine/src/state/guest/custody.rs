@@ -10,12 +10,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::{crash, is_in_service};
 use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery};
 use crate::{
-    Added, BootId, Custody, CustodyMode, GuestAction, GuestCheckTiming, GuestRecord, GuestRequest, HostId, InstanceId,
-    InstanceState, Location, Ownership, Token,
+    Added, BootId, Custody, CustodyMode, GuestAction, GuestCheckTiming, GuestDetails, GuestRecord, GuestRequest,
+    HostId, InstanceId, InstanceState, Location, Ownership, Token,
 };
 
 impl State {
@@ -55,8 +56,17 @@ impl State {
             // This is a server of Nova that died with its host. The agent asks in order to remove its RBD locks.
             record.details = Some(details);
             *record.conditions = conditions;
+        } else {
+            record.details = self.watched_server(name, id);
         }
         Some(record)
+    }
+
+    /// Returns the images of a server on a frozen host, if this witness is to watch them.
+    fn watched_server(&self, witness: &HostId, id: InstanceId) -> Option<Arc<GuestDetails>> {
+        let mut lists = self.hosts_witnessed_by(witness).filter_map(|watched| watched.agent.as_ref()?.servers());
+        let servers = lists.find(|list| list.has(&id))?;
+        Some(Arc::new(GuestDetails { network_disks: Added(servers.disks_of(id)), ..GuestDetails::default() }))
     }
 
     /// Returns whether a guest may have died on a host that it was migrated to. The fence of that host would then
@@ -102,6 +112,7 @@ fn libvirt_custody(state: &State, host: &Host, boot: BootId, listed: &[InstanceI
         behind_blocklist: state.guests_behind_blocklist(host, listed),
         guest_checks: guest_check_timing(state, host),
         start_questions: BTreeMap::new(),
+        reactions: state.reaction_orders(host),
     }
 }
 
@@ -112,6 +123,7 @@ fn nova_custody(state: &State, host: &Host, boot: BootId, listed: &[InstanceId])
         feeder: state.feeder_orders(host),
         behind_blocklist: state.guests_behind_blocklist(host, listed),
         guest_checks: guest_check_timing(state, host),
+        reactions: state.reaction_orders(host),
         ..Custody::default()
     };
     if may_change_host(state, host) && state.follows_servers() {
@@ -205,6 +217,8 @@ fn is_held_back(state: &State, host: &Host, guest: &Instance, action: &GuestActi
     match action {
         GuestAction::Autostart => state.holding_rule(guest).is_some(),
         GuestAction::Restart => !state.is_armed_for(&host.id) || state.holding_rule(guest).is_some(),
+        // A brake comes too late for a guest that a reaction has stopped. It would only keep that guest down.
+        GuestAction::Evict if host.has_reacted_for(guest.id) && guest.state != InstanceState::Running => false,
         GuestAction::AfterCrash(_) | GuestAction::Reset | GuestAction::Evict => !crash::may_restart_on(state, host),
         GuestAction::Start
         | GuestAction::Shutdown

@@ -236,7 +236,18 @@ impl State {
 
     /// Explains a guest that is listed as running, and is stalled.
     pub(crate) fn why_not_working(&self, guest: &Instance) -> Option<String> {
-        self.why_stalled(guest).or_else(|| self.why_without_storage(guest))
+        self.why_stalled(guest).or_else(|| self.why_without_storage(guest)).or_else(|| self.why_cut_off(guest))
+    }
+
+    /// Explains a running guest that has lost every network which leads to other hosts.
+    pub(crate) fn why_cut_off(&self, guest: &Instance) -> Option<String> {
+        let owner = self.host(&guest.owner)?;
+        let first = guest.uplinked_networks().next()?;
+        let is_cut_off = guest.uplinked_networks().all(|network| owner.has_lost_uplink(network));
+        if !is_cut_off || owner.up_boot().is_none() || guest.recovery.is_some() {
+            return None;
+        }
+        Some(format!("is cut off from the network: {} has no carrier on the uplink of the {first}", owner.id))
     }
 
     /// Explains a guest that has a process and yet does not run.

@@ -42,6 +42,12 @@ impl State {
         {
             *Arc::make_mut(host).start_checks = None;
         }
+        if self.version() < Version::HAS_REACTIONS
+            && report.details.as_ref().is_some_and(|host| !host.failure_signs.is_unset())
+            && let Some(host) = report.to_mut().details.as_mut()
+        {
+            Arc::make_mut(host).failure_signs = Added::default();
+        }
         report
     }
 }

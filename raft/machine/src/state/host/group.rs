@@ -34,6 +34,12 @@ pub(in crate::state) enum Group {
     WithRevokedLease,
     /// Its agent lists a guest that is being migrated or started there.
     Receiving,
+    /// It has a reaction, or shows a sign of a partial failure.
+    WithPartialFailure,
+    /// A reaction has done something on it.
+    HasReacted,
+    /// The named host watches the disks of its guests.
+    WitnessedBy(HostId),
 }
 
 impl Grouped<Group> for Host {
@@ -51,12 +57,16 @@ impl Grouped<Group> for Host {
             (Group::Blocklisted, self.is_only_blocklisted()),
             (Group::WithRevokedLease, self.lease().is_some_and(|lease| lease.stage == LeaseStage::Revoked)),
             (Group::Receiving, self.agent.as_ref().is_some_and(|agent| !agent.moving.is_empty())),
+            (Group::WithPartialFailure, self.may_have_partial_failure()),
+            (Group::HasReacted, self.life.past_reaction.is_some()),
         ];
         let stands_in = match &self.service.reserve {
             Reserve::No | Reserve::Reserved => None,
             Reserve::StandsIn(dead) => Some(Group::StandsInFor(dead.clone())),
         };
-        memberships.into_iter().filter(|(_, is_member)| *is_member).map(|(group, _)| group).chain(stands_in)
+        let witnesses = self.reaction().into_iter().flat_map(|reaction| &reaction.witnesses);
+        let groups = memberships.into_iter().filter(|(_, is_member)| *is_member).map(|(group, _)| group);
+        groups.chain(stands_in).chain(witnesses.cloned().map(Group::WitnessedBy))
     }
 }
 
@@ -109,6 +119,21 @@ impl State {
     /// Returns the hosts whose agents list a guest that is on its way there, by name.
     pub(crate) fn hosts_receiving(&self) -> impl Iterator<Item = &Host> {
         self.hosts.group(&Group::Receiving)
+    }
+
+    /// Returns the hosts that have a reaction or may need one, by name.
+    pub(crate) fn hosts_with_partial_failures(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::WithPartialFailure)
+    }
+
+    /// Returns the hosts on which a reaction has done something, by name.
+    pub(crate) fn hosts_that_have_reacted(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::HasReacted)
+    }
+
+    /// Returns the hosts whose guests' disks a witness watches, by name.
+    pub(crate) fn hosts_witnessed_by(&self, witness: &HostId) -> impl Iterator<Item = &Host> + use<'_> {
+        self.hosts.group(&Group::WitnessedBy(witness.clone()))
     }
 
     /// Returns the hosts that have an open drain or restore, by name.

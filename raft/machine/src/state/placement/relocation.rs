@@ -18,7 +18,7 @@
 use crate::policy::{copied_files, drainable, restorable};
 use crate::state::host::set_maintenance;
 use crate::state::instance::Group;
-use crate::state::{Host, Instance, State, guest};
+use crate::state::{Host, Instance, State, guest, reaction};
 use crate::{
     ClusterTime, Event, GuestAction, HostEvent, HostId, InstanceId, InstanceState, LiveOptions, LogIndex, Millis,
     MoveState, Rejected, RelocatedGuest, Relocation, RelocationEnd, RelocationKind, RelocationStep,
@@ -102,7 +102,7 @@ fn why_request_ended(guest: &Instance) -> String {
 }
 
 /// Begins a drain or a restore. It takes the place of the host's last one.
-pub(super) fn begin(
+pub(in crate::state) fn begin(
     state: &mut State,
     at: LogIndex,
     name: &HostId,
@@ -151,7 +151,7 @@ pub(super) fn begin(
 }
 
 /// Marks the open relocation as cancelled. The leader ends it after the migration that is under way.
-pub(super) fn cancel(state: &mut State, name: &HostId) -> Result<Vec<Event>, Rejected> {
+pub(in crate::state) fn cancel(state: &mut State, name: &HostId) -> Result<Vec<Event>, Rejected> {
     let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     let Some(mut open) = host.open_relocation().cloned() else {
         return Err(Rejected::Conflict(format!("no drain or restore of {name} is under way")));
@@ -174,6 +174,10 @@ pub(super) fn step(
         Some(open) if open.began == began => open.clone(),
         Some(_) | None => return Err(Rejected::NoParent(began)),
     };
+    let host = state.host(name).ok_or(Rejected::NoParent(began))?;
+    if *step != RelocationStep::Settle && reaction::is_drain_outdated(state, host, began) {
+        return Err(Rejected::NoParent(began));
+    }
     let is_idle = open.under_way().is_none();
     let events = match step {
         RelocationStep::Settle => {
@@ -224,11 +228,13 @@ fn migrate(
         }
     };
     // A drain records the guest's home for a later restore. A guest that is here only for its home's outage keeps
-    // that home.
+    // that home. A reaction records none, so that a failure which comes and goes moves no guest back and forth.
     let was_requested = !events.is_empty();
+    let is_of_reaction = belongs_to_reaction(state, &moving.from, open);
     if let Some(guest) = state.instances.get_mut(&id)
         && open.kind.is_drain()
         && was_requested
+        && !is_of_reaction
     {
         guest.tracking.home.get_or_insert_with(|| moving.from.clone());
     }
@@ -259,7 +265,11 @@ fn settle(state: &mut State, open: &mut Relocation) {
     }
 }
 
-/// Ends a relocation. A drain that is complete puts its host into maintenance.
+fn belongs_to_reaction(state: &State, name: &HostId, open: &Relocation) -> bool {
+    state.host(name).is_some_and(|host| host.reaction_behind_drain(open.began).is_some())
+}
+
+/// Ends a relocation. An operator's drain that is complete puts its host into maintenance.
 fn finish(
     state: &mut State,
     at: LogIndex,
@@ -269,7 +279,9 @@ fn finish(
 ) -> Result<Vec<Event>, Rejected> {
     let what = HostEvent::RelocationEnded { is_drain: open.kind.is_drain(), end: end.clone() };
     let mut events = vec![Event::HostChanged { host: name.clone(), what }];
-    if let (RelocationKind::Drain { reason, .. }, RelocationEnd::Done) = (&open.kind, end) {
+    if let (RelocationKind::Drain { reason, .. }, RelocationEnd::Done) = (&open.kind, end)
+        && !belongs_to_reaction(state, name, open)
+    {
         // Since the leader proposed this, an operator may have cancelled the drain or a guest may have arrived. A host
         // in maintenance is not fenced, so that guest would not be recovered.
         if open.is_cancelled || !state.is_drained(name) {

@@ -55,6 +55,7 @@ impl Segment {
             .or_else(|| self.policy.fencing.invalid_value())
             .or_else(|| self.policy.guest_checks.invalid_value())
             .or_else(|| invalid_evacuation_limits(self))
+            .or_else(|| self.policy.reactions.invalid_value(self.platform.is_nova(), self.policy.fencing.bmc_heartbeat))
     }
 }
 

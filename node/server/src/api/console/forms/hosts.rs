@@ -51,6 +51,9 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             .says("It rejoins by itself once its agent runs. After a fence, the order waits until no power-off can still arrive.")
             .fields([reason()]),
         "end-quarantine" => Form::new(format!("End quarantine of {name}"), back, hosts::end_quarantine).fields([reason()]),
+        "recover-now" => Form::new(format!("Recover the guests of {name} now"), back, hosts::recover_now)
+            .says("This ends the wait for its present failure. Stalled guests are stopped, and the host may be powered off.")
+            .fields([reason()]),
         action => dangerous(action, host, back)?.dangerous(name).based_on((host.agent.as_ref().map(|agent| agent.boot), host.up_boot())),
     })
 }

@@ -93,6 +93,10 @@ pub(crate) async fn end_quarantine(call: Call, OptionalReason { reason }: Option
     HostOperation::EndQuarantine.run(&mut call.context(&reason), &call.path("host")?).await
 }
 
+pub(crate) async fn recover_now(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
+    HostOperation::RecoverNow.run(&mut call.context(&reason), &call.path("host")?).await
+}
+
 pub(crate) async fn remove(call: Call, RequiredReason { reason }: RequiredReason) -> Result<Outcome, Failure> {
     HostOperation::Remove.run(&mut call.context(&reason.0), &call.path("host")?).await
 }

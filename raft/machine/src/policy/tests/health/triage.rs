@@ -78,6 +78,18 @@ fn a_guest_on_storage_that_takes_no_writes_is_stalled_and_not_protected() {
 }
 
 #[test]
+fn the_first_alarm_about_a_silent_agent_says_what_follows_if_the_host_is_frozen() {
+    let mut site = Site::new();
+    site.rig.vote_all(1, Verdict::CannotTell(Uncertainty::AgentSilent));
+    let advice = |site: &mut Site| site.found(Code::Degraded)[0].advice.to_string();
+    assert!(advice(site.wait(5)).starts_with("The cluster will not power it off."));
+    site.edit_segment(|segment| segment.policy.reactions.failures = "frozen".parse().unwrap());
+    assert!(
+        advice(&mut site).starts_with("If its BMC shows that it is frozen, the cluster powers it off after 5 min.")
+    );
+}
+
+#[test]
 fn a_paused_guest_is_no_alarm_and_an_unknown_element_or_a_lost_tag_is() {
     let mut site = Site::new();
     site.edit_guest(|_, details| details.notes.is_paused = true);
