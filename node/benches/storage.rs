@@ -1,5 +1,6 @@
 //! Measures the time from a failure to the guest's next write, on each kind of storage, with default settings; and
-//! what the checks cost. Needs root and `deploy/packages.sh storage`.
+//! what the checks cost. For a partial failure the time counts from the end of the segment's wait.
+//! Needs root and `deploy/packages.sh storage`.
 //!
 //! Arguments: the number of runs, then any names of rows and columns, `cost` or `answers`. Without names it measures all.
 #![expect(clippy::unwrap_used, reason = "a benchmark that cannot go on should stop")]
@@ -11,6 +12,8 @@
 mod counting_bmc;
 #[path = "../tests/rig/storage/emulated_host.rs"]
 mod emulated_host;
+#[path = "../tests/rig/storage/reacting_site.rs"]
+mod reacting_site;
 #[path = "../tests/rig/storage/servers.rs"]
 mod servers;
 #[path = "../tests/rig/site.rs"]
@@ -28,13 +31,23 @@ use quorumfence_node_server::config::Profile;
 
 use self::counting_bmc::CountingBmc;
 use self::emulated_host::EmulatedHost;
-use self::servers::{IMAGES, emulate, is_emulated};
+use self::reacting_site::BridgedGuest;
+use self::servers::{CEPH_PORTS, IMAGES, emulate, is_emulated};
 use self::site::{PROGRAM, Site};
 use self::writer::{file_disk, raw_disk, writer};
 
 const STORAGES: [&str; 5] = ["rbd", "iscsi", "cephfs", "nfs4", "folder"];
-const FAILURES: [&str; 6] =
-    ["power-cut", "hang-with-bmc-heartbeat", "hang-with-heartbeats", "hang", "guest-crash", "dark"];
+const FAILURES: [&str; 9] = [
+    "power-cut",
+    "hang-with-bmc-heartbeat",
+    "hang-with-heartbeats",
+    "hang",
+    "guest-crash",
+    "dark",
+    "lost-uplink",
+    "lost-storage",
+    "frozen",
+];
 const COSTS: [&str; 2] = ["cost", "answers"];
 
 const RECOVERY_LIMIT: Duration = Duration::from_secs(400);
@@ -68,7 +81,10 @@ fn main() {
         let has_heartbeats = !["iscsi", "folder"].contains(&storage);
         let is_measured = |failure: &&str| match *failure {
             "hang-with-heartbeats" => has_heartbeats,
-            "hang-with-bmc-heartbeat" => storage == "iscsi",
+            "hang-with-bmc-heartbeat" | "frozen" => storage == "iscsi",
+            "lost-uplink" => storage == "rbd",
+            // The guest on RBD is stopped, and the host of the one on a file is fenced.
+            "lost-storage" => ["rbd", "cephfs"].contains(&storage),
             // By Ceph fencing, and by a watchdog.
             "dark" => ["rbd", "iscsi"].contains(&storage),
             _ => true,
@@ -87,8 +103,10 @@ fn chosen(all: &[&'static str], names: &[&str]) -> Vec<&'static str> {
 }
 
 fn measure(storage: &str, failure: &str) -> f64 {
-    if failure == "hang-with-bmc-heartbeat" {
-        return recover_from_panic();
+    match failure {
+        "hang-with-bmc-heartbeat" | "frozen" => return recover_emulated_host(failure),
+        "lost-uplink" => return recover_from_lost_uplink(),
+        _ => {}
     }
     if storage != "nfs4" {
         return recover(storage, failure);
@@ -135,6 +153,10 @@ fn recover(storage: &str, failure: &str) -> f64 {
         site.run(&format!("segment set demo --storage-heartbeat {heartbeats}"));
     }
     sleep(Duration::from_secs(8));
+    if failure == "lost-storage" {
+        let began = end_wait(&site, "storage", || site.host(2).drop_packets(CEPH_PORTS, false).unwrap());
+        return seconds_until_write(&site, began);
+    }
     let began = Instant::now();
     match failure {
         "power-cut" => site.host(2).power_off().unwrap(),
@@ -149,14 +171,39 @@ fn recover(storage: &str, failure: &str) -> f64 {
     seconds_until_write(&site, began)
 }
 
-/// The host is an emulated machine whose kernel panics, and its BMC a mock.
-fn recover_from_panic() -> f64 {
+/// Causes a partial failure of host2, and ends the wait once the evidence is in. Returns when that was.
+fn end_wait(site: &Site, failure: &str, cause: impl Fn()) -> Instant {
+    site.recover_from(failure, "30m");
+    site.forecasts_recovery_from(failure);
+    cause();
+    sleep(WINDOW);
+    let began = Instant::now();
+    site.run("host set host2 --recover-now");
+    began
+}
+
+fn recover_from_lost_uplink() -> f64 {
+    let site = armed_site();
+    let web = BridgedGuest::start(&site);
+    let began = end_wait(&site, "uplink", || web.set_port(2, "down"));
+    while !web.works_on(1) && !web.works_on(3) {
+        assert!(began.elapsed() < RECOVERY_LIMIT, "the guest does not answer again");
+        sleep(Duration::from_millis(20));
+    }
+    began.elapsed().as_secs_f64()
+}
+
+/// The host is an emulated machine that panics or freezes, and its BMC a mock.
+fn recover_emulated_host(failure: &str) -> f64 {
     let site = armed_site();
     let (_target, disk) = site.iscsi();
     let _bmc = CountingBmc::start(&site);
     let machine = EmulatedHost::boot(&site);
     machine.start("db", &writer("db", &disk));
     site.use_bmc_heartbeat();
+    if failure == "frozen" {
+        return seconds_until_write(&site, end_wait(&site, failure, || machine.freeze()));
+    }
     machine.panic();
     seconds_until_write(&site, Instant::now())
 }

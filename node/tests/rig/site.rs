@@ -219,6 +219,20 @@ impl Site {
         until(|| self.host(host).directory().join("run/libvirtd.pid").exists(), |runs| !runs);
     }
 
+    /// Gives a host the names of the others, and restarts its libvirtd with a listener on the rig's bridge.
+    pub(crate) fn listen_for_migrations(&self, host: u8) {
+        let (names, address) = (self.shared("hosts"), self.host(host).address());
+        let lines = (1..=3).map(|host| format!("{} host{host}\n", self.host(host).address()));
+        std::fs::write(&names, lines.collect::<String>()).unwrap();
+        self.stop_libvirtd(host);
+        self.sh(host, &format!(
+            r#"mount --bind {names} /etc/hosts
+            printf 'listen_tls = 0\nlisten_tcp = 1\nauth_tcp = "none"\nlisten_addr = "{address}"\n' >>/etc/libvirt/libvirtd.conf
+            echo 'migration_host = "{address}"' >>/etc/libvirt/qemu.conf
+            libvirtd --daemon --listen >/dev/null 2>&1; virsh list"#
+        ));
+    }
+
     pub(crate) fn start_libvirtd(&self, host: u8) {
         self.sh(host, "libvirtd --daemon >/dev/null 2>&1; virsh list");
     }

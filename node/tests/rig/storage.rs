@@ -14,5 +14,7 @@ mod feeds;
 mod folders;
 mod heartbeats;
 mod nfs;
+mod partial;
+mod reacting_site;
 mod servers;
 mod watchdog;

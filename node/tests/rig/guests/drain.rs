@@ -13,19 +13,9 @@ fn drain(arguments: &str) -> String {
 
 /// Sets hosts 1 and 2 up for migrations: names, a listener on the rig's bridge and a pool. Host 3 does not listen.
 pub(crate) fn connected(site: Site) -> Site {
-    let names = site.shared("hosts");
-    let lines = (1..=3).map(|host| format!("{} host{host}\n", site.host(host).address()));
-    std::fs::write(&names, lines.collect::<String>()).unwrap();
     for host in 1..=2 {
-        let address = site.host(host).address();
-        site.stop_libvirtd(host);
-        site.sh(host, &format!(
-            r#"mount --bind {names} /etc/hosts
-            printf 'listen_tls = 0\nlisten_tcp = 1\nauth_tcp = "none"\nlisten_addr = "{address}"\n' >>/etc/libvirt/libvirtd.conf
-            echo 'migration_host = "{address}"' >>/etc/libvirt/qemu.conf
-            libvirtd --daemon --listen >/dev/null 2>&1
-            mkdir -p {POOL}; virsh pool-create-as images dir --target {POOL}"#
-        ));
+        site.listen_for_migrations(host);
+        site.sh(host, &format!("mkdir -p {POOL}; virsh pool-create-as images dir --target {POOL}"));
     }
     confine_agent(&site, 2);
     site

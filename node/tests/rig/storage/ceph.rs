@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use quorumfence_node_demo::hosts::ceph::{Ceph, SECRET_UUID};
 
+use super::servers::CEPH_PORTS;
 use crate::site::{Site, has, until, until_within};
-
-const CEPH_PORTS: &str = "3300, 6789-7300";
 
 impl Site {
     /// Waits until the forecast of a guest, for a power loss of its host, is this.

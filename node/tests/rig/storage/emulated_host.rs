@@ -103,6 +103,11 @@ impl<'a> EmulatedHost<'a> {
         }
     }
 
+    /// Stops every process of the machine. Its kernel runs on.
+    pub(crate) fn freeze(&self) {
+        self.spawn("kill -STOP -1; kill -STOP $$");
+    }
+
     /// Defines and starts a guest, and waits until it writes.
     pub(crate) fn start(&self, name: &str, xml: &str) {
         let file = self.site.shared("definition.xml");

@@ -12,6 +12,8 @@ use crate::writer::{raw_disk, sh};
 /// Where hosts mount their shared file system.
 pub(crate) const IMAGES: &str = "/var/lib/libvirt/images";
 
+pub(crate) const CEPH_PORTS: &str = "3300, 6789-7300";
+
 pub(crate) const TARGET: &str = "iqn.2026-01.example:disks";
 
 /// Set inside the emulated machine.
