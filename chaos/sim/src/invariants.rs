@@ -34,6 +34,7 @@ mod nothing_destroyed;
 mod once;
 mod one_home;
 mod quorum_only;
+mod reactions;
 mod replicas_agree;
 mod resets;
 mod restarts;

@@ -11,6 +11,7 @@ mod lifecycle;
 mod monitored;
 mod nova;
 mod owners;
+mod partial;
 mod storm;
 mod variety;
 mod vocabulary;
@@ -161,6 +162,7 @@ impl Nemesis {
             Kind::GuestFaults => self.guest_fault(now, sight),
             Kind::HostFaults => self.host_fault(now, sight),
             Kind::Fallbacks => self.fallback_fault(now, sight),
+            Kind::PartialFailures => self.partial_failure(now, sight),
             Kind::Nova => Some(self.nova()),
             Kind::Guests => {
                 self.rng.pick(&sight.homes).map(|(name, _)| (Fault::Instance(name.clone(), OperatorAction::End), None))

@@ -227,6 +227,8 @@ pub enum Kind {
     Fallbacks,
     /// Guests write to their TPMs and get snapshots, often right before they move or die.
     Writes,
+    /// One host or all lose their uplink or Ceph, or freeze.
+    PartialFailures,
 }
 
 impl Kind {

@@ -28,6 +28,9 @@ pub(crate) struct Making {
     /// Switches on Ceph fencing, self-fencing or the BMC heartbeat, and adds dark and hung hosts. Simulator only.
     #[arg(long, conflicts_with_all = ["nova", "defined", "forecast", "around"])]
     pub(crate) fallbacks: bool,
+    /// Switches on the reactions to a lost uplink, lost storage and a frozen host, and adds those. Simulator only.
+    #[arg(long, conflicts_with_all = ["nova", "defined", "forecast", "fallbacks", "around"])]
+    pub(crate) partial: bool,
     /// Runs variations of the cases in this directory; may be repeated. Simulator only.
     #[arg(long, value_name = "DIR", conflicts_with = "nova")]
     pub(crate) around: Vec<PathBuf>,
@@ -48,15 +51,22 @@ impl Making {
             places => Run::around(seed, &known(places)?).context("--around found no case that can be varied")?,
         };
         let chaos = self.seconds.map(|seconds| Millis(seconds * 1000).max(CHAOS_MIN));
-        // A disk with versions is a file, which Ceph fencing does not cover.
-        let versions = (self.has_defined_guests() && !self.fallbacks) || run.shape.versions;
-        let means = if self.fallbacks { Means::of(seed) } else { run.shape.means };
+        let means = self.means(seed).unwrap_or(run.shape.means);
+        // A disk with versions is a file, which is not in Ceph.
+        let versions = (self.has_defined_guests() && means.is_none()) || run.shape.versions;
         let shape = Shape { monitors: self.monitors || run.shape.monitors, versions, means, ..run.shape };
         Ok(Run { chaos: chaos.unwrap_or(run.chaos), shape, ..run })
     }
 
+    fn means(&self, seed: u64) -> Option<Means> {
+        if self.fallbacks {
+            return Some(Means::of(seed));
+        }
+        self.partial.then(|| Means::with_reactions(seed))
+    }
+
     pub(crate) fn has_defined_guests(&self) -> bool {
-        self.defined || self.fallbacks || (self.monitors && !self.nova)
+        self.defined || self.fallbacks || self.partial || (self.monitors && !self.nova)
     }
 
     /// Returns the arguments that say the same to another process, and to people.
@@ -66,6 +76,7 @@ impl Making {
         arguments.extend(self.monitors.then(|| "--monitors".into()));
         arguments.extend(self.forecast.then(|| "--forecast".into()));
         arguments.extend(self.fallbacks.then(|| "--fallbacks".into()));
+        arguments.extend(self.partial.then(|| "--partial".into()));
         for place in &self.around {
             arguments.extend(["--around".into(), readable(place)?.into()]);
         }
@@ -83,10 +94,10 @@ impl Making {
     /// Returns the kinds of trouble that its seeds draw from.
     pub(crate) fn kinds(&self) -> Vec<Kind> {
         let all = Plan { kinds: [&Kind::ALL[..], &[Kind::Lifecycle, Kind::Orders]].concat(), ..Plan::of(0) };
-        let all = match (self.fallbacks, self.has_defined_guests()) {
-            (true, _) => all.with_defined_guests().with_means(Means::of(0)),
-            (false, true) => all.with_defined_guests().with_versions(),
-            (false, false) => all,
+        let all = match (self.means(0), self.has_defined_guests()) {
+            (Some(means), _) => all.with_defined_guests().with_means(means),
+            (None, true) => all.with_defined_guests().with_versions(),
+            (None, false) => all,
         };
         let all = if self.monitors { all.with_monitors() } else { all };
         if self.nova { all.on_nova().kinds } else { all.kinds }
@@ -94,7 +105,7 @@ impl Making {
 
     /// Whether something is asked for that only the simulation has.
     pub(crate) fn needs_the_simulation(&self) -> bool {
-        self.nova || self.defined || self.monitors || self.forecast || self.fallbacks || !self.around.is_empty()
+        self.nova || self.has_defined_guests() || self.forecast || !self.around.is_empty()
     }
 }
 

@@ -308,6 +308,7 @@ mod gate {
             "guests/",
             "hosts/",
             "monitors/",
+            "partial/",
             "placement/",
             "total-loss/each-host-takes-its-own-guests",
             "witness/",

@@ -71,6 +71,16 @@ fn every_promise_holds_with_ceph_fencing_and_watchdogs() {
     sweep(FALLBACK_SEEDS, &["--fallbacks"]);
 }
 
+#[test]
+fn every_promise_holds_with_reactions_to_partial_failures() {
+    let said = sweep(PARTIAL_SEEDS, &["--partial"]);
+    for shown in ["host uplink-down", "host lose-ceph", "host processes-stop"] {
+        assert!(said.contains(shown), "{shown}: {said}");
+    }
+}
+
+const PARTIAL_SEEDS: u64 = 6;
+
 /// Seeds around what is known, the same in each run. Others: `--from`.
 const SEEDS_AROUND: u64 = 15;
 
@@ -325,6 +335,7 @@ mod slow {
         sweep(SEEDS / 3, &["--fresh"]);
         forecasts_hold_without_a_needless_alarm(SEEDS / 6, &["--fresh"]);
         sweep(SEEDS / 3, &["--fresh", "--fallbacks"]);
+        sweep(SEEDS / 3, &["--fresh", "--partial"]);
         let said = sweep(SEEDS, &["--fresh", "--monitors"]);
         assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");
     }

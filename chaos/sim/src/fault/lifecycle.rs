@@ -71,6 +71,22 @@ pub enum HostAction {
     MetadataServer,
     /// Its BMC refuses its requests for 8 s.
     BmcBusy,
+    /// The bridge of its guests loses its carrier.
+    UplinkDown,
+    /// That bridge has a carrier again.
+    UplinkUp,
+    /// It cannot reach Ceph, so its guests with a disk there stall.
+    LoseCeph,
+    /// The QEMU of such a guest does not end, until Ceph is back.
+    QemuSticks,
+    /// It reaches Ceph again.
+    RegainCeph,
+    /// All of its processes stop, and only its kernel answers.
+    ProcessesStop,
+    /// Its agent and its feeder stop, and its guests run on.
+    DaemonsStop,
+    /// The stopped processes run again.
+    ProcessesResume,
 }
 
 impl HostAction {
@@ -107,6 +123,14 @@ impl HostAction {
             ["metadata-server"] => Some(Self::MetadataServer),
             ["bmc-busy"] => Some(Self::BmcBusy),
             ["ceph-unlists"] => Some(Self::CephUnlists),
+            ["uplink-down"] => Some(Self::UplinkDown),
+            ["uplink-up"] => Some(Self::UplinkUp),
+            ["lose-ceph"] => Some(Self::LoseCeph),
+            ["qemu-sticks"] => Some(Self::QemuSticks),
+            ["regain-ceph"] => Some(Self::RegainCeph),
+            ["processes-stop"] => Some(Self::ProcessesStop),
+            ["daemons-stop"] => Some(Self::DaemonsStop),
+            ["processes-resume"] => Some(Self::ProcessesResume),
             _ => None,
         }
     }
@@ -146,6 +170,14 @@ impl fmt::Display for HostAction {
             Self::MetadataServer => f.write_str("metadata-server"),
             Self::BmcBusy => f.write_str("bmc-busy"),
             Self::CephUnlists => f.write_str("ceph-unlists"),
+            Self::UplinkDown => f.write_str("uplink-down"),
+            Self::UplinkUp => f.write_str("uplink-up"),
+            Self::LoseCeph => f.write_str("lose-ceph"),
+            Self::QemuSticks => f.write_str("qemu-sticks"),
+            Self::RegainCeph => f.write_str("regain-ceph"),
+            Self::ProcessesStop => f.write_str("processes-stop"),
+            Self::DaemonsStop => f.write_str("daemons-stop"),
+            Self::ProcessesResume => f.write_str("processes-resume"),
         }
     }
 }
@@ -171,6 +203,8 @@ pub enum HostDeed {
     WatchdogDrill,
     /// `fence vouch` for its last level, right or wrong.
     Vouch,
+    /// `host set --recover-now`.
+    RecoverNow,
 }
 
 impl HostDeed {
@@ -184,6 +218,7 @@ impl HostDeed {
             "drill" => Some(Self::Drill),
             "watchdog-drill" => Some(Self::WatchdogDrill),
             "vouch" => Some(Self::Vouch),
+            "recover-now" => Some(Self::RecoverNow),
             "remove" => Some(Self::Remove),
             _ => None,
         }
@@ -201,6 +236,7 @@ impl fmt::Display for HostDeed {
             Self::Drill => f.write_str("drill"),
             Self::WatchdogDrill => f.write_str("watchdog-drill"),
             Self::Vouch => f.write_str("vouch"),
+            Self::RecoverNow => f.write_str("recover-now"),
             Self::Remove => f.write_str("remove"),
         }
     }

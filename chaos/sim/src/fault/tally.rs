@@ -37,6 +37,7 @@ impl Fault {
                     _,
                     HostAction::StartAgent | HostAction::StorageUp | HostAction::ServiceWorks | HostAction::MountWorks
                 )
+                | Self::Lifecycle(_, HostAction::UplinkUp | HostAction::RegainCeph | HostAction::ProcessesResume)
                 | Self::Instance(_, OperatorAction::Defined(GuestStep::Recover))
                 | Self::Probes { sendable: true, .. }
                 | Self::Operator(Deed::Policy(PolicyDeed::SegmentOn | PolicyDeed::LocationOn))

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{BootId, ControllerId, Event, HostEvent, HostId, Verdict};
 
+use super::reactions::FENCE_FOR_STORAGE;
+
 /// The votes that count, and what may rest on them.
 ///
 /// Events tell each change of a verdict, so an unchanged one is the last that was told. Voters are known once an event
@@ -20,7 +22,7 @@ struct Votes {
     admitted: Option<BootId>,
     /// Whether its fence is decided and not proven.
     is_decided: bool,
-    /// Whether it is lost by votes, and whether an operator has ordered its fence.
+    /// Whether it is lost by votes, and whether an operator or its lost storage calls for its fence.
     is_voted_lost: bool,
     is_ordered: bool,
 }
@@ -45,7 +47,9 @@ impl Ballot {
             self.regained(host).map_err(|why| format!("{host} counts as alive again, {why}"))?;
             let votes = self.hosts.entry(host.clone()).or_default();
             (votes.is_voted_lost, votes.is_ordered) = (false, false);
-        } else if let Event::HostChanged { host, what: HostEvent::FenceOrdered { .. } } = event {
+        } else if let Event::HostChanged { host, what } = event
+            && (matches!(what, HostEvent::FenceOrdered { .. }) || *what == FENCE_FOR_STORAGE)
+        {
             self.hosts.entry(host.clone()).or_default().is_ordered = true;
         } else if let Event::HostAdmitted { host, boot } = event {
             self.admitted(host, *boot).map_err(|why| format!("{host} is admitted in boot {boot}, {why}"))?;

@@ -7,6 +7,7 @@ use quorumfence_machine::{
 };
 
 use super::committed::Entry;
+use super::reactions::FENCE_FOR_STORAGE;
 use crate::observation::{Observation, Seen};
 
 /// How much younger than the storm window a fence must be to count for certain, and how much older to be certainly out of
@@ -130,6 +131,8 @@ impl Fleet {
             }
             host.enrolled(false);
             (host.order, host.is_cancelled, host.reads_off) = (Some(*force), false, false);
+        } else if *what == FENCE_FOR_STORAGE {
+            host.stands(Standing::Lost);
         } else if let HostEvent::FenceWithdrawn { .. } = what {
             (host.standing, host.order, host.reads_off) = (Standing::Lost, None, false);
         } else if let HostEvent::FenceCancelled { .. } = what {

@@ -7,20 +7,24 @@
 //! | the world | to an outlet of another host, except in a drill |
 //! | the world | to a host that can be heard, pinged or seen writing, was so within the threshold, announced a stop, or is booting after Off |
 //!
-//! The world's facts count only while nothing troubles the controllers, and not against an operator's order.
+//! The world's facts count only while nothing troubles the controllers. They do not count against an operator's order, nor
+//! against a reaction to a partial failure, which [`Reactions`] judges.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{ControllerId, Event, HostId, Millis, PolicyEvent, ProofClass, Segment, Verdict};
+use quorumfence_machine::{
+    ControllerId, Event, HostId, Millis, PartialFailure, PolicyEvent, ProofClass, Segment, Verdict,
+};
 
 use super::ballot::Ballot;
 use super::committed::{Committed, Entry};
 use super::drills::Drills;
 use super::fleet::{Fleet, Standing};
 use super::hearing::{Hearing, STORAGE_THRESHOLD};
+use super::reactions::Reactions;
 use crate::fault::{Deed, Fault, HostAction, HostBlow, Place};
 use crate::observation::{HostFact, Observation, Seen};
 
@@ -38,6 +42,7 @@ pub(super) struct HealthyHosts {
     ballot: Ballot,
     drills: Drills,
     hearing: Hearing,
+    reactions: Reactions,
     threshold: Millis,
     /// The shortest of the run.
     grace: Millis,
@@ -80,7 +85,12 @@ impl HealthyHosts {
     }
 
     pub(super) fn judged(&self) -> u64 {
-        self.judged
+        self.judged + self.reactions.judged
+    }
+
+    /// Returns whether a reaction may end the stalled guests of a host.
+    pub(super) fn may_end_stalled_guests(&self, host: &HostId, at: Millis) -> bool {
+        self.reactions.may_end_stalled_guests(host, at)
     }
 
     pub(super) fn see(&mut self, observation: &Observation) -> Result<(), String> {
@@ -88,7 +98,10 @@ impl HealthyHosts {
         self.fleet.open(observation);
         self.hearing.see(observation);
         if let Some(entry) = self.committed.entry(observation) {
-            entry.events.iter().for_each(|event| self.take(&entry, event));
+            for event in entry.events {
+                self.take(&entry, event);
+                self.reactions.take(event, at, &self.fleet, &self.hearing)?;
+            }
         } else if let Seen::Opened { settings, segment, .. } = seen {
             let threshold = |segment: &Segment| segment.check_interval.times(segment.failure_threshold.into());
             let is_default = threshold(segment) == threshold(&Segment::default());
@@ -99,6 +112,7 @@ impl HealthyHosts {
             && let Ok(fault) = what.parse()
         {
             self.fault(&fault, at);
+            self.reactions.fault(&fault, at);
         } else if let Seen::Host { host, fact: HostFact::WrongOutlet { meant } } = seen
             && !self.drills.has(meant)
         {
@@ -130,7 +144,9 @@ impl HealthyHosts {
         if let Event::PermitGranted { host, executor, .. } = event
             && self.fleet.protects_hosts()
         {
-            let may_be_heard = self.fleet.order(host) == Some(true) || self.fleet.standing(host) == Standing::Fenced;
+            let may_be_heard = self.fleet.order(host) == Some(true)
+                || self.reactions.fence_of(host) == Some(PartialFailure::Storage)
+                || self.fleet.standing(host) == Standing::Fenced;
             let heard = (self.ballot.hears(host) && !may_be_heard).then_some("a majority hears it");
             self.hosts
                 .entry(host.clone())
@@ -156,8 +172,10 @@ impl HealthyHosts {
 
     /// Returns what the world says against powering a host off.
     fn healthy(&self, name: &HostId, at: Millis) -> Option<String> {
-        let is_exempt =
-            self.cuts_new_boots || self.fleet.order(name).is_some() || self.fleet.standing(name) == Standing::Fenced;
+        let is_exempt = self.cuts_new_boots
+            || self.reactions.fence_of(name).is_some()
+            || self.fleet.order(name).is_some()
+            || self.fleet.standing(name) == Standing::Fenced;
         let host = self.hosts.get(name).filter(|host| !is_exempt && !host.forbidden.is_empty())?;
         let is_noticed = |since| since + NOTICED <= at && self.hearing.is_calm_since(at - NOTICED.times(2));
         // A twentieth is left for clocks that run fast.
@@ -222,6 +240,8 @@ impl HealthyHosts {
             });
         } else if let Fault::Lifecycle(host, HostAction::KernelHangs) = fault {
             self.change(host, at, |host| (host.is_down, host.agent_runs, host.may_seem_hung) = (true, false, true));
+        } else if let Fault::Lifecycle(host, HostAction::ProcessesStop | HostAction::DaemonsStop) = fault {
+            self.change(host, at, |host| (host.agent_runs, host.may_seem_hung) = (false, true));
         } else if let Fault::Lifecycle(host, HostAction::KillFeeder) = fault {
             self.change(host, at, |host| host.may_seem_hung = true);
         } else if let Fault::Host(host, HostBlow::Stall(..)) = fault {

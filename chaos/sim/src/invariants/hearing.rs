@@ -235,7 +235,9 @@ impl Hearing {
                 | HostAction::PlannedReboot
                 | HostAction::Shutdown,
             ) => self.node(host).turn("agent", false, at),
-            Fault::Lifecycle(host, HostAction::KernelHangs) => self.node(host).turn("kernel", false, at),
+            Fault::Lifecycle(host, HostAction::KernelHangs | HostAction::ProcessesStop | HostAction::DaemonsStop) => {
+                self.node(host).turn("kernel", false, at)
+            }
             Fault::Lifecycle(host, HostAction::KillFeeder) => self.node(host).turn("feeder", false, at),
             // Controllers that are behind know it, and must not hold it against a host. A switch's ports are told one by one.
             Fault::Lifecycle(..) | Fault::LateListener(_) | Fault::Probes { .. } | Fault::SwitchReboot(..) => {}

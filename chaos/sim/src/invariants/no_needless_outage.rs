@@ -48,6 +48,9 @@ impl Promise for NoNeedlessOutage {
             {
                 return Ok(());
             }
+            if *change == GuestChange::Destroyed && self.hosts.may_end_stalled_guests(host, observation.at) {
+                return Ok(());
+            }
         }
         self.restarts.see(&observation.seen)?;
         if let Some(entry) = self.committed.entry(observation) {

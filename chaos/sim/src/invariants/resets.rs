@@ -59,7 +59,10 @@ impl Resets {
             return;
         }
         self.has_other_faults |= !matches!(fault, Fault::Explain(_));
-        if let Fault::Lifecycle(host, HostAction::KernelHangs | HostAction::KillFeeder | HostAction::LoseMailbox)
+        if let Fault::Lifecycle(
+            host,
+            HostAction::KernelHangs | HostAction::ProcessesStop | HostAction::KillFeeder | HostAction::LoseMailbox,
+        )
         | Fault::Host(host, HostBlow::Watchdog(_)) = fault
         {
             self.doomed.insert(host);

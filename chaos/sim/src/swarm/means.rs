@@ -1,4 +1,4 @@
-//! The means against dark and hung hosts that a run's segment opts in to.
+//! The means against dark, hung and partly failed hosts that a run's segment opts in to.
 
 use std::fmt;
 
@@ -18,6 +18,9 @@ pub struct Means {
     pub lease: Option<Millis>,
     /// The BMC heartbeat.
     pub bmc_heartbeat: bool,
+    /// The reactions to partial failures, after this wait. The guests then have their disks in Ceph.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recover_after: Option<Millis>,
 }
 
 impl Means {
@@ -27,7 +30,18 @@ impl Means {
         let proofs = rng.below(3);
         // Short leases run out within a run.
         let lease = Millis(1000).times(rng.between(20, 30));
-        Self { ceph: proofs != 0, lease: (proofs != 1).then_some(lease), bmc_heartbeat: rng.percent(50) }
+        let bmc_heartbeat = rng.percent(50);
+        Self { ceph: proofs != 0, lease: (proofs != 1).then_some(lease), bmc_heartbeat, recover_after: None }
+    }
+
+    /// Returns those of a seed with partial failures. The wait is short enough to end within a run.
+    pub fn with_reactions(seed: u64) -> Self {
+        let wait = Millis(1000).times(Rng::new(seed, "reactions").between(20, 25));
+        Self { bmc_heartbeat: true, recover_after: Some(wait), ..Self::default() }
+    }
+
+    pub(crate) fn has_ceph_disks(&self) -> bool {
+        self.ceph || self.recover_after.is_some()
     }
 
     /// Returns whether none is on.
@@ -44,6 +58,9 @@ impl fmt::Display for Means {
         if let Some(lease) = self.lease {
             write!(f, "; self-fencing with a lease of {lease}")?;
         }
+        if let Some(wait) = self.recover_after {
+            write!(f, "; reactions to partial failures after {wait}")?;
+        }
         if self.bmc_heartbeat { f.write_str("; the BMC heartbeat") } else { Ok(()) }
     }
 }
@@ -53,7 +70,11 @@ impl Plan {
     #[must_use]
     pub fn with_means(mut self, means: Means) -> Self {
         self.shape.means = means;
-        if !means.is_none() {
+        if means.recover_after.is_some() {
+            // A reaction needs most of a minute in which little else hits its hosts.
+            self.pause = self.pause.times(4);
+            self.kinds.extend(vec![Kind::PartialFailures; self.kinds.len()]);
+        } else if !means.is_none() {
             self.kinds.extend([Kind::Fallbacks, Kind::Fallbacks]);
         }
         self

@@ -23,6 +23,7 @@ pub mod network;
 mod nova;
 mod operator_actions;
 mod order;
+mod partial;
 mod placement;
 mod play;
 mod record;
@@ -106,6 +107,8 @@ pub struct Sim {
     versions: bool,
     means: Means,
     feeders: fallbacks::Feeders,
+    /// When the targets get their next questions.
+    next_plans: Millis,
     /// Guests that start once the watchdogs are drilled.
     waiting_guests: Vec<(HostId, Domain)>,
     members: members::Members,
@@ -190,6 +193,7 @@ impl Sim {
             versions: false,
             means: Means::default(),
             feeders: fallbacks::Feeders::default(),
+            next_plans: Millis::ZERO,
             waiting_guests: Vec::new(),
             members: members::Members::default(),
             rates: BTreeMap::new(),

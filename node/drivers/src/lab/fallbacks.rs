@@ -20,6 +20,8 @@ use crate::store::ceph::BLOCKLISTED;
 /// The fsid of the one simulated Ceph cluster. It knows each host by its name.
 pub const CEPH_FSID: &str = "cef00000-0000-4000-8000-000000000000";
 
+const CEPH_IS_SILENT: &str = "Ceph does not answer";
+
 const WATCHDOG_TIMEOUT: Millis = Millis(10_000);
 
 /// A BMC is busy for this long, and then answers for at least as long.
@@ -96,6 +98,7 @@ impl Laboratory {
     /// Stops a host's kernel until it loses its power. Its guests keep their disks.
     pub fn hang(&self, host: &HostId) {
         let mut world = self.world();
+        world.hardware(host).thaw();
         if world.is_up(host) {
             world.hardware(host).is_hung = true;
         }
@@ -266,11 +269,19 @@ impl BmcTimer for LaboratoryFeeder {
     }
 }
 
+impl LaboratoryCeph {
+    fn is_cut_off(&self) -> bool {
+        self.laboratory.world().hardware(&self.host).ceph_lost_at.is_some()
+    }
+}
+
 #[async_trait]
 impl StorageAccess for LaboratoryCeph {
     async fn check(&self, store: &Store) -> StoreReading {
         if !matches!(store, Store::Ceph(_)) {
             StoreReading::identified(store.to_string())
+        } else if self.is_cut_off() {
+            StoreReading::with_problem(StoreStatus::Failed, CEPH_IS_SILENT)
         } else if self.laboratory.blocklist().contains(&self.host) {
             StoreReading::with_problem(StoreStatus::Failed, BLOCKLISTED)
         } else {
@@ -279,6 +290,9 @@ impl StorageAccess for LaboratoryCeph {
     }
 
     async fn image_clients(&self, disk: &NetworkDisk) -> Result<Vec<ImageClient>, String> {
+        if self.is_cut_off() {
+            return Err(CEPH_IS_SILENT.into());
+        }
         let watcher = |address: HostId| ImageClient {
             name: address.to_string(),
             address: address.to_string(),

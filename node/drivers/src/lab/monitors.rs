@@ -59,6 +59,12 @@ impl GuestProbe for LaboratoryMonitors {
     async fn has_written(&self, instance: InstanceId) -> bool {
         self.laboratory.world().pulse(&self.host, instance) == Pulse::Answers
     }
+
+    /// A working guest writes all the time.
+    async fn completed_writes(&self, instance: InstanceId) -> Option<u64> {
+        let is_stalled = self.laboratory.world().is_stalled(&self.host, instance);
+        Some(if is_stalled { 0 } else { self.laboratory.now().0 })
+    }
 }
 
 #[async_trait]

@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Added, Doubt, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport, Outcome, Refusal,
+    Added, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport, Outcome,
+    Refusal,
 };
 use tokio::time::{sleep, timeout};
 
+use super::partial::{BRIDGE, add_record_facts};
 use super::{HypervisorMode, Laboratory, millis};
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::needs::HostView;
@@ -34,17 +36,21 @@ impl LaboratoryHypervisor {
 
 impl Hypervisor for LaboratoryHypervisor {
     async fn inventory(&self, deadline: Duration) -> Outcome<Vec<Domain>> {
-        match self.mode() {
-            None | Some(HypervisorMode::Hangs) => self.silence(deadline).await,
+        let mut domains = match self.mode() {
+            None | Some(HypervisorMode::Hangs) => return self.silence(deadline).await,
             Some(
                 HypervisorMode::Works
                 | HypervisorMode::Fails
                 | HypervisorMode::LosesAnswer
                 | HypervisorMode::Late(_)
                 | HypervisorMode::RefusesLate(_),
-            ) => Outcome::Observed(self.laboratory.world().listed(&self.host)),
-            Some(HypervisorMode::Stale) => Outcome::Observed(self.laboratory.world().listed_then(&self.host)),
+            ) => self.laboratory.world().listed(&self.host),
+            Some(HypervisorMode::Stale) => self.laboratory.world().listed_then(&self.host),
+        };
+        if self.laboratory.world().hardware(&self.host).checks_starts {
+            domains.iter_mut().for_each(add_record_facts);
         }
+        Outcome::Observed(domains)
     }
 
     async fn start(&self, order: StartOrder, deadline: Duration) -> Outcome<InstanceState> {
@@ -181,9 +187,14 @@ fn domain(instance: InstanceId, definition: &str) -> Option<Domain> {
 
 impl GuestControl for LaboratoryHypervisor {
     fn host_details(&self) -> HostDetails {
-        let world = self.laboratory.world();
+        let mut world = self.laboratory.world();
         let monitors = MonitorReport { guests: world.paused(&self.host), ..MonitorReport::default() };
+        let mut signs = FailureSigns::default();
+        if world.hardware(&self.host).has_lost_uplink {
+            signs.lost_uplinks.insert(BRIDGE.into());
+        }
         HostDetails {
+            failure_signs: Added(signs),
             guard_missing: world.lacks_guard(&self.host),
             monitors,
             restores_state: Added(true),
@@ -199,6 +210,7 @@ impl GuestControl for LaboratoryHypervisor {
             return self.migrate(instance, &plan.migration.to).await;
         }
         let (mut world, host) = (self.laboratory.world(), &self.host);
+        let is_stuck = world.is_stuck(host, instance);
         match operation {
             // Simulated migrations have no post-copy phase.
             Operation::Ping | Operation::DestroyIncomplete => {}
@@ -218,6 +230,7 @@ impl GuestControl for LaboratoryHypervisor {
                 }
             }
             Operation::Shutdown => world.stop(host, instance),
+            Operation::Destroy if is_stuck => return Outcome::Unknown(Doubt::Timeout),
             Operation::Destroy => world.destroy(host, instance),
             Operation::Tag(change) => world.tag(host, instance, &change),
             Operation::TakeAutostart => world.move_autostart(host, instance, true),

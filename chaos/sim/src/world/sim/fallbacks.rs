@@ -86,9 +86,9 @@ impl Sim {
         self.has_feeders().then(|| Arc::new(SimFeederLink { feeders: self.feeders.clone(), host: host.clone() }) as _)
     }
 
-    /// Gives a guest a disk in Ceph if the segment has Ceph fencing, and perhaps a second one elsewhere.
+    /// Gives a guest a disk in Ceph if the run needs that, and perhaps one elsewhere.
     pub(super) fn with_ceph_disk(&self, domain: Domain, has_another: bool) -> Domain {
-        if !self.means.ceph {
+        if !self.means.has_ceph_disks() {
             return domain;
         }
         let disk = |protocol: &str, target: &str| {
@@ -98,7 +98,12 @@ impl Sim {
                 domain.name
             )
         };
-        let disks = disk("rbd", "vdx") + &if has_another { disk("nbd", "vdy") } else { String::new() };
+        let disks = match (has_another, self.means.ceph) {
+            (false, _) => disk("rbd", "vdx"),
+            (true, true) => disk("rbd", "vdx") + &disk("nbd", "vdy"),
+            // This guest goes on working on a host that has lost Ceph.
+            (true, false) => disk("nbd", "vdy"),
+        };
         let definition = match domain.definition.split_once("</devices>") {
             Some((devices, rest)) => format!("{devices}{disks}</devices>{rest}"),
             None => domain.definition.replace("</domain>", &format!("<devices>{disks}</devices></domain>")),
@@ -175,6 +180,7 @@ impl Sim {
             bmc_heartbeat: Some(self.means.bmc_heartbeat),
         })
         .await?;
+        self.opt_in_to_reactions().await?;
         let Some(lease) = self.means.lease else { return Ok(()) };
         self.tend_until("every feeder sees its directory", |_, host| {
             host.feeder().is_some_and(|feeder| !feeder.directory_id.is_empty())

@@ -71,6 +71,11 @@ impl<D: GuestProbe> GuestProbe for Faulty<D> {
     async fn has_written(&self, instance: InstanceId) -> bool {
         self.answer(self.driver.has_written(instance), false).await == Ok(true)
     }
+
+    /// The hypervisor counts these, whatever becomes of the agent's own checks.
+    async fn completed_writes(&self, instance: InstanceId) -> Option<u64> {
+        self.driver.completed_writes(instance).await
+    }
 }
 
 #[async_trait]

@@ -178,6 +178,7 @@ impl Sim {
         self.tend_servers();
         self.tend_lifecycle();
         self.tend_feeders();
+        self.ask_targets();
         let changed: Vec<(HostId, Option<BootId>)> = self
             .hosts
             .iter()

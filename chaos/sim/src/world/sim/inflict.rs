@@ -279,6 +279,7 @@ impl Sim {
     fn heal(&mut self) {
         self.network.heal_all();
         self.heal_fallbacks();
+        self.heal_partial_failures();
         self.heal_lifecycle();
         self.heal_monitored();
         self.network.set_impairment(Sky::FAIR);

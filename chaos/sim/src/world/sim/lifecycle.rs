@@ -8,7 +8,7 @@ use quorumfence_machine::health::{Health, Subject};
 use quorumfence_machine::protection::Code;
 use quorumfence_machine::{
     BootId, Change, FallbackStep, HostId, HostStep, Inheritable, LocationId, LocationPolicy, Millis, PolicyChange,
-    PolicyField, Segment, SegmentPatch, State, StopKind,
+    PolicyField, ReactionStep, Segment, SegmentPatch, State, StopKind,
 };
 
 use super::Sim;
@@ -100,6 +100,16 @@ impl Sim {
             }
             HostAction::BmcBusy => self.laboratory().keep_bmc_busy(host),
             HostAction::CephUnlists => drop(self.laboratory().set_blocklisted(host, false)),
+            HostAction::UplinkDown => self.laboratory().set_uplink_lost(host, true),
+            HostAction::UplinkUp => self.laboratory().set_uplink_lost(host, false),
+            HostAction::LoseCeph => self.laboratory().lose_ceph(host),
+            HostAction::QemuSticks => self.laboratory().jam_stalled_guests(host),
+            HostAction::RegainCeph => self.laboratory().regain_ceph(host),
+            HostAction::ProcessesStop | HostAction::DaemonsStop => {
+                self.laboratory().freeze(host, action == HostAction::ProcessesStop);
+                self.tend();
+            }
+            HostAction::ProcessesResume => self.laboratory().thaw(host),
         }
     }
 
@@ -207,6 +217,7 @@ impl Sim {
                     .and_then(|id| self.read(id, |state| Some(state.host(host)?.levels().last()?.names())));
                 HostStep::Vouch { devices: last.flatten().unwrap_or_default(), reason }
             }
+            HostDeed::RecoverNow => HostStep::Reaction(ReactionStep::Hurry),
             HostDeed::PowerOn => HostStep::PowerOn,
             HostDeed::EndQuarantine => HostStep::EndQuarantine,
             HostDeed::Remove => {

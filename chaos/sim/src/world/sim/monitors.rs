@@ -15,9 +15,13 @@ impl Sim {
     pub(super) fn monitors_of(&self, host: &HostId) -> Monitors {
         let drivers = Arc::new(self.check_faults.around(host, self.laboratory().monitors(host)));
         let state = self.versions.then(|| drivers.clone() as _);
-        let storage =
-            self.means.ceph.then(|| Arc::new(self.check_faults.around(host, self.laboratory().ceph(host))) as _);
-        let always = Monitors { state, storage, feeder: self.feeder_link(host), ..Monitors::default() };
+        let storage = self
+            .means
+            .has_ceph_disks()
+            .then(|| Arc::new(self.check_faults.around(host, self.laboratory().ceph(host))) as _);
+        let asks_targets = self.means.recover_after.is_some() && self.nova.is_none();
+        let starts = asks_targets.then(|| Arc::new(self.laboratory().start_checker(host)) as _);
+        let always = Monitors { state, storage, starts, feeder: self.feeder_link(host), ..Monitors::default() };
         if !self.monitors {
             return always;
         }

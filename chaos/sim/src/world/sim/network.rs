@@ -270,7 +270,9 @@ impl SimNetwork {
     /// Returns whether a place has no power or no process.
     fn is_dark(&self, place: &Place) -> bool {
         match place {
-            Place::Host(host) | Place::Storage(host) => !self.laboratory.is_up(host),
+            Place::Host(host) | Place::Storage(host) => {
+                !self.laboratory.is_up(host) && !self.laboratory.is_frozen(host)
+            }
             Place::Controller(id) => !self.lock().stations.contains_key(id),
             Place::Bmc(_) | Place::Nova => false,
         }

@@ -259,8 +259,9 @@ impl Sim {
             }
             self.attend().await;
             self.guide_agents();
-            // A crash from just before may not be reported yet.
-            let is_reported = !self.monitors || now - healed >= SEEN_AFTER;
+            // A crash from just before may not be reported yet, nor a repair that only a periodic check finds.
+            let has_checks = self.monitors || self.means.recover_after.is_some();
+            let is_reported = !has_checks || now - healed >= SEEN_AFTER;
             if clients.are_gone() && is_reported && self.is_well(stays_off.as_ref()) {
                 if let Some(outage) = outage.take() {
                     self.suffer(outage).await;
@@ -360,7 +361,10 @@ impl Sim {
             && self.leader().is_some()
             && ids.iter().all(|id| {
                 self.read(*id, |state| {
-                    is_settled(state, stays_off) && are_watchdogs_settled(state) && is_ceph_back(state)
+                    is_settled(state, stays_off)
+                        && are_watchdogs_settled(state)
+                        && is_ceph_back(state)
+                        && self.are_reactions_over(state)
                 })
                 .unwrap_or(false)
             })

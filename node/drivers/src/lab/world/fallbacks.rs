@@ -6,13 +6,24 @@ use quorumfence_machine::{HostId, InstanceId, Mailbox, Millis, NetworkDisk, Stor
 
 use super::{Due, World};
 use crate::lab::fallbacks::{CephHabits, SECOND_ADDRESS, host_at};
+use crate::lab::partial::uses_ceph;
 use crate::lab::{FactKind, GuestChange};
 use crate::order::{Domain, TimerReading};
 
+/// Ceph drops the watch of a silent client after this time. The real one takes 30 s, which few runs would outlast.
+const WATCH_TIMEOUT: Millis = Millis(10_000);
+
 #[derive(Debug, Default)]
 pub(in crate::lab) struct Hardware {
-    /// Its kernel has stopped.
+    /// Its agent and its feeder have stopped, and so has its kernel unless it `is_frozen`.
     pub(in crate::lab) is_hung: bool,
+    pub(in crate::lab) is_frozen: bool,
+    pub(in crate::lab) guests_frozen_at: Option<Millis>,
+    pub(in crate::lab) has_lost_uplink: bool,
+    pub(in crate::lab) ceph_lost_at: Option<Millis>,
+    pub(in crate::lab) are_stalled_guests_stuck: bool,
+    /// Its agent answers as a target.
+    pub(in crate::lab) checks_starts: bool,
     pub(in crate::lab) is_armed: bool,
     /// Its watchdog never fires.
     pub(in crate::lab) has_broken_watchdog: bool,
@@ -27,7 +38,20 @@ pub(in crate::lab) struct Hardware {
 }
 
 impl Hardware {
+    pub(in crate::lab) fn thaw(&mut self) {
+        if self.is_frozen {
+            self.is_hung = false;
+            self.is_frozen = false;
+            self.guests_frozen_at = None;
+        }
+    }
+
+    fn has_lost_watches(&self, now: Millis) -> bool {
+        [self.guests_frozen_at, self.ceph_lost_at].into_iter().flatten().any(|since| now - since >= WATCH_TIMEOUT)
+    }
+
     pub(super) fn lose_power(&mut self) {
+        self.thaw();
         self.is_hung = false;
         self.is_armed = false;
         self.timer_restarted = None;
@@ -44,6 +68,22 @@ fn is_only_in_ceph(domain: &Domain) -> bool {
 impl World {
     pub(in crate::lab) fn hardware(&mut self, host: &HostId) -> &mut Hardware {
         &mut self.hosts.get_mut(host).expect("drivers exist only for known hosts").fallbacks
+    }
+
+    pub(in crate::lab) fn is_frozen(&self, host: &HostId) -> bool {
+        self.hosts.get(host).is_some_and(|machine| machine.fallbacks.is_frozen)
+    }
+
+    /// Returns whether a guest waits for Ceph.
+    pub(in crate::lab) fn is_stalled(&self, host: &HostId, guest: InstanceId) -> bool {
+        let Some(machine) = self.hosts.get(host) else { return false };
+        let Some(domain) = machine.running.get(&guest) else { return false };
+        machine.fallbacks.ceph_lost_at.is_some() && uses_ceph(&domain.details)
+    }
+
+    /// Returns whether the QEMU of a stalled guest cannot be ended.
+    pub(in crate::lab) fn is_stuck(&mut self, host: &HostId, guest: InstanceId) -> bool {
+        self.is_stalled(host, guest) && self.hardware(host).are_stalled_guests_stuck
     }
 
     /// Restarts the countdown of an armed watchdog, and ends that of any other.
@@ -91,7 +131,7 @@ impl World {
     /// Returns the address of each client that has an image open.
     pub(in crate::lab) fn watchers(&self, disk: &NetworkDisk) -> Vec<HostId> {
         let mut addresses = Vec::new();
-        for (host, machine) in &self.hosts {
+        for (host, machine) in self.hosts.iter().filter(|(_, machine)| !machine.fallbacks.has_lost_watches(self.now)) {
             for domain in machine.running.values().filter(|domain| domain.details.network_disks.contains(disk)) {
                 addresses.push(self.ceph_address(host, domain.instance).clone());
             }
