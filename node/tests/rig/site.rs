@@ -221,7 +221,8 @@ impl Site {
 
     /// Gives a host the names of the others, and restarts its libvirtd with a listener on the rig's bridge.
     pub(crate) fn listen_for_migrations(&self, host: u8) {
-        let (names, address) = (self.shared("hosts"), self.host(host).address());
+        let names = self.shared("hosts");
+        let address = self.host(host).address();
         let lines = (1..=3).map(|host| format!("{} host{host}\n", self.host(host).address()));
         std::fs::write(&names, lines.collect::<String>()).unwrap();
         self.stop_libvirtd(host);

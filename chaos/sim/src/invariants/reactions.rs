@@ -200,7 +200,8 @@ mod tests {
 
     #[test]
     fn a_reaction_needs_a_failure_that_has_lasted_on_one_host() {
-        let (lost, back) = ("host a lose-ceph", "host a regain-ceph");
+        let lost = "host a lose-ceph";
+        let back = "host a regain-ceph";
         assert_holds::<NoNeedlessOutage>(&reaction(&[(70, lost)], PartialFailure::Storage));
         for (faults, why) in [
             (&[(70, "host a kill-agent")][..], "never had"),
