@@ -78,10 +78,10 @@ pub trait Probes: Clone + Send + Sync + 'static {
     /// Asks a health endpoint once.
     fn health(&self, endpoint: &str, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
 
-    /// Returns whether a process behind a health endpoint sends anything. A driver that cannot tell that from the
-    /// kernel's own answers takes every answer for a process's.
-    fn responds(&self, endpoint: &str, deadline: Duration) -> impl Future<Output = bool> + Send {
-        async move { self.health(endpoint, deadline).await == Outcome::Observed(true) }
+    /// Asks whether a process behind a health endpoint reacts. A driver that cannot tell that from the kernel's own
+    /// answers takes every answer for a process's.
+    fn responds(&self, endpoint: &str, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send {
+        self.health(endpoint, deadline)
     }
 }
 

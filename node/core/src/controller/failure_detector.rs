@@ -396,6 +396,10 @@ impl<E: Environment> FailureDetector<E> {
         self.network.ended(&result.request);
         let mut local = self.shared.local();
         result.record(&mut local.view);
+        if matches!(result.request.channel, network::Channel::Response(_)) {
+            // The address has its own result, from the health probe.
+            return;
+        }
         let results = local.probes.entry(result.request.host.clone()).or_default();
         results.retain(|(address, _)| *address != result.request.address);
         results.push((result.request.address.clone(), result.outcome.clone()));

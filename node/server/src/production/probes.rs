@@ -121,7 +121,20 @@ impl Probe {
         let until = Instant::now() + deadline;
         // A slow name server must leave the host time to answer.
         let targets = self.resolve(deadline / 2).await?;
-        let mut tries: FuturesUnordered<_> = targets.into_iter().map(|target| self.send_to(target, until)).collect();
+        self.first_answer(targets.into_iter().map(|target| self.send_to(target, until)).collect()).await
+    }
+
+    /// Succeeds if a process behind the endpoint reacts: with an HTTP response, a greeting such as sshd's, or a close.
+    async fn await_process(&self, deadline: Duration) -> Result<(), ProbeError> {
+        let until = Instant::now() + deadline;
+        let targets = self.resolve(deadline / 2).await?;
+        self.first_answer(targets.into_iter().map(|target| self.await_process_at(target, until)).collect()).await
+    }
+
+    async fn first_answer(
+        &self,
+        mut tries: FuturesUnordered<impl Future<Output = Result<(), ProbeError>>>,
+    ) -> Result<(), ProbeError> {
         let mut failure = ProbeError::NotSent(format!("{} has no unicast address", self.host));
         while let Some(tried) = tries.next().await {
             match tried {
@@ -133,28 +146,23 @@ impl Probe {
         Err(failure)
     }
 
-    /// Returns whether a process behind the endpoint sends anything: an HTTP response, or a greeting such as sshd's.
-    async fn responds(&self, deadline: Duration) -> bool {
-        let until = Instant::now() + deadline;
-        let Ok(targets) = self.resolve(deadline / 2).await else { return false };
-        let mut tries: FuturesUnordered<_> = targets.into_iter().map(|target| self.first_byte(target, until)).collect();
-        while let Some(byte) = tries.next().await {
-            if byte.is_some() {
-                return true;
-            }
-        }
-        false
-    }
-
-    async fn first_byte(&self, target: SocketAddr, until: Instant) -> Option<u8> {
-        let mut connection = connect(target, until).await.ok()??;
+    async fn await_process_at(&self, target: SocketAddr, until: Instant) -> Result<(), ProbeError> {
+        check_route(target)?;
+        let Some(mut connection) = connect(target, until).await? else {
+            return Err(ProbeError::Silent("no process listens".into()));
+        };
         let exchange = async {
             if let Protocol::Http { request } = &self.protocol {
                 connection.write_all(request.as_bytes()).await?;
             }
-            connection.read_u8().await
+            connection.read(&mut [0]).await
         };
-        timeout_at(until, exchange).await.ok()?.ok()
+        match timeout_at(until, exchange).await {
+            Ok(Ok(_)) => Ok(()),
+            // A kernel whose backlog is full may send a reset by itself.
+            Ok(Err(error)) => Err(ProbeError::Silent(error.to_string())),
+            Err(_) => Err(ProbeError::timed_out()),
+        }
     }
 
     async fn resolve(&self, limit: Duration) -> Result<Vec<SocketAddr>, ProbeError> {
@@ -244,11 +252,8 @@ impl Probes for NetworkProbes {
         outcome(endpoint, async { Probe::health(endpoint)?.send(deadline).await }.await)
     }
 
-    async fn responds(&self, endpoint: &str, deadline: Duration) -> bool {
-        match Probe::health(endpoint) {
-            Ok(probe) => probe.responds(deadline).await,
-            Err(_) => false,
-        }
+    async fn responds(&self, endpoint: &str, deadline: Duration) -> Outcome<bool> {
+        outcome(endpoint, async { Probe::health(endpoint)?.await_process(deadline).await }.await)
     }
 }
 

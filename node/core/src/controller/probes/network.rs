@@ -22,6 +22,9 @@ const SWEEP_INTERVAL: Millis = Millis(30_000);
 /// Longest timeout of one probe.
 const DEADLINE_MAX: Millis = Millis(1000);
 
+/// Timeout for a process to respond. On a host that is only overloaded, that can take seconds.
+const RESPONSE_DEADLINE: Millis = Millis(10_000);
+
 /// Shortest interval between probes of one host.
 const INTERVAL_MIN: Millis = Millis(200);
 /// Longest interval while heartbeats are late, so that a few lost packets never decide a fence.
@@ -32,6 +35,8 @@ const INTERVAL_MAX: Millis = Millis(2000);
 pub(crate) enum Channel {
     Ping(usize),
     Health(usize),
+    /// Whether a process is behind a health endpoint. The kernel of a frozen host accepts connections too.
+    Response(usize),
 }
 
 /// Why a host is probed.
@@ -41,6 +46,8 @@ enum Trigger {
     Late,
     /// The periodic sweep reached it.
     Sweep,
+    /// It is late and answers, so it may be frozen.
+    MayBeFrozen,
 }
 
 /// Probe order of late hosts, by their last sign of life. An unresponsive host holds its slot until the deadline, so a
@@ -61,8 +68,6 @@ pub(crate) struct ProbeRequest {
     pub(crate) address: String,
     pub(crate) asked: Millis,
     pub(crate) deadline: Duration,
-    /// The host may be frozen, so it matters whether a process answers or only its kernel.
-    pub(crate) wants_response: bool,
 }
 
 /// The result of a probe.
@@ -70,8 +75,6 @@ pub(crate) struct ProbeRequest {
 pub(crate) struct ProbeResult {
     pub(crate) request: ProbeRequest,
     pub(crate) outcome: Outcome<bool>,
-    /// Whether a process has answered, if the request asks for that.
-    has_responded: bool,
 }
 
 /// Runs one probe.
@@ -79,11 +82,9 @@ pub(crate) async fn probe<P: Probes>(probes: P, request: ProbeRequest) -> ProbeR
     let outcome = match request.channel {
         Channel::Ping(_) => probes.ping(&request.address, request.deadline).await,
         Channel::Health(_) => probes.health(&request.address, request.deadline).await,
+        Channel::Response(_) => probes.responds(&request.address, request.deadline).await,
     };
-    let has_responded = request.wants_response
-        && outcome == Outcome::Observed(true)
-        && probes.responds(&request.address, request.deadline).await;
-    ProbeResult { request, outcome, has_responded }
+    ProbeResult { request, outcome }
 }
 
 impl ProbeResult {
@@ -94,10 +95,9 @@ impl ProbeResult {
             return;
         }
         let observation = view.hosts.entry(self.request.host.clone()).or_default();
-        if self.has_responded {
-            observation.responded = asked.max(observation.responded);
-        }
         let last = match self.request.channel {
+            // A process might have responded to a probe that could not be sent.
+            Channel::Response(_) => &mut observation.responded,
             _ if matches!(self.outcome, Outcome::Refused(_)) => &mut observation.probe_failed,
             Channel::Ping(_) => &mut observation.ping,
             Channel::Health(_) => &mut observation.health,
@@ -123,15 +123,20 @@ impl Scheduler {
         let half = Millis(state.settings().suspect_after.0 / 2);
         let late = view.of_hosts(state).filter(|(_, observation)| now - view.last_heard(observation) > half);
         let late = late.filter(|(host, _)| addresses(host).next().is_some());
+        let mut requests = Vec::new();
         let mut late: Vec<(Urgency, &Host)> =
             late.map(|(host, observation)| (self.urgency(host, observation), host)).collect();
         late.sort_by_key(|(urgency, _)| *urgency);
-        let (mut requests, room) = (Vec::new(), self.room(Trigger::Late));
-        for (_, host) in late {
-            if requests.len() >= room {
-                break;
+        for trigger in [Trigger::Late, Trigger::MayBeFrozen] {
+            let room = requests.len() + self.room(trigger);
+            for (_, host) in &late {
+                if requests.len() >= room {
+                    break;
+                }
+                if trigger == Trigger::Late || may_be_frozen(state, view, host) {
+                    requests.extend(self.request(state, host, trigger, now));
+                }
             }
-            requests.extend(self.request(state, host, Trigger::Late, now));
         }
         let room = requests.len() + self.room(Trigger::Sweep);
         self.next = round_robin(state, self.next.take(), |host| {
@@ -173,26 +178,28 @@ impl Scheduler {
             .map_or(DEADLINE_MAX, |row| row.check_interval)
             .clamp(INTERVAL_MIN, INTERVAL_MAX);
         let interval = match trigger {
-            Trigger::Late => check,
+            Trigger::Late | Trigger::MayBeFrozen => check,
             Trigger::Sweep => SWEEP_INTERVAL,
         };
-        let may_be_frozen = trigger == Trigger::Late
-            && state.segment(&enrolment.segment).is_some_and(|row| row.policy.reactions.covers(PartialFailure::Frozen));
         let mut requests = Vec::new();
         for (channel, address) in addresses(host) {
+            let (channel, deadline) = match (trigger, channel) {
+                (Trigger::Late | Trigger::Sweep, _) => (channel, check.min(DEADLINE_MAX)),
+                (Trigger::MayBeFrozen, Channel::Health(place)) => (Channel::Response(place), RESPONSE_DEADLINE),
+                (Trigger::MayBeFrozen, Channel::Ping(_) | Channel::Response(_)) => continue,
+            };
             let key = (host.id.clone(), channel);
             let is_due = self.asked.get(&key).is_none_or(|asked| now - *asked >= interval);
             if is_due && !self.in_flight.contains_key(&key) {
                 self.in_flight.insert(key.clone(), trigger);
                 self.asked.insert(key, now);
-                let deadline = check.min(DEADLINE_MAX).into();
+                let address = address.clone();
                 requests.push(ProbeRequest {
                     host: host.id.clone(),
                     channel,
-                    address: address.clone(),
+                    address,
                     asked: now,
-                    deadline,
-                    wants_response: may_be_frozen && matches!(channel, Channel::Health(_)),
+                    deadline: deadline.into(),
                 });
             }
         }
@@ -214,6 +221,14 @@ fn addresses(host: &Host) -> impl Iterator<Item = (Channel, &String)> {
     })
 }
 
+/// Returns whether a late host has answered a probe since its last heartbeat, and its segment recovers frozen hosts.
+fn may_be_frozen(state: &State, view: &View, host: &Host) -> bool {
+    let Some(segment) = state.segment_of(&host.id) else { return false };
+    let Some(observation) = view.hosts.get(&host.id) else { return false };
+    segment.policy.reactions.covers(PartialFailure::Frozen)
+        && observation.ping.max(observation.health) > observation.heartbeat.map(|beat| beat.at)
+}
+
 /// Returns a host's last sign of life.
 fn last_alive(observation: &HostObservation) -> Option<Millis> {
     observation.heartbeat.map(|beat| beat.at).max(observation.ping).max(observation.health)
@@ -223,7 +238,7 @@ fn last_alive(observation: &HostObservation) -> Option<Millis> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use quorumfence_machine::{Actor, Change, Enrolment};
+    use quorumfence_machine::{Actor, Change, Doubt, Enrolment, Refusal};
 
     use super::*;
     use crate::sample::{Log, ME, boot, enrolment, host};
@@ -265,8 +280,7 @@ mod tests {
                 in_flight.extract_if(.., |request| answers(&request.host) || now - request.asked >= DEADLINE_MAX)
             {
                 scheduler.ended(&request);
-                ProbeResult { outcome: Outcome::Observed(answers(&request.host)), request, has_responded: false }
-                    .record(&mut view);
+                ProbeResult { outcome: Outcome::Observed(answers(&request.host)), request }.record(&mut view);
             }
             in_flight.extend(scheduler.due(&log.state, &view, now));
             let living = view.hosts.iter().filter(|(host, _)| answers(host) && now >= Millis(5000));
@@ -301,6 +315,20 @@ mod tests {
             scheduler.due(&log.state, &view, Millis(now)).iter().for_each(|request| scheduler.ended(request));
         }
         assert_eq!(open(&scheduler), 0);
+    }
+
+    #[test]
+    fn a_process_may_respond_to_a_probe_that_could_not_be_sent() {
+        let responded = |outcome| {
+            let mut view = View::default();
+            let (channel, asked, deadline) = (Channel::Response(0), Millis(7), RESPONSE_DEADLINE.into());
+            let request = ProbeRequest { host: host("a"), channel, address: String::new(), asked, deadline };
+            ProbeResult { request, outcome }.record(&mut view);
+            view.hosts.get(&host("a"))?.responded
+        };
+        assert_eq!(responded(Outcome::Observed(true)), Some(Millis(7)));
+        assert_eq!(responded(Outcome::Refused(Refusal::Unsupported)), Some(Millis(7)));
+        assert_eq!(responded(Outcome::Unknown(Doubt::Timeout)), None);
     }
 
     #[test]

@@ -39,17 +39,19 @@ async fn a_reset_and_a_handshake_are_answers_and_a_dropped_packet_is_silence() {
 }
 
 #[tokio::test]
-async fn a_handshake_of_the_kernel_is_no_response_and_a_greeting_is() {
-    for scheme in ["tcp", "http"] {
+async fn a_handshake_of_the_kernel_is_no_response_and_a_greeting_or_a_close_is() {
+    for (scheme, greeting) in [("tcp", "hello"), ("http", "hello"), ("tcp", "")] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("{scheme}://{}", listener.local_addr().unwrap());
         let greet = async {
             let (mut connection, _) = listener.accept().await.unwrap();
-            connection.write_all(b"hello").await.unwrap();
+            connection.write_all(greeting.as_bytes()).await.unwrap();
+            connection.shutdown().await.unwrap();
             connection
         };
-        assert!(tokio::join!(NetworkProbes.responds(&endpoint, DEADLINE), greet).0);
-        assert!(!NetworkProbes.responds(&endpoint, Duration::from_millis(300)).await);
+        assert_eq!(tokio::join!(NetworkProbes.responds(&endpoint, DEADLINE), greet).0, Outcome::Observed(true));
+        let unanswered = NetworkProbes.responds(&endpoint, Duration::from_millis(300)).await;
+        assert_eq!(unanswered, Outcome::Unknown(Doubt::Timeout));
     }
 }
 
@@ -64,6 +66,7 @@ async fn a_probe_that_is_malformed_or_has_no_time_left_is_not_silence() {
     let refused = Outcome::Refused(Refusal::Unsupported);
     assert_eq!(NetworkProbes.ping("not an address", DEADLINE).await, refused);
     assert_eq!(NetworkProbes.health("not a url", DEADLINE).await, refused);
+    assert_eq!(NetworkProbes.responds("not a url", DEADLINE).await, refused);
     assert_eq!(NetworkProbes.ping("127.0.0.1", Duration::ZERO).await, refused);
 }
 
