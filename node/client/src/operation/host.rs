@@ -97,12 +97,13 @@ impl HostOperation {
                 "The cluster forgets host {host}, its fencing devices and the guests left on it, and revokes its \
                  agent's certificates."
             )),
-            Self::StartMaintenance
-            | Self::EndMaintenance
-            | Self::Reserve(_)
-            | Self::EndQuarantine
-            | Self::Cancel
-            | Self::RecoverNow => None,
+            Self::RecoverNow => Some(format!(
+                "Guests of host {host} that are stalled or frozen lose their memory now, although they might have \
+                 resumed. The host may be powered off."
+            )),
+            Self::StartMaintenance | Self::EndMaintenance | Self::Reserve(_) | Self::EndQuarantine | Self::Cancel => {
+                None
+            }
         }
     }
 

@@ -41,7 +41,7 @@ pub struct Args {
     #[arg(long, conflicts_with = "edit")]
     end_quarantine: bool,
     /// End the wait of the segment's --recover-after for this host's present failure. Its guests may be stopped, and
-    /// the host powered off.
+    /// the host powered off. Asks for confirmation.
     #[arg(long, conflicts_with_all = ["edit", "end_quarantine"])]
     recover_now: bool,
     #[command(flatten)]

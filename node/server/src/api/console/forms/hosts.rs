@@ -51,9 +51,6 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             .says("It rejoins by itself once its agent runs. After a fence, the order waits until no power-off can still arrive.")
             .fields([reason()]),
         "end-quarantine" => Form::new(format!("End quarantine of {name}"), back, hosts::end_quarantine).fields([reason()]),
-        "recover-now" => Form::new(format!("Recover the guests of {name} now"), back, hosts::recover_now)
-            .says("This ends the wait for its present failure. Stalled guests are stopped, and the host may be powered off.")
-            .fields([reason()]),
         action => dangerous(action, host, back)?.dangerous(name).based_on((host.agent.as_ref().map(|agent| agent.boot), host.up_boot())),
     })
 }
@@ -79,6 +76,8 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
             .fields([Field::new("everyTarget", "Then start it on every other target", Kind::Checkbox)]),
         "watchdog-drill" => Form::new(format!("Drill the watchdog of {name}"), back, hosts::drill_watchdog)
             .says("Its lease runs out, and its watchdog resets it without a shutdown. It must be empty and in maintenance."),
+        "recover-now" => Form::new(format!("Recover the guests of {name} now"), back, hosts::recover_now)
+            .says("This ends the wait for its present failure. Stalled guests are stopped, and the host may be powered off."),
         "cancel" => Form::new(format!("Cancel the fence of {name}"), back, hosts::cancel)
             .says("No new attempt starts. If the host stays silent, its guests stay down until you fence it or confirm it dead."),
         "confirm-dead" => Form::new(format!("Confirm {name} dead"), back, hosts::confirm_dead)

@@ -168,7 +168,7 @@ fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
         (host.open_relocation().is_some(), Form, "Stop moving guests", "cancel-moves"),
         (is_enrolled, Form, "Labels", "labels"),
         (host.life.quarantined_until.is_some(), Form, "End quarantine", "end-quarantine"),
-        (host.reaction().is_some_and(|reaction| !reaction.is_acting()), Form, "Recover now", "recover-now"),
+        (host.reaction().is_some_and(|reaction| !reaction.is_acting()), Danger, "Recover now", "recover-now"),
         (has_device && !is_up, Form, "Power on", "power-on"),
         (has_device && is_up && rests, Danger, "Drill", "drill"),
         (has_device && is_up && rests, Danger, "Recovery drill", "recovery-drill"),
