@@ -136,6 +136,7 @@ impl From<Reaction> for pb::Reaction {
             chosen: bytes_of(reaction.chosen),
             witnesses: reaction.witnesses.into_iter().map(Into::into).collect(),
             is_hurried: reaction.is_hurried,
+            has_retried: reaction.has_retried,
         }
     }
 }
@@ -160,6 +161,7 @@ impl TryFrom<pb::Reaction> for Reaction {
             chosen: ids(message.chosen, "chosen")?,
             witnesses: hosts(message.witnesses, "witnesses")?,
             is_hurried: message.is_hurried,
+            has_retried: message.has_retried,
         })
     }
 }

@@ -68,6 +68,7 @@ fn host_in(older: &[Record], stage: ReactionStage) -> Record {
         chosen: [INSTANCE].into(),
         witnesses: [other_host()].into(),
         is_hurried: true,
+        has_retried: true,
     }));
     *row.life.past_reaction = Some(Box::new(PastReaction { at: ClusterTime(6), guests: [INSTANCE].into() }));
     Record::Host(row)

@@ -91,6 +91,8 @@ pub struct Reaction {
     pub witnesses: BTreeSet<HostId>,
     /// Whether an operator has ended the wait.
     pub is_hurried: bool,
+    /// Whether a drain has failed already, so that the next failure is left to a person.
+    pub has_retried: bool,
 }
 
 /// The wait of one guest.

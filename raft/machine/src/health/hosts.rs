@@ -277,7 +277,7 @@ fn crashing_agent(inputs: &Inputs, host: &Host) -> Option<Finding> {
 
 fn silent_hypervisor(inputs: &Inputs, host: &Host) -> Option<Finding> {
     // libvirt answers nothing while it waits for a stalled QEMU to end.
-    if host.is_stopping_stalled_guests() {
+    if host.is_stopping_stalled_guests(inputs.observations.clock) {
         return None;
     }
     // An agent that keeps crashing also reports its hypervisor as down, and has its own finding.

@@ -13,7 +13,8 @@
 //! | `Waiting` | `Begin`, for a frozen host | `Fencing`: the kernel's answers no longer count in votes |
 //! | `Stopping` | `Escalate`: a QEMU does not end | `Draining` |
 //! | `Draining` | `Escalate`: only stalled guests are left | `Fencing`: the host is lost |
-//! | `Draining`, `Fencing` | `Update`: the drain has failed, or an operator has cancelled | `GivenUp` |
+//! | `Draining` | `Update`: the first drain for a lost uplink has failed | `Waiting`, for the other targets |
+//! | `Draining`, `Fencing` | `Update`: any other drain has failed, or an operator has cancelled | `GivenUp` |
 //! | any but `GivenUp` | `Update`: a brake holds, a condition has ended, or the work is done | `Waiting` |
 //! | any | `Update`: the failure is over, or the host is fenced | none |
 //!
@@ -32,8 +33,8 @@ pub(crate) use self::record::updated;
 use super::placement::relocation;
 use super::{Host, HostState, State, guest, lifecycle, vote};
 use crate::{
-    Event, HostEvent, HostId, InstanceId, LogIndex, Millis, PartialFailure, PastReaction, Reaction, ReactionEvent,
-    ReactionOrders, ReactionStage, ReactionStep, Rejected, RelocationKind,
+    ClusterTime, Event, HostEvent, HostId, InstanceId, LogIndex, Millis, PartialFailure, PastReaction, Reaction,
+    ReactionEvent, ReactionOrders, ReactionStage, ReactionStep, Rejected, RelocationKind,
 };
 
 /// A guest that one reaction has moved is not moved by another for this long.
@@ -52,9 +53,10 @@ impl Host {
         if reaction.failure == failure { Some(at) } else { None }
     }
 
-    /// Returns whether a reaction is stopping its stalled guests.
-    pub(crate) fn is_stopping_stalled_guests(&self) -> bool {
-        self.reaction().is_some_and(|reaction| matches!(reaction.stage, ReactionStage::Stopping(_)))
+    /// Returns whether a reaction is stopping its stalled guests, and their QEMUs are not overdue yet.
+    pub(crate) fn is_stopping_stalled_guests(&self, clock: ClusterTime) -> bool {
+        let Some(reaction) = self.reaction() else { return false };
+        matches!(reaction.stage, ReactionStage::Stopping(since) if clock.since(since) < readiness::stop_time(reaction))
     }
 
     /// Returns whether its last reaction chose a guest.

@@ -7,8 +7,8 @@ use super::NOW;
 use crate::state::tests_rig::{Rig, boot, host, instance, operator};
 use crate::{
     Change, ClusterTime, GuestDetails, HostDetails, HostLabel, Instance, InstanceState, Millis, Need, Outcome,
-    PlacementChange, PlacementRule, PlanningPatch, PolicyChange, RecoveryStage, Resource, RuleKind, Segment,
-    SegmentPatch, Settings, Tolerance, Verdict, View, decide, tolerances,
+    PlacementChange, PlacementRule, PlanningPatch, PolicyChange, RecoveryStage, RequestResult, Resource, RuleKind,
+    Segment, SegmentPatch, Settings, Tolerance, Verdict, View, decide, tolerances,
 };
 
 /// A host, numbered by its place in the list from 1.
@@ -213,6 +213,18 @@ impl Fleet {
             }
         }
         panic!("the recovery comes to no end");
+    }
+
+    /// The target of a guest's migration reports a failure, or gets the guest if that is empty.
+    pub(super) fn end_migration(&mut self, guest: u8, failure: &str) {
+        let to: u8 = self.row(guest).migration().unwrap().to.as_str()[4..].parse().unwrap();
+        let token = self.row(guest).tracking.requests[0].token;
+        self.machines[usize::from(to - 1)].details.results =
+            vec![RequestResult { instance: instance(guest), token, failure: failure.into() }];
+        self.report(to);
+        if failure.is_empty() {
+            self.arrive(guest, to);
+        }
     }
 
     /// A guest runs on a host from now on.

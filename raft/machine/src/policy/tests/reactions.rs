@@ -208,6 +208,53 @@ fn one_host_is_handled_at_a_time_and_within_the_storm_limit() {
 }
 
 #[test]
+fn a_frozen_host_is_fenced_only_while_the_disks_of_all_its_guests_are_watched() {
+    let mut fleet = fleet();
+    fleet.vm(FIRST + 1).host = 1;
+    fleet.report(2);
+    fleet.report(1);
+    fleet.rig.vote_all(1, Verdict::CannotTell(Uncertainty::Frozen));
+    let watch = |fleet: &mut Fleet, guests: &[u8]| {
+        fleet.tell(2, |details| details.failure_signs.still_guests = guests.iter().copied().map(instance).collect());
+    };
+    watch(&mut fleet, &[FIRST]);
+    fleet.react(600);
+    assert_eq!(fleet.stage(1), "waiting");
+    watch(&mut fleet, &[FIRST, FIRST + 1]);
+    assert_eq!(fleet.stage(1), "fencing");
+    watch(&mut fleet, &[FIRST]);
+    assert_eq!(fleet.stage(1), "waiting");
+}
+
+#[test]
+fn a_silent_libvirt_is_expected_only_until_a_stalled_qemu_is_overdue() {
+    let mut fleet = fleet();
+    fleet.lose_storage();
+    fleet.react(60);
+    let is_expected_after = |millis| {
+        fleet.rig.state.host(&host(1)).unwrap().is_stopping_stalled_guests(ClusterTime(fleet.rig.clock + millis))
+    };
+    assert_eq!([20_000, 30_000].map(is_expected_after), [true, false]);
+}
+
+#[test]
+fn a_failed_migration_off_a_lost_uplink_is_tried_once_more_with_another_target() {
+    let mut fleet = fleet();
+    fleet.tell(1, |details| details.failure_signs.lost_uplinks = [BRIDGE.into()].into());
+    fleet.react(60);
+    let mut targets = Vec::new();
+    for _ in 0..2 {
+        assert_eq!(fleet.stage(1), "draining");
+        let drain = fleet.rig.state.host(&host(1)).unwrap().open_relocation().unwrap();
+        targets.push(drain.guests[0].to.clone());
+        fleet.end_migration(FIRST, "connection refused");
+        fleet.react(0);
+    }
+    assert_ne!(targets[0], targets[1]);
+    assert_eq!(fleet.stage(1), "given up");
+}
+
+#[test]
 fn a_host_is_frozen_only_if_its_timer_has_stopped_with_its_agent_and_no_process_responds() {
     let mut fleet = fleet();
     let Change::HostEnrol { host: name, mut enrolment } = fleet.rig.enrolment(2, 1) else { unreachable!() };

@@ -4,7 +4,7 @@ use super::fleet::{FIRST, Fleet, machine, rule, set, vm};
 use crate::state::tests_rig::{host, instance};
 use crate::{
     Change, DrainStep, GuestAction, LiveOptions, Millis, MoveState, PlacementChange, PlanningPatch, Relocation,
-    RelocationEnd, RelocationKind, RequestResult, RuleKind, plan_restore,
+    RelocationEnd, RelocationKind, RuleKind, plan_restore,
 };
 
 fn fleet() -> Fleet {
@@ -33,14 +33,7 @@ fn migrate_one(fleet: &mut Fleet, failure: &str) -> bool {
     let mut open = (FIRST..).take(fleet.vms.len()).filter(|guest| fleet.row(*guest).migration().is_some());
     let Some(guest) = open.next() else { return false };
     assert_eq!(open.next(), None, "one at a time");
-    let to: u8 = fleet.row(guest).migration().unwrap().to.as_str()[4..].parse().unwrap();
-    let token = fleet.row(guest).tracking.requests[0].token;
-    fleet.machines[usize::from(to - 1)].details.results =
-        vec![RequestResult { instance: instance(guest), token, failure: failure.into() }];
-    fleet.report(to);
-    if failure.is_empty() {
-        fleet.arrive(guest, to);
-    }
+    fleet.end_migration(guest, failure);
     true
 }
 

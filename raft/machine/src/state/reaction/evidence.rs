@@ -256,6 +256,14 @@ pub(super) fn disk_use(state: &State, reaction: &Reaction, guest: InstanceId) ->
     found
 }
 
+/// Returns a guest of a frozen host whose disks no witness has read. It may still work, and a fence would end it.
+pub(super) fn unwatched_guest(state: &State, host: &Host, reaction: &Reaction) -> Option<InstanceId> {
+    if reaction.failure != PartialFailure::Frozen {
+        return None;
+    }
+    guests_with_process(host).find(|guest| disk_use(state, reaction, *guest) == DiskUse::Unknown)
+}
+
 /// Returns a sign that more than the kernel of a frozen host runs.
 pub(super) fn sign_of_life(state: &State, host: &Host, reaction: &Reaction) -> Option<String> {
     for (voter, vote) in &host.votes {

@@ -97,6 +97,9 @@ pub(crate) fn guests_to_recover(
     if due.is_empty() {
         return Err("no other host has been able to watch the disks of its guests".into());
     }
+    if let Some(guest) = evidence::unwatched_guest(state, host, reaction) {
+        return Err(format!("no other host has been able to watch the disks of {}", state.guest_name(&guest)));
+    }
     if let Some(why) = delay(state, host, clock) {
         return Err(why);
     }
@@ -150,13 +153,16 @@ pub(super) fn bystander(state: &State, host: &Host, reaction: &Reaction) -> Opti
     evidence::guests_with_process(host).chain(arriving).find(|id| !reaction.chosen.contains(id))
 }
 
+/// Returns how long a host may take to end the next of the chosen guests.
+pub(super) fn stop_time(reaction: &Reaction) -> Millis {
+    let further_guests = reaction.chosen.len().saturating_sub(1) as u64;
+    STOP_TIME + STOP_TIME_PER_GUEST.times(further_guests)
+}
+
 /// Returns `Ok(true)` if the next stronger means is due, `Ok(false)` if the present one is at work, or what hinders it.
 fn escalation(state: &State, host: &Host, reaction: &Reaction, clock: ClusterTime) -> Result<bool, String> {
-    let further_guests = reaction.chosen.len().saturating_sub(1) as u64;
     match reaction.stage {
-        ReactionStage::Stopping(since)
-            if clock.since(since) >= STOP_TIME + STOP_TIME_PER_GUEST.times(further_guests) =>
-        {
+        ReactionStage::Stopping(since) if clock.since(since) >= stop_time(reaction) => {
             match why_not_to_fence(state, host, &due_guests(state, host, reaction, clock)) {
                 Some(why) => Err(format!("a QEMU does not end; {why}")),
                 None => Ok(!is_being_drained(host)),

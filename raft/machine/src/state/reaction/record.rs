@@ -6,8 +6,8 @@ use super::evidence::{self, DiskUse};
 use super::readiness;
 use crate::state::{Host, Instance, State};
 use crate::{
-    ClusterTime, GuestWait, HostId, InstanceId, InstanceState, LogIndex, PartialFailure, Reaction, ReactionStage,
-    RelocationEnd,
+    ClusterTime, GuestWait, HostId, InstanceId, InstanceState, LogIndex, MoveState, PartialFailure, Reaction,
+    ReactionStage, Relocation, RelocationEnd,
 };
 
 /// Most hosts that watch the disks of one host's guests.
@@ -26,6 +26,7 @@ pub(crate) fn updated(state: &State, host: &Host, clock: ClusterTime) -> Option<
         chosen: BTreeSet::new(),
         witnesses: BTreeSet::new(),
         is_hurried: false,
+        has_retried: false,
     };
     let mut reaction = match host.reaction() {
         Some(known) if known.failure == failure && known.boot == boot => known.clone(),
@@ -152,12 +153,15 @@ fn next_stage(state: &State, host: &Host, reaction: &mut Reaction, clock: Cluste
         {
             ReactionStage::Waiting
         }
+        ReactionStage::Fencing(_) if evidence::unwatched_guest(state, host, reaction).is_some() => {
+            ReactionStage::Waiting
+        }
         ReactionStage::Draining(began) => after_drain(host, reaction, began),
         stage @ (ReactionStage::Waiting | ReactionStage::Fencing(_) | ReactionStage::GivenUp(_)) => stage,
     }
 }
 
-fn after_drain(host: &Host, reaction: &Reaction, began: LogIndex) -> ReactionStage {
+fn after_drain(host: &Host, reaction: &mut Reaction, began: LogIndex) -> ReactionStage {
     let Some(drain) = host.life.relocation.as_deref().filter(|drain| drain.began == began) else {
         // An operator's drain has taken its place.
         return ReactionStage::Waiting;
@@ -165,6 +169,21 @@ fn after_drain(host: &Host, reaction: &Reaction, began: LogIndex) -> ReactionSta
     match &drain.end {
         Some(RelocationEnd::Done) if reaction.failure == PartialFailure::Uplink => ReactionStage::Waiting,
         None | Some(RelocationEnd::Done) => ReactionStage::Draining(began),
+        Some(RelocationEnd::Incomplete(_)) if reaction.failure == PartialFailure::Uplink && !reaction.has_retried => {
+            reaction.has_retried = true;
+            forget_failed_targets(reaction, drain);
+            ReactionStage::Waiting
+        }
         Some(end) => ReactionStage::GivenUp(format!("its drain {end}")),
     }
+}
+
+/// Makes the next drain choose other targets. A guest that has no other begins its wait again.
+fn forget_failed_targets(reaction: &mut Reaction, drain: &Relocation) {
+    for failed in drain.guests.iter().filter(|guest| matches!(guest.state, MoveState::Failed(_))) {
+        for wait in reaction.waits.values_mut() {
+            wait.targets.remove(&failed.to);
+        }
+    }
+    reaction.waits.retain(|_, wait| !wait.targets.is_empty());
 }
