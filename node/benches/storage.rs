@@ -171,11 +171,20 @@ fn recover(storage: &str, failure: &str) -> f64 {
     seconds_until_write(&site, began)
 }
 
+/// Longest time until `status` announces a reaction.
+const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(240);
+
 /// Causes a partial failure of host2, and ends the wait once the evidence is in. Returns when that was.
 fn end_wait(site: &Site, failure: &str, cause: impl Fn()) -> Instant {
     site.recover_from(failure, "30m");
     site.forecasts_recovery_from(failure);
     cause();
+    // On CephFS, the targets cannot check a disk until the session of the host that has lost it is over.
+    site::until_within(
+        ANNOUNCEMENT_TIME,
+        || site.attempt("status").1,
+        |status| status.contains("and only on host2, the cluster"),
+    );
     sleep(WINDOW);
     let began = Instant::now();
     site.run("host set host2 --recover-now");
