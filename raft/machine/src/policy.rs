@@ -34,9 +34,10 @@ mod room;
 mod start_order;
 mod storage;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod verdict;
 mod view;
+mod watchlist;
 mod what_if;
 
 pub use bmc_heartbeat::{TIMER_INTERVAL, TIMER_STOPPED_AFTER, TimerEvidence};
@@ -57,6 +58,7 @@ pub use report::{Decision, Reason, Report};
 pub use storage::{STORAGE_SILENCE, StorageEvidence, WATCHED_MAX, storage_witnesses};
 pub use verdict::ANSWER_FRESH;
 pub use view::{Heartbeat, HostObservation, Outage, PowerReading, View};
+pub use watchlist::{Watched, Watchlist};
 pub use what_if::{Loss, what_if, what_if_without};
 
 use self::guard::LimitCache;
@@ -81,7 +83,7 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     let mut cache = LimitCache::at(clock);
     // Fences, drills and watchdogs share one count of the voters, so that together they leave a quorum.
     let mut survivors = SurvivingVoters::of(state, view);
-    for host in state.hosts_in_question() {
+    for host in state.hosts_to_decide_on() {
         fencing::decide(state, host, &mut cache, &mut survivors, &mut decision);
         lifecycle::decide(state, host, clock, &mut survivors, &mut decision);
         admission::decide(state, host, view, now, clock, &mut decision);

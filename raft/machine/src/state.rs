@@ -4,6 +4,7 @@
 //! same log gives the same state, byte by byte, on every controller (promise S8). This file holds the tables and the
 //! basic queries. Each submodule handles the commands of one subject, and `apply.rs` dispatches to them.
 
+mod agenda;
 mod apply;
 mod authority;
 mod certificates;
@@ -21,6 +22,7 @@ mod incidents;
 mod indexed;
 mod instance;
 mod integration;
+mod journal;
 mod key_rotation;
 pub(crate) mod lifecycle;
 mod location;
@@ -37,10 +39,12 @@ mod table;
 mod tests;
 #[cfg(test)]
 pub(crate) use tests::rig as tests_rig;
+mod unlisted;
 mod vote;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+pub use agenda::Agenda;
 pub use authority::{AuthorityRecord, Rotation};
 pub use certificates::Certificates;
 pub use changes::{Record, RecordKey};
@@ -51,6 +55,7 @@ pub use digest::Digest;
 pub use facts::AgentFacts;
 pub(crate) use fence::unclear_since;
 pub use fence::{Fence, Permit, Proof, ProofClass, Stage};
+pub use guest::segment_storage::SegmentStorageIndex;
 pub use guest::{FORGOTTEN_MAX, ForgottenGuest, GuestProblem, Presence, ProblemKind};
 pub(crate) use guest::{definedness_changes, is_readmitted_in_place, waits_for_owner};
 pub(crate) use host::admission_waits_for;
@@ -58,9 +63,10 @@ pub use host::{CastVote, Host, HostState, Maintenance};
 use indexed::Indexed;
 pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
 pub use placement::broken::BrokenRule;
-pub(crate) use recovery::{awaited_inventories, confirmed_host, listed_anywhere, may_run_on};
+pub(crate) use recovery::{awaited_inventories, confirmed_host, may_run_on};
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
 use table::Table;
+pub use unlisted::UnlistedHosts;
 
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
@@ -68,9 +74,9 @@ use crate::incident::Incident;
 use crate::login::EndedLogins;
 use crate::protection::FindingRecord;
 use crate::{
-    Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState,
-    IntegrationId, JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord,
-    Segment, SegmentId, StateCopy, StateFileId, Token, Version, Work,
+    Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, IntegrationId,
+    JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId,
+    StateCopy, StateFileId, Token, Version, Work,
 };
 
 /// The state keeps this many of the newest events. The audit trail, which is stored outside it, keeps them all.
@@ -104,17 +110,22 @@ pub struct State {
     ended_logins: Table<Actor, EndedLogins>,
     key_rotation: Table<(), crate::KeyRotation>,
     incidents: Indexed<u64, Incident, incidents::Group>,
+    journal: journal::Journal,
 }
 
 impl State {
     /// Applies one committed command. Never panics, whatever the command says.
     pub fn apply(&mut self, at: LogIndex, command: &Command) -> Applied {
-        apply::apply(self, at, command)
+        let applied = apply::apply(self, at, command);
+        journal::record(self);
+        applied
     }
 
     /// Applies a committed change of the voters. Votes of controllers that left no longer count.
     pub fn apply_voters(&mut self, at: LogIndex, voters: &BTreeSet<ControllerId>) -> Vec<Event> {
-        apply::apply_voters(self, at, voters)
+        let events = apply::apply_voters(self, at, voters);
+        journal::record(self);
+        events
     }
 
     /// Returns the work that is due, sorted. Depends on nothing but the state.
@@ -220,42 +231,6 @@ impl State {
     /// Returns the guests that a host owns, by id.
     pub fn instances_of(&self, owner: &HostId) -> impl Iterator<Item = &Instance> + use<'_> {
         self.instances.group(&instance::Group::OwnedBy(owner.clone()))
-    }
-
-    /// Returns the hosts from which the cluster needs a new inventory, each with the entry that it must postdate.
-    ///
-    /// A host is included if it has not listed a guest that was started there, if it can tell whether a guest died on
-    /// another host, if its inventory is too old to locate a guest, or if a Nova evacuation to it has failed. A report
-    /// in flight may be new enough; otherwise the agent sends one when it is asked.
-    pub fn unlisted(&self) -> BTreeMap<HostId, LogIndex> {
-        let requests = self
-            .instances
-            .values()
-            .filter_map(|guest| self.unlisted_start(guest))
-            .chain(recovery::inventories_to_request(self))
-            .chain(recovery::stale_inventories(self))
-            .chain(self.targets_to_list());
-        let mut hosts: BTreeMap<HostId, LogIndex> = BTreeMap::new();
-        for (host, since) in requests {
-            // An inventory that postdates the latest entry answers the host's other requests too.
-            let latest = hosts.entry(host.clone()).or_insert(since);
-            *latest = since.max(*latest);
-        }
-        hosts
-    }
-
-    /// Returns a running guest's owner and the entry of its start, if the owner is up and does not list the guest.
-    fn unlisted_start(&self, guest: &Instance) -> Option<(&HostId, LogIndex)> {
-        if guest.state != InstanceState::Running || guest.recovery.is_some() {
-            return None;
-        }
-        let started_at = guest.started_at?;
-        let owner = self.hosts.get(&guest.owner)?;
-        let agent = owner.agent.as_ref()?;
-        if owner.up_boot().is_none() || agent.running.contains(&guest.id) {
-            return None;
-        }
-        Some((&owner.id, started_at))
     }
 
     /// Returns the host that may run a guest now, the token of that decision and, during a recovery, the boot that is

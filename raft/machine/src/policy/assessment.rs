@@ -35,7 +35,9 @@ pub use self::plans::{LossPlans, plan_losses};
 use super::recovery::loss;
 use crate::health::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::protection::{Assessment, Code, Forecast, GuestForecast, Observations, Outlook};
-use crate::{Destination, Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, State, Store};
+use crate::{
+    Destination, Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, SegmentId, State, Store,
+};
 
 /// A link that holds, and takes no time.
 const AT_ONCE: Outlook = Outlook::After(Millis::ZERO);
@@ -73,7 +75,8 @@ impl Gap {
     }
 }
 
-/// Returns what would follow if any one host failed now. The plans may be a little older than the state.
+/// Returns what would follow if any one host failed now. The plans may be older than the state; a guest whose plan
+/// may no longer hold counts as unknown.
 ///
 /// This is only the forecast. [`crate::health::health`] also judges the present, and says whether a person is needed.
 pub fn assess(state: &State, observations: &Observations, plans: &LossPlans) -> Assessment {
@@ -134,6 +137,8 @@ struct Assessor<'a> {
     state: &'a State,
     observations: &'a Observations,
     plans: &'a LossPlans,
+    /// The segments whose policy is still that of the plans.
+    planned_segments: BTreeSet<&'a SegmentId>,
     holds: Holds<'a>,
     fences: FenceForecaster<'a>,
     nova: nova::Cloud<'a>,
@@ -145,10 +150,12 @@ struct Assessor<'a> {
 
 impl<'a> Assessor<'a> {
     fn new(state: &'a State, observations: &'a Observations, plans: &'a LossPlans, findings: &'a mut Findings) -> Self {
+        let planned_segments = state.segments().filter(|segment| plans.hold_for(state, segment));
         Self {
             state,
             observations,
             plans,
+            planned_segments: planned_segments.map(|segment| &segment.id).collect(),
             holds: Holds::new(state, observations, findings),
             fences: FenceForecaster::new(state, observations, findings),
             nova: nova::Cloud::new(state, observations, findings),
@@ -203,7 +210,7 @@ impl<'a> Assessor<'a> {
         if loss::without_recovery(self.state, guest).is_some() {
             return restart;
         }
-        let Some(plan) = self.plans.of(guest) else {
+        let Some(plan) = self.current_plan(guest) else {
             let text = format!("{} has no plan for the loss of its host yet", guest.name);
             let advice =
                 "That takes some seconds. If it lasts, the segment is too full to plan every loss; add a host.";
@@ -224,6 +231,17 @@ impl<'a> Assessor<'a> {
             Err(gap) => gap.clone().report(self.findings),
         };
         restart
+    }
+
+    /// Returns a guest's plan, unless the state has changed in a way that may undo it.
+    fn current_plan(&self, guest: &Instance) -> Option<&'a plans::Plan> {
+        let plan = self.plans.of(guest)?;
+        let segment = self.state.segment_of(&guest.owner)?;
+        if self.planned_segments.contains(&segment.id) && self.plans.is_target_fit(self.state, segment, guest, plan) {
+            Some(plan)
+        } else {
+            None
+        }
     }
 
     /// Adds the servers of the compute hosts that have not joined.

@@ -16,8 +16,11 @@ pub(super) fn decide(
     decision: &mut Decision,
 ) {
     let is_opted_in = state.segments().any(|segment| !segment.policy.fencing.is_unset());
-    let hosts: Vec<&Host> =
-        if is_opted_in { state.hosts().collect() } else { state.hosts_with_fallback_work().collect() };
+    let hosts: Vec<&Host> = if is_opted_in {
+        state.hosts_that_may_need_fallbacks().collect()
+    } else {
+        state.hosts_with_fallback_work().collect()
+    };
     for host in hosts {
         let step = match fallback::next_transition(state, host, clock) {
             // A drill resets a healthy host, so a quorum must be left without it.

@@ -15,7 +15,7 @@ use super::verdict::{VerdictInput, fresh_heartbeat};
 use crate::state::unclear_since;
 use crate::{
     BootId, CastVote, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Segment,
-    Settings, State, Uncertainty, Verdict, View, Vote,
+    Settings, State, Uncertainty, Verdict, View, Vote, Watched,
 };
 
 /// The longest that an agent needs to reconnect once its controllers are reachable: one backoff, one failed attempt and
@@ -37,13 +37,55 @@ const BEATS_MISSED_MIN: u64 = 3;
 /// (rule 19). So does one that just had an outage. A host without a verdict keeps its vote.
 /// The caller stores the result of [`outage`] in `view.outage`.
 pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
-    judge_hosts(state, view, now, Scope::AllHosts)
+    judge_hosts(&Watched::all(state, view, now), Scope::AllHosts)
 }
 
 /// Returns what [`changed_votes`] would leave of [`judge`], without making a vote for each host that is well.
 pub fn judge_changes(state: &State, view: &View, controller: ControllerId, now: Millis) -> Vec<Vote> {
-    let votes = judge_hosts(state, view, now, Scope::ChangesOf(controller));
-    changed_votes(state, controller, votes)
+    Watched::all(state, view, now).changed_votes(controller)
+}
+
+impl Watched<'_> {
+    /// See [`judge_changes`].
+    pub fn changed_votes(&self, controller: ControllerId) -> Vec<Vote> {
+        changed_votes(self.state, controller, judge_hosts(self, Scope::ChangesOf(controller)))
+    }
+
+    /// See [`outage`].
+    pub fn outage(&self) -> Option<Outage> {
+        let settings = self.state.settings();
+        let counts = HeartbeatCounts::of(self, &settings);
+        if !counts.most_are_late() {
+            return None;
+        }
+        // The outage began with the newest heartbeat of a late host. Hosts fell silent "at once" if their last heartbeat
+        // lies in a short window before that.
+        let since = counts.late.iter().copied().max()?;
+        let slacks = self.view.of_hosts(self.state).map(|(_, observed)| observed.slack(settings.heartbeat_interval));
+        let window = settings.heartbeat_interval.times(BEATS_MISSED_MIN) + slacks.max().unwrap_or_default();
+        let silent_at_once = counts.late.iter().filter(|last_heard| since - **last_heard <= window).count();
+        if silent_at_once <= counts.on_time {
+            return None;
+        }
+        Some(Outage { since, seen: self.now })
+    }
+
+    /// See [`suspects`].
+    pub fn suspects(&self) -> Vec<HostId> {
+        let settings = self.state.settings();
+        let reported: BTreeSet<&HostId> = self.state.reported_dead().collect();
+        let missing_after = late_after(settings.heartbeat_interval).min(settings.suspect_after);
+        let mut suspects = Vec::new();
+        for (host, observed) in &self.hosts {
+            let silent_for = self.now - self.view.last_heard(observed);
+            let is_late =
+                silent_for > settings.suspect_after || (silent_for > missing_after && reported.contains(&host.id));
+            if is_late && should_voters_read_power(self.state, host) && has_fencing_device(host) {
+                suspects.push(host.id.clone());
+            }
+        }
+        suspects
+    }
 }
 
 /// The hosts to judge.
@@ -54,10 +96,11 @@ enum Scope {
     ChangesOf(ControllerId),
 }
 
-fn judge_hosts(state: &State, view: &View, now: Millis, scope: Scope) -> Vec<Vote> {
+fn judge_hosts(watched: &Watched<'_>, scope: Scope) -> Vec<Vote> {
+    let Watched { state, view, now, .. } = *watched;
     let settings = &state.settings();
     let mut votes = Vec::new();
-    for (host, observed) in view.of_hosts(state) {
+    for &(host, observed) in &watched.hosts {
         if let Scope::ChangesOf(controller) = scope
             && let Some(beat) = fresh_heartbeat(observed, settings, now)
             && !live_host_may_need_vote(state, controller, host, beat)
@@ -66,11 +109,11 @@ fn judge_hosts(state: &State, view: &View, now: Millis, scope: Scope) -> Vec<Vot
         }
         votes.extend(VerdictInput { state, host, observed, settings, view, now }.vote());
     }
-    discount_own_outage(state, settings, view, now, &mut votes);
+    discount_own_outage(watched, settings, &mut votes);
     votes
 }
 
-fn live_host_may_need_vote(state: &State, controller: ControllerId, host: &Host, beat: Heartbeat) -> bool {
+pub(super) fn live_host_may_need_vote(state: &State, controller: ControllerId, host: &Host, beat: Heartbeat) -> bool {
     // The verdict on such a host can be `RunsThere` instead of `Alive`.
     let may_be_powered_off = host.up_boot().is_none() || host.life.drill.is_some() || host.watchdog_drill().is_some();
     may_be_powered_off
@@ -79,12 +122,13 @@ fn live_host_may_need_vote(state: &State, controller: ControllerId, host: &Host,
 }
 
 /// Turns `Unreachable` votes into `CutOff` while most hosts are late, and drops them for a while after such an outage.
-fn discount_own_outage(state: &State, settings: &Settings, view: &View, now: Millis, votes: &mut Vec<Vote>) {
-    // Counting takes another pass over all hosts, so it is left out when it could change no vote.
+fn discount_own_outage(watched: &Watched<'_>, settings: &Settings, votes: &mut Vec<Vote>) {
+    let Watched { state, view, now, .. } = *watched;
+    // Counting takes another pass over the hosts, so it is left out when it could change no vote.
     if votes.iter().all(|vote| vote.verdict != Verdict::Unreachable) {
         return;
     }
-    let counts = HeartbeatCounts::of(state, settings, view, now);
+    let counts = HeartbeatCounts::of(watched, settings);
     if counts.most_are_late() {
         for vote in votes.iter_mut().filter(|vote| vote.verdict == Verdict::Unreachable) {
             vote.verdict = Verdict::CannotTell(Uncertainty::CutOff);
@@ -116,21 +160,7 @@ fn is_excused(state: &State, settings: &Settings, view: &View, now: Millis, host
 /// judgements, and it lasts longest for the host whose heartbeat came first. Hosts that fell silent long before the
 /// last one do not count, or one slow host would excuse dead ones for ever.
 pub fn outage(state: &State, view: &View, now: Millis) -> Option<Outage> {
-    let settings = state.settings();
-    let counts = HeartbeatCounts::of(state, &settings, view, now);
-    if !counts.most_are_late() {
-        return None;
-    }
-    // The outage began with the newest heartbeat of a late host. Hosts fell silent "at once" if their last heartbeat
-    // lies in a short window before that.
-    let since = counts.late.iter().copied().max()?;
-    let slacks = view.of_hosts(state).map(|(_, observed)| observed.slack(settings.heartbeat_interval));
-    let window = settings.heartbeat_interval.times(BEATS_MISSED_MIN) + slacks.max().unwrap_or_default();
-    let silent_at_once = counts.late.iter().filter(|last_heard| since - **last_heard <= window).count();
-    if silent_at_once <= counts.on_time {
-        return None;
-    }
-    Some(Outage { since, seen: now })
+    Watched::all(state, view, now).outage()
 }
 
 /// Returns after how long without a heartbeat a host is late, which is long before it is voted dead.
@@ -150,10 +180,11 @@ struct HeartbeatCounts {
 }
 
 impl HeartbeatCounts {
-    fn of(state: &State, settings: &Settings, view: &View, now: Millis) -> Self {
+    fn of(watched: &Watched<'_>, settings: &Settings) -> Self {
+        let Watched { state, view, now, .. } = *watched;
         let late_after = late_after(settings.heartbeat_interval);
         let mut late = Vec::new();
-        for (host, observed) in view.of_hosts(state) {
+        for &(host, observed) in &watched.hosts {
             let Some(beat) = observed.heartbeat else { continue };
             let last_heard = view.last_heard(observed);
             // Within its slack an agent does not know the shorter interval yet, so its silence means nothing.
@@ -236,19 +267,7 @@ pub(crate) fn silence_min(settings: &Settings) -> Millis {
 /// A host is suspect if its heartbeats are late, it has a fencing device, and a reading could affect its fence. A host
 /// that a monitor reports dead is suspect as soon as one heartbeat is missing.
 pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
-    let settings = state.settings();
-    let reported: BTreeSet<&HostId> = state.reported_dead().collect();
-    let missing_after = late_after(settings.heartbeat_interval).min(settings.suspect_after);
-    let mut suspects = Vec::new();
-    for (host, observed) in view.of_hosts(state) {
-        let silent_for = now - view.last_heard(observed);
-        let is_late =
-            silent_for > settings.suspect_after || (silent_for > missing_after && reported.contains(&host.id));
-        if is_late && should_voters_read_power(state, host) && has_fencing_device(host) {
-            suspects.push(host.id.clone());
-        }
-    }
-    suspects
+    Watched::all(state, view, now).suspects()
 }
 
 fn should_voters_read_power(state: &State, host: &Host) -> bool {

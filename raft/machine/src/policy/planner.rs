@@ -23,7 +23,7 @@ use self::constraint::Constraint;
 pub(super) use self::plan::Goal;
 use super::eligibility::unavailable;
 use super::room::{Demand, Room};
-use crate::{Host, HostId, Instance, PlacementRule, Reserve, Segment, State};
+use crate::{Host, HostId, Instance, InstanceId, PlacementRule, Reserve, Segment, State};
 
 /// Returns why a host cannot run a guest, whatever room it has, as the rest of a sentence that begins with its name.
 pub(super) type Eligibility<'a> = Box<dyn Fn(&Instance, &Host) -> Option<String> + 'a>;
@@ -58,6 +58,8 @@ pub(super) struct Planner<'a> {
     pub(super) layout: Layout,
     constraints: Vec<Constraint<'a>>,
     eligibility: Eligibility<'a>,
+    /// The targets that have said yes to each guest, after [`Planner::index_answers`].
+    willing: Option<BTreeMap<InstanceId, Vec<usize>>>,
     /// The work so far, in comparisons of a guest with a host.
     steps: Cell<u64>,
 }
@@ -168,6 +170,7 @@ impl<'a> Planner<'a> {
             layout,
             constraints: Vec::new(),
             eligibility,
+            willing: None,
             steps: Cell::new(0),
         };
         // `Room::of` leaves out guests in recovery, but one that is being started takes room on its target.

@@ -22,11 +22,11 @@ pub(super) mod loss;
 mod method;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(crate) use self::method::Pool;
 use super::report::{Decision, Reason};
-use crate::state::{awaited_inventories, confirmed_host, listed_anywhere, may_run_on, waits_for_owner};
+use crate::state::{awaited_inventories, confirmed_host, may_run_on, waits_for_owner};
 use crate::{
     Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Move, Parking, PlacementChange,
     RecoveryStage, SegmentId, State, Token,
@@ -61,14 +61,13 @@ struct Proposals<'a> {
 /// host sends heartbeats and its hypervisor answers.
 pub(super) fn decide(state: &State, healthy: &dyn Fn(&Host) -> bool, clock: ClusterTime, decision: &mut Decision) {
     // An assigned guest is left alone even if its target has fallen silent, because the target may still start it.
-    let unassigned = Vec::from_iter(state.instances_in_recovery().filter(|guest| guest.assignment().is_none()));
-    let listed = if unassigned.is_empty() { BTreeSet::new() } else { listed_anywhere(state) };
+    let unassigned = state.instances_in_recovery().filter(|guest| guest.assignment().is_none());
 
     let mut proposals = Proposals::default();
     let mut to_plan: BTreeMap<&SegmentId, Vec<&Instance>> = BTreeMap::new();
     let mut waits = Vec::new();
-    for guest in unassigned.into_iter().filter(|guest| !guest.is_unconfirmed()) {
-        match next_step(state, guest, &listed, clock) {
+    for guest in unassigned.filter(|guest| !guest.is_unconfirmed()) {
+        match next_step(state, guest, clock) {
             Step::WaitForCopyOn(host) => waits.push((&guest.owner, &host.id)),
             Step::WaitForOwner => {}
             Step::SendTo(destination) => proposals.moves.push((guest, destination)),
@@ -92,21 +91,18 @@ pub(super) fn decide(state: &State, healthy: &dyn Fn(&Host) -> bool, clock: Clus
     propose_moves(proposals.moves, decision);
 }
 
-/// Chooses a guest's next step. `listed` holds the guests that any host may still run.
-fn next_step<'a>(state: &'a State, guest: &Instance, listed: &BTreeSet<InstanceId>, clock: ClusterTime) -> Step<'a> {
-    // Few guests in recovery are still listed, and only those need a scan of all hosts.
-    if listed.contains(&guest.id) {
-        let confirmed = confirmed_host(state, guest);
-        let confirmed_id = confirmed.map(|host| &host.id);
-        if let Some(other) = may_run_on(state, guest.id).find(|host| Some(&host.id) != confirmed_id) {
-            return Step::WaitForCopyOn(other);
-        }
-        // The guest migrated before its owner died. This assignment starts nothing, and only changes its owner.
-        if let Some(host) = confirmed
-            && let Some(boot) = host.up_boot()
-        {
-            return Step::SendTo(Destination::Host { host: host.id.clone(), boot });
-        }
+/// Chooses a guest's next step.
+fn next_step<'a>(state: &'a State, guest: &Instance, clock: ClusterTime) -> Step<'a> {
+    let confirmed = confirmed_host(state, guest);
+    let confirmed_id = confirmed.map(|host| &host.id);
+    if let Some(other) = may_run_on(state, guest.id).find(|host| Some(&host.id) != confirmed_id) {
+        return Step::WaitForCopyOn(other);
+    }
+    // The guest migrated before its owner died. This assignment starts nothing, and only changes its owner.
+    if let Some(host) = confirmed
+        && let Some(boot) = host.up_boot()
+    {
+        return Step::SendTo(Destination::Host { host: host.id.clone(), boot });
     }
     if let Some(why) = loss::without_recovery(state, guest) {
         return Step::SendTo(Destination::Parked(why));

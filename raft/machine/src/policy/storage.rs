@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Host, HostId, HostState, Millis, PeerReading, STORAGE_INTERVAL, SegmentId, State, View};
+use crate::{Host, HostId, HostState, Millis, PeerReading, STORAGE_INTERVAL, SegmentId, State, View, Watched};
 
 /// A host that is silent on every network and on its storage is voted dead after this long.
 pub const STORAGE_SILENCE: Millis = Millis(15_000);
@@ -85,12 +85,24 @@ impl View {
 ///
 /// A host's witnesses are the next hosts of its segment by name that send heartbeats and can see its writes.
 pub fn storage_witnesses(state: &State, view: &View, now: Millis) -> BTreeMap<HostId, Vec<HostId>> {
-    let silent = hosts_with_storage_heartbeat(state, view, now, Contact::Silent);
-    if silent.is_empty() {
-        return BTreeMap::new();
+    Watched::all(state, view, now).storage_witnesses()
+}
+
+impl Watched<'_> {
+    /// See [`storage_witnesses`].
+    pub fn storage_witnesses(&self) -> BTreeMap<HostId, Vec<HostId>> {
+        let silent = hosts_with_storage_heartbeat(self, Contact::Silent);
+        if silent.is_empty() {
+            return BTreeMap::new();
+        }
+        let all = Watched::all(self.state, self.view, self.now);
+        assign_witnesses(silent, hosts_with_storage_heartbeat(&all, Contact::Heard))
     }
+}
+
+fn assign_witnesses(silent: Vec<&Host>, heard: Vec<&Host>) -> BTreeMap<HostId, Vec<HostId>> {
     let mut candidates: BTreeMap<Option<&SegmentId>, Vec<&Host>> = BTreeMap::new();
-    for host in hosts_with_storage_heartbeat(state, view, now, Contact::Heard) {
+    for host in heard {
         candidates.entry(host.segment()).or_default().push(host);
     }
 
@@ -124,13 +136,12 @@ enum Contact {
 
 /// Returns the heard or the silent hosts that have a storage heartbeat and are not fenced, by name. A host that this
 /// controller has never heard is neither.
-fn hosts_with_storage_heartbeat<'a>(state: &'a State, view: &'a View, now: Millis, wanted: Contact) -> Vec<&'a Host> {
-    let suspect_after = state.settings().suspect_after;
+fn hosts_with_storage_heartbeat<'a>(watched: &Watched<'a>, wanted: Contact) -> Vec<&'a Host> {
+    let suspect_after = watched.state.settings().suspect_after;
     let mut hosts = Vec::new();
-    for (host, observed) in view.of_hosts(state) {
+    for &(host, observed) in &watched.hosts {
         let Some(beat) = &observed.heartbeat else { continue };
-        let contact = if now - beat.at > suspect_after { Contact::Silent } else { Contact::Heard };
-        // This is checked first, so that the search for silent hosts does not read the record of every healthy one.
+        let contact = if watched.now - beat.at > suspect_after { Contact::Silent } else { Contact::Heard };
         if contact != wanted {
             continue;
         }

@@ -16,6 +16,7 @@ mod recovery;
 mod recovery_drill;
 mod relocation;
 mod scale;
+pub(crate) mod shortcuts;
 mod start_order;
 mod targets;
 

@@ -99,6 +99,20 @@ impl HostObservation {
     }
 }
 
+/// A host of which nothing was seen.
+const UNSEEN: HostObservation = HostObservation {
+    heartbeat: None,
+    ping: None,
+    health: None,
+    power: None,
+    powered_on: None,
+    probe_failed: None,
+    storage: StorageEvidence { wrote: None, stopped: None },
+    dumping: None,
+    timer: TimerEvidence { worked: None, restarted: None, stopped: None },
+    responded: None,
+};
+
 /// One heartbeat of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
@@ -198,18 +212,6 @@ impl View {
     /// Returns every host with its observation. Both maps are sorted by name, so this merges them without lookups; a
     /// caller that filters on the observation skips ten thousand healthy hosts without reading their rows.
     pub fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a HostObservation)> {
-        const UNSEEN: HostObservation = HostObservation {
-            heartbeat: None,
-            ping: None,
-            health: None,
-            power: None,
-            powered_on: None,
-            probe_failed: None,
-            storage: StorageEvidence { wrote: None, stopped: None },
-            dumping: None,
-            timer: TimerEvidence { worked: None, restarted: None, stopped: None },
-            responded: None,
-        };
         let mut observations = self.hosts.iter().peekable();
         state.named_hosts().map(move |(name, host)| {
             // Skip the observations of hosts that the state does not have.
@@ -219,6 +221,10 @@ impl View {
                 None => (host, &UNSEEN),
             }
         })
+    }
+
+    pub(super) fn observation_of(&self, host: &HostId) -> &HostObservation {
+        self.hosts.get(host).unwrap_or(&UNSEEN)
     }
 
     /// Returns the time of a host's last heartbeat, or `since` if that is later.

@@ -5,7 +5,7 @@
 
 use super::{
     AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, ForgottenGuest, Host, Instance, JoinToken,
-    Notification, State, StoredReply,
+    Notification, State, StoredReply, journal,
 };
 use crate::incident::Incident;
 use crate::protection::FindingRecord;
@@ -212,6 +212,7 @@ impl State {
                 Record::Incident(row) => state.incidents.load(row.number, row),
             }
         }
+        journal::begin(&mut state);
         state
     }
 

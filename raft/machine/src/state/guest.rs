@@ -10,7 +10,7 @@
 //! | `record`, `targets` | the text that is started, and whether other hosts could start it |
 //! | `crash` | guests that fail on a healthy host |
 //! | `boot`, `outage`, `copies` | guests of a host that reboots or returns from a fence |
-//! | `storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
+//! | `storage`, `segment_storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
 //! | `lost_settings`, `forgotten` | old definitions that turn up again |
 //! | `restored` | guests after a restore of the cluster |
 //! | `status` | the problems that operators are shown |
@@ -28,6 +28,7 @@ mod outage;
 pub(super) mod record;
 pub(super) mod request;
 mod restored;
+pub(super) mod segment_storage;
 pub(super) mod state_copy;
 mod status;
 mod storable;

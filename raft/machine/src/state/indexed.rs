@@ -5,9 +5,9 @@
 //!
 //! The table cannot see what a caller does with a mutable reference. So the row that was last written is *lent*: it is
 //! taken out of the index, and put back when another row is written. Invariant: the index is exact for all other rows,
-//! and queries examine the lent row directly.
+//! and queries examine the lent row directly. [`Indexed::take_writes`] puts it back at the end of each entry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter;
 use std::ops::Deref;
 
@@ -23,12 +23,27 @@ pub(super) trait Grouped<G> {
 #[derive(Debug, Clone)]
 pub(super) struct Indexed<K, V, G> {
     table: Table<K, V>,
-    groups: BTreeMap<G, BTreeSet<K>>,
+    /// The keys are sorted. Most groups have very few, for which a tree would be large.
+    groups: BTreeMap<G, Vec<K>>,
     /// The key of the row that was last written, which is missing from `groups`.
     lent: Option<K>,
+    writes: Writes<K, G>,
 }
 
-impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord> Indexed<K, V, G> {
+/// The rows that were written, and the groups that they were in before or after that. Both lists may repeat an item.
+#[derive(Debug, Clone)]
+pub(super) struct Writes<K, G> {
+    pub(super) keys: Vec<K>,
+    pub(super) groups: Vec<G>,
+}
+
+impl<K, G> Default for Writes<K, G> {
+    fn default() -> Self {
+        Self { keys: Vec::new(), groups: Vec::new() }
+    }
+}
+
+impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord + Clone> Indexed<K, V, G> {
     /// Returns the rows of a group, in the order of their keys.
     pub(super) fn group(&self, group: &G) -> impl Iterator<Item = &V> + use<'_, K, V, G> {
         let mut indexed = self.groups.get(group).into_iter().flatten().peekable();
@@ -73,6 +88,14 @@ impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord> Indexed<K, V, G> {
         self.table.take_changed()
     }
 
+    /// Returns what was written since the last call.
+    pub(super) fn take_writes(&mut self) -> Writes<K, G> {
+        if let Some(lent) = self.lent.take() {
+            self.add_to_index(&lent);
+        }
+        std::mem::take(&mut self.writes)
+    }
+
     /// Returns the key of the lent row, if that row exists and belongs to the group.
     fn lent_key_in(&self, group: &G) -> Option<&K> {
         let key = self.lent.as_ref()?;
@@ -90,13 +113,18 @@ impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord> Indexed<K, V, G> {
         }
         // This must precede the write, while the row still names the groups under which it was indexed.
         self.remove_from_index(key);
+        self.writes.keys.push(key.clone());
         &mut self.table
     }
 
     fn add_to_index(&mut self, key: &K) {
         let Some(row) = self.table.get(key) else { return };
         for group in row.groups() {
-            self.groups.entry(group).or_default().insert(key.clone());
+            self.writes.groups.push(group.clone());
+            let keys = self.groups.entry(group).or_insert_with(|| Vec::with_capacity(1));
+            if let Err(place) = keys.binary_search(key) {
+                keys.insert(place, key.clone());
+            }
         }
     }
 
@@ -104,10 +132,13 @@ impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord> Indexed<K, V, G> {
         let Some(row) = self.table.get(key) else { return };
         for group in row.groups() {
             let keys = self.groups.get_mut(&group).expect("every row is indexed at this moment");
-            keys.remove(key);
+            if let Ok(place) = keys.binary_search(key) {
+                keys.remove(place);
+            }
             if keys.is_empty() {
                 self.groups.remove(&group);
             }
+            self.writes.groups.push(group);
         }
     }
 }
@@ -122,7 +153,7 @@ impl<K, V, G> Deref for Indexed<K, V, G> {
 
 impl<K, V, G> Default for Indexed<K, V, G> {
     fn default() -> Self {
-        Self { table: Table::default(), groups: BTreeMap::new(), lent: None }
+        Self { table: Table::default(), groups: BTreeMap::new(), lent: None, writes: Writes::default() }
     }
 }
 
@@ -151,13 +182,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn index_agrees_with_a_full_scan(steps in vec((0..4_u8, 0..6_u8, any::<u8>()), 0..40)) {
+        fn index_agrees_with_a_full_scan(steps in vec((0..5_u8, 0..6_u8, any::<u8>()), 0..40)) {
             let (mut indexed, mut plain) = (Indexed::<u8, u8, u8>::default(), BTreeMap::new());
             for (step, key, row) in steps {
                 let before = (indexed.clone(), plain.clone());
                 match step {
                     0 => indexed.get_mut(&key).into_iter().chain(plain.get_mut(&key)).for_each(|known| *known = row),
                     1 => prop_assert_eq!(indexed.remove(&key), plain.remove(&key)),
+                    4 => drop(indexed.take_writes()),
                     _ => {
                         if step == 2 { indexed.insert(key, row) } else { indexed.load(key, row) }
                         plain.insert(key, row);

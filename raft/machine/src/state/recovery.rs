@@ -30,8 +30,8 @@ pub(crate) use self::claim::resolution::awaited_inventories;
 pub(super) use self::claim::resolution::{inventories_to_request, resolve_claims_by_report};
 pub(super) use self::claim::{forget_unclaimed_guests, has_open_claim, store_claims};
 use self::locate::may_run_elsewhere;
-pub(crate) use self::locate::{confirmed_host, listed_anywhere, may_run_on};
-pub(super) use self::locate::{is_boot_over, may_run, stale_inventories};
+pub(crate) use self::locate::{confirmed_host, may_run_on};
+pub(super) use self::locate::{is_boot_over, may_have_stale_inventory, may_run, stale_inventory};
 pub(super) use self::orders::work;
 use super::apply::Effect;
 use super::openstack::evacuation;
@@ -369,7 +369,7 @@ pub(super) fn end_where_evacuation_is_off(state: &mut State, at: LogIndex, host:
 }
 
 fn is_listed_by_unfenced_host(state: &State, id: InstanceId) -> bool {
-    let unfenced = state.hosts.values().filter(|host| !matches!(host.state, HostState::Fenced { .. }));
+    let unfenced = state.hosts_listing(id).filter(|host| !matches!(host.state, HostState::Fenced { .. }));
     unfenced.filter_map(|host| host.agent.as_ref()).any(|facts| facts.running.contains(&id))
 }
 

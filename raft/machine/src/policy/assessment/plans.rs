@@ -7,14 +7,14 @@ use std::path::Path;
 use super::questions::{self, Questions};
 use super::{Estimate, Gap};
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
-use crate::policy::eligibility::{Obstacle, pinned, store_needs};
+use crate::policy::eligibility::{Obstacle, pinned, recovery_obstacle, store_needs, unavailable};
 use crate::policy::planner::{Goal, Layout, Planner};
 use crate::policy::recovery::loss;
 use crate::protection::Code;
 use crate::state::monitor::StorageCensus;
 use crate::{
-    Destination, GuestFile, Host, HostId, Instance, InstanceId, Millis, Parking, Segment, SegmentId, State, StateKind,
-    Store,
+    Destination, GuestFile, Host, HostId, Instance, InstanceId, LogIndex, Millis, Parking, PlacementRule, Segment,
+    SegmentId, State, StateKind, Store,
 };
 
 /// From the order until a guest's process runs.
@@ -33,6 +33,10 @@ pub struct LossPlans {
     questions: Questions,
     /// Some losses were not planned, because the steps ran out.
     pub(super) is_cut_short: bool,
+    /// The entry, and the policy, for which they were made.
+    as_of: LogIndex,
+    segments: BTreeMap<SegmentId, Segment>,
+    rules: Vec<PlacementRule>,
 }
 
 #[derive(Debug, Clone)]
@@ -50,6 +54,31 @@ impl LossPlans {
     pub fn questions_for(&self, host: &HostId) -> &BTreeSet<InstanceId> {
         static NONE: BTreeSet<InstanceId> = BTreeSet::new();
         self.questions.get(host).unwrap_or(&NONE)
+    }
+
+    /// Returns whether a segment or a rule has changed since they were made.
+    pub fn are_outdated(&self, state: &State) -> bool {
+        state.segments().any(|segment| !self.hold_for(state, segment))
+    }
+
+    pub(super) fn hold_for(&self, state: &State, segment: &Segment) -> bool {
+        let Some(then) = self.segments.get(&segment.id) else { return false };
+        // The planner reads nothing else of a segment.
+        then.method == segment.method
+            && then.evacuation_enabled == segment.evacuation_enabled
+            && then.placement == segment.placement
+            && then.policy.planning == segment.policy.planning
+            && state.rules().eq(&self.rules)
+    }
+
+    /// Returns whether the target of a guest's plan could still take it, apart from room.
+    pub(super) fn is_target_fit(&self, state: &State, segment: &Segment, guest: &Instance, plan: &Plan) -> bool {
+        let Destination::Host { host, .. } = &plan.destination else { return true };
+        if self.as_of == state.last_entry() {
+            return true;
+        }
+        let Some(target) = state.host(host) else { return false };
+        unavailable(target).is_none() && recovery_obstacle(state, segment, guest, target).is_none()
     }
 
     /// Returns a guest's plan, unless it has moved since.
@@ -78,7 +107,12 @@ pub(in crate::policy) fn plan_loss(
 
 /// `together` are the hosts that fail at once. Without it, each host fails alone.
 fn plan(state: &State, together: Option<&BTreeSet<HostId>>, unusable_targets: &BTreeSet<HostId>) -> LossPlans {
-    let mut plans = LossPlans::default();
+    let mut plans = LossPlans {
+        as_of: state.last_entry(),
+        segments: state.segments().map(|segment| (segment.id.clone(), segment.clone())).collect(),
+        rules: state.rules().cloned().collect(),
+        ..LossPlans::default()
+    };
     let mut by_segment: BTreeMap<&SegmentId, Vec<&Instance>> = BTreeMap::new();
     let is_lost = |host: &HostId| together.is_some_and(|lost| lost.contains(host));
     for guest in state.instances().filter(|guest| loss::is_recovered(guest)) {
@@ -102,7 +136,10 @@ fn plan(state: &State, together: Option<&BTreeSet<HostId>>, unusable_targets: &B
     for (segment, guests) in by_segment.into_iter().filter_map(|(id, guests)| Some((state.segment(id)?, guests))) {
         let requests = Vec::from_iter(guests.into_iter().map(loss::request));
         let excluded = |host: &Host| no_targets.get(&host.id).copied();
-        let planner = Planner::new(state, segment, &requests, &excluded, loss::eligibility(state, segment));
+        let mut planner = Planner::new(state, segment, &requests, &excluded, loss::eligibility(state, segment));
+        if together.is_none() {
+            planner.index_answers();
+        }
         plan_segment(state, &planner, together, &mut plans);
     }
     plans

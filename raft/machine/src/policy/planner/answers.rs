@@ -1,7 +1,9 @@
 //! Targets' answers in the planner: which hosts are asked about a guest, and how their answers rank them.
 
+use std::collections::BTreeMap;
+
 use super::{Layout, Planner};
-use crate::{CanStart, Host, Instance};
+use crate::{CanStart, Host, Instance, InstanceId};
 
 /// In a large segment, so many hosts are asked about each guest besides the planner's choice.
 const SPARES: usize = 4;
@@ -32,6 +34,28 @@ impl Prospect {
 }
 
 impl Planner<'_> {
+    /// Lists the targets that have said yes to each guest. That pays for a caller that plans for most guests.
+    pub(in crate::policy) fn index_answers(&mut self) {
+        let mut willing: BTreeMap<InstanceId, Vec<usize>> = BTreeMap::new();
+        for host in self.targets.iter().copied() {
+            for (guest, answer) in self.hosts[host].row.start_checks().into_iter().flat_map(|checks| &checks.answers) {
+                if answer.can_start == CanStart::Yes {
+                    willing.entry(*guest).or_default().push(host);
+                }
+            }
+        }
+        self.willing = Some(willing);
+    }
+
+    /// Returns hosts among which are all whose prospect for a guest is good, if those are known to be few.
+    pub(super) fn promising_hosts(&self, guest: usize) -> Option<Vec<usize>> {
+        let guest = self.guests[guest].row;
+        guest.record()?;
+        let mut hosts = self.willing.as_ref()?.get(&guest.id).cloned().unwrap_or_default();
+        hosts.extend(self.available(&guest.owner));
+        Some(hosts)
+    }
+
     /// Returns a few of the hosts that the rules and the recovery method prefer for a guest.
     ///
     /// Each guest looks from its own place in the list of hosts. By free memory, the emptiest host would be asked

@@ -208,44 +208,53 @@ impl Planner<'_> {
     pub(in crate::policy) fn best_host(&self, layout: &Layout, guest: usize) -> Option<usize> {
         self.count_steps(self.targets.len());
         let mut best: Option<Rank> = None;
+        let mut best_prospect_left = Prospect::Good;
+        if let Some(promising) = self.promising_hosts(guest) {
+            for host in promising {
+                best = self.rank_if_better(layout, guest, host, best).or(best);
+            }
+            best_prospect_left = Prospect::Unknown;
+        }
         for host in self.targets.iter().copied() {
             // The targets are sorted by free memory, so the rest can often be skipped.
             if let Some(best) = best
-                && best <= self.rank_bound(guest, host)
+                && best <= self.rank_bound(guest, host, best_prospect_left)
             {
                 break;
             }
-            let Some(mut rank) = self.plain_rank(layout, guest, host) else { continue };
-            // Rules and eligibility are costly, so they are checked only for a host that could still be the best.
-            if !rank.beats(best) {
-                continue;
-            }
-            let Some(breaches) = self.cost(layout, guest, host) else { continue };
-            rank.breaches = breaches;
-            if !rank.beats(best) || !self.is_eligible(layout, guest, host) {
-                continue;
-            }
-            if let Some(group) = self.together(guest)
-                && !self.takes_all(layout, &group.guests, host)
-            {
-                rank.splits_group = group.is_hard;
-                rank.breaches += 1;
-            }
-            if rank.beats(best) {
-                best = Some(rank);
-            }
+            best = self.rank_if_better(layout, guest, host, best).or(best);
         }
         best.map(|rank| rank.host)
     }
 
+    /// Returns the rank of a target that can take a guest and beats the best so far.
+    fn rank_if_better(&self, layout: &Layout, guest: usize, host: usize, best: Option<Rank>) -> Option<Rank> {
+        let mut rank = self.plain_rank(layout, guest, host)?;
+        // Rules and eligibility are costly, so they are checked only for a host that could still be the best.
+        if !rank.beats(best) {
+            return None;
+        }
+        rank.breaches = self.cost(layout, guest, host)?;
+        if !rank.beats(best) || !self.is_eligible(layout, guest, host) {
+            return None;
+        }
+        if let Some(group) = self.together(guest)
+            && !self.takes_all(layout, &group.guests, host)
+        {
+            rank.splits_group = group.is_hard;
+            rank.breaches += 1;
+        }
+        if rank.beats(best) { Some(rank) } else { None }
+    }
+
     /// Returns a rank that neither this target nor a later one can beat.
-    fn rank_bound(&self, guest: usize, host: usize) -> Rank {
+    fn rank_bound(&self, guest: usize, host: usize, prospect: Prospect) -> Rank {
         let guest = &self.guests[guest];
         // The order of the targets says nothing about their huge pages.
         let free_mib = if guest.demand.page_kib == 0 { self.hosts[host].most_free_mib } else { u64::MAX };
         Rank {
             is_shunned: false,
-            prospect: Prospect::Good,
+            prospect,
             leaves_queue: guest.queued.is_none(),
             splits_group: false,
             breaches: 0,
@@ -264,6 +273,7 @@ impl Planner<'_> {
         if !room.fits(guest.demand) || layout.is_lost[host] {
             return None;
         }
+        let pool = self.pool_rank(layout, index, host)?;
         Some(Rank {
             is_shunned: guest.shunned == Some(host),
             prospect: Prospect::of(guest.row, self.hosts[host].row),
@@ -273,7 +283,7 @@ impl Planner<'_> {
             is_last_resort: self.hosts[host].is_last_resort,
             // A guest's own host has its newest state (rule 41 in deploy/docs/safety.md).
             is_foreign: !guest.prefers_own || guest.own != Some(host),
-            pool: self.pool_rank(layout, index, host)?,
+            pool,
             free_mib: Reverse(room.memory_mib(guest.demand.page_kib)),
             host,
         })

@@ -12,8 +12,8 @@ use crate::protection::{
 };
 use crate::state::tests_rig::{boot, host, instance};
 use crate::{
-    Change, ClusterTime, ControllerId, InstanceState, Millis, Platform, Segment, Settings, Uncertainty, Verdict,
-    WallMillis,
+    Added, Change, ClusterTime, ControllerId, HostId, InstanceState, Millis, PlanningPatch, Platform, PolicyChange,
+    Segment, SegmentPatch, Settings, Uncertainty, Verdict, WallMillis,
 };
 
 const RECOVERED: [&str; 3] = ["ok", "ok", "no_outlets"];
@@ -191,6 +191,24 @@ fn missing_observations_or_plans_give_an_unknown_outlook() {
     let site = Site::new();
     let unplanned = assess(&site.fleet.rig.state, &site.seen, &Default::default());
     assert_eq!(word(unplanned.guests[&instance(FIRST)].forecast.overall()), "not_planned?");
+}
+
+#[test]
+fn an_old_plan_promises_nothing_once_its_target_or_its_segment_has_changed() {
+    let is_promised_after = |change: &dyn Fn(HostId) -> Change| {
+        let mut site = Site::new();
+        let plans = plan_losses(&site.fleet.rig.state, &Default::default());
+        let target = site.assessment().guests[&instance(FIRST)].target.clone().unwrap();
+        site.fleet.rig.ok(change(target));
+        let assessment = assess(&site.fleet.rig.state, &site.seen, &plans);
+        word(assessment.guests[&instance(FIRST)].forecast.overall()) == "ok"
+    };
+    assert!(is_promised_after(&|_| Change::SettingsSet { settings: Settings::default() }));
+    assert!(!is_promised_after(&|host| Change::HostMaintenance { host, reason: Some("repair".into()) }));
+    let planning = Added(PlanningPatch { vcpu_percent: Some(100), ..PlanningPatch::default() });
+    let patch = SegmentPatch { planning, ..SegmentPatch::default() };
+    let other_policy = Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch });
+    assert!(!is_promised_after(&|_| other_policy.clone()));
 }
 
 #[test]

@@ -111,7 +111,7 @@ pub(super) fn has_unused_record(state: &State, host: &Host) -> bool {
 }
 
 pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
-    state.hosts_in_question().filter_map(|host| work_for(state, host)).map(Work::Blocklist)
+    state.hosts_to_decide_on().filter_map(|host| work_for(state, host)).map(Work::Blocklist)
 }
 
 fn work_for(state: &State, host: &Host) -> Option<BlocklistWork> {

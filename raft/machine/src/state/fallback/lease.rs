@@ -53,7 +53,7 @@ impl Host {
         self.agent.as_ref()?.details.as_ref()?.feeder.as_deref()
     }
 
-    pub(super) fn drilled_watchdog(&self) -> Option<&DrilledWatchdog> {
+    pub(in crate::state) fn drilled_watchdog(&self) -> Option<&DrilledWatchdog> {
         self.fallbacks()?.drilled.as_ref()
     }
 

@@ -72,7 +72,7 @@ impl State {
     /// Returns whether a guest may have died on a host that it was migrated to. The fence of that host would then
     /// recover it.
     pub(super) fn may_be_recovered(&self, id: InstanceId) -> bool {
-        for host in self.hosts_in_question() {
+        for host in self.hosts_to_decide_on() {
             if self.lost_at(host).is_some()
                 && let Some(agent) = &host.agent
                 && (agent.ran_before.contains(&id) || agent.came_before.contains(&id))

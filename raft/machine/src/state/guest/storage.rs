@@ -5,14 +5,13 @@
 //! identities when a guest starts, and each start that the cluster orders compares them (rule 52 in
 //! deploy/docs/safety.md).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::state::{AgentFacts, Host, Instance, State, recovery};
 use crate::{
-    Event, GuestDetails, HostEvent, HostId, InstanceReport, InstanceState, MonitorEvent, Placement, STORES_MAX,
-    SegmentId, SegmentStorage, StartConditions, StorageReport, Store, StoreIdentities, StoreStatus, Version,
-    store_needs,
+    Event, GuestDetails, HostEvent, HostId, InstanceReport, InstanceState, MonitorEvent, Placement, StartConditions,
+    StorageReport, Store, StoreIdentities, StoreStatus, Version, store_needs,
 };
 
 impl AgentFacts {
@@ -61,29 +60,6 @@ impl State {
     /// Returns whether the cluster version in force stores what agents find out about storage.
     pub fn identifies_storage(&self) -> bool {
         self.version() >= Version::IDENTIFIES_STORAGE
-    }
-
-    /// Returns what the agents of each segment check and write. It looks at every guest.
-    pub fn segment_storage(&self) -> BTreeMap<SegmentId, SegmentStorage> {
-        let mut shared: BTreeMap<&SegmentId, BTreeSet<Store>> = BTreeMap::new();
-        for guest in self.instances().filter(|guest| guest.ha_enabled && !guest.tracking.undefined) {
-            let Some(details) = guest.details.as_ref() else { continue };
-            let Some(segment) = self.segment_of(&guest.owner) else { continue };
-            let stores = shared.entry(&segment.id).or_default();
-            let files = details.files.iter().filter(|file| segment.placement.is_shared(file));
-            stores.extend(files.filter_map(|file| file.store()));
-            stores.extend(details.network_disks.iter().map(|disk| disk.store.clone()));
-        }
-
-        let mut by_segment = BTreeMap::new();
-        for segment in self.segments() {
-            let all_stores = shared.remove(&segment.id).unwrap_or_default();
-            let heartbeat = segment.policy.storage_heartbeat.resolve(&all_stores);
-            // One store past the limit tells the agents that there are too many.
-            let stores = all_stores.into_iter().take(STORES_MAX + 1).collect();
-            by_segment.insert(segment.id.clone(), SegmentStorage { stores, heartbeat });
-        }
-        by_segment
     }
 
     /// Returns whether the start of a guest waits on its target for a lock on one of its disks.

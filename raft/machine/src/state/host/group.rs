@@ -3,13 +3,15 @@
 use super::{Host, HostState};
 use crate::state::State;
 use crate::state::indexed::Grouped;
-use crate::{HostId, LeaseStage, Reserve, Verdict};
+use crate::{HostId, InstanceId, LeaseStage, Reserve, Verdict};
 
 /// A set of hosts that can be listed without a scan. A host may be in several.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::state) enum Group {
     /// It is not up, some vote is not `Alive`, or it has a planned stop, a power job, a drill or a quarantine.
     InQuestion,
+    /// It is in question, and not only because its agent has yet to report for the first time.
+    ToDecideOn,
     /// It is lost, and not proven unable to run yet.
     LostOrFencing,
     /// It is in a fence drill or a watchdog drill.
@@ -28,6 +30,8 @@ pub(in crate::state) enum Group {
     Relocating,
     /// It has a lease, entries in Ceph's blocklist or a watchdog drill.
     WithFallbackWork,
+    /// It has such work, is being fenced, or has a drilled watchdog and so may get a lease.
+    MayNeedFallback,
     /// It is fenced by Ceph's blocklist alone.
     Blocklisted,
     /// Its lease is revoked, and its mailbox is not closed yet.
@@ -40,12 +44,15 @@ pub(in crate::state) enum Group {
     HasReacted,
     /// The named host watches the disks of its guests.
     WitnessedBy(HostId),
+    /// Its agent lists this guest as running, or did so in a boot that has ended.
+    Lists(InstanceId),
 }
 
 impl Grouped<Group> for Host {
     fn groups(&self) -> impl Iterator<Item = Group> {
         let memberships = [
             (Group::InQuestion, is_in_question(self)),
+            (Group::ToDecideOn, is_in_question(self) && !only_awaits_first_report(self)),
             (Group::LostOrFencing, matches!(self.state, HostState::Lost { .. } | HostState::Fencing { .. })),
             (Group::InDrill, is_in_drill(self)),
             (Group::InRecoveryDrill, self.open_recovery_drill().is_some()),
@@ -54,6 +61,7 @@ impl Grouped<Group> for Host {
             (Group::WithMonitorWork, self.has_monitor_work()),
             (Group::Relocating, self.open_relocation().is_some()),
             (Group::WithFallbackWork, has_fallback_work(self)),
+            (Group::MayNeedFallback, may_need_fallback(self)),
             (Group::Blocklisted, self.is_only_blocklisted()),
             (Group::WithRevokedLease, self.lease().is_some_and(|lease| lease.stage == LeaseStage::Revoked)),
             (Group::Receiving, self.agent.as_ref().is_some_and(|agent| !agent.moving.is_empty())),
@@ -66,15 +74,26 @@ impl Grouped<Group> for Host {
         };
         let witnesses = self.reaction().into_iter().flat_map(|reaction| &reaction.witnesses);
         let groups = memberships.into_iter().filter(|(_, is_member)| *is_member).map(|(group, _)| group);
-        groups.chain(stands_in).chain(witnesses.cloned().map(Group::WitnessedBy))
+        let listed = self.agent.iter().flat_map(|agent| agent.running.union(&agent.ran_before));
+        groups
+            .chain(stands_in)
+            .chain(witnesses.cloned().map(Group::WitnessedBy))
+            .chain(listed.copied().map(Group::Lists))
     }
 }
 
 fn is_in_question(host: &Host) -> bool {
     let all_votes_are_alive = host.votes.values().all(|vote| matches!(vote.verdict, Verdict::Alive { .. }));
-    host.up_boot().is_none()
-        || !all_votes_are_alive
-        || host.announced_stop().is_some()
+    host.up_boot().is_none() || !all_votes_are_alive || has_lifecycle_work(host)
+}
+
+/// A new site is enrolled long before all of its agents run.
+fn only_awaits_first_report(host: &Host) -> bool {
+    host.state == HostState::New && host.agent.is_none() && host.life.order.is_none() && !has_lifecycle_work(host)
+}
+
+fn has_lifecycle_work(host: &Host) -> bool {
+    host.announced_stop().is_some()
         || host.life.power.is_some()
         || host.life.quarantined_until.is_some()
         || is_in_drill(host)
@@ -94,8 +113,27 @@ fn has_fallback_work(host: &Host) -> bool {
         || host.watchdog_drill().is_some()
 }
 
+fn may_need_fallback(host: &Host) -> bool {
+    has_fallback_work(host) || matches!(host.state, HostState::Fencing { .. }) || host.drilled_watchdog().is_some()
+}
+
 impl State {
-    /// Returns the hosts about which something may have to be decided, by name.
+    /// Returns the hosts about which something may have to be decided or done, by name.
+    pub(crate) fn hosts_to_decide_on(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::ToDecideOn)
+    }
+
+    /// Returns the hosts whose agents list a guest as running, or did so in a boot that has ended, by name.
+    pub(in crate::state) fn hosts_listing(&self, guest: InstanceId) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::Lists(guest))
+    }
+
+    /// Returns the hosts whose fallbacks may need a step, by name.
+    pub(crate) fn hosts_that_may_need_fallbacks(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::MayNeedFallback)
+    }
+
+    /// Returns the hosts that are not simply up and heard by all voters, by name.
     pub(crate) fn hosts_in_question(&self) -> impl Iterator<Item = &Host> {
         self.hosts.group(&Group::InQuestion)
     }

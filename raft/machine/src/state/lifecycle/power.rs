@@ -113,7 +113,7 @@ fn fenced_boot_may_run_on(state: &State, host: &Host) -> bool {
 
 /// Returns the next attempt at each power job and fence drill.
 pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
-    state.hosts_in_question().filter_map(|host| state.power_work(host)).map(Work::Power)
+    state.hosts_to_decide_on().filter_map(|host| state.power_work(host)).map(Work::Power)
 }
 
 /// Returns from when on no power-off order can reach a host any more.

@@ -11,9 +11,7 @@
 //!
 //! The log orders inventories without a common clock. Each was taken after the entry `as_of`, which its agent knew of
 //! by then, and before the entry `list_at`, which committed it. So one inventory is provably later than another if its
-//! `as_of` has reached the other's `list_at`. Where the order is unknown, [`stale_inventories`] asks for a new one.
-
-use std::collections::BTreeSet;
+//! `as_of` has reached the other's `list_at`. Where the order is unknown, [`stale_inventory`] asks for a new one.
 
 use crate::inventory::predates;
 use crate::state::{AgentFacts, Host, HostState, Instance, State};
@@ -21,7 +19,7 @@ use crate::{AgentReport, BootId, HostId, InstanceId, LogIndex};
 
 /// Returns the hosts on which a guest may still run. A start anywhere else could make a second copy.
 pub(crate) fn may_run_on(state: &State, id: InstanceId) -> impl Iterator<Item = &Host> {
-    state.hosts.values().filter(move |host| may_run(state, host, id))
+    state.hosts_listing(id).filter(move |host| may_run(state, host, id))
 }
 
 /// Returns whether a guest may still run on any host but `target`.
@@ -35,20 +33,6 @@ pub(super) fn may_run_elsewhere(state: &State, id: InstanceId, target: &HostId) 
 pub(in crate::state) fn may_run(state: &State, host: &Host, id: InstanceId) -> bool {
     let Some(facts) = &host.agent else { return false };
     facts.running.contains(&id) && !is_boot_over(state, host, facts.boot)
-}
-
-/// Returns every guest that may run on some host. A caller with many guests can skip [`may_run_on`], which scans all
-/// hosts, for those that are not in this set.
-pub(crate) fn listed_anywhere(state: &State) -> BTreeSet<InstanceId> {
-    let mut listed = Vec::new();
-    for host in state.hosts.values() {
-        if let Some(facts) = &host.agent
-            && !is_boot_over(state, host, facts.boot)
-        {
-            listed.extend(facts.running.iter().copied());
-        }
-    }
-    BTreeSet::from_iter(listed)
 }
 
 /// Returns whether a host is fenced, and this boot of it is proven over.
@@ -69,7 +53,7 @@ pub(in crate::state) fn is_boot_over(state: &State, host: &Host, boot: BootId) -
 ///
 /// It need not be the guest's owner. For example, a live migration can finish while its source is being fenced.
 pub(crate) fn confirmed_host<'a>(state: &'a State, guest: &Instance) -> Option<&'a Host> {
-    state.hosts.values().find(|host| is_confirmed_on(state, guest, host))
+    state.hosts_listing(guest.id).find(|host| is_confirmed_on(state, guest, host))
 }
 
 fn is_confirmed_on(state: &State, guest: &Instance, host: &Host) -> bool {
@@ -97,7 +81,7 @@ fn is_confirmed_on(state: &State, guest: &Instance, host: &Host) -> bool {
 /// none has.
 fn listed_elsewhere_until(state: &State, host: &Host, guest: &Instance) -> LogIndex {
     let mut until = LogIndex::default();
-    for other in state.hosts.values().filter(|other| other.id != host.id && other.id != guest.owner) {
+    for other in state.hosts_listing(guest.id).filter(|other| other.id != host.id && other.id != guest.owner) {
         if let Some(facts) = &other.agent
             && let Some(listed_until) = facts.listed_until(&guest.id)
         {
@@ -113,25 +97,26 @@ fn listed_elsewhere_until(state: &State, host: &Host, guest: &Instance) -> LogIn
     until
 }
 
-/// Returns the hosts whose inventory is too old to locate their guests, each with the entry that a new inventory must
-/// postdate. A host may appear several times.
-pub(in crate::state) fn stale_inventories(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
-    let mut stale = Vec::new();
-    for host in state.hosts.values() {
-        let Some(facts) = &host.agent else { continue };
-        for guest in guests_to_locate(state, host, facts) {
-            if may_run(state, host, guest.id)
-                && let Some(entry) = entry_to_postdate(state, host, facts, guest)
-            {
-                stale.push((&host.id, entry));
-            }
-        }
-        // Guests may have come and gone while the host was lost.
-        if host.up_boot().is_some() && !facts.is_current() {
-            stale.push((&host.id, facts.heard_again_at));
+/// Returns the entries that a host's next inventory must postdate, because its last is too old to locate its guests.
+pub(in crate::state) fn stale_inventory(state: &State, host: &Host) -> Vec<LogIndex> {
+    let Some(facts) = &host.agent else { return Vec::new() };
+    let mut entries = Vec::new();
+    for guest in guests_to_locate(state, host, facts) {
+        if may_run(state, host, guest.id) {
+            entries.extend(entry_to_postdate(state, host, facts, guest));
         }
     }
-    stale.into_iter()
+    // Guests may have come and gone while the host was lost.
+    if host.up_boot().is_some() && !facts.is_current() {
+        entries.push(facts.heard_again_at);
+    }
+    entries
+}
+
+/// Returns whether [`stale_inventory`] could find anything, whatever other hosts list.
+pub(in crate::state) fn may_have_stale_inventory(state: &State, host: &Host) -> bool {
+    let Some(facts) = &host.agent else { return false };
+    !facts.is_current() || guests_to_locate(state, host, facts).next().is_some()
 }
 
 /// Returns the guests that a host lists although they belong to another host, or are in recovery.

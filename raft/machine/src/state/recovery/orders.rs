@@ -3,7 +3,7 @@
 //! A stray is a second copy of a guest, on a host that has booted again after its fence or has survived it. Orders are
 //! not stored. They follow from the state, so every leader sends the same ones until their results are committed.
 
-use super::locate::{listed_anywhere, may_run_elsewhere};
+use super::locate::may_run_elsewhere;
 use crate::state::{Host, Instance, State, guest};
 use crate::{BootId, InstanceId, StartWork, StopWork, Stray, Token, Work};
 
@@ -16,11 +16,6 @@ pub(in crate::state) fn work(state: &State) -> Vec<Work> {
 }
 
 fn starts(state: &State) -> Vec<StartWork> {
-    // Usually nothing is assigned, and then the inventories of all hosts need not be read.
-    if state.instances_in_recovery().all(|guest| guest.assignment().is_none()) {
-        return Vec::new();
-    }
-    let listed = listed_anywhere(state);
     let mut starts = Vec::new();
     for guest in state.instances_in_recovery() {
         let Some(assignment) = guest.assignment() else { continue };
@@ -30,7 +25,7 @@ fn starts(state: &State) -> Vec<StartWork> {
             continue;
         }
         // Another host may have listed the guest since it was assigned. The start waits until that copy is gone.
-        if listed.contains(&guest.id) && may_run_elsewhere(state, guest.id, &target.id) {
+        if may_run_elsewhere(state, guest.id, &target.id) {
             continue;
         }
         starts.push(StartWork {
@@ -46,7 +41,7 @@ fn starts(state: &State) -> Vec<StartWork> {
 
 fn stops(state: &State) -> Vec<StopWork> {
     let mut stops = Vec::new();
-    for host in state.hosts_in_question() {
+    for host in state.hosts_to_decide_on() {
         let Some(facts) = &host.agent else { continue };
         if !runs_despite_fence(state, host, facts.boot) {
             continue;

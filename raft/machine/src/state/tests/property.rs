@@ -8,10 +8,11 @@ use proptest::prelude::*;
 
 use super::openstack::notifications::stopped;
 use super::rig::{Rig, boot, host, instance};
+use crate::policy::tests::shortcuts::Follower;
 use crate::{
     Actor, AgentReport, Change, ClusterTime, Command, ControllerId, Destination, Doubt, Evidence, HostState,
-    InstanceReport, InstanceState, Label, LogIndex, Millis, Move, OffSeen, Outcome, Parking, Refusal, Segment, State,
-    Token, Verdict, Vote, WallMillis,
+    InstanceReport, InstanceState, Label, LogIndex, Millis, Move, OffSeen, Outcome, Parking, Refusal, Segment,
+    Settings, State, StopKind, Token, Verdict, Vote, WallMillis,
 };
 
 /// A step names things by small numbers, so that random steps often fit together; tokens and indexes are looked up in
@@ -204,8 +205,68 @@ fn take(rig: &mut Rig, step: &Step) {
     }
 }
 
+/// What happens at one controller between two entries.
+#[derive(Debug, Clone)]
+enum Local {
+    Wait(u64),
+    HearAll,
+    Hear { host: u8, life: u8, stops: bool },
+    SuspectAfter(u64),
+    InstallSnapshot,
+    Judge,
+}
+
+fn local() -> impl Strategy<Value = Local> {
+    prop_oneof![
+        4 => (0..2000_u64).prop_map(Local::Wait),
+        4 => Just(Local::HearAll),
+        3 => (1..=4_u8, 0..2_u8, any::<bool>()).prop_map(|(host, life, stops)| Local::Hear { host, life, stops }),
+        1 => (1500..6000_u64).prop_map(Local::SuspectAfter),
+        1 => Just(Local::InstallSnapshot),
+        6 => Just(Local::Judge),
+    ]
+}
+
+#[test]
+fn a_healthy_host_is_judged_only_once_its_heartbeat_is_overdue() {
+    let rig = Rig::green().upgraded();
+    let mut follower = Follower::of(&rig.state);
+    follower.now = follower.now + Millis(1000);
+    follower.hear(&host(1), boot(1), None);
+    assert_eq!(follower.compare(&rig.state), 0);
+    follower.now = follower.now + Millis(500);
+    assert_eq!(follower.compare(&rig.state), 2);
+    follower.hear_all(&rig.state);
+    assert_eq!(follower.compare(&rig.state), 0);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+
+    #[test]
+    fn shortcuts_give_the_same_results_as_a_look_at_everything(steps in vec((step(), vec(local(), 0..5)), 1..60)) {
+        let mut rig = Rig::green().upgraded();
+        let mut follower = Follower::of(&rig.state);
+        for (step, between) in steps {
+            take(&mut rig, &step);
+            for local in between {
+                match local {
+                    Local::Wait(millis) => follower.now = follower.now + Millis(millis),
+                    Local::HearAll => follower.hear_all(&rig.state),
+                    Local::Hear { host: number, life: n, stops } => {
+                        follower.hear(&host(number), life(number, n), stops.then_some(StopKind::Host));
+                    }
+                    Local::SuspectAfter(millis) => {
+                        let settings = Settings { suspect_after: Millis(millis), ..Settings::default() };
+                        rig.apply(Change::SettingsSet { settings });
+                    }
+                    Local::InstallSnapshot => rig.state = State::from_records(rig.state.records()),
+                    Local::Judge => _ = follower.compare(&rig.state),
+                }
+            }
+        }
+        follower.compare(&rig.state);
+    }
 
     #[test]
     fn any_log_leaves_a_consistent_state(steps in vec(step(), 1..120)) {

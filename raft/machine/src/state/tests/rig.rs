@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::policy::tests::shortcuts::Follower;
 use crate::{
     Actor, AgentReport, Applied, BootId, Change, ClusterId, ClusterTime, Command, ControllerId, Device, Driver,
     Enrolment, Event, Evidence, HostId, HostStep, InstanceId, InstanceReport, InstanceState, JoinTokenId, Joiner,
@@ -200,7 +201,9 @@ impl Rig {
             request: None,
             change,
         };
+        let mut follower = Follower::of(&self.state);
         let applied = self.state.apply(LogIndex(self.index), &command);
+        follower.compare(&self.state);
         assert_eq!(self.state.check(), Vec::new(), "after {:?}", command.change);
         applied
     }

@@ -1,0 +1,91 @@
+//! Every shortcut that looks at some hosts only, compared with its definition, which looks at all.
+//!
+//! The rig makes the comparison for each entry of every test, and `state/tests/property.rs` for arbitrary logs.
+
+use crate::policy::guard::LimitCache;
+use crate::policy::quorum::SurvivingVoters;
+use crate::policy::{admission, fencing, lifecycle};
+use crate::state::{fallback, may_run_on};
+use crate::{
+    BootId, ControllerId, Decision, HostId, Millis, SegmentStorageIndex, State, StopKind, UnlistedHosts, View, Watched,
+    Watchlist,
+};
+
+const ME: ControllerId = ControllerId(1);
+
+/// What a controller keeps from one look to the next.
+#[derive(Default)]
+pub(crate) struct Follower {
+    pub(crate) now: Millis,
+    view: View,
+    watchlist: Watchlist,
+    unlisted: UnlistedHosts,
+    storage: SegmentStorageIndex,
+}
+
+impl Follower {
+    /// Returns one that has just heard every agent, and is up to date.
+    pub(crate) fn of(state: &State) -> Self {
+        let mut follower = Self { now: Millis(1_000_000), ..Self::default() };
+        follower.hear_all(state);
+        follower.watchlist.update(state, &follower.view, ME, follower.now);
+        follower.unlisted.update(state);
+        follower.storage.update(state);
+        follower
+    }
+
+    pub(crate) fn hear_all(&mut self, state: &State) {
+        for host in state.hosts() {
+            if let Some(agent) = &host.agent {
+                self.hear(&host.id, agent.boot, None);
+            }
+        }
+    }
+
+    pub(crate) fn hear(&mut self, host: &HostId, boot: BootId, stop: Option<StopKind>) {
+        let before = self.view.observation_of(host).heartbeat;
+        self.view.heard(host, boot, self.now, Millis(2500));
+        self.view.announced(host, self.now, stop);
+        self.watchlist.heard(host, before, self.view.hosts[host].heartbeat.unwrap());
+    }
+
+    /// Returns the number of hosts that it had to judge.
+    pub(crate) fn compare(&mut self, state: &State) -> usize {
+        assert_eq!(self.unlisted.update(state), state.unlisted());
+        assert_eq!(self.storage.update(state), state.segment_storage());
+        compare_indexes(state, &self.view, self.now);
+
+        let some = self.watchlist.update(state, &self.view, ME, self.now);
+        let all = Watched::all(state, &self.view, self.now);
+        assert_eq!(some.changed_votes(ME), crate::changed_votes(state, ME, crate::judge(state, &self.view, self.now)));
+        assert_eq!(some.outage(), all.outage());
+        assert_eq!(some.suspects(), all.suspects());
+        assert_eq!(some.storage_witnesses(), all.storage_witnesses());
+        assert_eq!(some.to_probe(), all.to_probe());
+        some.hosts.len()
+    }
+}
+
+/// No decision and no work is due for a host that the indexes leave out.
+fn compare_indexes(state: &State, view: &View, now: Millis) {
+    let clock = state.clock();
+    for host in state.hosts() {
+        if state.hosts_to_decide_on().all(|listed| listed.id != host.id) {
+            let mut decision = Decision::default();
+            let mut survivors = SurvivingVoters::of(state, view);
+            fencing::decide(state, host, &mut LimitCache::at(clock), &mut survivors, &mut decision);
+            lifecycle::decide(state, host, clock, &mut survivors, &mut decision);
+            admission::decide(state, host, view, now, clock, &mut decision);
+            assert_eq!(decision.changes, []);
+            assert_eq!((state.power_work(host), host.fence()), (None, None));
+        }
+        if state.hosts_that_may_need_fallbacks().all(|listed| listed.id != host.id) {
+            assert_eq!(fallback::next_transition(state, host, clock), None);
+        }
+        if let Some(agent) = &host.agent
+            && host.up_boot().is_some()
+        {
+            assert!(agent.running.iter().all(|id| may_run_on(state, *id).any(|found| found.id == host.id)));
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Watchlist: the hosts that a controller has to judge. In a healthy site there are none.
+//!
+//! A host is *settled* while it is up, its heartbeats are on time, and every vote in the log says so. No vote, probe or
+//! witness is due for such a host. It comes back onto the list when an entry concerns it, when a heartbeat says
+//! something new, or when its next heartbeat is overdue.
+//!
+//! Invariant: each function of [`Watched`] gives the same result for the listed hosts as for all hosts.
+
+use super::liveness::{late_after, live_host_may_need_vote};
+use crate::{Agenda, ControllerId, Heartbeat, Host, HostId, HostObservation, Millis, Settings, State, Verdict, View};
+
+/// The hosts that are not settled.
+#[derive(Debug, Default)]
+pub struct Watchlist {
+    /// A settled host's deadline is the time of its last heartbeat, so that it holds for any setting.
+    agenda: Agenda,
+}
+
+/// The hosts to judge at one moment, by name, each with its observation.
+#[derive(Debug)]
+pub struct Watched<'a> {
+    pub(super) state: &'a State,
+    pub(super) view: &'a View,
+    pub(super) now: Millis,
+    pub(super) hosts: Vec<(&'a Host, &'a HostObservation)>,
+}
+
+impl Watchlist {
+    /// Notes that a host's last heartbeat in the view has changed.
+    pub fn heard(&mut self, host: &HostId, before: Option<Heartbeat>, after: Heartbeat) {
+        match before {
+            Some(before) if before.boot == after.boot && before.stop == after.stop => {
+                self.agenda.postpone(host, before.at, after.at);
+            }
+            Some(_) | None => self.agenda.add(host),
+        }
+    }
+
+    /// Brings the list up to date, and returns its hosts.
+    pub fn update<'a>(&mut self, state: &'a State, view: &'a View, me: ControllerId, now: Millis) -> Watched<'a> {
+        let overdue_until = now - on_time_for(&state.settings());
+        self.agenda.add_changed(state);
+        self.agenda.add_overdue(overdue_until);
+        let mut hosts = Vec::new();
+        let mut dismissed = Vec::new();
+        for id in self.agenda.hosts() {
+            let Some(host) = state.host(id) else {
+                dismissed.push((id.clone(), None));
+                continue;
+            };
+            let observed = view.observation_of(id);
+            match observed.heartbeat {
+                Some(beat) if beat.at > overdue_until && is_agreed(state, me, host, beat) => {
+                    dismissed.push((id.clone(), Some(beat.at)));
+                }
+                Some(_) | None => hosts.push((host, observed)),
+            }
+        }
+        for (id, last_heartbeat) in dismissed {
+            self.agenda.dismiss(&id, last_heartbeat);
+        }
+        Watched { state, view, now, hosts }
+    }
+}
+
+impl<'a> Watched<'a> {
+    /// Returns every host.
+    pub fn all(state: &'a State, view: &'a View, now: Millis) -> Self {
+        Self { state, view, now, hosts: view.of_hosts(state).collect() }
+    }
+
+    /// Returns the hosts whose probes are due more often than the sweep's, because their heartbeats are late.
+    pub fn to_probe(&self) -> Vec<(&'a Host, &'a HostObservation)> {
+        let limit = probe_after(&self.state.settings());
+        self.hosts.iter().copied().filter(|(_, observed)| self.now - self.view.last_heard(observed) > limit).collect()
+    }
+}
+
+/// Probes begin early, so that their results are there when a host becomes suspect.
+fn probe_after(settings: &Settings) -> Millis {
+    Millis(settings.suspect_after.0 / 2)
+}
+
+/// Returns the longest silence to which nothing reacts.
+fn on_time_for(settings: &Settings) -> Millis {
+    probe_after(settings).min(late_after(settings.heartbeat_interval))
+}
+
+/// Returns whether the log says what a heartbeat says. That depends only on the host's own row.
+fn is_agreed(state: &State, me: ControllerId, host: &Host, beat: Heartbeat) -> bool {
+    if host.enrolment.is_none() {
+        // Nobody votes on it.
+        return true;
+    }
+    beat.stop.is_none()
+        && host.up_boot() == Some(beat.boot)
+        && host.votes.values().all(|vote| vote.verdict == Verdict::Alive { boot: beat.boot })
+        && !live_host_may_need_vote(state, me, host, beat)
+}
