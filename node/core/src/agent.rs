@@ -35,7 +35,7 @@ use quorumfence_machine::{
 use quorumfence_raft::{Clock, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
 
-pub use self::connection::{BACK_OFF_MAX, MISSED_ACKS_MAX};
+pub use self::connection::{BACK_OFF_MAX, MISSED_ACKS_MAX, ReconnectBackoff};
 use self::custody::Guests;
 use self::journal::{JournalInputs, PendingAnswer};
 pub use self::monitors::{GuestChecks, Monitors};

@@ -53,7 +53,7 @@ pub use self::counters::{DURATION_BUCKETS, DurationHistogram, EventCounters, Loc
 pub use self::dry_run::DryRunResult;
 pub use self::health::{SelfReport, add_device_facts};
 pub use self::local_state::LocalState;
-pub(crate) use self::local_state::{Disconnect, OrderKey, OutboundMessage, share_definitions};
+pub(crate) use self::local_state::{Disconnect, OrderKey, OutboundMessage};
 pub use self::phases::Phases;
 pub(crate) use self::timeline::NewTimelineEvent;
 use self::timeline::Timeline;

@@ -67,21 +67,38 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     }
 }
 
+/// The pauses between an agent's connections to one controller.
+#[derive(Debug)]
+pub struct ReconnectBackoff(Millis);
+
+impl Default for ReconnectBackoff {
+    fn default() -> Self {
+        Self(BACK_OFF_FIRST)
+    }
+}
+
+impl ReconnectBackoff {
+    /// Returns the pause after a connection, in which a heartbeat was acknowledged or not.
+    pub fn next_pause(&mut self, was_acknowledged: bool, random: u64) -> Duration {
+        self.0 = if was_acknowledged { BACK_OFF_FIRST } else { (self.0 + self.0).min(BACK_OFF_MAX) };
+        let half = self.0.0 / 2;
+        Duration::from_millis(half + random % (half + 1))
+    }
+}
+
 /// Connects and reconnects to one controller. Never returns.
 async fn reconnect_loop<E: AgentEnvironment>(shared: Arc<Shared<E>>, peer: Peer) {
-    let mut back_off = BACK_OFF_FIRST;
+    let mut backoff = ReconnectBackoff::default();
     let mut has_warned = false;
     loop {
         let (was_acknowledged, why) = run_connection(&shared, &peer).await;
         if was_acknowledged {
             has_warned = false;
-        } else if back_off == BACK_OFF_MAX && !has_warned {
+        } else if backoff.0 == BACK_OFF_MAX && !has_warned {
             tracing::warn!(controller = %peer, why, "cannot reach a controller; retrying");
             has_warned = true;
         }
-        back_off = if was_acknowledged { BACK_OFF_FIRST } else { (back_off + back_off).min(BACK_OFF_MAX) };
-        let jitter = E::random() % (back_off.0 / 2 + 1);
-        E::Runtime::sleep(Duration::from_millis(back_off.0 / 2 + jitter)).await;
+        E::Runtime::sleep(backoff.next_pause(was_acknowledged, E::random())).await;
     }
 }
 

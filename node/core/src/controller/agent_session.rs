@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use quorumfence_machine::{
     AgentReport, Answer, BootId, Custody, HostId, InstanceId, LogIndex, Millis, PeerReading, RECONNECT_TIME, State,
-    inventory, late_after, outage,
+    inventory, late_after,
 };
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
@@ -153,6 +153,9 @@ impl<E: Environment> AgentSession<E> {
             local.view.heard(&self.host, beat.boot, at, facts.suspect_after);
             local.view.next_within(&self.host, beat.next_within);
             local.view.announced(&self.host, beat.sent, beat.stop);
+            if let Some(heard) = local.view.hosts.get(&self.host).and_then(|observation| observation.heartbeat) {
+                local.watchlist.heard(&self.host, last, heard);
+            }
             if last.is_some_and(|last| last.stop != beat.stop) {
                 self.shared.evidence_changed.notify_one();
             }
@@ -242,8 +245,9 @@ impl<E: Environment> AgentSession<E> {
         let outage_check_due = self.shared.local().outage_check_due(&self.host, late_after, at);
         if outage_check_due {
             self.shared.replica.read(|state| {
-                let mut local = self.shared.local();
-                if let Some(outage) = outage(state, &local.view, at) {
+                let local = &mut *self.shared.local();
+                let watched = local.watchlist.update(state, &local.view, self.shared.replica.id(), at);
+                if let Some(outage) = watched.outage() {
                     local.view.outage = Some(outage);
                 }
             });
@@ -261,7 +265,7 @@ impl<E: Environment> AgentSession<E> {
             if let Cow::Owned(reduced) = state.with_server_list(&self.host, &report) {
                 report = Arc::new(reduced);
             }
-            share_definitions(state, &mut report);
+            share_definitions(state, &self.host, &mut report);
             let listed = inventory::listed_in(state, &self.host, report.boot);
             (inventory::differs(state, &self.host, &report), known, listed)
         });

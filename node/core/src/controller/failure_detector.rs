@@ -16,10 +16,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{
     Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, PartialFailure, Power, Settings, State,
-    Verdict, Version, Vote, judge_changes, outage, storage_witnesses, suspects,
+    UnlistedHosts, Verdict, Version, Vote,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, Members, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
@@ -28,7 +27,7 @@ use self::overload_guard::OverloadGuard;
 use self::pending_votes::PendingVotes;
 use super::probes::trust::TrustMonitor;
 use super::probes::{bmc, network};
-use crate::controller::{NewTimelineEvent, Shared, TimelineKind, share_definitions};
+use crate::controller::{LocalState, NewTimelineEvent, Shared, TimelineKind};
 use crate::environment::Environment;
 use crate::message::Controllers;
 
@@ -48,15 +47,8 @@ const TICKS_MISSED_MAX: u64 = 4;
 const JUDGE_PAUSE: Millis = Millis(10);
 
 /// After a slow judgement, new evidence waits this multiple of its duration, since judging blocks heartbeats.
+/// Only the hosts on the watchlist are judged, so that happens while many are silent.
 const BACKOFF_FACTOR: u64 = 3;
-
-/// Inventory checks pause one millisecond per this many hosts: a second at ten thousand, where a check costs more than
-/// a judgement. Verdicts are not delayed, only recoveries that wait for an inventory.
-const HOSTS_PER_MILLISECOND: u64 = 10;
-
-/// The same after a check that has scanned every instance: 0.8 s at twenty thousand. Each vote makes a scan due, so
-/// an overloaded controller would otherwise add to its own load.
-const INSTANCES_PER_MILLISECOND: u64 = 25;
 
 /// Bounds of the interval between judgements.
 const TICK_MIN: Millis = Millis(20);
@@ -118,8 +110,7 @@ struct FailureDetector<E: Environment> {
     unlisted_at: Option<LogIndex>,
     /// The cluster version under which the reports were last compared with the state.
     compared_under: Version,
-    /// Earliest time of the next inventory check.
-    next_inventory_check: Millis,
+    unlisted: UnlistedHosts,
     leader: Option<ControllerId>,
     last_judgement: Millis,
     /// Earliest time at which new evidence triggers a judgement.
@@ -158,7 +149,7 @@ impl<E: Environment> FailureDetector<E> {
             suspected: Vec::new(),
             unlisted_at: None,
             compared_under: Version::FIRST,
-            next_inventory_check: now,
+            unlisted: UnlistedHosts::default(),
             leader,
             last_judgement: now,
             earliest_judgement: now,
@@ -183,7 +174,7 @@ impl<E: Environment> FailureDetector<E> {
             self.shared.local().view.since = now;
         }
         self.follow_members(now);
-        self.check_inventories(now);
+        self.check_inventories();
         let judged = self.judge(now);
         self.last_judgement = now;
         let took = self.shared.clock.now() - now;
@@ -214,16 +205,12 @@ impl<E: Environment> FailureDetector<E> {
 
     /// Requests missing inventories, and sets aside reports that the state already holds. Every controller does this,
     /// because an agent may be cut off from the leader.
-    fn check_inventories(&mut self, now: Millis) {
-        if now < self.next_inventory_check {
-            return;
-        }
+    fn check_inventories(&mut self) {
         let shared = &self.shared;
         let applied = *shared.replica.applied().borrow();
-        // This scans every instance, so it runs once per change and outside the local state's lock.
         let has_changed = self.unlisted_at.replace(applied) != Some(applied);
-        let scanned = shared.replica.read(|state| {
-            let unlisted = has_changed.then(|| state.unlisted());
+        shared.replica.read(|state| {
+            let unlisted = if has_changed { Some(self.unlisted.update(state)) } else { None };
             let mut local = shared.local();
             if let Some(unlisted) = unlisted {
                 local.request_inventories(unlisted);
@@ -233,24 +220,22 @@ impl<E: Environment> FailureDetector<E> {
             if before >= Version::IDENTIFIES_STORAGE && before != state.version() {
                 local.requeue_reports();
             }
-            local.reconcile_reports(
-                state.cluster().map(|cluster| cluster.applied).unwrap_or_default(),
-                |host, report| differs(state, host, report),
-                |host, report| listed_in(state, host, report.boot),
-                |report| share_definitions(state, report),
-            );
-            if has_changed { state.instances().count() as u64 } else { 0 }
+            local.reconcile_reports(state);
         });
-        let hosts = shared.local().sessions.len() as u64;
-        self.next_inventory_check =
-            now + Millis((hosts / HOSTS_PER_MILLISECOND).max(scanned / INSTANCES_PER_MILLISECOND));
     }
 
     fn judge(&mut self, now: Millis) -> Judgement {
         let shared = Arc::clone(&self.shared);
         shared.replica.read(|state| {
-            let mut local = shared.local();
-            let mut verdicts = judge_changes(state, &local.view, self.me, now);
+            let local: &mut LocalState = &mut shared.local();
+            let watched = local.watchlist.update(state, &local.view, self.me, now);
+            let mut verdicts = watched.changed_votes(self.me);
+            let suspects = watched.suspects();
+            let network = self.network.due(state, &watched, now);
+            local.witnesses = watched.storage_witnesses();
+            if let Some(outage) = watched.outage() {
+                local.view.outage = Some(outage);
+            }
             let is_unprobed = |id: &HostId, observation: &HostObservation| {
                 state.host(id).is_some_and(|host| self.network.may_answer(host, observation))
             };
@@ -259,6 +244,7 @@ impl<E: Environment> FailureDetector<E> {
                 vote.verdict != Verdict::PoweredOff
                     || local.view.hosts.get(&vote.host).is_none_or(|seen| !is_unprobed(&vote.host, seen))
             });
+            verdicts.retain(|vote| !self.network.has_yet_to_ask_again(state, &local.view, self.me, vote));
             // A later reconnect storm does not withdraw a cast vote, or the controllers might never agree at once.
             let cast = |vote: &Vote| Some(state.host(&vote.host)?.votes.get(&self.me)?.verdict);
             let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
@@ -267,17 +253,12 @@ impl<E: Environment> FailureDetector<E> {
                 let is_frozen = state.host(id).and_then(|host| host.to_be_fenced_for(PartialFailure::Frozen)).is_some();
                 !is_frozen && is_unprobed(id, observation)
             };
-            self.overload_guard.withhold(uncast, &mut local, awaits_probe, now);
+            self.overload_guard.withhold(uncast, local, awaits_probe, now);
             local.judged = now;
-            local.witnesses = storage_witnesses(state, &local.view, now);
-            if let Some(outage) = outage(state, &local.view, now) {
-                local.view.outage = Some(outage);
-            }
             std::mem::take(&mut local.rechecks).iter().for_each(|host| self.bmc.recheck(host));
             let view = &local.view;
             let may_vote = self.casts.len() < CASTS_MAX;
             let votes = if may_vote { self.pending_votes.changed(state, self.me, verdicts, now) } else { Vec::new() };
-            let suspects = suspects(state, view, now);
             let named = suspects
                 .iter()
                 .filter_map(|id| Some((state.host(id)?, view.hosts.get(id).and_then(|observation| observation.power))));
@@ -290,7 +271,7 @@ impl<E: Environment> FailureDetector<E> {
                 request.reads_timer = options.is_some_and(|options| options.bmc_heartbeat);
                 request.paces = local.paces.get(&request.host).cloned().unwrap_or_default();
             }
-            let (network, findings) = (self.network.due(state, view, now), self.trust.contradicted(state, view, now));
+            let findings = self.trust.contradicted(state, view, now);
             Judgement { votes, bmc, network, suspects, findings, settings: state.settings() }
         })
     }

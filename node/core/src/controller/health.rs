@@ -36,19 +36,16 @@ impl<E: Environment> Controller<E> {
     /// Returns what the loops have observed. The caller adds what it knows of Nova, its peers and its notifications.
     pub fn self_report(&self) -> SelfReport {
         let replica = &self.shared.replica;
-        let mut health_by_host = self.health_by_host();
         let mut checks = ControllerChecks { lacks_boot_id: !self.knows_boot(), ..ControllerChecks::default() };
-        replica.read(|state| {
-            let settings = state.settings();
-            for host in state.hosts() {
-                let found = host_checks(&settings, host, &health_by_host.remove(&host.id).unwrap_or_default());
-                if found != HostChecks::default() {
-                    checks.hosts.insert(host.id.clone(), found);
-                }
+        let settings = replica.read(State::settings);
+        let observation = self.observe(|host, health| {
+            let found = host_checks(&settings, host, health);
+            if found != HostChecks::default() {
+                checks.hosts.insert(host.id.clone(), found);
             }
         });
         let at = self.shared.clock.now();
-        SelfReport { at, observation: self.observation(), checks: Some(checks), clock: replica.cluster_time() }
+        SelfReport { at, observation, checks: Some(checks), clock: replica.cluster_time() }
     }
 
     /// Has the agents check the guests for which these plans count on their hosts.

@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use quorumfence_machine::inventory::differs;
 use quorumfence_machine::{
     Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, HostStep, Millis, PlacementChange,
-    Report, Work, decide, lost_host_of, successors,
+    Report, State, Work, decide, lost_host_of, successors,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, ProposeError, Replica, Runtime, Term};
 use tokio::sync::watch::Receiver;
@@ -28,7 +28,7 @@ use self::proposals::{ProposalKey, ProposalResult, Proposals};
 use super::executor::{
     ExecutorRole, Tasks, blocklist, evacuate, fence, leader_work, power, restart, service, start, stop, watch,
 };
-use crate::controller::{Shared, newly_blocked};
+use crate::controller::{LocalState, Shared, newly_blocked};
 use crate::environment::Environment;
 
 /// Interval between decisions when idle, and so the resolution of timers.
@@ -37,7 +37,7 @@ const TICK: Millis = Millis(100);
 /// Shortest time between two decisions, however fast entries are applied.
 const PAUSE: Millis = Millis(2);
 
-/// After a slow decision (ten thousand hosts), the next waits this multiple of its duration, at most one tick: the
+/// After a slow decision, as when thousands of hosts are lost, the next waits this multiple of its duration, at most one tick: the
 /// leader must also apply entries and process heartbeats.
 const BACKOFF_FACTOR: u64 = 3;
 
@@ -286,30 +286,46 @@ impl<E: Environment> LeaderTerm<E> {
     /// Proposes, on the agents' behalf, reports that the state lacks.
     fn forward_reports(&mut self, now: Millis) {
         let shared = Arc::clone(&self.shared);
-        let reports: BTreeMap<HostId, (Arc<AgentReport>, HostState)> = shared.replica.read(|state| {
-            let local = shared.local();
-            let suspect_after = state.settings().suspect_after;
-            let unsettled = local.reports.iter().filter(|(host, report)| differs(state, host, report));
-            let unsettled =
-                unsettled.filter(|(host, report)| local.is_report_current(host, report, suspect_after, now));
-            unsettled
-                .filter_map(|(host, report)| Some((host.clone(), (Arc::clone(report), state.host(host)?.state))))
-                .collect()
-        });
-        self.forwarded.retain(|host, _| reports.contains_key(host));
-        for (host, (report, row)) in reports {
-            let is_new = self.forwarded.get(&host).is_none_or(|(known, in_state, at)| {
-                !Arc::ptr_eq(known, &report) || *in_state != row || now - *at >= REPORT_RETRY_DELAY
-            });
-            if !is_new {
-                continue;
-            }
+        let reports = shared.replica.read(|state| self.reports_to_forward(state, &shared.local(), now));
+        for (host, report, row) in reports {
             let stored = self.shared.replica.read(|state| state.storable(&report)).into_owned();
             let change = Change::AgentReport { host: host.clone(), report: stored };
             if self.proposals.offer(&self.shared.replica, Actor::Agent(host.clone()), change, now) {
                 self.forwarded.insert(host, (report, row, now));
             }
         }
+    }
+
+    /// Returns as many reports as there is room to propose, each with its host's state.
+    fn reports_to_forward(
+        &mut self,
+        state: &State,
+        local: &LocalState,
+        now: Millis,
+    ) -> Vec<(HostId, Arc<AgentReport>, HostState)> {
+        let room = self.proposals.room();
+        if room == 0 {
+            return Vec::new();
+        }
+        let suspect_after = state.settings().suspect_after;
+        let is_news = |host: &HostId, report: &AgentReport| {
+            local.is_report_current(host, report, suspect_after, now) && differs(state, host, report)
+        };
+        self.forwarded.retain(|host, _| local.reports.get(host).is_some_and(|report| is_news(host, report)));
+        let mut reports = Vec::new();
+        for (host, report) in &local.reports {
+            if reports.len() == room {
+                break;
+            }
+            let Some(row) = state.host(host) else { continue };
+            let is_forwarded = self.forwarded.get(host).is_some_and(|(known, in_state, at)| {
+                Arc::ptr_eq(known, report) && *in_state == row.state && now - *at < REPORT_RETRY_DELAY
+            });
+            if !is_forwarded && is_news(host, report) {
+                reports.push((host.clone(), Arc::clone(report), row.state));
+            }
+        }
+        reports
     }
 
     fn proposed(&mut self, ended: ProposalResult) {

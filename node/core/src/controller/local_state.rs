@@ -8,15 +8,15 @@ use super::observation::LevelChecks;
 use super::probes::bmc::Pace;
 use super::segment_storage::SegmentStorageCache;
 use quorumfence_machine::{
-    AgentReport, Answer, CephAccess, Event, GuestEvent, HostEvent, HostId, InstanceId, LeaseAnswer, LogIndex, Millis,
-    Order, Outcome, State, Token, View,
+    Agenda, AgentReport, Answer, CephAccess, Event, GuestEvent, HostEvent, HostId, InstanceId, LeaseAnswer, LogIndex,
+    Millis, Order, Outcome, State, Token, View, Watchlist, inventory,
 };
 use tokio::sync::mpsc;
 
 use super::{Backlog, LocalCounters, Readiness};
 use crate::message::Controllers;
 
-/// Shortest interval between checks for a local network outage when late hosts return. A check scans all hosts.
+/// Shortest interval between checks for a local network outage when late hosts return. A check judges all that are late.
 const OUTAGE_CHECK_INTERVAL: Millis = Millis(100);
 
 /// What one controller knows and does not replicate.
@@ -24,6 +24,10 @@ const OUTAGE_CHECK_INTERVAL: Millis = Millis(100);
 pub struct LocalState {
     /// Its evidence.
     pub view: View,
+    /// The hosts that have to be judged.
+    pub(crate) watchlist: Watchlist,
+    /// The hosts that have opened a session since the failure detector last ran.
+    pub(crate) connected: BTreeSet<HostId>,
     /// When the failure detector last ran.
     pub(crate) judged: Millis,
     /// When the acceptor thread last ran; `None` if there is no such thread.
@@ -36,8 +40,8 @@ pub struct LocalState {
     pub(crate) reports: BTreeMap<HostId, Arc<AgentReport>>,
     /// The newest report of each other connected host. An older one may still be on its way into the log.
     settled: BTreeMap<HostId, Settled>,
-    /// The entry as of which those were compared with the state; `None` when they or `unlisted` have changed since.
-    compared: Option<LogIndex>,
+    /// The hosts whose report is to be compared with the state again.
+    to_compare: Agenda,
     next_outage_check: Millis,
     /// Hosts that owe an inventory, each with the log entry that it must cover.
     pub(crate) unlisted: BTreeMap<HostId, LogIndex>,
@@ -149,21 +153,17 @@ impl LocalState {
                 autostarts: 0,
             };
             self.sessions.insert(host.clone(), session);
+            self.connected.insert(host.clone());
         }
-        self.last_session_id
-    }
-
-    /// Returns the newest session id. Ids start at 1.
-    pub(crate) fn newest_session_id(&self) -> u64 {
         self.last_session_id
     }
 
     /// Records which hosts owe an inventory, and sends the requests that are new. Until the inventory arrives, a guest
     /// that moved there belongs to its old host.
     pub(crate) fn request_inventories(&mut self, unlisted: BTreeMap<HostId, LogIndex>) {
-        self.compared = None;
         let asked = std::mem::replace(&mut self.unlisted, unlisted);
         for (host, since) in &self.unlisted {
+            self.to_compare.add(host);
             if asked.get(host) < Some(since)
                 && let Some(session) = self.sessions.get(host)
             {
@@ -211,13 +211,14 @@ impl LocalState {
     /// Queues a host's newest report, which the state lacks.
     pub(crate) fn queue_report(&mut self, host: &HostId, report: Arc<AgentReport>) {
         self.settled.remove(host);
+        self.to_compare.add(host);
         self.reports.insert(host.clone(), report);
     }
 
     /// Sets aside a host's newest report, which matches the state's inventory taken at `listed` in the same boot.
     pub(crate) fn settle(&mut self, host: &HostId, report: Arc<AgentReport>, listed: Option<Millis>) {
         self.reports.remove(host);
-        self.compared = None;
+        self.to_compare.add(host);
         self.settled.insert(host.clone(), Settled { report, listed });
     }
 
@@ -229,6 +230,7 @@ impl LocalState {
     /// Has every report compared with the state again, because a new cluster version stores more of it.
     pub(crate) fn requeue_reports(&mut self) {
         for (host, row) in std::mem::take(&mut self.settled) {
+            self.to_compare.add(&host);
             self.reports.entry(host).or_insert(row.report);
         }
     }
@@ -237,39 +239,49 @@ impl LocalState {
     /// commit late, and the agent does not resend. A difference from any other cause requeues a report only if that
     /// report already answers an open inventory request.
     ///
-    /// `applied` is the state's index. `listed` returns the time of the state's inventory for the report's boot.
-    /// `settles` is called on each report that is set aside.
-    pub(crate) fn reconcile_reports(
+    /// Only the hosts that have changed are looked at.
+    pub(crate) fn reconcile_reports(&mut self, state: &State) {
+        self.to_compare.add_changed(state);
+        for host in self.to_compare.take() {
+            let has_settled = self.reconcile_report(
+                &host,
+                |report| inventory::differs(state, &host, report),
+                |report| inventory::listed_in(state, &host, report.boot),
+            );
+            if has_settled && let Some(row) = self.settled.get_mut(&host) {
+                share_definitions(state, &host, &mut row.report);
+            }
+        }
+    }
+
+    /// Returns whether it has set the host's report aside. `listed` returns the time of the state's inventory for the
+    /// report's boot.
+    fn reconcile_report(
         &mut self,
-        applied: LogIndex,
-        differs: impl Fn(&HostId, &AgentReport) -> bool,
-        listed: impl Fn(&HostId, &AgentReport) -> Option<Millis>,
-        settles: impl Fn(&mut Arc<AgentReport>),
-    ) {
-        for (host, mut report) in self.reports.extract_if(.., |host, report| !differs(host, report)) {
-            settles(&mut report);
-            let listed = listed(&host, &report);
-            self.settled.insert(host, Settled { report, listed });
-        }
-        if self.compared.replace(applied) == Some(applied) {
-            return;
-        }
-        let overtaken = self.settled.extract_if(.., |host, row| {
-            let newest = listed(host, &row.report);
-            let is_older = newest.is_some_and(|newest| newest < row.report.listed);
-            if newest == row.listed || !is_older {
+        host: &HostId,
+        differs: impl Fn(&AgentReport) -> bool,
+        listed: impl Fn(&AgentReport) -> Option<Millis>,
+    ) -> bool {
+        if let Some(report) = self.reports.get(host) {
+            if differs(report) {
                 return false;
             }
+            self.settled.insert(host.clone(), Settled { report: Arc::clone(report), listed: listed(report) });
+            self.reports.remove(host);
+            return true;
+        }
+        let Some(row) = self.settled.get_mut(host) else { return false };
+        let newest = listed(&row.report);
+        let is_overtaken = newest != row.listed && newest.is_some_and(|newest| newest < row.report.listed);
+        if is_overtaken {
             row.listed = newest;
-            differs(host, &row.report)
-        });
-        self.reports.extend(overtaken.map(|(host, row)| (host, row.report)));
-        let unlisted = &self.unlisted;
-        let answers = self.settled.extract_if(.., |host, row| {
-            let has_answered = unlisted.get(host).is_some_and(|asked| row.report.as_of >= Some(*asked));
-            has_answered && differs(host, &row.report)
-        });
-        self.reports.extend(answers.map(|(host, row)| (host, row.report)));
+        }
+        let has_answered = self.unlisted.get(host).is_some_and(|asked| row.report.as_of >= Some(*asked));
+        if (is_overtaken || has_answered) && differs(&row.report) {
+            self.reports.insert(host.clone(), Arc::clone(&row.report));
+            self.settled.remove(host);
+        }
+        false
     }
 
     fn drop_report(&mut self, host: &HostId) {
@@ -313,9 +325,15 @@ impl LocalState {
     }
 }
 
-/// Shares equal definitions between a report and the state: they are much of a controller's memory.
-pub(crate) fn share_definitions(state: &State, report: &mut Arc<AgentReport>) {
-    for row in &mut Arc::make_mut(report).instances {
+/// Shares equal definitions and details between a report and the state: they are much of a controller's memory.
+pub(crate) fn share_definitions(state: &State, host: &HostId, report: &mut Arc<AgentReport>) {
+    let report = Arc::make_mut(report);
+    if let Some(known) = state.host(host).and_then(|host| host.agent.as_ref())
+        && known.details == report.details
+    {
+        report.details = known.details.clone();
+    }
+    for row in &mut report.instances {
         if let Some(known) = state.instance(&row.id).filter(|known| known.definition == row.definition) {
             row.definition = Arc::clone(&known.definition);
         }
@@ -327,6 +345,8 @@ pub(crate) fn share_definitions(state: &State, report: &mut Arc<AgentReport>) {
 
 #[cfg(test)]
 mod tests {
+    use quorumfence_machine::{Actor, Change};
+
     use super::*;
     use crate::sample::{self, boot, host};
 
@@ -342,8 +362,7 @@ mod tests {
 
     /// Reconciles the reports with a changed state whose inventory was taken at `listed`.
     fn sort(local: &mut LocalState, differs: bool, listed: u64) -> Option<u64> {
-        let applied = LogIndex(local.compared.map_or(0, |at| at.0 + 1));
-        local.reconcile_reports(applied, |_, _| differs, |_, _| Some(Millis(listed)), |_| {});
+        local.reconcile_report(&host("a"), |_| differs, |_| Some(Millis(listed)));
         newest(local)
     }
 
@@ -360,21 +379,20 @@ mod tests {
     #[test]
     fn what_is_put_aside_is_compared_again_only_when_something_has_changed() {
         let mut local = LocalState::default();
-        let comparisons = |local: &mut LocalState, applied| {
-            let comparisons = std::cell::Cell::new(0);
-            let listed = |_: &HostId, _: &AgentReport| {
-                comparisons.set(comparisons.get() + 1);
-                None
-            };
-            local.reconcile_reports(LogIndex(applied), |_, _| false, listed, |_| {});
-            comparisons.get()
+        let mut log = sample::Log::of(&["a", "b"]);
+        local.reconcile_reports(&log.state);
+        let to_compare = |local: &mut LocalState, state: &State| {
+            local.to_compare.add_changed(state);
+            Vec::from_iter(local.to_compare.take())
         };
+        assert_eq!(to_compare(&mut local, &log.state), []);
         local.settle(&host("a"), report(9), None);
-        assert_eq!([7, 7, 8].map(|applied| comparisons(&mut local, applied)), [1, 0, 1]);
-        local.request_inventories(BTreeMap::new());
-        assert_eq!(comparisons(&mut local, 8), 1);
-        local.settle(&host("a"), report(10), None);
-        assert_eq!(comparisons(&mut local, 8), 1);
+        assert_eq!(to_compare(&mut local, &log.state), [host("a")]);
+        local.request_inventories([(host("a"), LogIndex(8))].into());
+        assert_eq!(to_compare(&mut local, &log.state), [host("a")]);
+        let change = Change::HostMaintenance { host: host("b"), reason: Some("repair".into()) };
+        log.apply(Actor::Controller(sample::ME), change).unwrap();
+        assert_eq!(to_compare(&mut local, &log.state), [host("b")]);
     }
 
     #[test]
@@ -387,7 +405,7 @@ mod tests {
         assert_eq!(sort(&mut local, false, 6), None, "an older one says the same");
         assert_eq!(sort(&mut local, true, 6), None, "and something else changed the state");
         assert_eq!(sort(&mut local, true, 7), Some(9));
-        local.reconcile_reports(LogIndex(99), |_, _| false, |_, _| None, |_| {});
+        local.reconcile_report(&host("a"), |_| false, |_| None);
         assert_eq!(sort(&mut local, true, 8), Some(9));
     }
 

@@ -6,18 +6,22 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use quorumfence_drivers::fencing::agent::is_outlet;
 use quorumfence_drivers::order::FenceDevice;
 use quorumfence_drivers::secret;
+use quorumfence_machine::health::ProbeFailure;
 use quorumfence_machine::protection::{ControllerObservation, LevelCheck};
 use quorumfence_machine::{Device, Host, HostId, Level, Millis, Outcome};
 use quorumfence_raft::Clock;
 
-use super::{Controller, LocalState};
+use super::{Controller, HostHealth};
 use crate::environment::{Devices, Environment};
+
+/// A look at all hosts holds the locks, which heartbeats need, for only so many at a time.
+const BATCH: usize = 128;
 
 /// The last check of each fencing level.
 #[derive(Debug, Default)]
 pub(crate) struct LevelChecks(BTreeMap<HostId, BTreeMap<u8, Checked>>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Checked {
     /// A check says nothing about a level that was changed since.
     fingerprint: u64,
@@ -66,6 +70,10 @@ impl LevelChecks {
         self.0.remove(host);
     }
 
+    fn copy_for(&self, hosts: &[&Host]) -> Self {
+        Self(hosts.iter().filter_map(|host| Some((host.id.clone(), self.0.get(&host.id)?.clone()))).collect())
+    }
+
     fn of(&self, host: &Host, now: Millis) -> BTreeMap<u8, LevelCheck> {
         let checks = (0..).zip(host.levels()).filter_map(|(number, level)| {
             let last = self.0.get(&host.id)?.get(&number).filter(|last| last.fingerprint == fingerprint(level))?;
@@ -81,51 +89,66 @@ impl LevelChecks {
     }
 }
 
-impl LocalState {
-    fn has_heard(&self, host: &Host) -> bool {
-        self.view.hosts.get(&host.id).is_some_and(|observed| observed.heartbeat.is_some())
-    }
-
-    fn cannot_probe(&self, host: &Host) -> bool {
-        let enrolled =
-            || host.enrolment.iter().flat_map(|enrolment| enrolment.pings().chain(enrolment.health_checks()));
-        let mut results = self.probes.get(&host.id).into_iter().flatten();
-        results.any(|(address, outcome)| {
-            matches!(outcome, Outcome::Refused(_)) && enrolled().any(|known| known == address)
-        })
-    }
+fn cannot_probe(host: &Host, health: &HostHealth) -> bool {
+    health.probes_of(host).iter().any(|(_, failure)| matches!(failure, Some(ProbeFailure::NotSent(_))))
 }
 
 impl<E: Environment> Controller<E> {
     /// Returns what the loops observe. The caller adds what it knows of Nova and of notifications.
     pub fn observation(&self) -> ControllerObservation {
+        self.observe(|_, _| {})
+    }
+
+    /// Returns the [`Self::observation`], and shows each host to the caller on the way.
+    pub(super) fn observe(&self, mut visit: impl FnMut(&Host, &HostHealth)) -> ControllerObservation {
+        let replica = &self.shared.replica;
+        let now = self.shared.clock.now();
+        let mut observation = self.observation_without_hosts(now);
+        let mut next = replica.read(|state| Some(state.hosts().next()?.id.clone()));
+        while let Some(first) = next {
+            next = replica.read(|state| {
+                let mut hosts = state.hosts_around(&first).take_while(|host| host.id >= first);
+                let batch = Vec::from_iter(hosts.by_ref().take(BATCH));
+                let local = self.shared.local();
+                let healths = Vec::from_iter(batch.iter().map(|host| local.host_health(&host.id, now)));
+                let level_checks = local.level_checks.copy_for(&batch);
+                drop(local);
+                for (host, health) in batch.iter().zip(&healths) {
+                    observation.levels.insert(host.id.clone(), level_checks.of(host, now));
+                    if cannot_probe(host, health) {
+                        observation.unprobed.insert(host.id.clone());
+                    }
+                    if health.heartbeat_age.is_none() {
+                        observation.never_heard.insert(host.id.clone());
+                    }
+                    visit(host, health);
+                }
+                hosts.next().map(|host| host.id.clone())
+            });
+        }
+        observation
+    }
+
+    fn observation_without_hosts(&self, now: Millis) -> ControllerObservation {
         let replica = &self.shared.replica;
         let mut answering = BTreeSet::new();
         if replica.status().leads {
             answering.extend(replica.answering().into_iter().chain([replica.id()]));
         }
-        let (hypervisors_down, now) = (self.hypervisors_down(), self.shared.clock.now());
-        replica.read(|state| {
-            let local = self.shared.local();
-            ControllerObservation {
-                boot: self.shared.boot,
-                answering,
-                hears_dumps: local.view.hears_dumps,
-                levels: state.hosts().map(|host| (host.id.clone(), local.level_checks.of(host, now))).collect(),
-                unprobed: state.hosts().filter(|host| local.cannot_probe(host)).map(|host| host.id.clone()).collect(),
-                never_heard: state.hosts().filter(|host| !local.has_heard(host)).map(|host| host.id.clone()).collect(),
-                hypervisors_down,
-                ceph_checks: local
-                    .ceph_checks
-                    .iter()
-                    .map(|(access, check)| (access.to_string(), check.problem.clone()))
-                    .collect(),
-                metadata_servers: local.ceph_checks.values().flat_map(|check| check.metadata_servers.clone()).collect(),
-                quorum_tests: Some(local.quorum_tests.report(now, self.shared.clock.wall())),
-                timers: local.timer_problems.clone(),
-                ..ControllerObservation::default()
-            }
-        })
+        let hypervisors_down = self.hypervisors_down();
+        let local = self.shared.local();
+        let ceph_checks = local.ceph_checks.iter().map(|(access, check)| (access.to_string(), check.problem.clone()));
+        ControllerObservation {
+            boot: self.shared.boot,
+            answering,
+            hears_dumps: local.view.hears_dumps,
+            hypervisors_down,
+            ceph_checks: ceph_checks.collect(),
+            metadata_servers: local.ceph_checks.values().flat_map(|check| check.metadata_servers.clone()).collect(),
+            quorum_tests: Some(local.quorum_tests.report(now, self.shared.clock.wall())),
+            timers: local.timer_problems.clone(),
+            ..ControllerObservation::default()
+        }
     }
 
     /// Returns how long the last test of this controller's disk took to sync.

@@ -1,21 +1,18 @@
-//! Cache of the storage that each segment's agents check. Finding it takes a pass over all guests, which a heartbeat
-//! cannot afford.
+//! Cache of the storage that each segment's agents check.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorumfence_machine::{HostId, LogIndex, Millis, SegmentId, SegmentStorage, State};
+use quorumfence_machine::{HostId, LogIndex, Millis, SegmentId, SegmentStorage, SegmentStorageIndex, State};
 
-/// Shortest time between two passes.
+/// Shortest time between two updates. Each may give every agent a new custody.
 const REFRESH: Millis = Millis(1000);
-
-/// A large fleet waits longer: five seconds at twenty thousand guests.
-const GUESTS_PER_MILLISECOND: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct SegmentStorageCache {
+    index: SegmentStorageIndex,
     as_of: LogIndex,
-    next_pass: Millis,
+    next_update: Millis,
     segments: BTreeMap<SegmentId, Arc<SegmentStorage>>,
 }
 
@@ -31,10 +28,10 @@ impl SegmentStorageCache {
         if !state.identifies_storage() {
             return (None, applied);
         }
-        if self.as_of < applied && now >= self.next_pass {
-            let segments = state.segment_storage().into_iter().map(|(id, storage)| (id, Arc::new(storage))).collect();
-            let pause = REFRESH.max(Millis(state.instances().count() as u64 / GUESTS_PER_MILLISECOND));
-            *self = Self { as_of: applied, next_pass: now + pause, segments };
+        if self.as_of < applied && now >= self.next_update {
+            self.segments = self.index.update(state).into_iter().map(|(id, storage)| (id, Arc::new(storage))).collect();
+            self.as_of = applied;
+            self.next_update = now + REFRESH;
         }
         let storage = state.host(host).and_then(|host| self.segments.get(host.segment()?));
         (Some(storage.cloned().unwrap_or_default()), self.as_of.min(applied))

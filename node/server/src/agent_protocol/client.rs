@@ -27,7 +27,7 @@ use super::codec::Frames;
 use super::message::{agent_to_wire, controller_from_wire};
 
 /// A controller that does not accept a connection in this time is retried later.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time allowed for the TLS handshake in the reconnect budget.
 const HANDSHAKE_ALLOWANCE: Duration = Duration::from_secs(1);

@@ -117,7 +117,7 @@ impl Protection {
             return Ok(earlier);
         }
         let began = Instant::now();
-        let mut inputs = observe::gather(node);
+        let mut inputs = observe::gather(node).await?;
         if !may_have_quorum {
             inputs.observations.leader = None;
         }

@@ -18,8 +18,7 @@ pub async fn show<E: Environment>(
 ) -> Result<pb::StatusReply, Error> {
     caller.authorize_read()?;
     node.read_barrier(request.local).await?;
-    let protection = Protection::now(node).await?;
-    let digested = DigestedState::of(node).await?;
+    let (protection, digested) = tokio::try_join!(Protection::now(node), DigestedState::of(node))?;
     Ok(summary(node, &protection, &digested))
 }
 

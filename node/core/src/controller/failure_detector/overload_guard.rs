@@ -54,8 +54,6 @@ pub(super) struct OverloadGuard {
     /// Hosts that left in a mass disconnect and have not reconnected, and when. At a starved controller every attempt
     /// may time out before it is accepted, so that no reconnect storm is visible.
     mass_disconnected: BTreeMap<HostId, Millis>,
-    /// The newest session id at the last tick.
-    session_id: u64,
     /// Hosts whose dead vote was withheld at the last tick.
     withheld: BTreeSet<HostId>,
     warned_at: Option<Millis>,
@@ -96,13 +94,12 @@ impl OverloadGuard {
         self.log_withheld(now);
     }
 
-    fn track_connects(&mut self, local: &LocalState, now: Millis) {
+    fn track_connects(&mut self, local: &mut LocalState, now: Millis) {
         self.recent_connects.retain(|_, at| now - *at <= RECONNECT_TIME);
-        let known = std::mem::replace(&mut self.session_id, local.newest_session_id());
-        if known < self.session_id {
-            for (host, _) in local.sessions.iter().filter(|(_, session)| session.session_id > known) {
-                self.recent_connects.insert(host.clone(), now);
-                self.mass_disconnected.remove(host);
+        for host in std::mem::take(&mut local.connected) {
+            if local.sessions.contains_key(&host) {
+                self.mass_disconnected.remove(&host);
+                self.recent_connects.insert(host, now);
             }
         }
         self.storm_since = (self.recent_connects.len() >= STORM_HOSTS).then(|| self.storm_since.unwrap_or(now));

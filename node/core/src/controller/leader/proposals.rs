@@ -76,6 +76,11 @@ impl Proposals {
         true
     }
 
+    /// Returns how many more proposals may be in flight.
+    pub(super) fn room(&self) -> usize {
+        IN_FLIGHT_MAX.saturating_sub(self.in_flight.len())
+    }
+
     /// Returns whether a plan of a recovery is under way.
     pub(super) fn is_planning(&self) -> bool {
         self.in_flight.keys().any(|about| matches!(about, ProposalKey::Recovery(_)))

@@ -4,12 +4,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
-use quorumfence_machine::{Host, HostId, HostObservation, Millis, Outcome, PartialFailure, State, View};
+use quorumfence_machine::{
+    ControllerId, Host, HostId, HostObservation, Millis, Outcome, PartialFailure, State, Uncertainty, Verdict, View,
+    Vote, Watched,
+};
 
-use super::round_robin;
+use super::{Sweep, Visit};
 use crate::environment::Probes;
 
 /// Concurrent probes of late hosts. The sweep has a separate limit of the same size, because the verdict on a late host
@@ -113,40 +115,48 @@ pub(crate) struct Scheduler {
     in_flight: BTreeMap<(HostId, Channel), Trigger>,
     /// Start time of the last finished probe.
     ended: BTreeMap<(HostId, Channel), Millis>,
-    /// Where the sweep resumes.
-    next: Option<HostId>,
+    sweep: Sweep,
 }
 
 impl Scheduler {
     /// Returns the due probes, and marks them in flight.
-    pub(crate) fn due(&mut self, state: &State, view: &View, now: Millis) -> Vec<ProbeRequest> {
-        let half = Millis(state.settings().suspect_after.0 / 2);
-        let late = view.of_hosts(state).filter(|(_, observation)| now - view.last_heard(observation) > half);
-        let late = late.filter(|(host, _)| addresses(host).next().is_some());
+    pub(crate) fn due(&mut self, state: &State, watched: &Watched<'_>, now: Millis) -> Vec<ProbeRequest> {
+        let mut late = watched.to_probe();
+        late.retain(|(host, _)| addresses(host).next().is_some());
+        if self.room(Trigger::Late) > 0 {
+            late.sort_by_cached_key(|(host, observation)| self.urgency(host, observation));
+        }
         let mut requests = Vec::new();
-        let mut late: Vec<(Urgency, &Host)> =
-            late.map(|(host, observation)| (self.urgency(host, observation), host)).collect();
-        late.sort_by_key(|(urgency, _)| *urgency);
         for trigger in [Trigger::Late, Trigger::MayBeFrozen] {
             let room = requests.len() + self.room(trigger);
-            for (_, host) in &late {
+            for (host, observation) in &late {
                 if requests.len() >= room {
                     break;
                 }
-                if trigger == Trigger::Late || may_be_frozen(state, view, host) {
+                if trigger == Trigger::Late || may_be_frozen(state, host, observation) {
                     requests.extend(self.request(state, host, trigger, now));
                 }
             }
         }
         let room = requests.len() + self.room(Trigger::Sweep);
-        self.next = round_robin(state, self.next.take(), |host| {
+        let mut sweep = std::mem::take(&mut self.sweep);
+        sweep.run(state, now, |host| {
             if requests.len() >= room {
-                return ControlFlow::Break(());
+                return Visit::NoRoom;
             }
             requests.extend(self.request(state, host, Trigger::Sweep, now));
-            ControlFlow::Continue(())
+            match self.longest_unasked_since(host) {
+                Some(asked) => Visit::AgainAt(asked + SWEEP_INTERVAL),
+                None => Visit::Done,
+            }
         });
+        self.sweep = sweep;
         requests
+    }
+
+    /// Returns the oldest of the last probes of a host's addresses; `None` if one was never probed, or there is none.
+    fn longest_unasked_since(&self, host: &Host) -> Option<Millis> {
+        addresses(host).map(|(channel, _)| self.asked.get(&(host.id.clone(), channel)).copied()).min().flatten()
     }
 
     /// Returns whether a host has an address without a failed probe since its last sign of life. If so, only its agent
@@ -156,14 +166,33 @@ impl Scheduler {
             .any(|(channel, _)| self.ended.get(&(host.id.clone(), channel)).copied() <= last_alive(observation))
     }
 
+    /// Returns whether a vote would withdraw `AgentSilent` only because the host's next probe is late.
+    ///
+    /// When thousands of agents are silent, an answer expires before its host is asked again. The votes on each of them
+    /// would otherwise change twice in every round of probes.
+    pub(crate) fn has_yet_to_ask_again(&self, state: &State, view: &View, me: ControllerId, vote: &Vote) -> bool {
+        let says_no_answer = matches!(
+            vote.verdict,
+            Verdict::Unreachable
+                | Verdict::CannotTell(Uncertainty::NeverSeen | Uncertainty::Waiting | Uncertainty::CutOff)
+        );
+        if !says_no_answer || vote.evidence.announcement.is_some() {
+            return false;
+        }
+        let Some(host) = state.host(&vote.host) else { return false };
+        let Some(observation) = view.hosts.get(&vote.host) else { return false };
+        host.votes.get(&me).is_some_and(|cast| cast.verdict == Verdict::CannotTell(Uncertainty::AgentSilent))
+            && observation.ping.max(observation.health).is_some()
+            && self.may_answer(host, observation)
+    }
+
     fn room(&self, trigger: Trigger) -> usize {
         IN_FLIGHT_MAX.saturating_sub(self.in_flight.values().filter(|of| **of == trigger).count())
     }
 
     fn urgency(&self, host: &Host, observation: &HostObservation) -> Urgency {
         let last_alive = last_alive(observation);
-        let asked = addresses(host).map(|(channel, _)| self.asked.get(&(host.id.clone(), channel)).copied());
-        if asked.min().flatten() > last_alive {
+        if self.longest_unasked_since(host) > last_alive {
             Urgency::Unresponsive(Reverse(last_alive))
         } else {
             Urgency::MayAnswer(last_alive)
@@ -222,9 +251,8 @@ fn addresses(host: &Host) -> impl Iterator<Item = (Channel, &String)> {
 }
 
 /// Returns whether a late host has answered a probe since its last heartbeat, and its segment recovers frozen hosts.
-fn may_be_frozen(state: &State, view: &View, host: &Host) -> bool {
+fn may_be_frozen(state: &State, host: &Host, observation: &HostObservation) -> bool {
     let Some(segment) = state.segment_of(&host.id) else { return false };
-    let Some(observation) = view.hosts.get(&host.id) else { return false };
     segment.policy.reactions.covers(PartialFailure::Frozen)
         && observation.ping.max(observation.health) > observation.heartbeat.map(|beat| beat.at)
 }
@@ -243,6 +271,10 @@ mod tests {
     use super::*;
     use crate::sample::{Log, ME, boot, enrolment, host};
 
+    fn due(scheduler: &mut Scheduler, state: &State, view: &View, now: Millis) -> Vec<ProbeRequest> {
+        scheduler.due(state, &Watched::all(state, view, now), now)
+    }
+
     /// Two hundred hosts with a ping address; all but the last have a heartbeat at `now`.
     fn site(now: Millis) -> (Log, View) {
         let (mut log, mut view) = (Log::of_many(200), View::default());
@@ -259,12 +291,12 @@ mod tests {
         let (log, view) = site(Millis(2000));
         let mut scheduler = Scheduler::default();
         assert_eq!(
-            scheduler.due(&log.state, &view, Millis::ZERO).len(),
+            due(&mut scheduler, &log.state, &view, Millis::ZERO).len(),
             IN_FLIGHT_MAX,
             "none is late yet, and none answers"
         );
         let asked: Vec<HostId> =
-            scheduler.due(&log.state, &view, Millis(2000)).into_iter().map(|request| request.host).collect();
+            due(&mut scheduler, &log.state, &view, Millis(2000)).into_iter().map(|request| request.host).collect();
         assert_eq!(asked, [host("h0199")]);
     }
 
@@ -282,7 +314,7 @@ mod tests {
                 scheduler.ended(&request);
                 ProbeResult { outcome: Outcome::Observed(answers(&request.host)), request }.record(&mut view);
             }
-            in_flight.extend(scheduler.due(&log.state, &view, now));
+            in_flight.extend(due(&mut scheduler, &log.state, &view, now));
             let living = view.hosts.iter().filter(|(host, _)| answers(host) && now >= Millis(5000));
             longest =
                 living.map(|(_, observation)| now - observation.ping.unwrap_or_default()).fold(longest, Millis::max);
@@ -305,16 +337,36 @@ mod tests {
         let open = |scheduler: &Scheduler| {
             view.of_hosts(&log.state).filter(|(host, observation)| scheduler.may_answer(host, observation)).count()
         };
-        scheduler.due(&log.state, &view, Millis::ZERO).iter().for_each(|request| scheduler.ended(request));
+        due(&mut scheduler, &log.state, &view, Millis::ZERO).iter().for_each(|request| scheduler.ended(request));
         assert_eq!(open(&scheduler), 200, "those were asked while they spoke");
-        let requests = scheduler.due(&log.state, &view, Millis(2000));
+        let requests = due(&mut scheduler, &log.state, &view, Millis(2000));
         assert_eq!(open(&scheduler), 200, "an answer may be on its way");
         requests.iter().for_each(|request| scheduler.ended(request));
         assert_eq!(open(&scheduler), 200 - requests.len());
         for now in [3000, 4000] {
-            scheduler.due(&log.state, &view, Millis(now)).iter().for_each(|request| scheduler.ended(request));
+            due(&mut scheduler, &log.state, &view, Millis(now)).iter().for_each(|request| scheduler.ended(request));
         }
         assert_eq!(open(&scheduler), 0);
+    }
+
+    #[test]
+    fn an_answer_that_has_only_expired_changes_no_vote() {
+        let (mut log, mut view) = site(Millis::ZERO);
+        let name = host("h0000");
+        let vote = |why| Vote { host: name.clone(), verdict: Verdict::CannotTell(why), evidence: Default::default() };
+        log.vote(vec![vote(Uncertainty::AgentSilent)]);
+        let mut scheduler = Scheduler::default();
+        let mut is_kept_after = |now, outcome: Outcome<bool>| {
+            for request in due(&mut scheduler, &log.state, &view, now) {
+                scheduler.ended(&request);
+                ProbeResult { request, outcome: outcome.clone() }.record(&mut view);
+            }
+            scheduler.has_yet_to_ask_again(&log.state, &view, ME, &vote(Uncertainty::Waiting))
+        };
+        assert!(is_kept_after(Millis(2000), Outcome::Observed(true)));
+        let kept =
+            [3, 4, 5, 6, 7, 8].map(|second| is_kept_after(Millis(second * 1000), Outcome::Unknown(Doubt::Timeout)));
+        assert_eq!(kept.last(), Some(&false));
     }
 
     #[test]
@@ -343,7 +395,7 @@ mod tests {
         let (log, view) = site(Millis(1_000_000));
         let (mut scheduler, mut asked) = (Scheduler::default(), BTreeSet::new());
         for round in 0..4 {
-            for request in scheduler.due(&log.state, &view, SWEEP_INTERVAL.times(round)) {
+            for request in due(&mut scheduler, &log.state, &view, SWEEP_INTERVAL.times(round)) {
                 scheduler.ended(&request);
                 asked.insert(request.host);
             }

@@ -14,6 +14,7 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 use quorumfence_raft::Clock;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::service::servers::{self, Listing};
@@ -22,12 +23,6 @@ use crate::service::{Caller, Error, Node, own_guest};
 /// Time between two questions to each other controller, and how long it may take to answer.
 const INTERVAL: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// An answer names every host and is made under the lock that heartbeats need, so a large fleet asks less often.
-const INTERVAL_PER_HOST: Duration = Duration::from_micros(500);
-
-/// Even then, one question may fail without the last answer outliving [`SelfReport::LIFE`].
-const INTERVAL_MAX: Duration = Duration::from_secs(3);
 
 /// How long a request waits for newer answers.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
@@ -110,8 +105,11 @@ impl Observer {
     }
 }
 
-fn own<E: Environment>(node: &Node<E>) -> SelfReport {
-    let mut report = node.controller.self_report();
+async fn own<E: Environment>(node: &Node<E>) -> Result<SelfReport, Error> {
+    // It looks at every host, so it stays off the threads that answer heartbeats.
+    let controller = node.controller.clone();
+    let report = spawn_blocking(move || controller.self_report()).await;
+    let mut report = report.map_err(|error| Error::Internal(format!("cannot gather observations: {error}")))?;
     let observation = &mut report.observation;
     let checks = report.checks.get_or_insert_default();
     observation.boot = boot_of_hypervisor(node).or(observation.boot);
@@ -133,7 +131,7 @@ fn own<E: Environment>(node: &Node<E>) -> SelfReport {
     let kept = node.assessor.observer.kept();
     observation.unreadable_secrets.clone_from(&kept.unreadable_secrets);
     checks.own_guest = kept.own_guest;
-    report
+    Ok(report)
 }
 
 /// A controller in a guest goes down with that guest's host.
@@ -150,7 +148,7 @@ pub async fn observe<E: Environment>(node: &Node<E>, caller: &Caller, _: pb::Uni
         ));
     }
     let Leadership { first_term, leads_since } = node.assessor.observer.kept().own;
-    let report = own(node);
+    let report = own(node).await?;
     Ok(pb::ObserveReply {
         observation: Some(report.observation.into()),
         checks: report.checks.map(Into::into),
@@ -161,11 +159,11 @@ pub async fn observe<E: Environment>(node: &Node<E>, caller: &Caller, _: pb::Uni
 }
 
 /// Returns the inputs that need no copy of the state.
-pub(super) fn gather<E: Environment>(node: &Node<E>) -> Inputs {
-    let mut reports = BTreeMap::from([(node.controller.replica().id(), own(node))]);
+pub(super) async fn gather<E: Environment>(node: &Node<E>) -> Result<Inputs, Error> {
+    let mut reports = BTreeMap::from([(node.controller.replica().id(), own(node).await?)]);
     reports.extend(node.assessor.observer.kept().answers.iter().map(|(id, answer)| (*id, answer.report.clone())));
     let tolerances = node.tolerances.borrow().clone();
-    Inputs { tolerances, ..node.controller.health_inputs(reports) }
+    Ok(Inputs { tolerances, ..node.controller.health_inputs(reports) })
 }
 
 pub(super) fn add_servers(observations: &mut Observations, state: &State, listing: &Listing) {
@@ -233,23 +231,6 @@ async fn follow_others<E: Environment>(node: &Node<E>) {
     loop {
         let (client, ids) = others(node);
         join_all(ids.into_iter().map(|id| ask(node, client.clone(), id, ANSWER_TIMEOUT))).await;
-        let hosts = node.controller.replica().read(|state| state.hosts().count());
-        sleep(interval(hosts)).await;
-    }
-}
-
-fn interval(hosts: usize) -> Duration {
-    let hosts = u32::try_from(hosts).unwrap_or(u32::MAX);
-    INTERVAL_PER_HOST.saturating_mul(hosts).clamp(INTERVAL, INTERVAL_MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_answer_outlives_one_failed_question_in_a_fleet_of_any_size() {
-        assert_eq!([3, 2000, 4000].map(interval), [1, 1, 2].map(Duration::from_secs));
-        assert!(2 * (interval(usize::MAX) + ANSWER_TIMEOUT) <= Duration::from(SelfReport::LIFE));
+        sleep(INTERVAL).await;
     }
 }

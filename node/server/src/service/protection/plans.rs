@@ -1,5 +1,5 @@
 //! Keeps the plans for the loss of each host. A small fleet's are made with each assessment. A large one's take up to
-//! seconds, so they are made in the background, and an assessment uses the last ones.
+//! seconds, so they are made in the background, and an assessment uses those of the last ones that still hold.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,13 +11,14 @@ use quorumfence_node_core::environment::Environment;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::applied;
+use super::{Protection, applied};
 use crate::service::Node;
 
 /// Plans that take no longer are made at once.
 const QUICK: Duration = Duration::from_millis(100);
 
-/// The background looks for changes this often, and works for at most a tenth of the time.
+/// The background looks for changes this often, and works for at most a tenth of the time. A change of the policy
+/// voids the plans, so it ends that pause.
 const INTERVAL: Duration = Duration::from_millis(200);
 const DUTY: u32 = 10;
 
@@ -73,6 +74,20 @@ pub(super) async fn follow<E: Environment>(node: &Node<E>) {
                 node.assessor.plans.0.send_modify(|made| made.plans = Arc::default());
             }
         }
-        sleep(INTERVAL.max(began.elapsed() * DUTY).min(PAUSE_MAX)).await;
+        let pause_end = Instant::now() + (began.elapsed() * DUTY).min(PAUSE_MAX);
+        loop {
+            sleep(INTERVAL).await;
+            let plans = node.assessor.plans.last();
+            if node.controller.replica().read(|state| plans.are_outdated(state)) {
+                // The next round plans from the copy of the state that this makes.
+                if let Err(error) = Protection::current(node).await {
+                    tracing::error!(%error, "cannot assess the cluster under its new policy");
+                }
+                break;
+            }
+            if Instant::now() >= pause_end {
+                break;
+            }
+        }
     }
 }

@@ -1,7 +1,6 @@
 //! Schedule of the BMC probe: when each host's devices are read, and which refused accounts are tried again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use quorumfence_drivers::order::TimerReading;
 use quorumfence_machine::{
@@ -10,7 +9,7 @@ use quorumfence_machine::{
 };
 
 use super::{Account, DeviceReading, ProbeRequest, ProbeResult, Trigger, account};
-use crate::controller::probes::round_robin;
+use crate::controller::probes::{Sweep, Visit};
 
 /// Suspects that this controller probes concurrently. A dead device holds its place for its whole login timeout, so
 /// there is room for several racks of them.
@@ -54,8 +53,9 @@ const INSPECT_INTERVAL: Millis = Millis(600_000);
 pub(crate) struct Scheduler {
     hosts: BTreeMap<HostId, HostSchedule>,
     in_flight: BTreeMap<HostId, Trigger>,
-    /// Where the sweep resumes.
-    next: Option<HostId>,
+    /// The suspects of the last call.
+    suspects: BTreeSet<HostId>,
+    sweep: Sweep,
 }
 
 #[derive(Debug, Default)]
@@ -94,11 +94,12 @@ impl Scheduler {
         rank: u64,
         now: Millis,
     ) -> Vec<ProbeRequest> {
-        let names: BTreeSet<&HostId> = suspects.iter().map(|(host, _)| &host.id).collect();
-        for (host, schedule) in &mut self.hosts {
-            if schedule.suspect_since.is_some() && !names.contains(host) {
+        let earlier = std::mem::replace(&mut self.suspects, suspects.iter().map(|(host, _)| host.id.clone()).collect());
+        for host in earlier.difference(&self.suspects) {
+            if let Some(schedule) = self.hosts.get_mut(host) {
                 schedule.suspect_since = None;
                 schedule.pause = Millis::ZERO;
+                self.sweep.agenda.add(host);
             }
         }
         let mut suspects = suspects.to_vec();
@@ -129,40 +130,52 @@ impl Scheduler {
 
     /// Returns the due probes of the sweep, and marks them in flight.
     pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<ProbeRequest> {
-        let (mut requests, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
+        let mut requests = Vec::new();
         let room = SWEEPS_PER_TICK.min(SWEEPS_MAX.saturating_sub(self.in_flight(Trigger::Sweep)));
-        self.next = round_robin(state, self.next.take(), |host| {
-            // A fence in flight has the device to itself, and a lost host is a suspect.
-            let is_free = match host.state {
-                HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => host.maintenance.is_none(),
-                HostState::Lost { .. } | HostState::Fencing { .. } => false,
-            };
-            let Some(enrolment) = host.enrolment.as_ref().filter(|_| is_free) else { return ControlFlow::Continue(()) };
-            let schedule = self
-                .hosts
-                .entry(host.id.clone())
-                .or_insert_with(|| HostSchedule { next_sweep: soon, ..HostSchedule::default() });
-            if schedule.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
-                // An operator changed the devices, and wants to see whether it helped.
-                (schedule.asked, schedule.next_sweep) = (None, schedule.next_sweep.min(soon));
-                schedule.next_inspection = Millis::ZERO;
-            }
-            let is_due = schedule.suspect_since.is_none() && now >= schedule.next_sweep && now >= schedule.not_before;
-            if !is_due || self.in_flight.contains_key(&host.id) {
-                return ControlFlow::Continue(());
-            }
-            if requests.len() >= room {
-                return ControlFlow::Break(());
-            }
-            requests.extend(self.request(host, Trigger::Sweep, Millis::ZERO, rank, now));
-            ControlFlow::Continue(())
+        let mut sweep = std::mem::take(&mut self.sweep);
+        sweep.run(state, now, |host| match self.next_sweep(host, now + SWEEP_STAGGER.times(rank)) {
+            None => Visit::Done,
+            Some(due) if now < due => Visit::AgainAt(due),
+            Some(_) if requests.len() >= room => Visit::NoRoom,
+            Some(_) => match self.request(host, Trigger::Sweep, Millis::ZERO, rank, now) {
+                Some(request) => {
+                    requests.push(request);
+                    Visit::Done
+                }
+                None if host.levels().is_empty() => Visit::Done,
+                // All of its accounts were refused, and may be tried again soon.
+                None => Visit::AgainAt(now),
+            },
         });
+        self.sweep = sweep;
         requests
+    }
+
+    /// Returns when the sweep is due at a host; `None` while something else has its devices. New devices are due `soon`.
+    fn next_sweep(&mut self, host: &Host, soon: Millis) -> Option<Millis> {
+        // A fence in flight has the device to itself, and a lost host is a suspect.
+        if host.maintenance.is_some() || matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. }) {
+            return None;
+        }
+        let enrolment = host.enrolment.as_ref()?;
+        let new_schedule = || HostSchedule { next_sweep: soon, ..HostSchedule::default() };
+        let schedule = self.hosts.entry(host.id.clone()).or_insert_with(new_schedule);
+        if schedule.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
+            // An operator changed the devices, and wants to see whether it helped.
+            schedule.asked = None;
+            schedule.next_sweep = schedule.next_sweep.min(soon);
+            schedule.next_inspection = Millis::ZERO;
+        }
+        if schedule.suspect_since.is_some() || self.in_flight.contains_key(&host.id) {
+            return None;
+        }
+        Some(schedule.next_sweep.max(schedule.not_before))
     }
 
     /// Records a probe's result.
     pub(crate) fn ended(&mut self, result: &ProbeResult, now: Millis) {
         self.in_flight.remove(&result.request.host);
+        self.sweep.agenda.add(&result.request.host);
         let Some(schedule) = self.hosts.get_mut(&result.request.host) else { return };
         schedule.not_before = match result.request.trigger {
             Trigger::Suspect => match result.timer() {
@@ -197,6 +210,7 @@ impl Scheduler {
     /// Makes a host's sweep due, with all of its accounts.
     pub(crate) fn recheck(&mut self, host: &HostId) {
         let Some(schedule) = self.hosts.get_mut(host) else { return };
+        self.sweep.agenda.add(host);
         schedule.refused.clear();
         schedule.next_sweep = Millis::ZERO;
         schedule.next_inspection = Millis::ZERO;
