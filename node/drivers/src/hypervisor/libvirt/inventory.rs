@@ -74,8 +74,11 @@ pub(super) fn read(guest: &Guest, host: &HostView, records: Option<&RecordReader
         None => describe(&persistent, live.as_deref(), host)?,
     };
     domain.state = state;
-    domain.details.booted = state == InstanceState::Running && was_booted(guest)?;
-    domain.details.notes.is_paused = state == InstanceState::Running && is_suspended(guest)?;
+    if state == InstanceState::Running {
+        let (_, reason) = guest.state()?;
+        domain.details.booted = was_booted(reason);
+        domain.details.notes.is_paused = is_suspended(reason);
+    }
     Ok(domain)
 }
 

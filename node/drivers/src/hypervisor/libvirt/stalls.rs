@@ -12,6 +12,7 @@ use quorumfence_machine::{FaultKind, GuestFault, InstanceId, InstanceState};
 use virt::connect::Connect;
 use virt::domain::{DomainPausedReason, DomainState, DomainStateReason};
 use virt::error::ErrorNumber;
+use virt::sys;
 
 use super::events::EventState;
 use super::session::ConnectionManager;
@@ -184,9 +185,18 @@ impl Probe {
 
 /// Returns the guests that [`StallDetector::mark`] looks at. The others are paused on purpose, or by a known fault.
 pub(super) fn steady(connect: &Connect, domains: &[Domain]) -> BTreeMap<InstanceId, bool> {
+    let listed = |flags| connect.list_all_domains(flags).unwrap_or_default();
+    let id = |guest: &virt::domain::Domain| Some(InstanceId(guest.uuid().ok()?.into_bytes()));
+    // One call lists all that run. Only the few paused guests need a call each.
+    let mut found = BTreeMap::new();
+    for guest in listed(sys::VIR_CONNECT_LIST_DOMAINS_RUNNING) {
+        found.extend(id(&guest).zip(Some(false)));
+    }
+    for guest in listed(sys::VIR_CONNECT_LIST_DOMAINS_PAUSED) {
+        found.extend(id(&guest).zip(is_paused_unexplained(&guest)));
+    }
     let running = domains.iter().filter(|domain| domain.ha_enabled && domain.state == InstanceState::Running);
-    let read = |instance| Some((instance, is_paused_unexplained(&state::find(connect, instance).ok()??)?));
-    running.filter_map(|domain| read(domain.instance)).collect()
+    running.filter_map(|domain| Some((domain.instance, *found.get(&domain.instance)?))).collect()
 }
 
 /// `None` if the guest is neither running nor paused for no known reason.

@@ -102,10 +102,9 @@ pub(super) fn is_in_post_copy(guest: &Guest) -> Result<bool, Failure> {
 }
 
 /// Returns whether a domain was booted or restored on this host, as opposed to migrated here.
-pub(super) fn was_booted(guest: &Guest) -> Result<bool, Failure> {
-    let reason = guest.state()?.1;
+pub(super) fn was_booted(reason: DomainStateReasonEnum) -> bool {
     let here = [DomainRunningReason::Booted, DomainRunningReason::Restored, DomainRunningReason::FromSnapshot];
-    Ok(here.into_iter().any(|here| reason == DomainStateReason::Running(here.into()).into()))
+    here.into_iter().any(|here| reason == DomainStateReason::Running(here.into()).into())
 }
 
 /// Returns the state for the inventory.
@@ -147,11 +146,10 @@ fn after_shutoff(reason: DomainStateReasonEnum) -> InstanceState {
 }
 
 /// Returns whether somebody has suspended a guest, or it has put itself to sleep.
-pub(super) fn is_suspended(guest: &Guest) -> Result<bool, Failure> {
-    let (state, reason) = guest.state()?;
+pub(super) fn is_suspended(reason: DomainStateReasonEnum) -> bool {
     let on_purpose = [DomainPausedReason::User, DomainPausedReason::FromSnapshot];
-    Ok(state == DomainState::PMSuspended.into()
-        || on_purpose.into_iter().any(|why| reason == DomainStateReason::Paused(why.into()).into()))
+    matches!(reason, Enum::Known(DomainStateReason::PMSuspended(_)))
+        || on_purpose.into_iter().any(|why| reason == DomainStateReason::Paused(why.into()).into())
 }
 
 #[cfg(test)]
