@@ -5,13 +5,16 @@
 //!   └─────▶ worker: a process of agents ──▶ connection: one per controller, heartbeats out and acks in
 //! ```
 //!
-//! Each agent has its own certificate and connections, and sends what a real one does. It has no hypervisor and
-//! executes no orders, so that one machine can run ten thousand.
+//! Each agent has its own certificate and connections, and sends what a real one does: heartbeats, its guests, its
+//! storage and its answers as a target. Its host has a health endpoint, and a BMC if the cluster is armed. It has no
+//! hypervisor, reads no guest's record and executes no orders, so that one machine can run ten thousand.
 
 mod admission;
 mod bmcs;
 mod connection;
+mod endpoint;
 mod history;
+mod host;
 pub mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +30,9 @@ use quorumfence_node_server::config::Profile;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::time::{Instant, sleep};
 
+use self::admission::Devices;
 use self::bmcs::Bmcs;
+use self::endpoint::Endpoints;
 use self::history::History;
 use self::worker::{LatenciesByController, Worker};
 use super::load::percentile;
@@ -63,7 +68,7 @@ pub struct Size {
 pub enum Fencing {
     /// No, and no host has a BMC.
     Disarmed,
-    /// Yes. Each host has a BMC, which falls silent once it is enrolled.
+    /// Yes. Each host has a BMC, which falls silent together with it.
     Armed,
 }
 
@@ -82,12 +87,14 @@ pub struct Fleet {
     // Fields are in drop order.
     workers: Vec<Worker>,
     history: History,
-    _bmcs: Option<Bmcs>,
+    bmcs: Option<Bmcs>,
+    _endpoints: Endpoints,
     controllers: Controllers,
     context: Context,
     active: Vec<HostId>,
     /// Those that were lost only when they had been silenced for long enough.
     rightly_lost: BTreeSet<HostId>,
+    agent_cores: f64,
 }
 
 /// The load on one controller.
@@ -148,15 +155,16 @@ impl Fleet {
         bar: impl Fn(&'static str) -> ProgressBar,
     ) -> Result<Self, Failure> {
         let count = size.hosts as usize;
-        allow_open_files((count.max(connection::CONNECTIONS * count.min(worker::HOSTS_MAX)) + OTHER_FILES) as u64)?;
+        allow_open_files((count.max(worker::SOCKETS_PER_HOST * count.min(worker::HOSTS_MAX)) + OTHER_FILES) as u64)?;
         let controllers = Controllers::open(program, PROFILE, Site::Laboratory).await?;
         let context = Context::load(&controllers.context()).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let (address, channel) = admission::connect_as_operator(&context).await?;
         let mut history = History::follow(channel.clone()).await?;
         let bmcs = (fencing == Fencing::Armed).then(|| Bmcs::start(&controllers)).transpose()?;
+        let endpoints = Endpoints::reserve().map_err(|error| Failure::of(Exit::Failed, &error))?;
+        let devices = Devices { endpoints: &endpoints, bmcs: bmcs.as_ref() };
         let mut hosts =
-            admission::join_all(&controllers, size, bmcs.as_ref(), &address, channel.clone(), &bar("hosts join"))
-                .await?;
+            admission::join_all(&controllers, size, devices, &address, channel.clone(), &bar("hosts join")).await?;
         let active = hosts.iter().map(|host| host.id.clone()).collect();
         let mut workers = Vec::new();
         while !hosts.is_empty() {
@@ -167,15 +175,27 @@ impl Fleet {
         if fencing == Fencing::Armed {
             admission::arm(channel).await?;
         }
-        Ok(Self { workers, history, _bmcs: bmcs, controllers, context, active, rightly_lost: BTreeSet::new() })
+        Ok(Self {
+            workers,
+            history,
+            bmcs,
+            _endpoints: endpoints,
+            controllers,
+            context,
+            active,
+            rightly_lost: BTreeSet::new(),
+            agent_cores: 0.0,
+        })
     }
 
     /// Measures each controller's load for about this long.
     pub async fn measure_load(&mut self, lasts: Duration) -> Result<Vec<ControllerLoad>, Failure> {
         let (began, before) = (Instant::now(), self.usages()?);
         try_join_all(self.workers.iter_mut().map(Worker::forget_answers)).await?;
+        let agents_before = self.agents_cpu();
         sleep(lasts).await;
         let (lasts, after) = (began.elapsed(), self.usages()?);
+        self.agent_cores = self.agents_cpu().saturating_sub(agents_before).as_secs_f64() / lasts.as_secs_f64();
         let load = |(controller, mut took): (ControllerId, Vec<Duration>)| {
             took.sort_unstable();
             let no_reply =
@@ -196,6 +216,31 @@ impl Fleet {
         self.take_answers().await?.into_iter().map(load).collect()
     }
 
+    /// Returns the cores that the simulated agents kept busy during the last [`Self::measure_load`].
+    pub fn agent_cores(&self) -> f64 {
+        self.agent_cores
+    }
+
+    /// Returns the Raft term, which grows with each election.
+    pub async fn term(&self) -> Result<u64, Failure> {
+        admission::term(admission::connect_as_operator(&self.context).await?.1).await
+    }
+
+    /// Kills all controllers and starts them again. Returns how long it takes until every agent has an answer from each.
+    pub async fn restart(&mut self, bar: &ProgressBar) -> Result<Duration, Failure> {
+        for id in self.controllers.ids() {
+            self.controllers.kill(id);
+        }
+        let killed = Instant::now();
+        try_join_all(self.workers.iter_mut().map(Worker::forget_answers)).await?;
+        for id in self.controllers.ids() {
+            self.controllers.start(id).await?;
+        }
+        self.wait_until_answered(bar).await?;
+        self.history.resume(admission::connect_as_operator(&self.context).await?.1).await?;
+        Ok(killed.elapsed())
+    }
+
     /// Stops all controllers for this time, and returns how long after it every agent has an answer from each.
     pub async fn pause(&mut self, lasts: Duration, bar: &ProgressBar) -> Result<Duration, Failure> {
         self.controllers.freeze()?;
@@ -204,10 +249,18 @@ impl Fleet {
         try_join_all(self.workers.iter_mut().map(Worker::forget_answers)).await?;
         self.controllers.thaw()?;
         self.history.resume(admission::connect_as_operator(&self.context).await?.1).await?;
+        self.wait_until_answered(bar).await?;
+        Ok(went_on.elapsed())
+    }
+
+    async fn wait_until_answered(&mut self, bar: &ProgressBar) -> Result<(), Failure> {
         let answered =
             async || Ok(try_join_all(self.workers.iter_mut().map(Worker::answered)).await?.into_iter().sum());
-        wait_for_count("answered", self.active.len() as u64, bar, answered).await?;
-        Ok(went_on.elapsed())
+        wait_for_count("answered", self.active.len() as u64, bar, answered).await
+    }
+
+    fn agents_cpu(&self) -> Duration {
+        self.workers.iter().map(Worker::cpu).sum()
     }
 
     /// Silences this many hosts at once, and measures the detection delay.
@@ -215,6 +268,9 @@ impl Fleet {
         let group = self.active.split_off(self.active.len().saturating_sub(hosts));
         let lost_before = self.history.ever_lost();
         try_join_all(self.workers.iter_mut().map(|worker| worker.silence(&group))).await?;
+        if let Some(bmcs) = &self.bmcs {
+            bmcs.silence(&group).await;
+        }
         let lost = self.history.all_are_lost(group.iter(), bar).await?;
         let silenced = try_join_all(self.workers.iter_mut().map(|worker| worker.last_heartbeats(&group))).await?;
         let majority = self.controllers.ids().len() / 2 + 1;

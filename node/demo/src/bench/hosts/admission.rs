@@ -21,6 +21,7 @@ use tonic::transport::Channel;
 
 use super::Size;
 use super::bmcs::Bmcs;
+use super::endpoint::Endpoints;
 use super::worker::JoinedHost;
 use crate::controllers::Controllers;
 
@@ -47,11 +48,18 @@ pub(super) fn segment() -> Segment {
     Segment { check_interval: Millis(1000), ..Segment::default() }
 }
 
+/// What the controllers probe.
+#[derive(Clone, Copy)]
+pub(super) struct Devices<'a> {
+    pub(super) endpoints: &'a Endpoints,
+    pub(super) bmcs: Option<&'a Bmcs>,
+}
+
 /// Lets all hosts join through one controller, and enrols them in one segment.
 pub(super) async fn join_all(
     controllers: &Controllers,
     size: Size,
-    bmcs: Option<&Bmcs>,
+    devices: Devices<'_>,
     address: &str,
     operator: Channel,
     bar: &ProgressBar,
@@ -74,18 +82,23 @@ pub(super) async fn join_all(
             async move {
                 let id = name(number);
                 let identity = join_one(joining, &token, &id).await?;
-                Ok::<JoinedHost, Failure>(JoinedHost::new(id, &identity, instances_of(number, size)))
+                Ok::<JoinedHost, Failure>(JoinedHost::new(
+                    id,
+                    &identity,
+                    instances_of(number, size),
+                    devices.endpoints.address(number),
+                ))
             }
         });
         let enrolled = joined.buffered(UNAUTHENTICATED_REQUESTS_MAX).map(|joined| {
             let (operator, segment) = (operator.clone(), segment.id.to_string());
             async move {
                 let host = joined?;
-                match bmcs {
+                match devices.bmcs {
                     Some(bmcs) => {
-                        bmcs.answer(async |device| enrol(operator, &host.id, segment, Some(device)).await).await?
+                        bmcs.add(&host.id, async |device| enrol(operator, &host, segment, Some(device)).await).await?
                     }
-                    None => enrol(operator, &host.id, segment, None).await?,
+                    None => enrol(operator, &host, segment, None).await?,
                 }
                 bar.inc(1);
                 Ok::<JoinedHost, Failure>(host)
@@ -102,6 +115,11 @@ pub(super) async fn arm(operator: Channel) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Returns the Raft term, which grows with each election.
+pub(super) async fn term(operator: Channel) -> Result<u64, Failure> {
+    Ok(ClusterClient::new(operator).status(pb::ReadRequest { local: true }).await?.into_inner().term)
+}
+
 fn name(number: u32) -> HostId {
     format!("host{:05}", number + 1).parse().expect("letters and digits are a name")
 }
@@ -115,16 +133,16 @@ async fn join_one(mut joining: JoinClient<Channel>, token: &JoinToken, host: &Ho
 
 async fn enrol(
     mut operator: ClusterClient<Channel>,
-    host: &HostId,
+    host: &JoinedHost,
     segment: String,
     device: Option<pb::ClearDevice>,
 ) -> Result<(), Failure> {
     let request = pb::HostEnrolRequest {
         mutation: Some(mutation("")),
-        host: host.to_string(),
+        host: host.id.to_string(),
         segment,
-        ping: None,
-        health: None,
+        // Every loopback address would answer a ping, also that of a silent host.
+        health: Some(format!("tcp://{}", host.endpoint)),
         levels: device.into_iter().map(|device| pb::ClearLevel { devices: vec![device] }).collect(),
         ..Default::default()
     };

@@ -3,6 +3,7 @@
 //! It is this program, and takes orders as lines of JSON until its input ends.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use quorumfence_raft::Peer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
 use tokio::net::unix::pipe;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::runtime::Builder;
@@ -24,12 +26,18 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
 use super::PROFILE;
-use super::connection::{AckLatencies, CONNECTIONS, Connection, Host};
+use super::connection::{AckLatencies, CONNECTIONS, Connection};
+use super::endpoint;
+use super::host::Host;
+use crate::bench::process::usage;
 
-/// Hosts per worker: their connections to three controllers fit below a limit of 16,384 open files.
-pub(super) const HOSTS_MAX: usize = 5000;
+/// Hosts per worker: their sockets fit below a limit of 16,384 open files.
+pub(super) const HOSTS_MAX: usize = 3500;
 
-/// Connections that are opened at once to one controller: a TLS handshake costs more than a hundred heartbeats.
+/// Each host has its connections and its health endpoint.
+pub(super) const SOCKETS_PER_HOST: usize = CONNECTIONS + 1;
+
+/// First connections that are opened at once to one controller: a TLS handshake costs more than a hundred heartbeats.
 const DIALS_MAX: usize = 16;
 
 /// A host that has joined. Its key opens nothing but the controllers of this measurement.
@@ -40,13 +48,14 @@ pub(super) struct JoinedHost {
     key: String,
     authority: String,
     instances: u32,
+    pub(super) endpoint: SocketAddr,
 }
 
 impl JoinedHost {
-    pub(super) fn new(id: HostId, identity: &Identity, instances: u32) -> Self {
+    pub(super) fn new(id: HostId, identity: &Identity, instances: u32, endpoint: SocketAddr) -> Self {
         let key = String::from_utf8_lossy(identity.key_pem().expose()).into_owned();
         let (certificate, authority) = (identity.certificate_pem().into(), identity.authority_pem().into());
-        Self { id, certificate, key, authority, instances }
+        Self { id, certificate, key, authority, instances, endpoint }
     }
 }
 
@@ -72,7 +81,7 @@ type Ages = BTreeMap<HostId, Vec<Duration>>;
 pub(super) struct Worker {
     orders: ChildStdin,
     replies: BufReader<ChildStdout>,
-    _process: Child,
+    process: Child,
 }
 
 impl Worker {
@@ -88,9 +97,14 @@ impl Worker {
         command.env("MIMALLOC_ALLOW_THP", "1");
         let mut process = command.spawn().map_err(failed)?;
         let (orders, replies) = process.stdin.take().zip(process.stdout.take()).expect("both are pipes");
-        let mut worker = Self { orders, replies: BufReader::new(replies), _process: process };
+        let mut worker = Self { orders, replies: BufReader::new(replies), process };
         worker.order::<()>(&Order::Attend { controllers, hosts }).await?;
         Ok(worker)
+    }
+
+    /// Returns the processor time that it has used.
+    pub(super) fn cpu(&self) -> Duration {
+        self.process.id().and_then(usage).map(|usage| usage.cpu).unwrap_or_default()
     }
 
     /// Forgets how long the answers took so far.
@@ -152,7 +166,9 @@ async fn serve() -> Result<(), Failure> {
     let mut agents = Agents::default();
     while let Some(order) = read(&mut orders).await? {
         match order {
-            Order::Attend { controllers, hosts } => write(&mut replies, &agents.connect(&controllers, hosts)?).await?,
+            Order::Attend { controllers, hosts } => {
+                write(&mut replies, &agents.connect(&controllers, hosts).await?).await?
+            }
             Order::ForgetAnswers => {
                 agents.answers.values().for_each(|answers| drop(answers.take()));
                 agents.forgot = Some(Instant::now());
@@ -188,13 +204,19 @@ struct Agents {
 }
 
 impl Agents {
-    fn connect(&mut self, controllers: &BTreeMap<ControllerId, String>, hosts: Vec<JoinedHost>) -> Result<(), Failure> {
+    async fn connect(
+        &mut self,
+        controllers: &BTreeMap<ControllerId, String>,
+        hosts: Vec<JoinedHost>,
+    ) -> Result<(), Failure> {
         let dials: BTreeMap<_, _> = controllers.keys().map(|id| (id, Arc::new(Semaphore::new(DIALS_MAX)))).collect();
         let count = u32::try_from(hosts.len()).expect("the hosts were counted in 32 bits");
         let interval: Duration = PROFILE.settings().heartbeat_interval.into();
-        for (number, JoinedHost { id, certificate, key, authority, instances }) in (0..).zip(hosts) {
+        for (number, JoinedHost { id, certificate, key, authority, instances, endpoint }) in (0..).zip(hosts) {
             let identity = Identity::from_pem(&certificate, Secret::new(key), &authority).map_err(failed)?;
             let host = Arc::new(Host::new(id.clone(), identity, instances));
+            let listener = TcpListener::bind(endpoint).await.map_err(failed)?;
+            self.connections.spawn(endpoint::serve(listener, Arc::clone(&host)));
             for (index, (controller, address)) in (0..CONNECTIONS).zip(controllers) {
                 let connection = Connection {
                     host: Arc::clone(&host),
@@ -204,6 +226,7 @@ impl Agents {
                     interval,
                     // Spread over the interval, as the heartbeats of real hosts are.
                     offset: interval * number / count,
+                    custody: None,
                 };
                 self.connections.spawn(connection.run(Arc::clone(&dials[controller])));
             }

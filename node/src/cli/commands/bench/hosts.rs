@@ -7,6 +7,7 @@ use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, duration, output};
 use quorumfence_node_demo::bench::hosts::{ControllerLoad, DetectionDelay, Fencing, Fleet, Size};
 use serde::Serialize;
+use tokio::time::Instant;
 
 use super::{millis, progress};
 use crate::cli::Globals;
@@ -29,7 +30,7 @@ pub struct Args {
     /// How many hosts fall silent at once, as a number or a share; one measurement for each.
     #[arg(long, value_name = "COUNT|PERCENT%", value_delimiter = ',', default_value = "1,10%,30%")]
     lose: Vec<Share>,
-    /// Give each host a BMC that does not answer, arm the cluster, and report how many fences the safety limits allow.
+    /// Give each host a BMC that falls silent with it, arm the cluster, and report how many fences the safety limits allow.
     /// Then measure the controllers again. Needs OpenIPMI's simulator.
     #[arg(long)]
     armed: bool,
@@ -72,7 +73,13 @@ impl Share {
 struct HostsResult {
     hosts: u32,
     instances: u32,
+    /// From the start of the controllers until every host was admitted.
+    up_after_us: u128,
     controllers: Vec<Controller>,
+    /// What the simulated agents took meanwhile.
+    agent_cores: f64,
+    /// Elections after the first.
+    elections: u64,
     /// From the end of the pause until every agent had an answer from each controller.
     back_after_us: Option<u128>,
     silenced: Vec<Silenced>,
@@ -132,8 +139,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let size = Size { hosts: args.hosts, instances: args.instances.unwrap_or(2 * args.hosts) };
     let program = std::env::current_exe().map_err(|error| Failure::of(Exit::Failed, &error))?;
     let fencing = if args.armed { Fencing::Armed } else { Fencing::Disarmed };
+    let began = Instant::now();
     let mut fleet = Fleet::start(&program, size, fencing, |step| progress(step, size.hosts.into())).await?;
+    let up_after = began.elapsed();
     let borne = fleet.measure_load(args.lasts).await?;
+    let agent_cores = fleet.agent_cores();
     let back_after = match args.pause {
         Some(lasts) => Some(fleet.pause(lasts, &progress("hosts are answered", size.hosts.into())).await?),
         None => None,
@@ -147,7 +157,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let measured = HostsResult {
         hosts: size.hosts,
         instances: size.instances,
+        up_after_us: up_after.as_micros(),
         controllers: borne.iter().map(Into::into).collect(),
+        agent_cores,
+        elections: fleet.term().await?.saturating_sub(1),
         back_after_us: back_after.map(|time| time.as_micros()),
         silenced: missed.iter().map(Into::into).collect(),
         armed,
@@ -225,7 +238,8 @@ fn text(measured: &HostsResult) -> String {
         .map(|row| vec![row.hosts.to_string(), late(row.late_p50_us), late(row.late_p99_us), late(row.late_max_us)]);
     let silenced =
         output::table(&["SILENT HOSTS", "LOST LATE BY P50", "P99", "MOST"], silenced.collect(), "no host was silenced");
-    let HostsResult { hosts, instances, wrongly_lost, held_up, .. } = measured;
+    let HostsResult { hosts, instances, wrongly_lost, held_up, agent_cores, elections, .. } = measured;
+    let up_after = millis(measured.up_after_us);
     let back = |micros| format!("all agents were answered again {} after the pause\n\n", millis(micros));
     let back = measured.back_after_us.map(back).unwrap_or_default();
     let why = match held_up {
@@ -233,7 +247,9 @@ fn text(measured: &HostsResult) -> String {
         _ => format!("; this machine is too busy, and delayed the heartbeats of {held_up} of them"),
     };
     format!(
-        "{hosts} hosts with {instances} instances\n\n{controllers}\n{back}{silenced}\n{armed}{wrongly_lost} hosts were wrongly declared lost{why}\n"
+        "{hosts} hosts with {instances} instances were up after {up_after}\n\n{controllers}\n\
+         the simulated agents took {agent_cores:.2} cores\n\n{back}{silenced}\n{armed}{elections} elections followed the first\n\
+         {wrongly_lost} hosts were wrongly declared lost{why}\n"
     )
 }
 
