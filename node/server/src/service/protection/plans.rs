@@ -17,8 +17,8 @@ use crate::service::Node;
 /// Plans that take no longer are made at once.
 const QUICK: Duration = Duration::from_millis(100);
 
-/// The background looks for changes this often, and works for at most a tenth of the time. A change of the policy
-/// voids the plans, so it ends that pause.
+/// The background looks for changes this often, and works for at most a tenth of the time. A change that
+/// voids the plans ends that pause.
 const INTERVAL: Duration = Duration::from_millis(200);
 const DUTY: u32 = 10;
 

@@ -26,6 +26,10 @@ const NFS_LOCK_TIME: Millis = Millis(90_000);
 /// Steps that the searches of one segment may take, which is some seconds, beside one pass for each loss.
 const SEARCH_STEPS: u64 = 500_000_000;
 
+/// Up to so many guests that need a place already are planned anew together with those of each loss. When a rack has
+/// failed, that would take minutes.
+const DUE_GUESTS_MAX: usize = 100;
+
 /// The plan of each protected guest that runs.
 #[derive(Debug, Clone, Default)]
 pub struct LossPlans {
@@ -37,6 +41,8 @@ pub struct LossPlans {
     as_of: LogIndex,
     segments: BTreeMap<SegmentId, Segment>,
     rules: Vec<PlacementRule>,
+    /// The hosts on which they have put a guest.
+    targets: BTreeSet<HostId>,
 }
 
 #[derive(Debug, Clone)]
@@ -56,9 +62,13 @@ impl LossPlans {
         self.questions.get(host).unwrap_or(&NONE)
     }
 
-    /// Returns whether a segment or a rule has changed since they were made.
+    /// Returns whether a segment or a rule has changed since they were made, or a target takes no guests any more.
     pub fn are_outdated(&self, state: &State) -> bool {
-        state.segments().any(|segment| !self.hold_for(state, segment))
+        if self.as_of == state.last_entry() {
+            return false;
+        }
+        let is_gone = |id| state.host(id).is_none_or(|target| unavailable(target).is_some());
+        state.segments().any(|segment| !self.hold_for(state, segment)) || self.targets.iter().any(is_gone)
     }
 
     pub(super) fn hold_for(&self, state: &State, segment: &Segment) -> bool {
@@ -160,27 +170,38 @@ fn plan_segment(state: &State, planner: &Planner<'_>, together: Option<&BTreeSet
         }
         by_host.entry(host).or_default().push(index);
     }
+    let mut start = planner.layout.clone();
+    let plans_due_first = together.is_none() && due.len() > DUE_GUESTS_MAX;
+    if plans_due_first {
+        start.lift(&due);
+        planner.plan(&mut start, &due, Goal::Best);
+        by_host.values_mut().for_each(|guests| guests.retain(|guest| due.binary_search(guest).is_err()));
+        by_host.retain(|_, guests| !guests.is_empty());
+        record(state, planner, &start, std::mem::take(&mut due), plans);
+    }
     let losses = match together {
         Some(lost) => vec![Vec::from_iter(lost.iter().filter_map(|host| planner.index_of(host)))],
         None => by_host.keys().map(|host| vec![*host]).collect(),
     };
     let steps_max = SEARCH_STEPS + 4 * (planner.hosts.len() as u64) * (planner.guests.len() as u64);
-    let mut layout = planner.layout.clone();
+    let mut layout = start.clone();
     for lost in losses {
         if planner.steps() > steps_max {
             plans.is_cut_short = true;
             return;
         }
         let own = Vec::from_iter(lost.iter().filter_map(|host| by_host.get(host)).flatten().copied());
-        let all = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(&due).copied()));
         // One layout serves all losses: each takes its hosts away, plans, and puts everything back.
         let displaced = layout.lose(&lost);
+        // If the due guests have their places, only those that were to start on the lost host need another.
+        let competing = if plans_due_first { &displaced } else { &due };
+        let all = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(competing).copied()));
         layout.lift(&all);
         planner.plan(&mut layout, &all, Goal::Best);
         record(state, planner, &layout, own, plans);
-        layout.restore(&planner.layout, &lost, &[all, displaced].concat());
+        layout.restore(&start, &lost, &[all, displaced].concat());
     }
-    assert!(layout == planner.layout, "a plan changes only the places of its guests, and the hosts that take them");
+    assert!(layout == start, "a plan changes only the places of its guests, and the hosts that take them");
 }
 
 /// Records what a plan means for these guests.
@@ -199,6 +220,7 @@ fn record(state: &State, planner: &Planner<'_>, layout: &Layout, mut guests: Vec
                 let earlier = starts.entry(&target.id).or_default();
                 let time = START_TIME.times(1 + *earlier / starts_max) + waits.of(guest.id) + lock_time(guest);
                 *earlier += 1;
+                plans.targets.insert(target.id.clone());
                 check_storage(state, planner.segment, guest, target)
                     .and(questions::check_answer(guest, target))
                     .map(|()| time)

@@ -12,8 +12,8 @@ use crate::protection::{
 };
 use crate::state::tests_rig::{boot, host, instance};
 use crate::{
-    Added, Change, ClusterTime, ControllerId, HostId, InstanceState, Millis, PlanningPatch, Platform, PolicyChange,
-    Segment, SegmentPatch, Settings, Uncertainty, Verdict, WallMillis,
+    Added, Change, ClusterTime, ControllerId, Destination, HostId, InstanceState, Millis, PlanningPatch, Platform,
+    PolicyChange, Segment, SegmentPatch, Settings, Uncertainty, Verdict, WallMillis,
 };
 
 const RECOVERED: [&str; 3] = ["ok", "ok", "no_outlets"];
@@ -201,7 +201,9 @@ fn an_old_plan_promises_nothing_once_its_target_or_its_segment_has_changed() {
         let target = site.assessment().guests[&instance(FIRST)].target.clone().unwrap();
         site.fleet.rig.ok(change(target));
         let assessment = assess(&site.fleet.rig.state, &site.seen, &plans);
-        word(assessment.guests[&instance(FIRST)].forecast.overall()) == "ok"
+        let is_promised = word(assessment.guests[&instance(FIRST)].forecast.overall()) == "ok";
+        assert_eq!(plans.are_outdated(&site.fleet.rig.state), !is_promised);
+        is_promised
     };
     assert!(is_promised_after(&|_| Change::SettingsSet { settings: Settings::default() }));
     assert!(!is_promised_after(&|host| Change::HostMaintenance { host, reason: Some("repair".into()) }));
@@ -209,6 +211,23 @@ fn an_old_plan_promises_nothing_once_its_target_or_its_segment_has_changed() {
     let patch = SegmentPatch { planning, ..SegmentPatch::default() };
     let other_policy = Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch });
     assert!(!is_promised_after(&|_| other_policy.clone()));
+}
+
+#[test]
+fn the_many_guests_of_a_lost_host_take_their_room_before_the_next_loss() {
+    // host1 has 120 guests of 8 MiB and is lost. host2 has one of 64 MiB, and little room.
+    let has_place_if_host3_has = |memory| {
+        let guests = [vec![vm(2, 64)], vec![vm(1, 8); 120]].concat();
+        let mut site = Site::new();
+        site.fleet = Fleet::new(vec![machine(2000), machine(200), machine(memory)], guests);
+        site.fleet.rig.lose(1);
+        let plans = plan_losses(&site.fleet.rig.state, &Default::default());
+        let destination = |guest| &plans.of(site.fleet.row(guest)).unwrap().destination;
+        assert!(matches!(destination(FIRST + 120), Destination::Host { .. }));
+        matches!(destination(FIRST), Destination::Host { .. })
+    };
+    assert!(has_place_if_host3_has(2000));
+    assert!(!has_place_if_host3_has(960));
 }
 
 #[test]
