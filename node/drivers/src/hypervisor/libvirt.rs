@@ -291,7 +291,7 @@ impl Hypervisor for Libvirt {
                     .iter_mut()
                     .for_each(|domain| domain.details.start_deferred = files.is_deferred(domain.instance));
             }
-            let steady = stalls::steady(session.connect(), &domains);
+            let steady = stalls::steady(session.connect(), &domains)?;
             Ok((domains, host, steady))
         };
         let mut listed = self.call(Call::Read, deadline, deadline, list).await;

@@ -373,8 +373,13 @@ mod tests {
     fn a_process_may_respond_to_a_probe_that_could_not_be_sent() {
         let responded = |outcome| {
             let mut view = View::default();
-            let (channel, asked, deadline) = (Channel::Response(0), Millis(7), RESPONSE_DEADLINE.into());
-            let request = ProbeRequest { host: host("a"), channel, address: String::new(), asked, deadline };
+            let request = ProbeRequest {
+                host: host("a"),
+                channel: Channel::Response(0),
+                address: String::new(),
+                asked: Millis(7),
+                deadline: RESPONSE_DEADLINE.into(),
+            };
             ProbeResult { request, outcome }.record(&mut view);
             view.hosts.get(&host("a"))?.responded
         };

@@ -170,7 +170,8 @@ fn host_view() -> HostView {
 }
 
 fn instance(host: &HostId, number: u32, view: &HostView) -> InstanceReport {
-    let (id, name) = (InstanceId(request_id().0), format!("{host}-vm{number}"));
+    let id = InstanceId(request_id().0);
+    let name = format!("{host}-vm{number}");
     let definition: Arc<str> = DEFINITION.replace("NAME", &name).replace("UUID", &id.to_string()).into();
     let details = describe(&definition, None, view).expect("the benchmark's definition is valid").details;
     InstanceReport {

@@ -16,7 +16,7 @@ use virt::sys;
 
 use super::events::EventState;
 use super::session::ConnectionManager;
-use super::{lock, state};
+use super::{Failure, lock, state};
 use crate::order::Domain;
 
 /// Time between two probes of a guest.
@@ -184,19 +184,19 @@ impl Probe {
 }
 
 /// Returns the guests that [`StallDetector::mark`] looks at. The others are paused on purpose, or by a known fault.
-pub(super) fn steady(connect: &Connect, domains: &[Domain]) -> BTreeMap<InstanceId, bool> {
-    let listed = |flags| connect.list_all_domains(flags).unwrap_or_default();
-    let id = |guest: &virt::domain::Domain| Some(InstanceId(guest.uuid().ok()?.into_bytes()));
+pub(super) fn steady(connect: &Connect, domains: &[Domain]) -> Result<BTreeMap<InstanceId, bool>, Failure> {
     // One call lists all that run. Only the few paused guests need a call each.
     let mut found = BTreeMap::new();
-    for guest in listed(sys::VIR_CONNECT_LIST_DOMAINS_RUNNING) {
-        found.extend(id(&guest).zip(Some(false)));
+    for guest in connect.list_all_domains(sys::VIR_CONNECT_LIST_DOMAINS_RUNNING)? {
+        found.insert(InstanceId(guest.uuid()?.into_bytes()), false);
     }
-    for guest in listed(sys::VIR_CONNECT_LIST_DOMAINS_PAUSED) {
-        found.extend(id(&guest).zip(is_paused_unexplained(&guest)));
+    for guest in connect.list_all_domains(sys::VIR_CONNECT_LIST_DOMAINS_PAUSED)? {
+        if let Some(is_paused) = is_paused_unexplained(&guest) {
+            found.insert(InstanceId(guest.uuid()?.into_bytes()), is_paused);
+        }
     }
     let running = domains.iter().filter(|domain| domain.ha_enabled && domain.state == InstanceState::Running);
-    running.filter_map(|domain| Some((domain.instance, *found.get(&domain.instance)?))).collect()
+    Ok(running.filter_map(|domain| Some((domain.instance, *found.get(&domain.instance)?))).collect())
 }
 
 /// `None` if the guest is neither running nor paused for no known reason.

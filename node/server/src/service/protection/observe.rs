@@ -24,6 +24,9 @@ use crate::service::{Caller, Error, Node, own_guest};
 const INTERVAL: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
+// One question may fail without the last answer expiring.
+const _: () = assert!(2 * (INTERVAL.as_millis() + ANSWER_TIMEOUT.as_millis()) <= SelfReport::LIFE.0 as u128);
+
 /// How long a request waits for newer answers.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
 
