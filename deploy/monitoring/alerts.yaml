@@ -12,7 +12,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencenoleader
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencenoleader
           summary: The cluster has no leader, so it cannot fence hosts or recover guests.
           action: Start the controllers that are down, or repair the network between them; a majority must reach each other.
 
@@ -22,7 +22,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceonefailurefromloss
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceonefailurefromloss
           summary: One more controller failure will lose the quorum and stop all fencing.
           action: Bring back the controllers that do not answer ('quorumfence member list'), or add and promote another.
 
@@ -32,7 +32,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencecontrollerlags
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecontrollerlags
           summary: "{{ $labels.controller }} is {{ $value }} log entries behind; it cannot replace one that fails."
           action: Check that it is running, and check its disk and network latency.
 
@@ -41,7 +41,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencefenceneedshuman
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencefenceneedshuman
           summary: A dead host cannot be proven off, so its instances stay down.
           action: Find it with 'quorumfence fence status', switch it off by hand, then 'quorumfence host confirm-dead HOST --reason TEXT'.
 
@@ -54,7 +54,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehostlost
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostlost
           summary: "Host {{ $labels.host }} was voted dead, but its fence is blocked."
           action: "'quorumfence explain host {{ $labels.host }}' says why, and what to do."
 
@@ -63,7 +63,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencefencedhostalive
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencefencedhostalive
           summary: "Host {{ $labels.host }} was declared fenced but is running; its guests may be running twice."
           action: "Power it off now, then check the disks of its guests. See 'quorumfence explain host {{ $labels.host }}'."
 
@@ -76,7 +76,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehostsilent
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostsilent
           summary: "Host {{ $labels.host }} is silent or off, and the cluster will not recover its guests by itself."
           action: "'quorumfence explain host {{ $labels.host }}' says why, and what to do."
 
@@ -86,7 +86,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehostdegraded
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostdegraded
           summary: "Host {{ $labels.host }} is running but its agent does not report; its guests may be hung."
           action: "Restart its agent. If the host hangs, run 'quorumfence host fence {{ $labels.host }} --reason TEXT'."
 
@@ -96,7 +96,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehosthypervisordown
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehosthypervisordown
           summary: "The hypervisor of host {{ $labels.host }} does not answer, so no guest is recovered there."
           action: "Run 'virsh list' there, and restart libvirtd if that fails."
 
@@ -106,7 +106,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceagentcrashing
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceagentcrashing
           summary: "The agent of host {{ $labels.host }} keeps crashing, so no guest is recovered there."
           action: "Read 'journalctl --unit quorumfence-agent' there."
 
@@ -116,7 +116,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehostservicefailed
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostservicefailed
           summary: "A service of host {{ $labels.host }} has failed and stays down, so the host takes no guests."
           action: "Run 'systemctl --failed' there, and repair and start the unit."
 
@@ -126,7 +126,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehoststoragelost
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehoststoragelost
           summary: "Host {{ $labels.host }} cannot use its shared storage; its guests may be stalled."
           action: "Run 'quorumfence doctor' for the store and the cause, and repair the storage."
 
@@ -136,7 +136,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencemonitorerror
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencemonitorerror
           summary: "A monitor of host {{ $labels.host }} does not work as configured."
           action: "Run 'quorumfence doctor', and correct what it names."
 
@@ -146,7 +146,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehoststaysfenced
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehoststaysfenced
           summary: "Host {{ $labels.host }} was fenced and has not rejoined."
           action: "Repair it and run 'quorumfence host power on {{ $labels.host }}', or put it in maintenance."
 
@@ -155,7 +155,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehostquarantined
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostquarantined
           summary: "Host {{ $labels.host }} was lost three times in an hour, and gets guests only as a last resort."
           action: "Find the cause, then run 'quorumfence host set {{ $labels.host }} --end-quarantine'."
 
@@ -167,7 +167,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehostwithoutfencingdevice
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostwithoutfencingdevice
           summary: "Host {{ $labels.host }} has no fencing device; if it dies, its guests wait for a person."
           action: "Run 'quorumfence host enrol {{ $labels.host }} --bmc ADDRESS --user USER --password-file FILE'."
 
@@ -176,7 +176,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencedevicedistrusted
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencedevicedistrusted
           summary: "A fencing device of host {{ $labels.host }} read off while the host was running, so its level is not used."
           action: "'quorumfence host device list {{ $labels.host }}' names it. Correct it, then run 'quorumfence host device set {{ $labels.host }} DEVICE --trust'."
 
@@ -186,7 +186,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencelevelunconfirmed
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencelevelunconfirmed
           summary: "A fencing level of host {{ $labels.host }} names no machine, and is neither drilled nor vouched for."
           action: "Drain the host, then run 'quorumfence fence drill {{ $labels.host }}'."
 
@@ -196,7 +196,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceprobesnotsent
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceprobesnotsent
           summary: "{{ $labels.instance }} cannot send probes to {{ $value }} host(s), so it never counts them as silent."
           action: "'quorumfence doctor' names the hosts and the cause."
 
@@ -206,7 +206,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencefencepaused
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencefencepaused
           summary: "{{ $value }} fence(s) are paused, and have not been withdrawn."
           action: "'quorumfence fence status' says why."
 
@@ -216,7 +216,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencesegmentoff
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencesegmentoff
           summary: "HA has been switched off for segment {{ $labels.segment }} for four hours."
           action: "If the work is over, run 'quorumfence segment set {{ $labels.segment }} --ha on'."
 
@@ -226,7 +226,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencesegmentatminimumhealthy
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencesegmentatminimumhealthy
           summary: "Segment {{ $labels.segment }} is at its minimum healthy share; its next dead host is not recovered."
           action: "Bring a host back, or run 'quorumfence segment set {{ $labels.segment }} --minimum-healthy PERCENT'."
 
@@ -236,7 +236,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencebootidunknown
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencebootidunknown
           summary: "{{ $labels.instance }} cannot read its boot id, and may vote to power off the host that it runs on."
           action: "Let it read /proc/sys/kernel/random/boot_id (remove ProcSubset=pid from its unit), then restart it."
 
@@ -246,7 +246,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencebmcunreachable
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencebmcunreachable
           summary: "No controller reaches the fencing devices of host {{ $labels.host }}; if it died now, it could not be fenced."
           action: "Run 'quorumfence fence test {{ $labels.host }}', and repair the BMC or its network."
 
@@ -256,7 +256,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencedisarmed
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencedisarmed
           summary: The cluster has been disarmed for four hours; dead hosts are not fenced.
           action: "'quorumfence status' shows the reason. If the work is over, run 'quorumfence arm --reason TEXT'."
 
@@ -265,7 +265,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencestormbrakeclosed
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencestormbrakeclosed
           summary: The storm limit has tripped after too many fences; automatic power-offs are suspended.
           action: Look for the common cause first (power, network, a bad change), then 'quorumfence arm --reason TEXT'.
 
@@ -275,7 +275,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceinstancesparked
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceinstancesparked
           summary: "{{ $value }} instance(s) of dead hosts are down because no host can take them."
           action: See why with 'quorumfence instance list'; make room in their segment, or bring a host back.
 
@@ -285,7 +285,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceguestrunstwice
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceguestrunstwice
           summary: "{{ $value }} guest(s) are running on two hosts."
           action: "'quorumfence status' names them. Stop the copy on the host that does not own the guest, and check its disks."
 
@@ -295,7 +295,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceguestdown
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceguestdown
           summary: "{{ $value }} protected guest(s) should be running and are down."
           action: "'quorumfence status' says why; 'quorumfence instance start GUEST' tries again."
 
@@ -305,7 +305,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceguestatrisk
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceguestatrisk
           summary: "{{ $value }} guest(s) are {{ $labels.problem }}, and may stay down if their host dies."
           action: "'quorumfence doctor' names them and says what to change."
 
@@ -314,7 +314,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceonlycopystopped
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceonlycopystopped
           summary: "A copy of a guest was stopped while no other copy was running."
           action: "Find it with 'quorumfence event list', and check that its host has the start guard."
 
@@ -323,7 +323,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencegueststateleftbehind
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencegueststateleftbehind
           summary: "A guest was recovered without state that only its former host has."
           action: "'quorumfence event list' names it. It may ask for a recovery key, or have lost its boot entries."
 
@@ -333,7 +333,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencestartguardmissing
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencestartguardmissing
           summary: "{{ $value }} host(s) could start a guest that is running elsewhere."
           action: "'quorumfence doctor' names them. Install the start guard there and reload libvirtd."
 
@@ -343,7 +343,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencecloudunusable
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecloudunusable
           summary: "{{ $labels.instance }} could not have Nova's servers evacuated."
           action: "'quorumfence doctor' says why. Repair OpenStack, or the controller's credential."
 
@@ -353,7 +353,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehypervisorsilent
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehypervisorsilent
           summary: "The hypervisor at {{ $labels.instance }} does not answer, so nothing can be started there."
           action: Check libvirtd and the agent log on that host.
 
@@ -363,7 +363,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencecertexpiry
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecertexpiry
           summary: "The certificate of {{ $labels.instance }} was not renewed and expires soon; the node will then be unable to connect."
           action: Its log says why. A node renews by itself with a month left, at any controller that reaches a quorum.
 
@@ -373,7 +373,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceleaderchangesoften
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceleaderchangesoften
           summary: "The leader changes often, and each change restarts the wait for a silent host."
           action: "Check the controllers for restarts, and for slow disks and networks; raft_profile 'fast' needs quick ones."
 
@@ -383,7 +383,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencecontrollerbehind
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecontrollerbehind
           summary: "{{ $labels.instance }} is overloaded and cannot tell which hosts are dead; a fence may be minutes late."
           action: Give it more processor time, or find out why agents lose their connections; its log has the numbers.
 
@@ -393,7 +393,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencerecoveryslow
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencerecoveryslow
           summary: "Instances of dead hosts have been in recovery for ten minutes; {{ $value }} are still down."
           action: "Find the host with 'quorumfence fence status'; 'quorumfence explain host HOST' says what they wait for."
 
@@ -403,7 +403,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceinstancesstay
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceinstancesstay
           summary: "Nova does not move {{ $value }} instance(s) of dead hosts."
           action: "'quorumfence event list' says why each stays; make room, move it by hand, or bring its host back."
 
@@ -413,7 +413,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceunprotectedvms
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceunprotectedvms
           summary: "{{ $value }} protected instance(s) would stay down if their host died: {{ $labels.reason }}."
           action: "'quorumfence finding list -o wide' says what to do."
 
@@ -423,7 +423,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencecapacitynplus1lost
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecapacitynplus1lost
           summary: "Segment {{ $labels.segment }} has a host whose instances would not all find room elsewhere."
           action: "Add a host or bring one back, or remove the protection of low-priority instances."
 
@@ -435,7 +435,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencecapacitybelowwanted
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecapacitybelowwanted
           summary: "Segment {{ $labels.segment }} can lose only {{ $value }} host(s), which is fewer than it should."
           action: "Add a host or bring one back; 'quorumfence doctor' names the loss that is too much."
 
@@ -445,7 +445,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencehardrulebroken
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehardrulebroken
           summary: "Running guests break {{ $value }} hard placement rule(s)."
           action: "See 'quorumfence rule list', and move a guest with 'quorumfence instance move GUEST'."
 
@@ -465,7 +465,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfenceassessmentstale
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceassessmentstale
           summary: "The assessment of {{ $labels.instance }} is old, so its findings may be too."
           action: "Read that controller's log."
 
@@ -475,6 +475,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook: /usr/share/doc/quorumfence/deploy/docs/runbooks.md#quorumfencenotificationsfail
+          runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencenotificationsfail
           summary: "Notifications do not reach the target {{ $labels.target }}."
           action: "'quorumfence notify list' says why. They are kept, and sent once it works."

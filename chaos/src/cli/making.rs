@@ -25,7 +25,7 @@ pub(crate) struct Making {
     /// Gives the fleet random defects, reads the forecast, fails a host and compares. Also for --world hosts.
     #[arg(long, conflicts_with_all = ["defined", "monitors", "around", "seconds"])]
     pub(crate) forecast: bool,
-    /// Switches on Ceph fencing, self-fencing or the BMC heartbeat, and adds dark and hung hosts. Simulator only.
+    /// Switches on Ceph fencing, self-fencing or the BMC timer, and adds dark and hung hosts. Simulator only.
     #[arg(long, conflicts_with_all = ["nova", "defined", "forecast", "around"])]
     pub(crate) fallbacks: bool,
     /// Switches on the reactions to a lost uplink, lost storage and a frozen host, and adds those. Simulator only.

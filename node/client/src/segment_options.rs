@@ -247,7 +247,7 @@ macro_rules! segment_options {
                 }
                 rest { key "bmcHeartbeat": bool }
                 form {
-                    switch("BMC heartbeat"),
+                    switch("BMC timer"),
                     "A silent host that has also stopped restarting its BMC's timer is fenced within seconds."
                 }
                 view { bmc_heartbeat: bool, |policy| unless_off(policy.fencing.bmc_heartbeat) }

@@ -29,7 +29,7 @@ fn alerts_ask_for_nothing_that_is_not_told() {
 
 #[test]
 fn every_metric_and_every_key_can_be_looked_up() {
-    let page = [include_str!("../../../deploy/docs/monitoring.md"), include_str!("../../../deploy/docs/settings.md")];
+    let page = [include_str!("../../../deploy/docs/operations/monitoring.md"), include_str!("../../../deploy/docs/setup/settings.md")];
     let page = page.concat();
     let metrics = CONTROLLER.iter().chain(&AGENT).map(|name| name.trim_start_matches("quorumfence_"));
     let names = metrics.chain(Controller::KEYS.iter().chain(Agent::KEYS).copied());
@@ -43,9 +43,9 @@ fn every_alert_has_its_runbook_and_every_runbook_its_alert() {
     let alerts: BTreeSet<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     // The runbook of this one is that of its finding.
     let alerts = &alerts - &BTreeSet::from(["QuorumfenceNeedsPerson"]);
-    let page = include_str!("../../../deploy/docs/runbooks.md");
+    let page = include_str!("../../../deploy/docs/findings.md");
     assert_eq!(alerts, page.lines().filter_map(|line| line.strip_prefix("### ")).collect());
-    assert!(alerts.iter().all(|name| rules.contains(&format!("/runbooks.md#{}\n", name.to_lowercase()))));
+    assert!(alerts.iter().all(|name| rules.contains(&format!("/findings.md#{}\n", name.to_lowercase()))));
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn opt_in(machine: &mut Machine) {
     machine.must("quorumfence segment set default --watchdog-fencing /srv/mailboxes --yes");
 }
 
-/// Follows the setup in deploy/docs/dark-hosts.md.
+/// Follows the setup in deploy/docs/fencing/dark-hosts.md.
 #[test]
 #[ignore = "needs root, systemd and the packaging tools"]
 fn the_feeder_starts_with_the_agent_names_each_missing_step_and_follows_an_upgrade() {

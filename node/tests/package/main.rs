@@ -229,11 +229,11 @@ fn a_package_is_installed_started_upgraded_removed_and_purged() {
     assert!(depends.contains("libvirt0 (>= "), "{depends}");
     let files = machine.must("dpkg --listfiles quorumfence");
     assert!(files.contains("/man1/quorumfence-host-confirm-dead.1.gz\n"), "{files}");
-    for page in ["README.md", "deploy/docs/safety.md", "deploy/docs/tasks/remove-a-host.md"] {
+    for page in ["README.md", "deploy/docs/safety.md", "deploy/docs/guide.md"] {
         assert!(files.contains(&format!("/usr/share/doc/quorumfence/{page}\n")), "{files}");
     }
 
-    // As in deploy/docs/first-cluster.md: the directory is made by root, and the service's own user runs in it.
+    // As in deploy/docs/setup/single-steps.md: the directory is made by root, and the service's own user runs in it.
     machine.must("quorumfence cluster init --name lab --advertise 127.0.0.1:7420");
     machine.must("echo 'log_kept = 77' >/etc/quorumfence/controller.d/10-log.toml");
     machine.must(&format!("systemctl enable --now {controller}"));

@@ -12,7 +12,7 @@ jsonschema.Draft202012Validator.check_schema(schema)
 validator = jsonschema.Draft202012Validator(schema)
 
 imported = [path.read_text().split("---\n")[0] for path in Path("site/fixtures").glob("*.expect")]
-shown = [Path(page).read_text().split("```yaml\n")[1].split("```")[0] for page in ("../README.md", "../deploy/docs/site-file.md")]
+shown = [Path(page).read_text().split("```yaml\n")[1].split("```")[0] for page in ("../README.md", "../deploy/docs/setup/site-file.md")]
 assert len(imported) == 5
 for text in imported + shown:
     validator.validate(yaml.safe_load(text))

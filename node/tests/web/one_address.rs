@@ -17,7 +17,7 @@ const CLIENT_SECRET: &str = "a secret with spaces, + and %";
 
 /// Returns the manual's configuration with this test's addresses, and without TLS.
 fn haproxy_configuration(site: &Site, address: &str) -> String {
-    let manual = std::fs::read_to_string("../deploy/docs/console-proxy.md").expect("the manual");
+    let manual = std::fs::read_to_string("../deploy/docs/operations/console-proxy.md").expect("the manual");
     let block = manual.split("```haproxy\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a block");
     let plain = block.lines().map(|line| format!("{}\n", line.split(" ssl ").next().unwrap_or(line)));
     let mut text = String::from_iter(plain).replace("bind :443", &format!("bind {address}"));

@@ -1,4 +1,4 @@
-//! Samples of Ceph fencing, self-fencing and the BMC heartbeat.
+//! Samples of Ceph fencing, self-fencing and the BMC timer.
 
 use std::sync::Arc;
 

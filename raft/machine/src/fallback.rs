@@ -1,7 +1,7 @@
 //! Fallbacks: the two proofs for a host whose power cannot be switched, by Ceph's blocklist and by its own watchdog.
 //!
 //! A segment opts in to each. They begin once every fencing level has failed, and those levels keep trying beside them
-//! (`deploy/docs/dark-hosts.md`).
+//! (`deploy/docs/fencing/dark-hosts.md`).
 
 mod blocklist;
 mod clients;

@@ -1,6 +1,6 @@
 //! Host lifecycle from cluster version 4 on: planned stops, operators' orders, power jobs and quarantine.
 //!
-//! `deploy/docs/hosts.md` has the state diagram.
+//! `deploy/docs/fencing/hosts.md` has the state diagram.
 
 mod text;
 

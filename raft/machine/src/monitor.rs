@@ -1,6 +1,6 @@
 //! Monitors of a host's agent: the faults that they report, and what the cluster tracks about them.
 //!
-//! Reports carry the present faults, not events, so a lost or repeated report changes nothing (`deploy/docs/monitors.md`).
+//! Reports carry the present faults, not events, so a lost or repeated report changes nothing (`deploy/docs/guests/monitors.md`).
 
 mod guest_watch;
 mod peer_watch;

@@ -208,7 +208,7 @@ impl ReactionOptions {
             return Some(("recoverFrom", "a segment of Nova can only recover from 'frozen'".into()));
         }
         if self.covers(PartialFailure::Frozen) && !has_bmc_heartbeat {
-            let why = "only the BMC heartbeat tells a frozen host from a crashed agent; set --bmc-heartbeat on, or take \
+            let why = "only the BMC timer tells a frozen host from a crashed agent; set --bmc-heartbeat on, or take \
                        'frozen' out of --recover-from";
             return Some(("recoverFrom", why.into()));
         }

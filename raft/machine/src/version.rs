@@ -33,7 +33,7 @@
 //! | 5 | placement: vCPUs and huge pages, labels, rules, start orders, drains and restores that the leader drives |
 //! | 5 | accepted and announced findings; recovery drills; progress of notifications by recipient; heartbeat targets |
 //! | 5 | fencing: a level that names no machine needs a drill or an operator's word; passwords are tried again; power-on after outlets |
-//! | 5 | Ceph fencing, watchdog self-fencing and the BMC heartbeat |
+//! | 5 | Ceph fencing, watchdog self-fencing and the BMC timer |
 //! | 5 | a read-only fence passes to a voter that has read Off; cancelling the drill of a lost host also holds its fence |
 //! | 5 | the ends of console logins; rotation of the cluster key |
 //! | 5 | a segment's timing of guest checks; a guest's limit of restarts can be unset |
@@ -112,7 +112,7 @@ impl Version {
     pub const PASSES_TO_READERS: Self = Self(5);
     /// From this one on a host that is lost when its drill is cancelled is not fenced until it has been up again.
     pub const HOLDS_AFTER_DRILLS: Self = Self(5);
-    /// From this one on a segment can opt in to Ceph fencing, self-fencing and the BMC heartbeat.
+    /// From this one on a segment can opt in to Ceph fencing, self-fencing and the BMC timer.
     pub const HAS_FALLBACKS: Self = Self(5);
     /// From this one on the log has the ends of console logins, so that a login holds at every controller.
     pub const SHARES_LOGINS: Self = Self(5);

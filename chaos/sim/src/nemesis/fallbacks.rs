@@ -1,4 +1,4 @@
-//! Faults that only Ceph fencing, self-fencing or the BMC heartbeat can answer, and faults of those means.
+//! Faults that only Ceph fencing, self-fencing or the BMC timer can answer, and faults of those means.
 
 use quorumfence_machine::Millis;
 

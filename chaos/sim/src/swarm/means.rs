@@ -16,7 +16,7 @@ pub struct Means {
     pub ceph: bool,
     /// Self-fencing with this lease. Every watchdog is drilled before the guests start.
     pub lease: Option<Millis>,
-    /// The BMC heartbeat.
+    /// The BMC timer.
     pub bmc_heartbeat: bool,
     /// The reactions to partial failures, after this wait. The guests then have their disks in Ceph.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,7 +61,7 @@ impl fmt::Display for Means {
         if let Some(wait) = self.recover_after {
             write!(f, "; reactions to partial failures after {wait}")?;
         }
-        if self.bmc_heartbeat { f.write_str("; the BMC heartbeat") } else { Ok(()) }
+        if self.bmc_heartbeat { f.write_str("; the BMC timer") } else { Ok(()) }
     }
 }
 

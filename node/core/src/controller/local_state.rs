@@ -51,7 +51,7 @@ pub struct LocalState {
     /// The last check of each Ceph cluster in which a segment blocklists.
     pub(crate) ceph_checks: BTreeMap<CephAccess, super::ceph_checks::CephCheck>,
     pub(crate) quorum_tests: super::quorum_tests::Results,
-    /// Why the last reading of each host's BMC heartbeat did not count; empty if it did.
+    /// Why the last reading of each host's BMC timer did not count; empty if it did.
     pub(crate) timer_problems: BTreeMap<HostId, String>,
     /// How fast each host's fencing devices are, by name.
     pub(crate) paces: BTreeMap<HostId, BTreeMap<String, Pace>>,

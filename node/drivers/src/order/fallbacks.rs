@@ -1,4 +1,4 @@
-//! Interfaces of Ceph fencing, self-fencing and the BMC heartbeat. Errors are texts for operators.
+//! Interfaces of Ceph fencing, self-fencing and the BMC timer. Errors are texts for operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

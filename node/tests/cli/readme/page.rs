@@ -6,9 +6,9 @@ const DEMO_SECTION: &str = "## Options";
 /// The tested pages, in the order in which their commands run.
 pub(crate) const PAGES: &str = concat!(
     include_str!("../../../../README.md"),
-    include_str!("../../../../deploy/docs/demo.md"),
-    include_str!("../../../../deploy/docs/first-cluster.md"),
-    include_str!("../../../../deploy/docs/backup.md"),
+    include_str!("../../../../deploy/docs/setup/demo.md"),
+    include_str!("../../../../deploy/docs/setup/single-steps.md"),
+    include_str!("../../../../deploy/docs/operations/backup.md"),
 );
 
 /// Returns the commands, in the order of the page: lines of fenced blocks and spans of inline code.

@@ -9,7 +9,7 @@ use crate::package;
 
 /// Returns the first of the page's code blocks that contains this text, without its fences.
 fn block(text: &str) -> String {
-    let page = fs::read_to_string("../deploy/docs/ansible.md").expect("it is there");
+    let page = fs::read_to_string("../deploy/docs/setup/ansible.md").expect("it is there");
     let found = page.split("```").skip(1).step_by(2).find(|block| block.contains(text)).expect("the page shows it");
     found.split_once('\n').expect("the fence has its own line").1.into()
 }

@@ -1,4 +1,4 @@
-//! Guests after the loss of a quorum, by the steps of deploy/docs/backup.md.
+//! Guests after the loss of a quorum, by the steps of deploy/docs/operations/backup.md.
 
 use super::arrival::migrate;
 use crate::site::{Site, has, until};

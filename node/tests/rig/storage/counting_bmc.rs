@@ -39,11 +39,11 @@ impl Drop for CountingBmc {
 }
 
 impl Site {
-    /// Switches the BMC heartbeat on, and waits until that of host2 counts.
+    /// Switches the BMC timer on, and waits until that of host2 counts.
     pub(crate) fn use_bmc_heartbeat(&self) {
         self.run("segment set demo --bmc-heartbeat on");
         let findings = || self.attempt("finding list -o json").1;
-        let unused = "the BMC heartbeat of host host2 does not count";
+        let unused = "the BMC timer of host host2 does not count";
         until(findings, |said| said.contains(unused));
         until_within(FIRST_READINGS, findings, |said| !said.contains(unused));
     }

@@ -1,4 +1,4 @@
-//! Self-fencing and the BMC heartbeat, on a host that is an emulated machine.
+//! Self-fencing and the BMC timer, on a host that is an emulated machine.
 
 use std::thread::sleep;
 use std::time::Duration;

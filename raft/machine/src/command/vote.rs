@@ -54,7 +54,7 @@ pub enum Uncertainty {
     Writing,
     /// The host sends kdump messages.
     Dumping,
-    /// Only the host's kernel answers, and its BMC heartbeat has stopped together with its agent.
+    /// Only the host's kernel answers, and its BMC timer has stopped together with its agent.
     Frozen,
 }
 

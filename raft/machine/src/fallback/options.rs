@@ -1,4 +1,4 @@
-//! The segment values that switch on Ceph fencing, self-fencing and the BMC heartbeat.
+//! The segment values that switch on Ceph fencing, self-fencing and the BMC timer.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -192,7 +192,7 @@ impl fmt::Display for FencingOptions {
         if let Some(directory) = &self.watchdog.0 {
             write!(f, ", self-fencing with mailboxes in {directory} and a lease of {}", self.lease)?;
         }
-        if self.bmc_heartbeat { f.write_str(", BMC heartbeat on") } else { Ok(()) }
+        if self.bmc_heartbeat { f.write_str(", BMC timer on") } else { Ok(()) }
     }
 }
 

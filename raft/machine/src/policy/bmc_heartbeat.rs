@@ -1,4 +1,4 @@
-//! The BMC heartbeat as evidence: a host restarts a timer of its BMC every second, and controllers read how far it has
+//! The BMC timer as evidence: a host restarts a timer of its BMC every second, and controllers read how far it has
 //! run down (rule 25 in deploy/docs/safety.md). It shortens or keeps a wait, and proves nothing.
 //!
 //! | the timer | the host's heartbeats | conclusion |

@@ -1,5 +1,5 @@
 //! The planner: chooses hosts for a set of guests at once. Recoveries, drains, moves, restores, `whatif` and the number
-//! of hosts that may be lost all use it, so they cannot disagree. `deploy/docs/placement.md` describes its choices.
+//! of hosts that may be lost all use it, so they cannot disagree. `deploy/docs/guests/placement.md` describes its choices.
 //!
 //! It is pure, counts in integers, and limits its work in steps and not in time.
 //!

@@ -11,7 +11,7 @@
 //! | The host was silent for the whole wait. | `Unreachable` |
 //!
 //! `PoweredOff` and `Unreachable` are the dead verdicts, and a majority of them makes a host lost. The length of the
-//! wait depends on the evidence (`deploy/docs/hosts.md`).
+//! wait depends on the evidence (`deploy/docs/fencing/hosts.md`).
 //!
 //! Invariant: a controller gives no dead verdict on a host that answers probes or writes storage heartbeats (S10), nor
 //! on the host that the controller itself runs on (rule 27). The one exception is a frozen host after its segment's wait
@@ -271,7 +271,7 @@ impl VerdictInput<'_> {
         self.is_recent(self.observed.dumping, DUMP_FRESH) && self.now - beat.at <= DUMP_MAX
     }
 
-    /// Returns how long the host may be silent. Its BMC heartbeat and its storage heartbeat adjust the `timeout`.
+    /// Returns how long the host may be silent. Its BMC timer and its storage heartbeat adjust the `timeout`.
     fn wait(&self, timeout: Millis) -> Millis {
         let timer = match self.state.fencing_options(self.host) {
             Some(options) if options.bmc_heartbeat => self.observed.timer_verdict(),
@@ -336,7 +336,7 @@ fn has_default_timeout(state: &State, host: &Host) -> bool {
     segment.silence_limit(&settings) == Segment::default().silence_limit(&settings)
 }
 
-/// Returns how long a host may be silent if its BMC heartbeat has stopped too.
+/// Returns how long a host may be silent if its BMC timer has stopped too.
 pub(super) fn wait_for_hung_host(settings: &Settings, timeout: Millis, hears_dumps: bool) -> Millis {
     // A crash kernel does not restart the BMC's timer either, so it gets the time to send its first kdump message.
     if hears_dumps { timeout.min(FIRST_DUMP_MESSAGE) } else { timeout.min(silence_min(settings)) }

@@ -233,7 +233,7 @@ codes! {
         "The host resets some seconds after a panic, so its guests are recovered and the dump is lost.";
     DrillOutdated = "drill_outdated", Host, "hosts have passed only a drill of an earlier release",
         "It still counts, but any reboot passed that drill.";
-    BmcHeartbeatUnused = "bmc_heartbeat_unused", Host, "hosts have a BMC heartbeat that does not count",
+    BmcHeartbeatUnused = "bmc_heartbeat_unused", Host, "hosts have a BMC timer that does not count",
         "If it hangs, it gets the full wait.";
     NoOutlets = "no_outlets", Host, "hosts have no switched outlets",
         "If it goes dark together with its BMC, its guests wait for a person.";

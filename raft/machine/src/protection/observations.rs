@@ -111,7 +111,7 @@ pub struct ControllerObservation {
     pub ceph_checks: BTreeMap<String, String>,
     /// The addresses at which those clusters hear a metadata server.
     pub metadata_servers: BTreeSet<String>,
-    /// The hosts whose BMC heartbeat it has tried to read, each with why that does not count. Empty texts mean success.
+    /// The hosts whose BMC timer it has tried to read, each with why that does not count. Empty texts mean success.
     pub timers: BTreeMap<HostId, String>,
     /// `None` from a controller of release 0.3.0.
     pub quorum_tests: Option<QuorumTests>,

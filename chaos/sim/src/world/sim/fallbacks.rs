@@ -1,4 +1,4 @@
-//! Ceph fencing, self-fencing and the BMC heartbeat in the simulation: feeder processes, and an operator's opt-in.
+//! Ceph fencing, self-fencing and the BMC timer in the simulation: feeder processes, and an operator's opt-in.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

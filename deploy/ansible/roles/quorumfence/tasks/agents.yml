@@ -63,7 +63,7 @@
     daemon_reload: true
   when: quorumfence_unit.changed
 
-- name: Prepare the watchdog and the BMC heartbeat
+- name: Prepare the watchdog and the BMC timer
   ansible.builtin.include_tasks: feeder.yml
 
 - name: Start the agent

@@ -6,7 +6,7 @@
       - ansible_limit is not defined
     fail_msg: >-
       This removes Quorumfence from all machines, so give --extra-vars quorumfence_remove=true and no --limit.
-      For a single host, see deploy/docs/tasks/remove-a-host.md in the manual.
+      For a single host, see deploy/docs/guide.md in the manual.
     quiet: true
 
 - name: Find the cluster

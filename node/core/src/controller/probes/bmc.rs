@@ -51,7 +51,7 @@ pub(crate) struct ProbeRequest {
     /// The accounts that are tried again, with the other way to log in.
     pub(crate) varied: BTreeSet<Account>,
     pub(crate) inspects: bool,
-    /// The host's segment has the BMC heartbeat.
+    /// The host's segment has the BMC timer.
     pub(crate) reads_timer: bool,
     pub(crate) paces: BTreeMap<String, Pace>,
     pub(crate) identity: Option<SystemUuid>,
@@ -236,7 +236,7 @@ impl ProbeResult {
         answered.find_map(|(_, reading)| reading.notes.timer.clone())
     }
 
-    /// Records what the BMC heartbeat showed. The probe ended just now.
+    /// Records what the BMC timer showed. The probe ended just now.
     pub(crate) fn record_timer(&self, local: &mut LocalState, settings: &Settings, now: Millis) {
         let host = &self.request.host;
         if !self.request.reads_timer {

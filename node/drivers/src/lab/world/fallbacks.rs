@@ -1,4 +1,4 @@
-//! Simulated watchdogs, mailboxes, BMC timers and Ceph's blocklist, for self-fencing, the BMC heartbeat and Ceph fencing.
+//! Simulated watchdogs, mailboxes, BMC timers and Ceph's blocklist, for self-fencing, the BMC timer and Ceph fencing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

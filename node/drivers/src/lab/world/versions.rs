@@ -81,7 +81,7 @@ impl World {
     }
 
     /// Returns the hosts on which a guest can change. Changes between its arrival and the agent's next inventory are not
-    /// protected (deploy/docs/guest-state.md), so there are none.
+    /// protected (deploy/docs/guests/guest-state.md), so there are none.
     fn writes_on(&self, instance: InstanceId) -> Vec<HostId> {
         let mut hosts = self.runs_on(instance);
         hosts.retain(|host| self.hosts.get(host).is_some_and(|machine| !machine.has_unseen_arrival(instance)));

@@ -147,7 +147,7 @@ fn check_witness(state: &State, cluster: &Cluster, inputs: &Inputs, findings: &m
         return hint(
             "every controller runs on one of the two hosts".into(),
             "The quorum can be lost together with a host, and then nothing is recovered.",
-            "Run one controller on each host, and a third on a machine of its own: see deploy/docs/witness.md.",
+            "Run one controller on each host, and a third on a machine of its own: see deploy/docs/setup/witness.md.",
         );
     };
     for host in hosts.iter().filter(|host| seen.why_unfenceable(host).is_some()) {

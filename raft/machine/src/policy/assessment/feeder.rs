@@ -1,4 +1,4 @@
-//! The forecast of what a host's feeder provides: self-fencing and the BMC heartbeat.
+//! The forecast of what a host's feeder provides: self-fencing and the BMC timer.
 
 use super::voters::Voter;
 use super::{Estimate, Gap};
@@ -50,7 +50,7 @@ impl<'a> FeederForecaster<'a> {
         let unusable = |why: &str, advice| Err(Gap::certain(watchdog_unusable(host, why).advise(advice, [])));
         let Some(feeder) = host.feeder() else { return unusable(NO_FEEDER, START_FEEDER) };
         if !feeder.problem.is_empty() {
-            return unusable(&feeder.problem, "Follow the setup in deploy/docs/dark-hosts.md.");
+            return unusable(&feeder.problem, "Follow the setup in deploy/docs/fencing/dark-hosts.md.");
         }
         if !feeder.directory_problem.is_empty() {
             return unusable(&feeder.directory_problem, MOUNT_DIRECTORY);
@@ -72,19 +72,19 @@ impl<'a> FeederForecaster<'a> {
         Ok(feeder)
     }
 
-    /// Returns how many of these voters would see a hang by the BMC heartbeat, and the finding in case they are too few.
-    /// Returns `None` if the segment has no BMC heartbeat.
+    /// Returns how many of these voters would see a hang by the BMC timer, and the finding in case they are too few.
+    /// Returns `None` if the segment has no BMC timer.
     pub(super) fn count_timer_readers(&self, host: &Host, surviving: &[&Voter<'_>]) -> Option<(usize, Finding)> {
         if !self.state.fencing_options(host)?.bmc_heartbeat {
             return None;
         }
         let unused = |why: &str, advice| {
-            let text = format!("the BMC heartbeat of host {} does not count: {why}", host.id);
+            let text = format!("the BMC timer of host {} does not count: {why}", host.id);
             Finding::note(Code::BmcHeartbeatUnused, host, text).advise(advice, [])
         };
         let Some(feeder) = host.feeder() else { return Some((0, unused(NO_FEEDER, START_FEEDER))) };
         let advice =
-            "Correct that, or switch the BMC heartbeat off. It needs /dev/ipmi0, the driver ipmi and a free timer.";
+            "Correct that, or switch the BMC timer off. It needs /dev/ipmi0, the driver ipmi and a free timer.";
         if !feeder.timer_problem.is_empty() {
             return Some((0, unused(&feeder.timer_problem, advice)));
         }
@@ -103,7 +103,7 @@ impl<'a> FeederForecaster<'a> {
         }
         if host.has_drilled_watchdog() && host.feeder().is_some_and(|feeder| feeder.notes.has_crash_kernel) {
             let text = format!("the watchdog of host {id} would reset it before kdump has saved a crash dump");
-            let advice = "Let the crash kernel load the watchdog's driver, as deploy/docs/dark-hosts.md shows, or switch kdump off.";
+            let advice = "Let the crash kernel load the watchdog's driver, as deploy/docs/fencing/dark-hosts.md shows, or switch kdump off.";
             findings.add(Finding::note(Code::DumpCutShort, host, text).advise(advice, []));
         }
     }

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | power loss, if a majority reads the BMC | at once | by that reading |
 //! | power loss otherwise | after the wait | by a level whose Off can be believed |
-//! | hang | after the wait, or by the BMC heartbeat | by any level that switches the host off |
+//! | hang | after the wait, or by the BMC timer | by any level that switches the host off |
 //! | dark | after the wait | by a level of outlets |
 //!
 //! Where the levels fail, Ceph's blocklist and then the watchdog stand in, if the segment has them.

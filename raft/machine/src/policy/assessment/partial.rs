@@ -111,7 +111,7 @@ fn after_freeze(
         }
     }
     if readers < cluster.majority() {
-        return Err("too few controllers have seen its BMC heartbeat work".into());
+        return Err("too few controllers have seen its BMC timer work".into());
     }
     let mut time = Millis::ZERO;
     for (_, forecast) in guests {
