@@ -14,7 +14,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencenoleader
           summary: The cluster has no leader, so it cannot fence hosts or recover guests.
-          action: Start the controllers that are down, or repair the network between them; a majority must reach each other.
+          action: "Start the controllers that are down, or repair their network. 'quorumfence status --local' shows what one knows."
 
       - alert: QuorumfenceOneFailureFromLoss
         expr: min by (job) (quorumfence_raft_voters_answering - floor(quorumfence_raft_voters / 2)) <= 1
@@ -24,7 +24,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceonefailurefromloss
           summary: One more controller failure will lose the quorum and stop all fencing.
-          action: Bring back the controllers that do not answer ('quorumfence member list'), or add and promote another.
+          action: "Start or replace the silent voter. Until then, restart no other controller."
 
       - alert: QuorumfenceControllerLags
         expr: max by (job, controller) (quorumfence_raft_follower_lag_entries) > 1000
@@ -34,7 +34,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecontrollerlags
           summary: "{{ $labels.controller }} is {{ $value }} log entries behind; it cannot replace one that fails."
-          action: Check that it is running, and check its disk and network latency.
+          action: "Check its process, disk and network latency."
 
       - alert: QuorumfenceFenceNeedsHuman
         expr: max by (job) (quorumfence_fences_open{stage="needs_human"}) > 0
@@ -42,8 +42,8 @@ groups:
           severity: critical
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencefenceneedshuman
-          summary: A dead host cannot be proven off, so its instances stay down.
-          action: Find it with 'quorumfence fence status', switch it off by hand, then 'quorumfence host confirm-dead HOST --reason TEXT'.
+          summary: A dead host cannot be proven off, so its guests stay down.
+          action: "Find it with 'quorumfence fence status', and repair its device. Or cut its power, and only then run 'quorumfence host confirm-dead HOST --reason TEXT'."
 
       - alert: QuorumfenceHostLost
         expr: >-
@@ -56,7 +56,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostlost
           summary: "Host {{ $labels.host }} was voted dead, but its fence is blocked."
-          action: "'quorumfence explain host {{ $labels.host }}' says why, and what to do."
+          action: "Run 'quorumfence explain host {{ $labels.host }}'. If many are lost, suspect the network."
 
       - alert: QuorumfenceFencedHostAlive
         expr: max by (job, host) (quorumfence_host_needs_person{problem="fenced_but_alive"})
@@ -65,7 +65,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencefencedhostalive
           summary: "Host {{ $labels.host }} was declared fenced but is running; its guests may be running twice."
-          action: "Power it off now, then check the disks of its guests. See 'quorumfence explain host {{ $labels.host }}'."
+          action: "Cut its power now, then check the disks of its guests."
 
       # A host that is lost raises QuorumfenceHostLost instead.
       - alert: QuorumfenceHostSilent
@@ -78,7 +78,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostsilent
           summary: "Host {{ $labels.host }} is silent or off, and the cluster will not recover its guests by itself."
-          action: "'quorumfence explain host {{ $labels.host }}' says why, and what to do."
+          action: "Run 'quorumfence explain host {{ $labels.host }}'."
 
       - alert: QuorumfenceHostDegraded
         expr: max by (job, host) (quorumfence_host_needs_person{problem="degraded"})
@@ -98,7 +98,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehosthypervisordown
           summary: "The hypervisor of host {{ $labels.host }} does not answer, so no guest is recovered there."
-          action: "Run 'virsh list' there, and restart libvirtd if that fails."
+          action: "Look for a hung mount; otherwise restart libvirtd."
 
       - alert: QuorumfenceAgentCrashing
         expr: max by (job, host) (quorumfence_host_needs_person{problem="agent_crashing"})
@@ -118,7 +118,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehostservicefailed
           summary: "A service of host {{ $labels.host }} has failed and stays down, so the host takes no guests."
-          action: "Run 'systemctl --failed' there, and repair and start the unit."
+          action: "Repair the unit that 'systemctl --failed' shows there."
 
       - alert: QuorumfenceHostStorageLost
         expr: max by (job, host) (quorumfence_host_needs_person{problem="storage_lost"})
@@ -128,7 +128,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehoststoragelost
           summary: "Host {{ $labels.host }} cannot use its shared storage; its guests may be stalled."
-          action: "Run 'quorumfence doctor' for the store and the cause, and repair the storage."
+          action: "Repair the store that 'quorumfence doctor' names."
 
       - alert: QuorumfenceMonitorError
         expr: max by (job, host) (quorumfence_host_needs_person{problem="monitor_error"})
@@ -138,7 +138,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencemonitorerror
           summary: "A monitor of host {{ $labels.host }} does not work as configured."
-          action: "Run 'quorumfence doctor', and correct what it names."
+          action: "Correct what 'quorumfence doctor' names, and restart the agent."
 
       - alert: QuorumfenceHostStaysFenced
         expr: max by (job, host) (quorumfence_host_needs_person{problem="fenced"})
@@ -178,7 +178,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencedevicedistrusted
           summary: "A fencing device of host {{ $labels.host }} read off while the host was running, so its level is not used."
-          action: "'quorumfence host device list {{ $labels.host }}' names it. Correct it, then run 'quorumfence host device set {{ $labels.host }} DEVICE --trust'."
+          action: "Correct its address or outlet, then run 'quorumfence host device set {{ $labels.host }} DEVICE --trust'."
 
       - alert: QuorumfenceLevelUnconfirmed
         expr: max by (job, host) (quorumfence_host_problem{problem="level_unconfirmed"})
@@ -198,7 +198,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceprobesnotsent
           summary: "{{ $labels.instance }} cannot send probes to {{ $value }} host(s), so it never counts them as silent."
-          action: "'quorumfence doctor' names the hosts and the cause."
+          action: "'quorumfence doctor' names the cause."
 
       - alert: QuorumfenceFencePaused
         expr: max by (job) (quorumfence_fences_paused) > 0
@@ -208,7 +208,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencefencepaused
           summary: "{{ $value }} fence(s) are paused, and have not been withdrawn."
-          action: "'quorumfence fence status' says why."
+          action: "Remove the cause that 'quorumfence fence status' names, or cancel the fence."
 
       - alert: QuorumfenceSegmentOff
         expr: max by (job, segment) (quorumfence_segment_enabled) == 0
@@ -248,7 +248,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencebmcunreachable
           summary: "No controller reaches the fencing devices of host {{ $labels.host }}; if it died now, it could not be fenced."
-          action: "Run 'quorumfence fence test {{ $labels.host }}', and repair the BMC or its network."
+          action: "Run 'quorumfence fence test {{ $labels.host }}', and repair what fails."
 
       - alert: QuorumfenceDisarmed
         expr: max by (job) (quorumfence_armed) == 0
@@ -258,7 +258,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencedisarmed
           summary: The cluster has been disarmed for four hours; dead hosts are not fenced.
-          action: "'quorumfence status' shows the reason. If the work is over, run 'quorumfence arm --reason TEXT'."
+          action: "If the work is over, run 'quorumfence arm --reason TEXT'."
 
       - alert: QuorumfenceStormBrakeClosed
         expr: max by (job) (quorumfence_storm_brake_closed) == 1
@@ -267,7 +267,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencestormbrakeclosed
           summary: The storm limit has tripped after too many fences; automatic power-offs are suspended.
-          action: Look for the common cause first (power, network, a bad change), then 'quorumfence arm --reason TEXT'.
+          action: "Find the common cause, and read 'quorumfence arm --reason TEXT --dry-run' before you arm."
 
       - alert: QuorumfenceInstancesParked
         expr: max by (job) (quorumfence_instances_parked) > 0
@@ -276,8 +276,8 @@ groups:
           severity: critical
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceinstancesparked
-          summary: "{{ $value }} instance(s) of dead hosts are down because no host can take them."
-          action: See why with 'quorumfence instance list'; make room in their segment, or bring a host back.
+          summary: "{{ $value }} guest(s) of dead hosts are down because no host can take them."
+          action: "'quorumfence instance show GUEST' says why. Make room, or bring a host back."
 
       - alert: QuorumfenceGuestRunsTwice
         expr: max by (job) (quorumfence_guest_problems{problem="runs_twice"}) > 0
@@ -287,7 +287,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceguestrunstwice
           summary: "{{ $value }} guest(s) are running on two hosts."
-          action: "'quorumfence status' names them. Stop the copy on the host that does not own the guest, and check its disks."
+          action: "'quorumfence status' names the owner. Stop the other copy, and check its disks."
 
       - alert: QuorumfenceGuestDown
         expr: max by (job) (quorumfence_guest_problems{problem="down"}) > 0
@@ -307,7 +307,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceguestatrisk
           summary: "{{ $value }} guest(s) are {{ $labels.problem }}, and may stay down if their host dies."
-          action: "'quorumfence doctor' names them and says what to change."
+          action: "'quorumfence doctor' says what to change."
 
       - alert: QuorumfenceOnlyCopyStopped
         expr: max by (job) (increase(quorumfence_guest_copies_stopped_total{copy="only"}[1h])) > 0
@@ -316,7 +316,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceonlycopystopped
           summary: "A copy of a guest was stopped while no other copy was running."
-          action: "Find it with 'quorumfence event list', and check that its host has the start guard."
+          action: "Find it with 'quorumfence event list'. Check that it runs, and that its host has the start guard."
 
       - alert: QuorumfenceGuestStateLeftBehind
         expr: max by (job) (increase(quorumfence_guest_state_left_behind_total[1h])) > 0
@@ -325,7 +325,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencegueststateleftbehind
           summary: "A guest was recovered without state that only its former host has."
-          action: "'quorumfence event list' names it. It may ask for a recovery key, or have lost its boot entries."
+          action: "'quorumfence event list' names it. Check its console for a recovery key prompt or lost boot entries."
 
       - alert: QuorumfenceStartGuardMissing
         expr: max by (job) (quorumfence_hosts_without_start_guard) > 0
@@ -335,7 +335,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencestartguardmissing
           summary: "{{ $value }} host(s) could start a guest that is running elsewhere."
-          action: "'quorumfence doctor' names them. Install the start guard there and reload libvirtd."
+          action: "Install the start guard on the hosts that 'quorumfence doctor' names."
 
       - alert: QuorumfenceCloudUnusable
         expr: quorumfence_cloud_servers_stale == 1 or quorumfence_cloud_credential_refused == 1
@@ -345,7 +345,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecloudunusable
           summary: "{{ $labels.instance }} could not have Nova's servers evacuated."
-          action: "'quorumfence doctor' says why. Repair OpenStack, or the controller's credential."
+          action: "Run 'quorumfence doctor openstack' on that controller."
 
       - alert: QuorumfenceHypervisorSilent
         expr: quorumfence_agent_hypervisor_answers == 0
@@ -355,7 +355,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehypervisorsilent
           summary: "The hypervisor at {{ $labels.instance }} does not answer, so nothing can be started there."
-          action: Check libvirtd and the agent log on that host.
+          action: "Check libvirtd and the agent log there."
 
       - alert: QuorumfenceCertExpiry
         expr: quorumfence_certificate_expiry_timestamp_seconds - time() < 20 * 86400
@@ -365,7 +365,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecertexpiry
           summary: "The certificate of {{ $labels.instance }} was not renewed and expires soon; the node will then be unable to connect."
-          action: Its log says why. A node renews by itself with a month left, at any controller that reaches a quorum.
+          action: "Read its log, and check its clock."
 
       - alert: QuorumfenceLeaderChangesOften
         expr: max by (job) (increase(quorumfence_raft_leader_changes_total[15m])) > 5
@@ -375,7 +375,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceleaderchangesoften
           summary: "The leader changes often, and each change restarts the wait for a silent host."
-          action: "Check the controllers for restarts, and for slow disks and networks; raft_profile 'fast' needs quick ones."
+          action: "Look for controller restarts, and slow disks or networks. Use raft_profile 'default'."
 
       - alert: QuorumfenceControllerBehind
         expr: increase(quorumfence_verdicts_withheld_total[5m]) > 0
@@ -385,7 +385,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecontrollerbehind
           summary: "{{ $labels.instance }} is overloaded and cannot tell which hosts are dead; a fence may be minutes late."
-          action: Give it more processor time, or find out why agents lose their connections; its log has the numbers.
+          action: "Check its CPU load, and its log for reconnecting agents."
 
       - alert: QuorumfenceRecoverySlow
         expr: max by (job) (sum without (result) (quorumfence_recovery_vms{result=~"waiting|starting"})) > 0
@@ -394,8 +394,8 @@ groups:
           severity: critical
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencerecoveryslow
-          summary: "Instances of dead hosts have been in recovery for ten minutes; {{ $value }} are still down."
-          action: "Find the host with 'quorumfence fence status'; 'quorumfence explain host HOST' says what they wait for."
+          summary: "Guests of dead hosts have been in recovery for ten minutes; {{ $value }} are still down."
+          action: "'quorumfence explain host HOST' says what they wait for."
 
       - alert: QuorumfenceInstancesStay
         expr: max by (job) (quorumfence_recovery_vms{result="stays"}) > 0
@@ -404,8 +404,8 @@ groups:
           severity: critical
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceinstancesstay
-          summary: "Nova does not move {{ $value }} instance(s) of dead hosts."
-          action: "'quorumfence event list' says why each stays; make room, move it by hand, or bring its host back."
+          summary: "Nova does not move {{ $value }} server(s) of dead hosts."
+          action: "'quorumfence event list' says why. Evacuate them by hand, or bring their host back."
 
       - alert: QuorumfenceUnprotectedVMs
         expr: max by (job, reason) (quorumfence_vms_unprotected{reason!="not_opted_in"}) > 0
@@ -414,8 +414,8 @@ groups:
           severity: warning
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceunprotectedvms
-          summary: "{{ $value }} protected instance(s) would stay down if their host died: {{ $labels.reason }}."
-          action: "'quorumfence finding list -o wide' says what to do."
+          summary: "{{ $value }} protected guest(s) would stay down if their host died: {{ $labels.reason }}."
+          action: "Follow 'quorumfence finding list -o wide'."
 
       - alert: QuorumfenceCapacityNPlus1Lost
         expr: max by (job, segment) (quorumfence_capacity_host_failures_tolerated) == 0
@@ -424,8 +424,8 @@ groups:
           severity: warning
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecapacitynplus1lost
-          summary: "Segment {{ $labels.segment }} has a host whose instances would not all find room elsewhere."
-          action: "Add a host or bring one back, or remove the protection of low-priority instances."
+          summary: "Segment {{ $labels.segment }} has a host whose guests would not all find room elsewhere."
+          action: "Add or repair a host, or protect fewer guests."
 
       - alert: QuorumfenceCapacityBelowWanted
         expr: >-
@@ -437,7 +437,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencecapacitybelowwanted
           summary: "Segment {{ $labels.segment }} can lose only {{ $value }} host(s), which is fewer than it should."
-          action: "Add a host or bring one back; 'quorumfence doctor' names the loss that is too much."
+          action: "Add or repair a host, or lower --tolerate."
 
       - alert: QuorumfenceHardRuleBroken
         expr: max by (job) (quorumfence_placement_rules_broken{strength="hard"}) > 0
@@ -447,7 +447,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencehardrulebroken
           summary: "Running guests break {{ $value }} hard placement rule(s)."
-          action: "See 'quorumfence rule list', and move a guest with 'quorumfence instance move GUEST'."
+          action: "Move a guest that 'quorumfence rule list' names."
 
       - alert: QuorumfenceNeedsPerson
         expr: max by (job, code) (quorumfence_findings{state="needs_person"}) > 0
@@ -457,7 +457,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#{{ $labels.code }}
           summary: "{{ $value }} finding(s) {{ $labels.code }} need a person."
-          action: "'quorumfence finding list -o wide' says what to do. Accept a finding that is meant to stay."
+          action: "Follow 'quorumfence finding list -o wide', or accept the finding."
 
       - alert: QuorumfenceAssessmentStale
         expr: max by (job, instance) (quorumfence_protection_age_seconds) > 120
@@ -467,7 +467,7 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceassessmentstale
           summary: "The assessment of {{ $labels.instance }} is old, so its findings may be too."
-          action: "Read that controller's log."
+          action: "Check its log and load, then restart it. Fencing is not affected."
 
       - alert: QuorumfenceNotificationsFail
         expr: max by (job, target) (quorumfence_notify_target_failing) == 1
@@ -477,4 +477,4 @@ groups:
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfencenotificationsfail
           summary: "Notifications do not reach the target {{ $labels.target }}."
-          action: "'quorumfence notify list' says why. They are kept, and sent once it works."
+          action: "'quorumfence notify list' says why. Messages are kept as long as their events."
