@@ -110,6 +110,15 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     decision
 }
 
+impl State {
+    /// Returns whether [`decide`] may have to place guests, which takes long in a large segment.
+    pub fn may_need_planner(&self) -> bool {
+        self.instances_in_recovery().any(|guest| guest.assignment().is_none())
+            || self.relocating_hosts().next().is_some()
+            || self.hosts_with_partial_failures().next().is_some()
+    }
+}
+
 /// Returns whether a host sends heartbeats of its admitted boot, has announced no stop, and has a hypervisor that answers.
 fn is_healthy(host: &Host, view: &View, settings: &Settings, now: Millis) -> bool {
     let Some(observed) = view.hosts.get(&host.id) else { return false };

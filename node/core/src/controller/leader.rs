@@ -231,7 +231,13 @@ impl<E: Environment> LeaderTerm<E> {
         let answering: BTreeSet<ControllerId> = shared.replica.answering().into_iter().chain([me]).collect();
         shared.local().view.answering.clone_from(&answering);
         let (decision, mut work, own_lost_host) = shared.replica.read(|state| {
-            let decision = decide(state, &shared.local().view, now);
+            let decision = if state.may_need_planner() {
+                // A plan can take long, and heartbeats need the lock.
+                let view = shared.local().view.clone();
+                decide(state, &view, now)
+            } else {
+                decide(state, &shared.local().view, now)
+            };
             let own_lost_host = shared.boot.and_then(|boot| lost_host_of(state, boot)).cloned();
             (decision, leader_work(state.work(), me), own_lost_host)
         });

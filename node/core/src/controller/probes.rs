@@ -47,8 +47,65 @@ impl Sweep {
         }
     }
 
+    /// Returns whether the last run had no room for a host that was due.
+    fn is_behind(&self) -> bool {
+        self.next.is_some()
+    }
+
     fn due_from(&self, first: Option<&HostId>) -> Option<HostId> {
         let later = first.and_then(|first| self.agenda.first_from(first));
         later.or(self.agenda.hosts().next()).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hash::{DefaultHasher, Hash, Hasher};
+
+    use quorumfence_machine::{Actor, Change, Enrolment, View, Watched};
+
+    use super::*;
+    use crate::sample::{Log, ME, boot, enrolment};
+
+    /// At about every tenth step, changes the maintenance, the password or the ping address of one host.
+    pub(super) fn change_some_host(log: &mut Log, step: u64) {
+        let mut hasher = DefaultHasher::new();
+        step.hash(&mut hasher);
+        let [kind, number, value, ..] = hasher.finish().to_le_bytes();
+        let hosts = Vec::from_iter(log.state.hosts().map(|host| host.id.clone()));
+        let host = hosts[usize::from(number) % hosts.len()].clone();
+        let is_on = value % 2 == 0;
+        let change = match kind % 20 {
+            0 => Change::HostMaintenance { host, reason: is_on.then(|| "work".into()) },
+            1 => {
+                let devices = enrolment(host.as_str(), &value.to_string());
+                Change::HostEnrol { host, enrolment: Enrolment { ping: is_on.then(|| "192.0.2.1".into()), ..devices } }
+            }
+            _ => return,
+        };
+        log.apply(Actor::Controller(ME), change).expect("the host is known");
+    }
+
+    #[test]
+    fn the_sweep_pings_the_hosts_that_a_scan_finds_due() {
+        let (mut log, mut scheduler, mut view) = (Log::of_many(7), network::Scheduler::default(), View::default());
+        let mut pinged = std::collections::BTreeMap::new();
+        for step in 0..3000 {
+            let now = Millis(step * 700);
+            change_some_host(&mut log, step);
+            let mut expected = Vec::new();
+            for host in log.state.hosts() {
+                view.heard(&host.id, boot(1), now, Millis::ZERO);
+                let has_address = host.enrolment.as_ref().is_some_and(|enrolment| enrolment.ping.is_some());
+                if has_address && pinged.get(&host.id).is_none_or(|at| now - *at >= Millis(30_000)) {
+                    expected.push(host.id.clone());
+                    pinged.insert(host.id.clone(), now);
+                }
+            }
+            let requests = scheduler.due(&log.state, &Watched::all(&log.state, &view, now), now);
+            requests.iter().for_each(|request| scheduler.ended(request));
+            assert_eq!(Vec::from_iter(requests.into_iter().map(|request| request.host)), expected, "at {now}");
+        }
+        assert_eq!(pinged.len(), 7);
     }
 }

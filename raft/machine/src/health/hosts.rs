@@ -13,11 +13,15 @@ use crate::{
 /// Failed stores that a finding names. `doctor` has all.
 const STORES_NAMED: usize = 5;
 
+/// When so many agents are missed at once while their hosts run, the cause is hardly on each host.
+const COMMON_CAUSE_HOSTS: usize = 3;
+
 pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
     let clock = inputs.observations.clock;
     let mut cache = LimitCache::at(clock);
     let conditions: BTreeMap<&HostId, HostCondition> =
         state.host_conditions(clock).into_iter().map(|(host, condition)| (&host.id, condition)).collect();
+    let has_common_cause = count_missed_agents(state, inputs, &conditions) >= COMMON_CAUSE_HOSTS;
     for host in state.hosts().filter(|host| host.enrolment.is_some()) {
         // A host that a site file declared is silent until its agent joins, which is no failure.
         let has_agent = host.agent_joined || host.agent.is_some();
@@ -26,6 +30,8 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
             let finding = of_condition(state, host, condition, clock, &mut cache);
             findings.add(if is_beyond_its_devices(state, inputs, host) {
                 ask_for_confirmation(finding)
+            } else if has_common_cause && condition.kind == ConditionKind::Degraded {
+                advise_on_common_cause(finding)
             } else {
                 finding
             });
@@ -44,13 +50,33 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
         if is_reporting && matches!(kind, None | Some(ConditionKind::Quarantined)) {
             found.extend(silent_hypervisor(inputs, host));
             found.extend(of_monitors(host));
-            found.extend(missed_by_some(state, inputs, host));
+            if let Some(finding) = missed_by_some(state, inputs, host) {
+                found.push(if has_common_cause { advise_on_common_cause(finding) } else { finding });
+            }
         }
         let is_planned = host.maintenance.is_some() || kind == Some(ConditionKind::Rebooting);
         for finding in found {
             findings.add(finding.note_unless(!is_planned));
         }
     }
+}
+
+/// Counts the hosts that a voter does not hear, although they answer probes or the log takes them for well.
+fn count_missed_agents(state: &State, inputs: &Inputs, conditions: &BTreeMap<&HostId, HostCondition>) -> usize {
+    let is_missed = |host: &&Host| match conditions.get(&host.id) {
+        Some(condition) => condition.kind == ConditionKind::Degraded,
+        None => host.up_boot().is_some() && inputs.checks_of(host).any(|(_, checks)| checks.is_unheard),
+    };
+    state.hosts().filter(|host| host.maintenance.is_none()).filter(is_missed).count()
+}
+
+fn advise_on_common_cause(finding: Finding) -> Finding {
+    finding.advise(
+        "Several agents are missed at once, so look at the controllers and their network before any host. After a \
+         controller's restart or pause the agents reconnect by themselves, which takes minutes in a large site. If their \
+         number does not fall, read the logs of one controller and one agent.",
+        [],
+    )
 }
 
 /// Returns a finding that is worded like "host2 has been silent for 40 s".

@@ -29,7 +29,7 @@ use super::host::Host;
 /// One to each controller of a measurement.
 pub(super) const CONNECTIONS: usize = 3;
 
-/// Latencies of one controller's acknowledgements.
+/// Latencies of one controller's acknowledgements. A heartbeat that got none counts with the time until its agent gave up.
 #[derive(Debug, Default)]
 pub(super) struct AckLatencies(Mutex<Vec<Duration>>);
 
@@ -68,23 +68,31 @@ impl Connection {
             let stream = Box::pin(connect_agent(&self.host.identity, &self.controller, CONNECT_TIMEOUT)).await;
             drop(permit);
             has_connected |= stream.is_ok();
+            let mut unanswered = VecDeque::new();
             let Err(error) = match stream {
-                Ok(stream) => self.serve(stream).await,
+                Ok(stream) => self.serve(stream, &mut unanswered).await,
                 Err(error) => Err(io::Error::other(error)),
             };
+            // Without these, a controller that drops its slowest agents would seem faster.
+            lock(&self.answers.0).extend(unanswered.iter().map(|(_, sent)| sent.elapsed()));
             tracing::debug!(host = %self.host.id, controller = %self.controller, %error, "a connection ended");
             let was_acknowledged = lock(&self.host.last)[self.number].answered > Some(began);
             sleep(backoff.next_pause(was_acknowledged, rand::random())).await;
         }
     }
 
-    async fn serve(&mut self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<Infallible> {
+    async fn serve(
+        &mut self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        unanswered: &mut VecDeque<(u64, Instant)>,
+    ) -> io::Result<Infallible> {
         let mut frames = Frames::new(stream);
         let mut lists = WatchStream::new(self.host.list.subscribe());
         let mut beats = interval_at(Instant::now() + self.offset, self.interval);
         // Keeps each agent's phase, or one pause of this process would synchronise their heartbeats for good.
         beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let (mut sequence, mut unanswered) = (1, VecDeque::from([(1, Instant::now())]));
+        let mut sequence = 1;
+        unanswered.push_back((sequence, Instant::now()));
         self.send(&mut frames, AgentMessage::Beat(self.beat(sequence))).await?;
         loop {
             let message = tokio::select! {
@@ -93,7 +101,7 @@ impl Connection {
                     if let Some(controller_frame::Kind::Message(message)) = frame?.kind
                         && let Ok(Some(ControllerMessage::Ack(ack))) = controller_from_wire(message)
                     {
-                        self.answered(&ack, &mut unanswered);
+                        self.answered(&ack, unanswered);
                     }
                     continue;
                 }

@@ -55,7 +55,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         events.extend(args.filter.matches(&record).then(|| record.into()));
     }
     if events.is_empty() && read > 0 {
-        output::remark(globals.output, &format!("none of {read} events matches; check the filters' spelling\n"))?;
+        output::remark(globals.output, &format!("none of {read} events matches the filters\n"))?;
     }
     if !args.columns.is_empty() || globals.output == Format::Name {
         return output::write(&output::columns::list(globals.output, &columns, &events));

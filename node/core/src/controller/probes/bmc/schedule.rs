@@ -1,6 +1,6 @@
 //! Schedule of the BMC probe: when each host's devices are read, and which refused accounts are tried again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorumfence_drivers::order::TimerReading;
 use quorumfence_machine::{
@@ -20,6 +20,9 @@ const SWEEPS_MAX: usize = 128;
 
 /// Sweep probes that start in one tick.
 const SWEEPS_PER_TICK: usize = 4;
+
+/// Of those, the second tries of hosts whose last check has failed.
+const RETRIES_PER_TICK: usize = 2;
 
 /// Shortest pause between probes of one host: BMCs are slow and have few sessions.
 const PAUSE_MIN: Millis = Millis(1000);
@@ -56,6 +59,8 @@ pub(crate) struct Scheduler {
     /// The suspects of the last call.
     suspects: BTreeSet<HostId>,
     sweep: Sweep,
+    /// The hosts whose check by the sweep has failed, each with the time of its next one, earliest first.
+    retries: VecDeque<(Millis, HostId)>,
 }
 
 #[derive(Debug, Default)]
@@ -130,8 +135,8 @@ impl Scheduler {
 
     /// Returns the due probes of the sweep, and marks them in flight.
     pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<ProbeRequest> {
-        let mut requests = Vec::new();
         let room = SWEEPS_PER_TICK.min(SWEEPS_MAX.saturating_sub(self.in_flight(Trigger::Sweep)));
+        let mut requests = self.retry_failed_checks(state, room.min(RETRIES_PER_TICK), rank, now);
         let mut sweep = std::mem::take(&mut self.sweep);
         sweep.run(state, now, |host| match self.next_sweep(host, now + SWEEP_STAGGER.times(rank)) {
             None => Visit::Done,
@@ -148,6 +153,21 @@ impl Scheduler {
             },
         });
         self.sweep = sweep;
+        requests
+    }
+
+    /// Lets failed checks go ahead of the round. In a large fleet a round takes minutes, and one busy moment of a BMC
+    /// would leave its host unfenceable for all of them.
+    fn retry_failed_checks(&mut self, state: &State, room: usize, rank: u64, now: Millis) -> Vec<ProbeRequest> {
+        let mut requests = Vec::new();
+        while requests.len() < room
+            && let Some((_, id)) = self.retries.pop_front_if(|(due, _)| *due <= now)
+        {
+            let Some(host) = state.host(&id) else { continue };
+            if self.sweep.is_behind() && self.next_sweep(host, now).is_some_and(|due| due <= now) {
+                requests.extend(self.request(host, Trigger::Sweep, Millis::ZERO, rank, now));
+            }
+        }
         requests
     }
 
@@ -188,6 +208,9 @@ impl Scheduler {
             Trigger::Sweep => now + PAUSE_AFTER_SWEEP,
         };
         schedule.next_sweep = now + SWEEP_INTERVAL;
+        if result.request.trigger == Trigger::Sweep && !result.is_fenceable() {
+            self.retries.push_back((schedule.next_sweep, result.request.host.clone()));
+        }
         schedule.asked = Some(result.request.levels.clone());
         let is_inspected = |(_, reading): (_, &DeviceReading)| {
             reading.power == Outcome::Observed(Power::On) && reading.notes.may_switch != Some(false)
@@ -257,5 +280,33 @@ impl Scheduler {
             identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
             asked: now,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::probes::tests::change_some_host;
+    use crate::sample::Log;
+
+    #[test]
+    fn the_sweep_leaves_out_no_host_that_a_scan_finds_due() {
+        let (mut log, mut scheduler, mut asked) = (Log::of_many(7), Scheduler::default(), 0);
+        for step in 0..3000 {
+            let now = Millis(step * 700);
+            change_some_host(&mut log, step);
+            let requests = scheduler.sweep(&log.state, 0, now);
+            if requests.len() < SWEEPS_PER_TICK {
+                for host in log.state.hosts() {
+                    assert!(scheduler.next_sweep(host, now).is_none_or(|due| due > now), "{} at {now}", host.id);
+                }
+            }
+            for request in requests {
+                asked += 1;
+                let levels = vec![vec![DeviceReading::of(Outcome::Observed(Power::On))]];
+                scheduler.ended(&ProbeResult { request, levels }, now);
+            }
+        }
+        assert!(asked > 100, "{asked}");
     }
 }

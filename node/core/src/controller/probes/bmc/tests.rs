@@ -223,3 +223,20 @@ fn an_off_in_doubt_is_no_evidence_and_an_account_that_may_not_switch_stays_known
     second.keep_inspection(Some(&first.readiness(WallMillis(1), None)));
     assert!(second.reading().is_some() && !second.is_fenceable());
 }
+
+#[test]
+fn a_failed_check_is_repeated_after_a_minute_although_a_round_takes_longer() {
+    let log = Log::of_many(2000);
+    let (mut scheduler, mut asked) = (Scheduler::default(), Vec::new());
+    for now in (0..100_000).step_by(250).map(Millis) {
+        for request in scheduler.sweep(&log.state, 0, now) {
+            let mut outcome = Outcome::Observed(Power::On);
+            if request.host == host("h0000") {
+                asked.push(now.0);
+                outcome = Outcome::Unknown(Doubt::Timeout);
+            }
+            scheduler.ended(&result(request, outcome), now);
+        }
+    }
+    assert_eq!(asked, [0, 60_000]);
+}

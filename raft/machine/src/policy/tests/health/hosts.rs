@@ -101,3 +101,15 @@ fn a_fence_whose_devices_fail_asks_for_a_confirmation_at_once_and_of_no_other_ho
     let all = String::from_iter(site.health().findings.iter().map(|finding| finding.advice.to_string()));
     assert_eq!([all.matches("confirm-dead host1").count(), all.matches("confirm-dead").count()], [1, 1]);
 }
+
+#[test]
+fn agents_that_are_missed_together_are_not_blamed_one_by_one() {
+    let mut site = unclear(Uncertainty::AgentSilent);
+    assert!(advice(&mut site, Code::Degraded).contains("host fence host1"));
+    site.checks_of(2).is_unheard = true;
+    site.checks_of(3).is_unheard = true;
+    for code in [Code::Degraded, Code::NotHeard] {
+        let advice = advice(&mut site, code);
+        assert!(advice.starts_with("Several agents are missed at once") && !advice.contains("fence"), "{advice}");
+    }
+}
