@@ -306,8 +306,8 @@ impl GuardTable {
             // A controller that lags could bring back a permission that has ended.
             return None;
         }
-        let enforced = custody.mode == CustodyMode::Guard;
-        if !enforced && !self.enforced {
+        // Once in force, the guard stays so. A restored cluster only observes a host until it has admitted it again.
+        if !self.enforced && custody.mode != CustodyMode::Guard {
             return None;
         }
 
@@ -321,9 +321,9 @@ impl GuardTable {
         guests.extend(custody.guests.clone());
 
         // A later `as_of` alone is no change, or the agent would write the table after every entry.
-        if self.boot == Some(boot) && self.enforced == enforced && self.guests == guests {
+        if self.boot == Some(boot) && self.enforced && self.guests == guests {
             return None;
         }
-        Some(Self { as_of, boot: Some(boot), enforced, guests, arrivals: self.arrivals.clone() })
+        Some(Self { as_of, boot: Some(boot), enforced: true, guests, arrivals: self.arrivals.clone() })
     }
 }

@@ -103,3 +103,18 @@ fn a_fence_from_before_the_backup_accounts_for_no_host() {
     assert!(is_down(&rig));
     assert!(rig.refused(request(GuestAction::ConfirmDisks)).to_string().contains("since the restore: host1."));
 }
+
+#[test]
+fn the_guard_stays_in_force_on_a_host_that_is_not_admitted_again_yet() {
+    let mut rig = site();
+    let update = |table: &GuardTable, rig: &Rig| {
+        let custody = rig.state.custody(&host(2), boot(2), &[instance(1)]);
+        table.updated(rig.state.cluster().unwrap().applied, boot(2), &custody, |_| true).unwrap_or(table.clone())
+    };
+    let before = update(&GuardTable::default(), &rig);
+    restore(&mut rig);
+    send(&mut rig, 2, defined(2, InstanceState::Stopped, "<old/>"));
+    let after = update(&before, &rig);
+    assert!(before.enforced && after.enforced);
+    assert_eq!(after.guests[&instance(1)].location, Location::Elsewhere(host(1)));
+}
