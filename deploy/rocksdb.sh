@@ -47,6 +47,10 @@ compile() {
         cargo build --quiet --locked --profile dist --package librocksdb-sys --target-dir "$place/build"
     )
     mkdir -p "$place/static"
+    # GCC 12 gave std::condition_variable::wait a new symbol version, which RHEL 9 lacks. The older one differs only
+    # for threads that are cancelled, and RocksDB cancels none.
+    symbol=_ZNSt18condition_variable4waitERSt11unique_lockISt5mutexE
+    objcopy --redefine-sym "$symbol=$symbol@GLIBCXX_3.4.11" "$place"/build/dist/build/librocksdb-sys-*/out/librocksdb.a
     mv "$place"/build/dist/build/librocksdb-sys-*/out/librocksdb.a "$place/static/"
     rm -rf "$place/build"
 }

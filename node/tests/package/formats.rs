@@ -1,6 +1,7 @@
 //! The other formats of a release: the RPM, the OCI image with its Helm chart, and the JSON Schema of site files.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
 
 use crate::ansible::{must, tool};
@@ -83,4 +84,41 @@ fn the_chart_is_accepted_by_an_api_server_and_its_pods_form_a_cluster_from_the_i
 fn the_schema_accepts_the_examples_and_refuses_a_password_in_the_file() {
     let mut check = Command::new(tool("bin/python"));
     must(check.arg("tests/package/schema.py").arg(must(Command::new(program()).args(["site", "schema"]))));
+}
+
+/// Returns the dynamic symbols of a program or library as `name@version`: those that it needs, or those that it has.
+fn symbols(file: &Path, which: &str) -> BTreeSet<String> {
+    let listed = must(Command::new("nm").args(["--dynamic", "--just-symbols", which]).arg(file));
+    listed.lines().map(|symbol| symbol.replace("@@", "@")).collect()
+}
+
+/// Ubuntu 22.04 has libvirt 8.0.0, and RHEL 9 a newer one.
+fn is_in_libvirt_8(symbol: &str) -> bool {
+    let Some((_, version)) = symbol.split_once("@LIBVIRT_") else {
+        return false;
+    };
+    let numbers: Vec<u32> =
+        version.trim_start_matches("QEMU_").split('.').map_while(|part| part.parse().ok()).collect();
+    !numbers.is_empty() && numbers <= vec![8, 0, 0]
+}
+
+#[test]
+#[ignore = "needs the packaging tools"]
+fn the_program_needs_no_more_than_rhel_9_and_ubuntu_22_04_have() {
+    const LIBRARIES: [&str; 5] = [
+        "x86_64-conda-linux-gnu/sysroot/lib64/ld-linux-x86-64.so.2",
+        "x86_64-conda-linux-gnu/sysroot/lib64/libc.so.6",
+        "x86_64-conda-linux-gnu/sysroot/lib64/libm.so.6",
+        "lib/libgcc_s.so.1",
+        "lib/libstdc++.so.6",
+    ];
+    let mut offered = BTreeSet::new();
+    for library in LIBRARIES {
+        offered.extend(symbols(&tool("oldest-libraries").join(library), "--defined-only"));
+    }
+    let mut needed = symbols(Path::new(&program()), "--undefined-only");
+    assert!(needed.iter().any(|symbol| symbol.contains("@GLIBCXX_")), "RocksDB is not linked in: {needed:?}");
+    // The symbols without a version are weak, and the loader may leave them out.
+    needed.retain(|symbol| symbol.contains('@') && !offered.contains(symbol) && !is_in_libvirt_8(symbol));
+    assert_eq!(needed, BTreeSet::new(), "build on Debian 12, with a RocksDB that deploy/rocksdb.sh has compiled anew");
 }
