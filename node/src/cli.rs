@@ -98,7 +98,8 @@ impl Globals {
 
 /// Runs the program that the arguments ask for.
 pub fn main() -> ExitCode {
-    let arguments = help::grouped(Cli::command()).get_matches();
+    let arguments = Vec::from_iter(std::env::args_os());
+    let arguments = help::for_arguments(Cli::command(), &arguments).get_matches_from(arguments);
     let cli = Cli::from_arg_matches(&arguments).unwrap_or_else(|error| error.exit());
     // The demo uses the terminal itself, and logs to a file.
     if !matches!(cli.command, commands::Command::Demo(_)) {

@@ -5,6 +5,7 @@
 
 mod edges;
 mod length;
+mod manual;
 mod names;
 mod scripts;
 mod source;
@@ -35,4 +36,10 @@ fn words_are_plain() {
 #[test]
 fn names_say_what_a_thing_is() {
     report(&repository().iter().flat_map(names::check).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_manual_stays_short_and_its_links_lead_somewhere() {
+    let files = repository();
+    report(&[manual::check_length(&files), manual::check_links(&files)].concat());
 }

@@ -93,13 +93,29 @@ fn timed_out() -> io::Error {
 
 /// Returns whether the connection failed because the peer's certificate is not from a trusted CA.
 pub fn is_foreign(status: &Status) -> bool {
-    let causes = std::iter::successors(std::error::Error::source(status), |&cause| cause.source());
-    let mut of_tls = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref());
-    of_tls.any(|error: &rustls::Error| {
+    tls_errors(status).any(|error| {
         // A foreign chain with a cross-signed certificate fails the path length check before the issuer check.
         use CertificateError::{BadSignature, Other, UnknownIssuer};
         matches!(error, rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature | Other(_)))
     })
+}
+
+/// Returns whether the connection failed because, by this machine's clock, the peer's certificate has ended or not begun.
+pub(crate) fn is_outside_its_dates(status: &Status) -> bool {
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    tls_errors(status).any(|error| {
+        matches!(
+            error,
+            rustls::Error::InvalidCertificate(
+                Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
+            )
+        )
+    })
+}
+
+fn tls_errors(status: &Status) -> impl Iterator<Item = &rustls::Error> {
+    let causes = std::iter::successors(std::error::Error::source(status), |&cause| cause.source());
+    causes.filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())
 }
 
 pub(crate) fn unreachable(error: impl std::error::Error + Send + Sync + 'static) -> Status {

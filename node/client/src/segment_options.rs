@@ -405,6 +405,29 @@ macro_rules! segment_options {
                 view { recover_after_ms: u64, |policy| policy.reactions.clone().into_set().map(|options| options.wait.0) }
                 column { "RECOVER AFTER", |view| dash(view.recover_after_ms.map(threshold)) }
             }
+            protect_all {
+                stored { policy.protect_all.0 }
+                given { policy.protect_all.0 }
+                flag {
+                    /// Whether its persistent libvirt guests, present and future, are protected unless they opt out.
+                    /// With off, those that are protected stay so. Initially off.
+                    Switch, value_enum, value_name = "SWITCH"
+                }
+                site {
+                    /// Whether its persistent libvirt guests, present and future, are protected unless they opt out.
+                    bool
+                }
+                rest {
+                    /// Whether its persistent libvirt guests, present and future, are protected unless they opt out.
+                    key "protectAll": bool
+                }
+                form {
+                    switch("Protect all guests"),
+                    "Present and future libvirt guests are protected, unless you switch that off for one."
+                }
+                view { protect_all: bool, |policy| unless_off(*policy.protect_all) }
+                column { "PROTECT ALL", |view| switch(view.protect_all.is_some()) }
+            }
         }
     } };
 }

@@ -71,6 +71,8 @@ pub struct DeviceNotes {
     pub power_supplies: Option<u32>,
     /// What its watchdog timer showed, if that was read.
     pub timer: Option<TimerReading>,
+    /// What it says about its maker and its firmware, if it was inspected.
+    pub model: Option<String>,
 }
 
 /// An authenticated session with a fencing device. Closing is best effort and never fails the order.

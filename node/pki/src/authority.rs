@@ -208,6 +208,22 @@ impl Authority {
         pending.complete(&reply, peer, now)
     }
 
+    /// Returns a certificate for a web server with these host names and addresses, and then its new key, in PEM form.
+    /// It cannot authenticate a client, so no controller takes it for a member's.
+    pub(crate) fn issue_for_browsers(&self, names: &[String], now: SystemTime) -> Result<Secret, Error> {
+        let unusable = |source| Error::Certificate { what: "the console's certificate", source };
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(unusable)?;
+        let mut params = params("quorumfence console", now, PERSON_LIFE, serial(LogIndex(0))?)?;
+        params.subject_alt_names = CertificateParams::new(names).map_err(unusable)?.subject_alt_names;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        let certificate = params.signed_by(&key, &self.issuer).map_err(unusable)?;
+        let bridge = certificates(&self.certificate).nth(1).unwrap_or_default();
+        Ok(Secret::new(certificate.pem() + bridge + &key.serialize_pem()))
+    }
+
     /// Returns a certificate in PEM form for the request's key; during a rotation the bridge follows it.
     ///
     /// The CA sets name, usage and dates; everything else in the request is ignored. `as_of` is a log index that the

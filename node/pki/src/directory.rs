@@ -8,6 +8,7 @@
 //!   node.key      its key, secret           identity.toml   written last
 //!   cluster.key   opens sealed passwords, secret; systemd may hand it over instead
 //!   cluster.key.history   after a rotation: the earlier keys, sealed with that one
+//!   console.pem   the console's certificate and key, unless the operator provides those; secret
 //!   bootstrap     there until the first start has initialised the log
 //!   identity.toml written last: without it the directory is not a member's
 //!   store/        RocksDB                  refusals       of this boot, made at the first start
@@ -19,8 +20,10 @@
 //! file of a member is never reused: a member that starts with another's log would break its Raft promises.
 
 mod cluster_key;
+mod console;
 pub mod refusals;
 mod rotation;
+pub mod unfinished;
 
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -381,22 +384,23 @@ impl Paths {
     }
 }
 
+/// The files that `cluster init` or a join writes.
+const CREATED: [&str; 11] = [
+    IDENTITY,
+    AUTHORITY_CERTIFICATE,
+    AUTHORITY_KEY,
+    NODE_CERTIFICATE,
+    NODE_KEY,
+    AGENT_CERTIFICATE,
+    AGENT_KEY,
+    CLUSTER_KEY,
+    cluster_key::HISTORY,
+    cluster_key::NEXT_KEY,
+    BOOTSTRAP,
+];
+
 fn refuse_occupied(root: &Path) -> Result<(), Error> {
-    let all = [
-        IDENTITY,
-        AUTHORITY_CERTIFICATE,
-        AUTHORITY_KEY,
-        NODE_CERTIFICATE,
-        NODE_KEY,
-        AGENT_CERTIFICATE,
-        AGENT_KEY,
-        CLUSTER_KEY,
-        cluster_key::HISTORY,
-        cluster_key::NEXT_KEY,
-        BOOTSTRAP,
-        STORE,
-    ];
-    match all.into_iter().find(|name| root.join(name).symlink_metadata().is_ok()) {
+    match CREATED.into_iter().chain([STORE]).find(|name| root.join(name).symlink_metadata().is_ok()) {
         Some(found) => Err(Error::Occupied { path: root.into(), found }),
         None => Ok(()),
     }

@@ -203,8 +203,8 @@ fn single_name<'a>(certificate: &X509Certificate<'a>) -> Result<&'a str, Error> 
 /// A key that waits for its certificate.
 #[derive(Debug)]
 pub struct PendingIdentity {
-    key: Secret,
-    request: String,
+    pub(crate) key: Secret,
+    pub(crate) request: String,
 }
 
 impl PendingIdentity {

@@ -5,12 +5,12 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::secret::Secret;
-use quorumfence_machine::{ClusterId, ControllerId};
+use quorumfence_machine::{ClusterId, ControllerId, HostId};
 use serde::{Deserialize, Serialize};
 
 use super::directory::ControllerAddress;
 use super::file::{self, Readers};
-use super::identity::{self, Identity};
+use super::identity::{self, Identity, Peer};
 
 /// The environment variable that names another context file.
 pub const CONTEXT_VARIABLE: &str = "QUORUMFENCE_CONTEXT";
@@ -123,6 +123,22 @@ impl Context {
     }
 }
 
+/// Returns the name of the operator that root is on a host which runs a controller, such as `host2.controller-2`.
+pub fn operator_of_machine(host: &HostId, controller: ControllerId) -> String {
+    format!("{host}.{controller}")
+}
+
+/// Returns the controller that an operator is named after by [`operator_of_machine`].
+pub fn controller_of_operator(member: &Peer) -> Option<ControllerId> {
+    let Peer::Operator(name) = member else { return None };
+    let (_host, last) = name.rsplit_once('.')?;
+    // A name of single sign-on has a colon, and may end as it likes.
+    match last.parse() {
+        Ok(Peer::Controller(id)) if !name.contains(':') => Some(id),
+        Ok(_) | Err(_) => None,
+    }
+}
+
 /// Returns where the context is: `$QUORUMFENCE_CONTEXT`, or below the home directory.
 pub fn default_path() -> Result<PathBuf, Error> {
     resolve_path(std::env::var_os(CONTEXT_VARIABLE), std::env::var_os("HOME"))
@@ -136,6 +152,14 @@ fn resolve_path(context: Option<OsString>, home: Option<OsString>) -> Result<Pat
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_operator_of_a_machine_is_named_after_a_controller() {
+        let own = operator_of_machine(&"host2.example".parse().expect("a name"), ControllerId(2));
+        let names = [&own, "anna", "controller-2", "host.2", "sso:a.controller-2"];
+        let found = names.map(|name| controller_of_operator(&Peer::Operator(name.into())));
+        assert_eq!(found, [Some(ControllerId(2)), None, None, None, None]);
+    }
 
     #[test]
     fn the_variable_names_the_context_before_the_home_directory_does() {

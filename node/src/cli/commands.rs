@@ -6,6 +6,7 @@ mod arm;
 mod audit;
 mod authority;
 mod bench;
+mod bug_report;
 mod cert;
 mod cluster;
 mod cluster_key;
@@ -140,6 +141,8 @@ pub enum Command {
     /// Check and show the configuration of a node.
     #[command(subcommand)]
     Config(config::Verb),
+    /// Print what a bug report needs: versions, findings, events, logs and devices, without secrets.
+    BugReport(bug_report::Args),
     /// Print a shell completion script.
     Completions(completions::Args),
     /// Write the man pages to a directory.
@@ -207,6 +210,7 @@ impl Command {
             Self::Settings(verb) => verb.run(globals).await,
             Self::OpenStack(verb) => verb.run(globals).await,
             Self::Config(verb) => verb.run(globals),
+            Self::BugReport(args) => bug_report::run(&args, globals).await,
             Self::Completions(args) => completions::run(&args),
             Self::Manual(args) => manual::run(&args),
             Self::Store(verb) => verb.run(globals),

@@ -1,8 +1,43 @@
-//! The top-level help, which groups the commands by task.
+//! The top-level help: `--help` has the commands of daily work, and `help` has all of them by task.
 
+use std::ffi::OsString;
 use std::fmt::Write;
 
 use clap::Command;
+
+/// These have shorter descriptions than their own help, so that the whole fits on a screen of 80 by 24.
+const DAILY: [(&str, &str); 11] = [
+    ("status", "Show which guests are down, and what to do"),
+    ("doctor", "Check the site for what would hinder a recovery"),
+    ("whatif", "Show what would follow if a host died now"),
+    ("incident", "Show present and past outages"),
+    ("instance", "List, protect, start, stop or move guests"),
+    ("host", "List, drain, power or fence hosts"),
+    ("site", "Apply the file that describes hosts, BMCs and policy"),
+    ("arm", "Let the cluster fence hosts and recover their guests"),
+    ("disarm", "Stop that"),
+    ("console", "Log in to the web console"),
+    ("bug-report", "Gather what a bug report needs"),
+];
+
+/// Returns the command with the help that these arguments ask for.
+pub(super) fn for_arguments(command: Command, arguments: &[OsString]) -> Command {
+    if matches!(arguments, [_, only] if only == "help") { grouped(command) } else { daily(command) }
+}
+
+fn daily(command: Command) -> Command {
+    let heading = command.get_styles().get_header();
+    let mut template = format!(
+        "Restarts the guests of a dead hypervisor elsewhere, once it is proven off.\n\n\
+         {{usage-heading}} {{usage}}\n\n{heading}Daily work:{heading:#}\n"
+    );
+    for (name, about) in DAILY {
+        writeln!(template, "  {name:<12} {about}").expect("a string grows");
+    }
+    template += "\n'quorumfence help' lists all commands, the global options and the exit codes.\n\
+                 To set up a site, read /usr/share/doc/quorumfence/deploy/docs/guide.md.\n";
+    command.help_template(template)
+}
 
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Try it and set it up", &["demo", "cluster", "controller", "agent", "site", "openstack", "config"]),
@@ -14,7 +49,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Set the policy", &["segment", "location", "rule", "settings", "notify"]),
     ("Maintain controllers", &["member", "leader", "store", "bench"]),
     ("Grant access", &["token", "operator", "api-token", "cert", "authority", "cluster-key"]),
-    ("Get help", &["help", "manual", "completions"]),
+    ("Get help", &["help", "bug-report", "manual", "completions"]),
 ];
 
 /// Returns the command with its grouped help. clap itself has headings only for options.
@@ -48,6 +83,13 @@ mod tests {
         all.sort_unstable();
         listed.sort_unstable();
         assert_eq!(listed, all);
+    }
+
+    #[test]
+    fn the_daily_help_fits_on_a_screen_and_names_real_commands() {
+        let help = daily(Cli::command()).render_long_help().to_string();
+        assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+        assert!(DAILY.iter().all(|(name, _)| Cli::command().find_subcommand(name).is_some()));
     }
 
     #[test]

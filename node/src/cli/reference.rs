@@ -11,7 +11,7 @@ use super::Cli;
 const PAGE: &str = "../deploy/docs/cli.md";
 
 const HEAD: &str = "# Commands\n\n\
-    What `quorumfence VERB --help` says, on one page. The options that every command takes are listed once, at the top.\n";
+    What `quorumfence help` and `quorumfence VERB --help` say, on one page. The options that every command takes are listed once, at the top.\n";
 
 #[test]
 fn the_page_of_commands_says_what_their_help_says() {

@@ -17,15 +17,12 @@ pub(super) struct EnableArgs {
 }
 
 impl EnableArgs {
+    /// For an option that implies this one.
+    pub(super) const WANTED: Self = Self { is_wanted: true };
+
     /// Checks that the unit is there, before anything is written or a join token is spent.
     pub(super) fn check(self, unit: &str) -> Result<(), Failure> {
-        if !self.is_wanted || (Path::new("/run/systemd/system").is_dir() && systemctl(&["cat", unit]).is_ok()) {
-            return Ok(());
-        }
-        let message = format!(
-            "--enable needs a running systemd with {unit}, so nothing was done; install the package, or leave it out"
-        );
-        Err(Failure::new(Exit::Usage, message))
+        if self.is_wanted { require(unit, "--enable") } else { Ok(()) }
     }
 
     /// Returns once the node has told systemd that it is ready.
@@ -39,6 +36,17 @@ impl EnableArgs {
             Failure { causes: vec![why], ..Failure::new(Exit::Failed, message) }
         })
     }
+}
+
+/// Refuses an option that needs a unit, unless systemd runs and has it.
+pub(super) fn require(unit: &str, option: &str) -> Result<(), Failure> {
+    if Path::new("/run/systemd/system").is_dir() && systemctl(&["cat", unit]).is_ok() {
+        return Ok(());
+    }
+    let message = format!(
+        "{option} needs a running systemd with {unit}, so nothing was done; install the package, or leave it out"
+    );
+    Err(Failure::new(Exit::Usage, message))
 }
 
 /// systemd bounds a start by the unit's own timeout.

@@ -61,6 +61,16 @@ fn error(hint: &str) -> Option<String> {
     error.map(|error| format!("'{hint}': {error}"))
 }
 
+/// Returns a value that the last option in these words accepts.
+fn sample_value(words: &str) -> &'static str {
+    match words.split_whitespace().next_back() {
+        Some("--storage-heartbeat" | "--watchdog-fencing") => "PATH",
+        Some("--ceph-fencing") => "0b6e7c1a-52f4-4d0e-9d55-3f1c8a7b2e90",
+        Some("--recover-from") => "uplink",
+        Some(_) | None => "COUNT",
+    }
+}
+
 /// Returns the arguments in a chain of calls such as `.with("--level").value(number)`.
 fn arguments(mut calls: &str) -> String {
     let mut words = String::new();
@@ -70,7 +80,7 @@ fn arguments(mut calls: &str) -> String {
             "with" => argument.trim_matches('"'),
             "with_reason" => "--reason TEXT",
             "value" if argument == "kinds" => "KINDS",
-            "value" => "COUNT",
+            "value" => sample_value(&words),
             _ => "",
         };
         words += " ";

@@ -10,14 +10,14 @@ use super::lab::{Lab, write};
 #[test]
 fn global_options_have_their_own_heading() {
     let lab = Lab::empty();
-    for command in [&["--help"][..], &["host", "enrol", "--help"], &["arm", "-h"]] {
+    for command in [&["help"][..], &["host", "enrol", "--help"], &["arm", "-h"]] {
         let help = lab.must(command);
         let (_, global) = help.split_once("\nGlobal options:\n").expect("the heading");
         let entries = global.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
         let flags: Vec<&str> = entries.filter_map(|line| line.split(' ').find(|word| word.starts_with("--"))).collect();
         let mut expected = vec!["--output", "--timeout", "--yes", "--context", "--log"];
         // The top level has no options of its own, so it has only this heading.
-        if command == ["--help"] {
+        if command == ["help"] {
             expected.extend(["--help", "--version"]);
         }
         assert_eq!(flags, expected, "{help}");

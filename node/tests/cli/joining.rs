@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{JoinTokenId, Rejected};
+use quorumfence_machine::{ControllerId, JoinTokenId, Rejected};
 use quorumfence_node_client::dial::connect;
+use quorumfence_node_client::join::{Target, join_repeatably};
 use quorumfence_node_pki::directory::AgentDirectory;
-use quorumfence_node_pki::identity::PendingIdentity;
+use quorumfence_node_pki::identity::{Peer, PendingIdentity};
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_pki::pin::fetch_authority;
 use quorumfence_node_pki::token::JoinToken;
@@ -338,4 +339,23 @@ async fn a_join_that_is_sent_again_gets_its_first_answer_although_its_token_is_u
     let events = lab.items(&["event", "list"]);
     let joined = events.as_array().expect("a list").iter().filter(|event| event["message"] == "agent of host1 joined");
     assert_eq!(joined.count(), 1);
+}
+
+#[tokio::test]
+async fn a_join_whose_answer_was_lost_is_repeated_with_the_used_token_and_adds_one_member() {
+    let (lab, known) = Lab::with_one_controller();
+    let token = token(&lab, &["--role", "controller"]);
+    let address = free_address();
+    let target = Target::new(token.clone(), vec![known.clone()]);
+    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Controller(address.clone())) };
+    let expected = |_: &pb::JoinReply| Ok(Peer::Controller(ControllerId(2)));
+    let lost = join_repeatably(&target, joiner, expected, Duration::from_secs(30), &lab.path("c2")).await;
+    drop(lost.expect("the token is valid"));
+    write(&lab.path("c2/ca.pem"), "half written");
+
+    let own = format!("--listen {address} --advertise {address} --data-dir c2");
+    let line = format!("controller join --token {token} --controller {known} {own}");
+    assert!(lab.must(&Vec::from_iter(line.split(' '))).starts_with("This machine is controller-2 "));
+    assert_eq!(lab.items(&["member", "list"]).as_array().map(Vec::len), Some(2));
+    assert_eq!(join_controller(&lab, &token, &known, "c3"), not_valid(&token));
 }

@@ -92,7 +92,7 @@ fn without_a_way(commands: &[String]) -> Vec<&String> {
 
 /// Returns the first words of the command line, from its own help.
 fn verbs() -> Vec<String> {
-    let help = crate::lab::Lab::empty().must(&["--help"]);
+    let help = crate::lab::Lab::empty().must(&["help"]);
     let listed =
         help.lines().skip_while(|line| !line.starts_with("Usage:")).take_while(|line| *line != "Global options:");
     let verbs: Vec<String> =

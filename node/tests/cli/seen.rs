@@ -22,7 +22,13 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 29] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 30] = [
+    (
+        "bug-report",
+        "it has this machine's logs",
+        "web/first_day",
+        "a_bug_report_has_the_answer_to_each_question_and_no_secret",
+    ),
     (
         "site schema",
         "it is for an editor to read",

@@ -1,6 +1,6 @@
 //! Three machines on one network, with libvirtd, shared storage and an `ipmi_sim` for each.
 //!
-//! The third carries the bridge and the BMCs. A BMC records its orders; only [`Fleet::crash`] ends a machine.
+//! The third carries the bridge and the BMCs. A BMC records its orders; only [`Fleet::kill`] ends a machine.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -37,7 +37,7 @@ impl Fleet {
             .host(3)
             .must("ip link add lan address 02:00:00:00:00:03 up type bridge && ip address add 192.0.2.3/24 dev lan");
         for number in 1..=3 {
-            fleet.prepare(number);
+            fleet.prepare(fleet.host(number), number);
             fleet.start_bmc(number);
         }
         fleet
@@ -47,8 +47,14 @@ impl Fleet {
         &self.machines[number - 1]
     }
 
-    fn prepare(&self, number: usize) {
-        let machine = self.host(number);
+    /// Boots a further machine on the same network. It has no BMC.
+    pub(crate) fn boot_another(&self, number: usize, package: &str) -> Machine {
+        let machine = Machine::boot(package);
+        self.prepare(&machine, number);
+        machine
+    }
+
+    fn prepare(&self, machine: &Machine, number: usize) {
         // Container images forbid packages to touch services; a hypervisor has no such policy.
         machine.must(&format!(
             "hostname host{number} && rm --force /usr/sbin/policy-rc.d && systemctl start libvirtd.service"
@@ -58,7 +64,7 @@ impl Fleet {
             "echo 33221100-5544-7766-8899-aabbccddeef{number} >/uuid && mkdir -p /etc/quorumfence/agent.d && \
              echo 'system_uuid_file = \"/uuid\"' >/etc/quorumfence/agent.d/10-firmware.toml"
         ));
-        if number < 3 {
+        if number != 3 {
             let link = format!("ip link add up master lan type veth peer eth0 netns {}", machine.first);
             let added = Command::new("nsenter")
                 .arg(format!("--net=/proc/{}/ns/net", self.host(3).first))
@@ -114,21 +120,39 @@ impl Fleet {
         ));
     }
 
-    /// Starts the protected guest `web` on host1, with autostart and with its disk on the shared storage.
+    /// Starts a guest with autostart. Its disk is in this directory, and `more` is added to its definition.
+    fn start_domain(&self, number: usize, name: &str, directory: &str, more: &str) {
+        let xml = format!(
+            "<domain type='qemu'><name>{name}</name><memory unit='MiB'>24</memory><os><type machine='q35'>hvm</type></os>\
+             <devices><disk><source file='{directory}/{name}.img'/><target dev='vda'/></disk></devices>{more}</domain>"
+        );
+        let host = self.host(number);
+        host.must(&format!("truncate --size 1M {directory}/{name}.img && echo \"{xml}\" | virsh define /dev/stdin"));
+        host.must(&format!("virsh start {name} && virsh autostart {name}"));
+    }
+
+    /// Starts a guest that has no tag.
+    pub(crate) fn start_plain_guest(&self, number: usize, name: &str, directory: &str) {
+        self.start_domain(number, name, directory, "");
+    }
+
+    /// Starts the protected guest `web` on host1, with its disk on the shared storage.
     pub(crate) fn start_guest(&mut self) {
-        let xml = "<domain type='qemu'><name>web</name><memory unit='MiB'>24</memory><os><type machine='q35'>hvm</type></os>\
-                   <devices><disk><source file='/shared/web.img'/><target dev='vda'/></disk></devices>\
-                   <metadata><qf:vm xmlns:qf='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata></domain>";
-        self.host(1).must(&format!("truncate --size 1M /shared/web.img && echo \"{xml}\" | virsh define /dev/stdin"));
-        self.host(1).must("virsh start web && virsh autostart web");
+        let tag = "<metadata><qf:vm xmlns:qf='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata>";
+        self.start_domain(1, "web", "/shared", tag);
         self.machines[2].until_prints("quorumfence instance list | grep -w web | grep -w host1", "running");
     }
 
-    /// Ends host1 as a kernel panic would, with its power still on, and waits until its guest runs elsewhere.
+    /// Ends a machine as a kernel panic would, with its power still on.
+    pub(crate) fn kill(&self, number: usize) {
+        let init = Pid::from_raw(self.host(number).first.parse().expect("a process id")).expect("it is not zero");
+        kill_process(init, Signal::KILL).expect("it was started here");
+    }
+
+    /// Kills host1, and waits until its guest runs elsewhere.
     pub(crate) fn crash(&mut self, target: &str) {
         assert_eq!(self.orders(), "", "nothing was fenced before");
-        let init = Pid::from_raw(self.host(1).first.parse().expect("a process id")).expect("it is not zero");
-        kill_process(init, Signal::KILL).expect("it was started here");
+        self.kill(1);
         let listed = format!("quorumfence instance list | grep -w web | grep -wE '{target}'");
         self.machines[2].until_prints(&listed, "running");
         let copies = [2, 3].map(|number| self.host(number).must("virsh list --name"));
@@ -139,7 +163,7 @@ impl Fleet {
     pub(crate) fn boot_again(&mut self) {
         self.host(3).must("echo 1 >/bmc1/power");
         self.machines[0].start();
-        self.prepare(1);
+        self.prepare(self.host(1), 1);
     }
 
     /// The same, and waits until it is admitted.

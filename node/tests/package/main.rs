@@ -5,10 +5,10 @@
 mod acceptance;
 mod agents;
 mod ansible;
-mod by_hand;
 mod feeder;
 mod fleet;
 mod formats;
+mod guide;
 mod libvirt;
 mod monitors;
 mod probes;

@@ -4,10 +4,11 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::json;
 
+use crate::first_day::write_certificate;
 use crate::form::Form;
 use crate::http::{Answer, Http};
 use crate::lab::write;
-use crate::site::{Site, own_ip, words};
+use crate::site::{Site, words};
 
 #[test]
 fn a_link_works_once_and_a_login_ends_with_its_certificate_or_a_logout() {
@@ -115,14 +116,11 @@ fn a_wrong_value_is_shown_at_its_field_and_an_edit_of_stale_data_is_refused() {
 #[test]
 fn over_https_the_cookie_is_secure() {
     let mut site = Site::start(1);
-    let own = rcgen::generate_simple_self_signed([own_ip()]).expect("a certificate");
-    write(&site.lab.path("console.pem"), &own.cert.pem());
-    write(&site.lab.path("console.key"), &own.signing_key.serialize_pem());
-    std::fs::set_permissions(site.lab.path("console.key"), PermissionsExt::from_mode(0o600)).expect("a file");
-    let [certificate, key] = ["console.pem", "console.key"].map(|file| site.lab.path(file).display().to_string());
+    let config = write_certificate(&site);
     site.kill_controller(1);
-    site.run_controller(1, &format!("console_certificate = '{certificate}'\nconsole_key = '{key}'\n"));
-    let session = Http::log_in(&site.link(1), Some(&own.cert.pem()));
+    site.run_controller(1, &config);
+    let certificate = std::fs::read_to_string(site.lab.path("console.pem")).expect("it was written");
+    let session = Http::log_in(&site.link(1), Some(&certificate));
     assert!(session.base.starts_with("https://") && session.credential.1.starts_with("__Host-"), "{session:?}");
     assert_eq!(session.get("/").status, 200);
 }

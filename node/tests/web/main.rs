@@ -8,6 +8,7 @@ mod console;
 mod dashboard;
 mod delivery;
 mod edits;
+mod first_day;
 mod form;
 mod http;
 mod incidents;

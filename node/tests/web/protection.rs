@@ -29,7 +29,8 @@ pub(crate) fn stop_bmc(site: &mut Site, number: u8) {
 #[test]
 fn every_code_has_its_runbook() {
     let page = include_str!("../../../deploy/docs/findings.md");
-    let headings = Vec::from_iter(page.lines().filter_map(|line| line.strip_prefix("### ")));
+    let (findings, _) = page.split_once("\n## Alerts\n").expect("the page ends with the alerts");
+    let headings = Vec::from_iter(findings.lines().filter_map(|line| line.strip_prefix("### ")));
     assert_eq!(headings, Vec::from_iter(quorumfence_machine::protection::Code::ALL.iter().map(|code| code.name())));
 }
 

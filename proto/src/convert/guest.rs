@@ -227,6 +227,7 @@ impl From<HostDetails> for pb::HostDetails {
             writing: super::servers::bytes_of(details.writing.0),
             start_checks: details.start_checks.0.map(Into::into),
             failure_signs: details.failure_signs.into_set().map(Into::into),
+            watchdog: details.watchdog.0,
         }
     }
 }
@@ -250,6 +251,7 @@ impl TryFrom<pb::HostDetails> for HostDetails {
             writing: Added(ids(message.writing, "writing")?),
             start_checks: Added(optional(message.start_checks, "start_checks")?),
             failure_signs: Added(optional(message.failure_signs, "failure_signs")?.unwrap_or_default()),
+            watchdog: Added(message.watchdog),
         })
     }
 }

@@ -38,6 +38,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             guest_checks,
             evacuations,
             reactions,
+            protect_all,
         } = policy;
         Self {
             disabled: !enabled,
@@ -54,6 +55,7 @@ impl From<SegmentPolicy> for pb::SegmentPolicy {
             guest_checks: guest_checks.into_set().map(Into::into),
             planning: planning.into_set().map(Into::into),
             reactions: reactions.into_set().map(Into::into),
+            protect_all: *protect_all,
         }
     }
 }
@@ -79,6 +81,7 @@ impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
             guest_checks: Added(policy.guest_checks.map(Into::into).unwrap_or_default()),
             planning: Added(optional(policy.planning, "planning")?.unwrap_or_default()),
             reactions: Added(optional(policy.reactions, "reactions")?.unwrap_or_default()),
+            protect_all: Added(policy.protect_all),
         })
     }
 }
@@ -143,6 +146,7 @@ impl From<SegmentPatch> for pb::SegmentPatch {
             guest_check_threshold: patch.guest_check_threshold,
             planning: patch.planning.into_set().map(Into::into),
             reactions: patch.reactions.into_set().map(Into::into),
+            protect_all: patch.protect_all.0,
             platform: patch.platform.map(|platform| pb::Platform::from(platform).into()),
         }
     }
@@ -174,6 +178,7 @@ impl TryFrom<pb::SegmentPatch> for SegmentPatch {
             guest_check_threshold: patch.guest_check_threshold,
             planning: Added(optional(patch.planning, "planning")?.unwrap_or_default()),
             reactions: Added(optional(patch.reactions, "reactions")?.unwrap_or_default()),
+            protect_all: Added(patch.protect_all),
             platform: patch.platform.map(platform).transpose()?,
         })
     }

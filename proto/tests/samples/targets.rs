@@ -12,9 +12,11 @@ use super::{INSTANCE, host, other_host, segment_id};
 
 pub(super) fn changes() -> Vec<Change> {
     let correction = Correction { definition: "<domain/>".into(), replaces: 7, removed: ["/a.iso".into()].into() };
-    let patch = SegmentPatch { announce: Added(Some(false)), ..SegmentPatch::default() };
+    let patch =
+        SegmentPatch { announce: Added(Some(false)), protect_all: Added(Some(true)), ..SegmentPatch::default() };
     let mut segment = Segment { id: segment_id(), ..Segment::default() };
     segment.policy.announce.is_on = false;
+    *segment.policy.protect_all = true;
     vec![
         Change::InstanceRequest { instance: INSTANCE, action: GuestAction::Correct(correction.into()) },
         Change::Host { host: host(), step: HostStep::RecoveryTour { guest: INSTANCE } },
@@ -48,7 +50,8 @@ pub(super) fn records(older: &[Record]) -> [Record; 2] {
     let answers = (1..).zip([CanStart::Yes, CanStart::Unknown("a".into()), CanStart::No("b".into())]);
     let answers = answers.map(|(byte, can_start)| (InstanceId([byte; 16]), StartAnswer { fingerprint: 1, can_start }));
     let checks = StartChecks { answers: answers.collect(), libvirt_run: 4, refused_migrations: [INSTANCE].into() };
-    let details = HostDetails { start_checks: Added(Some(checks)), ..HostDetails::default() };
+    let details =
+        HostDetails { start_checks: Added(Some(checks)), watchdog: Added("iTCO_wdt".into()), ..HostDetails::default() };
     *target.agent.as_mut().expect("it has reported").details = Some(Arc::new(details));
     let mut drill = super::findings::drill();
     drill.phase = RecoveryDrillPhase::Touring;

@@ -207,6 +207,9 @@ pub struct HostDetails {
     /// What it knows about partial failures.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub failure_signs: Added<FailureSigns>,
+    /// The driver of a hardware watchdog that is free for self-fencing; empty if it has none.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub watchdog: Added<String>,
 }
 
 /// What the cluster tracks about a guest, besides its owner and its recovery.

@@ -26,6 +26,7 @@ pub mod present;
 mod reactions;
 mod remedy;
 mod servers;
+pub mod survival;
 mod triage;
 
 use std::collections::BTreeMap;

@@ -59,6 +59,9 @@ pub struct SegmentPolicy {
     /// Its reactions to partial failures.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub reactions: Added<ReactionOptions>,
+    /// Whether its libvirt guests are protected unless they opt out.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub protect_all: Added<bool>,
 }
 
 /// A switch that is on until an operator sets it.
@@ -92,6 +95,7 @@ impl Default for SegmentPolicy {
             guest_checks: Added::default(),
             evacuations: Added::default(),
             reactions: Added::default(),
+            protect_all: Added(false),
         }
     }
 }
@@ -168,6 +172,9 @@ pub struct SegmentPatch {
     /// Its reactions to partial failures.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub reactions: Added<ReactionPatch>,
+    /// Whether its libvirt guests are protected unless they opt out.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub protect_all: Added<Option<bool>>,
 }
 
 /// A change of a segment or a location.
@@ -251,6 +258,9 @@ impl fmt::Display for PolicyEvent {
                 }
                 if !policy.reactions.is_unset() {
                     write!(f, ", recovery from {} after {}", policy.reactions.failures, policy.reactions.wait)?;
+                }
+                if *policy.protect_all {
+                    f.write_str(", all guests protected")?;
                 }
                 policy.planning.fmt(f)?;
                 policy.fencing.fmt(f)?;

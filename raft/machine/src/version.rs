@@ -43,6 +43,7 @@
 //! | 6 | guests' records and targets' answers; incidents; the start of an unprotected guest of a fenced host |
 //! | 6 | Nova: failed orders are repeated; unclear servers are watched; reserved hosts by zone; a segment's limits |
 //! | 6 | reactions to a lost uplink, lost storage and a frozen host |
+//! | 6 | segments that protect all their guests; hosts report their watchdog |
 
 mod change;
 mod guest;
@@ -155,6 +156,8 @@ impl Version {
     pub const FINISHES_EVACUATIONS: Self = Self(6);
     /// From this one on a segment can recover from a lost uplink, lost storage and a frozen host.
     pub const HAS_REACTIONS: Self = Self(6);
+    /// From this one on a segment can protect all its guests, and the log knows which hosts have a watchdog.
+    pub(crate) const OFFERS_CHOICES: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

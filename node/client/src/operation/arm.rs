@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_machine::{Change, Host, Millis, Version};
+use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 use tokio::time::timeout;
 
@@ -27,7 +28,9 @@ pub async fn consult_doctor(client: &mut Client, is_first: bool) -> Preview {
         examined.unwrap_or_else(|_| Err(Failure::new(Exit::TimedOut, "the controllers did not answer in time")))
     };
     match examined {
-        Ok(diagnosis) => Preview { objections: diagnosis.stops(), warnings: diagnosis.warnings(), sets_off: None },
+        Ok(diagnosis) => {
+            Preview { objections: diagnosis.stops(), warnings: diagnosis.warnings(), ..Preview::default() }
+        }
         // `--despite` overrules this, too.
         Err(failure) => Preview {
             objections: vec![format!("the doctor could not look: {}", failure.message)],
@@ -42,7 +45,10 @@ pub async fn preview_effects(
     preview: &mut Preview,
 ) -> Result<DryRunReport, Failure> {
     let wish = Wish::Change(Change::Arm { reason: reason.into() }.into());
-    let (report, effects) = read::dry_run(client, wish).await?;
+    let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0, after: Vec::new() };
+    let mut reply = rpc!(client.read, foresee, request)?;
+    preview.survival = std::mem::take(&mut reply.survival).into_iter().map(Into::into).collect();
+    let (report, effects) = DryRunReport::of(reply)?;
     // A leader of release 0.1.0 lists its next decisions, but no effects.
     if !effects.is_empty() || report.next.is_empty() {
         preview.sets_off = Some(effects.into_iter().map(Into::into).collect());

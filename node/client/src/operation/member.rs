@@ -1,6 +1,7 @@
 //! Operations on the controllers: their roles, the leadership and the cluster version.
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_pki::operator::controller_of_operator;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 use quorumfence_proto::pb::{leader_transfer_request, member_wish};
@@ -26,6 +27,20 @@ pub enum MemberOperation {
 
 impl MemberOperation {
     pub fn confirm(self, context: &mut Context, id: ControllerId) -> Result<(), Failure> {
+        let leaver = match self {
+            Self::Add | Self::Promote | Self::Demote => None,
+            Self::Replace(old) => Some(old),
+            Self::Remove => Some(id),
+        };
+        let person = context.client.person();
+        if let Some(own) = controller_of_operator(person)
+            && leaver == Some(own)
+        {
+            let message = format!(
+                "you are {person}, which ends together with {own}, so nothing was done; run this on another host"
+            );
+            return Err(Failure::new(Exit::Conflict, message));
+        }
         let removal = "will be removed permanently; its machine can only join again, under a new id.";
         match self {
             Self::Add | Self::Promote => Ok(()),

@@ -19,6 +19,7 @@ fn unusual() -> Segment {
     policy.stop_grace = Millis(60_000);
     *policy.recover_after_shutdown = true;
     policy.announce.is_on = false;
+    *policy.protect_all = true;
     *policy.storage_heartbeat = "/srv/heartbeats".parse().unwrap();
     policy.fencing.ceph = "0a1b2c3d-0000-4000-8000-00000000abcd".parse().unwrap();
     policy.fencing.watchdog = "/srv/mailboxes".parse().unwrap();

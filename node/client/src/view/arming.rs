@@ -26,6 +26,33 @@ pub struct Preview {
     pub warnings: usize,
     /// Null if the leader did not say.
     pub sets_off: Option<Vec<EffectView>>,
+    /// What the site would and would not survive. Only the first arming has it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub survival: Vec<SurvivalView>,
+}
+
+/// The answer to one question about a site.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SurvivalView {
+    pub event: String,
+    /// Whether the site is known to cope by itself.
+    pub covered: bool,
+    pub outcome: String,
+    /// The ways to do better.
+    pub offers: Vec<String>,
+}
+
+impl From<pb::Survival> for SurvivalView {
+    fn from(pb::Survival { event, is_covered, outcome, offers }: pb::Survival) -> Self {
+        Self { event, covered: is_covered, outcome, offers }
+    }
+}
+
+impl SurvivalView {
+    /// Returns the question with its answer.
+    pub fn sentence(&self) -> String {
+        format!("{}: {}.", self.event, self.outcome.trim_end_matches(['.', ' ']))
+    }
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -53,6 +80,14 @@ impl Preview {
             None => lines.push("The leader did not say what arming sets off; see 'quorumfence status'.".into()),
             Some([]) => lines.push("At this moment arming powers no host off and starts no guest.".into()),
             Some(effects) => lines.extend(effect_lines(effects, format)),
+        }
+        if !self.survival.is_empty() {
+            lines.extend([String::new(), "What this site survives once it is armed:".into()]);
+            for answer in &self.survival {
+                lines.push(format!("  {}  {}", if answer.covered { "ok " } else { "GAP" }, answer.sentence()));
+                lines.extend(answer.offers.iter().map(|offer| format!("       {offer}")));
+            }
+            lines.push(String::new());
         }
         lines.join("\n") + "\n"
     }

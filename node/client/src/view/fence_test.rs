@@ -31,6 +31,9 @@ pub struct Tested {
     pub identity: Option<SystemUuid>,
     pub suite: Option<u32>,
     pub took_ms: u64,
+    /// What the device says about its maker and its firmware.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub model: Option<String>,
 }
 
 impl Printed for Tested {
@@ -91,5 +94,6 @@ fn tested(level: usize, unconfirmed: bool, device: pb::DeviceTest) -> Result<Tes
         identity: identity.map(SystemUuid),
         suite: device.suite,
         took_ms: device.took_ms,
+        model: device.model,
     })
 }

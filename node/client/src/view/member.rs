@@ -25,6 +25,19 @@ pub struct MemberView {
     pub answers: Option<bool>,
     /// How long ago it last answered the leader; at the leader itself, how long ago a quorum last did.
     pub answered_ms: Option<u64>,
+    /// The host that it runs on, or last ran on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+}
+
+impl MemberView {
+    /// Returns words such as "controller-2 on host2".
+    pub fn name_with_host(&self) -> String {
+        match &self.host {
+            Some(host) => format!("{} on {host}", self.name),
+            None => self.name.clone(),
+        }
+    }
 }
 
 impl Printed for MemberView {
@@ -50,6 +63,7 @@ impl From<pb::Member> for MemberView {
             behind: member.behind,
             answers: member.answers,
             answered_ms: member.answered_ms,
+            host: member.host,
         }
     }
 }
@@ -57,6 +71,7 @@ impl From<pb::Member> for MemberView {
 impl Listed for MemberView {
     const COLUMNS: &'static [Column<Self>] = &[
         Column::new("CONTROLLER", |member| member.name.clone()),
+        Column::new("HOST", |member| dash(member.host.as_ref())),
         Column::new("ADDRESS", |member| member.address.clone()),
         Column::new("ROLE", |member| member.role.to_string()),
         Column::new("LEADER", |member| if member.leader { "yes" } else { "-" }.to_string()),
@@ -94,6 +109,7 @@ mod tests {
             let role = if known { pb::MemberRole::Voter } else { pb::MemberRole::Outside };
             MemberView::from(pb::Member {
                 snapshot: None,
+                host: (id == 2).then(|| "h2".into()),
                 peer,
                 role: role.into(),
                 leader,
@@ -111,12 +127,12 @@ mod tests {
             member(5, false, None, None),
         ];
         let expected = "\
-            CONTROLLER    ADDRESS  ROLE     LEADER  LOG  BEHIND  ANSWERS\n\
-            controller-1  c1:1     voter    yes     #9   0       a quorum, 0.031 s ago\n\
-            controller-2  c2:1     voter    -       #8   1       yes, 0.040 s ago\n\
-            controller-3  c3:1     voter    -       #7   2       NO, last 12.041 s ago\n\
-            controller-4  c4:1     voter    -       #6   3       NO, not to this leader\n\
-            controller-5  c5:1     outside  -       -    -       -\n";
+            CONTROLLER    HOST  ADDRESS  ROLE     LEADER  LOG  BEHIND  ANSWERS\n\
+            controller-1  -     c1:1     voter    yes     #9   0       a quorum, 0.031 s ago\n\
+            controller-2  h2    c2:1     voter    -       #8   1       yes, 0.040 s ago\n\
+            controller-3  -     c3:1     voter    -       #7   2       NO, last 12.041 s ago\n\
+            controller-4  -     c4:1     voter    -       #6   3       NO, not to this leader\n\
+            controller-5  -     c5:1     outside  -       -    -       -\n";
         assert_eq!(listing(Format::Table, &members), expected);
     }
 }

@@ -242,6 +242,13 @@ fn present_lines(status: &StatusView) -> String {
     format!("{}\n{details}\n", present.headline)
 }
 
+fn leader(status: &StatusView) -> String {
+    match status.members.iter().find(|member| Some(member.id) == status.leader) {
+        Some(member) => member.name_with_host(),
+        None => dash(status.leader.map(ControllerId)),
+    }
+}
+
 /// Returns the status for people.
 pub fn text(status: &StatusView, format: Format) -> String {
     let armed = if status.armed { "armed" } else { "DISARMED: it monitors hosts but fences nothing" };
@@ -252,7 +259,7 @@ pub fn text(status: &StatusView, format: Format) -> String {
     let mut lines = vec![
         ("cluster", status.cluster.clone()),
         ("fencing", format!("{armed}{reason}{rearm}")),
-        ("leader", dash(status.leader.map(ControllerId))),
+        ("leader", leader(status)),
         ("log", format!("#{} applied at {}, term {}", status.applied, ControllerId(status.answered_by), status.term)),
         (
             "hosts",

@@ -21,6 +21,11 @@ use crate::single_flight::{SingleFlight, lock};
 
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Returns the driver of the watchdog that a feeder would arm, or why there is none. It opens no device.
+pub fn free_watchdog() -> Result<String, String> {
+    sysfs::find(Path::new("/"), "").map(|device| device.driver)
+}
+
 /// A hardware watchdog of this host.
 #[derive(Debug)]
 pub struct LinuxWatchdog {

@@ -21,7 +21,7 @@ use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
 use tokio::time::Instant;
 
 pub use self::commands::Privilege;
-use self::commands::{ChassisControl, ChassisStatus, SystemGuid};
+use self::commands::{ChassisControl, ChassisStatus, DeviceId, SystemGuid};
 pub use self::error::AccessError;
 use self::error::{Error, ErrorClass, Stage};
 use self::handshake::Login;
@@ -239,6 +239,11 @@ impl FenceSession for Session {
     async fn power_on(&mut self, permit: &SendDeadline, deadline: Duration) -> Outcome<()> {
         let answer = self.order(ChassisControl::PowerUp, permit, Instant::now() + deadline).await;
         self.notes.outcome(answer)
+    }
+
+    async fn inspect(&mut self, deadline: Duration) {
+        let model = self.command(DeviceId, Instant::now() + deadline).await.ok();
+        self.notes.lock().model = model;
     }
 
     async fn read_timer(&mut self, deadline: Duration) {

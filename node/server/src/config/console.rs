@@ -1,12 +1,12 @@
 //! The `console_*` configuration keys.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
 use super::{Controller, Sso, check_address, is_unspecified};
 
-/// Logins and API tokens cross this port, so it needs HTTPS unless only this machine can reach it.
 pub(super) fn check(config: &Controller) -> Result<(), String> {
     let (certificate, key) = (config.console_certificate.is_some(), config.console_key.is_some());
     let Some(address) = &config.console_listen else {
@@ -20,12 +20,6 @@ pub(super) fn check(config: &Controller) -> Result<(), String> {
     check_address("console_listen", address)?;
     if certificate != key {
         return Err("console_certificate and console_key belong together; set both".into());
-    }
-    if !certificate && !address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
-        return Err(format!(
-            "console_listen is {address}, which is no loopback IP address, so it needs HTTPS; add console_certificate and \
-             console_key, or listen on 127.0.0.1:7422"
-        ));
     }
     if config.console_url.as_deref().is_some_and(|url| plain_url(url).is_none()) {
         return Err(
@@ -59,10 +53,27 @@ impl Controller {
         self.console_proxies.iter().filter_map(|entry| network(entry)).collect()
     }
 
+    /// Returns the names for which the cluster's CA signs the console's certificate; `None` if it needs none from there.
+    ///
+    /// Logins and API tokens cross this port, so it has HTTPS unless only this machine can reach it.
+    pub(crate) fn console_names(&self) -> Option<Vec<String>> {
+        let listen = self.console_listen.as_ref()?;
+        let is_local = listen.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+        if is_local || self.console_certificate.is_some() {
+            return None;
+        }
+        let (own, _port) = if is_unspecified(listen) { &self.advertise } else { listen }.rsplit_once(':')?;
+        let url = self.console_url.as_deref().and_then(|url| reqwest::Url::parse(url).ok());
+        let names = [Some(own), url.as_ref().and_then(reqwest::Url::host_str)].into_iter().flatten();
+        let names = BTreeSet::from_iter(names.map(|name| name.trim_matches(['[', ']']).to_string()));
+        Some(names.into_iter().collect())
+    }
+
     /// Returns where browsers reach the console, without a slash at the end.
     pub(crate) fn console_origin(&self) -> Option<String> {
         let listen = self.console_listen.as_ref()?;
-        let scheme = if self.console_certificate.is_some() { "https" } else { "http" };
+        let scheme =
+            if self.console_certificate.is_some() || self.console_names().is_some() { "https" } else { "http" };
         let host = if is_unspecified(listen) { &self.advertise } else { listen }.rsplit_once(':')?.0;
         let given = self.console_url.as_deref().and_then(plain_url);
         given.or(Some(format!("{scheme}://{host}:{}", listen.rsplit_once(':')?.1)))
@@ -74,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_console_needs_https_except_on_loopback() {
+    fn the_console_has_https_except_on_loopback() {
         let origin = |listen: &str, has_files: bool, url: Option<&str>| {
             let config = Controller {
                 console_listen: Some(listen.into()),
@@ -88,7 +99,7 @@ mod tests {
         assert_eq!(origin("[::1]:7422", false, None).as_deref(), Some("http://[::1]:7422"));
         assert_eq!(origin("0.0.0.0:7422", true, None).as_deref(), Some("https://c1.example:7422"));
         assert_eq!(origin("127.0.0.1:1", false, Some("https://ha.example/")).as_deref(), Some("https://ha.example"));
-        assert_eq!(origin("0.0.0.0:7422", false, None), None);
+        assert_eq!(origin("0.0.0.0:7422", false, None).as_deref(), Some("https://c1.example:7422"));
         assert_eq!(
             origin("127.0.0.1:1", false, Some("https://HA.example/a/b/")).as_deref(),
             Some("https://ha.example/a/b")

@@ -79,7 +79,7 @@ pub struct Controller {
     /// The `address:port` that serves the web console and the REST API, usually port 7422. Off by default.
     #[serde(default)]
     pub console_listen: Option<String>,
-    /// Certificate chain (PEM) of the console. It is needed unless the console listens on loopback.
+    /// Certificate chain (PEM) of the console. Without it, the cluster's CA signs one, except on loopback.
     #[serde(default)]
     pub console_certificate: Option<PathBuf>,
     /// Private key (PEM) of `console_certificate`. Both files are reloaded when they change.

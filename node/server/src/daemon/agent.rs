@@ -204,7 +204,8 @@ impl Running {
                         let binding = Port::bind(self.monitoring.as_ref(), next.metrics_listen.as_deref()).await;
                         binding.map(|binding| self.monitoring = monitor(&self.node, binding, self.monitoring.take()))
                     };
-                    systemd::reload(&mut self.config, &read, apply).await;
+                    // A failure is in the log. Only the port of the metrics depends on it.
+                    drop(systemd::reload(&mut self.config, &read, apply).await);
                 }
                 DaemonEvent::Watchdog => service.ping_watchdog(self.node.live()).await,
             }

@@ -3,7 +3,9 @@
 #[doc(hidden)]
 pub mod embedded;
 mod error;
+mod listeners;
 mod ports;
+mod validate;
 
 use quorumfence_drivers::names::NAMES;
 use std::fs::OpenOptions;
@@ -36,6 +38,7 @@ use tokio::time::timeout;
 
 pub use self::error::Error;
 use self::ports::{HttpPorts, HttpServices};
+pub use self::validate::check_files;
 use super::systemd::{DaemonEvent, ServiceManager};
 use super::{agent, renewal, systemd};
 use crate::api::health::Monitored;
@@ -395,7 +398,9 @@ impl<E: DaemonEnvironment> Running<E> {
                 event = service.event() => match event {
                     DaemonEvent::Stop => break Ok(()),
                     DaemonEvent::Reload => {
-                        systemd::reload(&mut self.config, &read, async |next| self.http.reload(next).await).await;
+                        let apply = async |next: &config::Controller| self.http.reload(next).await;
+                        let reloaded = systemd::reload(&mut self.config, &read, apply).await;
+                        self.http.note_reload(reloaded);
                     }
                     DaemonEvent::Watchdog => service.ping_watchdog(self.node.live()).await,
                 },

@@ -88,12 +88,12 @@ impl ServiceManager {
 
 /// Reloads the configuration while the service manager waits. `present` is the effective one, before and after.
 ///
-/// `apply` MUST change nothing when it fails, and nothing before its last wait.
+/// `apply` MUST change nothing when it fails, and nothing before its last wait. A failure is logged and returned.
 pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
     present: &mut C,
     read: impl Fn() -> Result<C, config::Error>,
     apply: impl AsyncFnOnce(&C) -> Result<(), E>,
-) {
+) -> Result<(), String> {
     notify(&[NotifyState::Reloading]);
     let taken = async {
         let read = read().map_err(|error| with_causes(&error))?;
@@ -102,7 +102,7 @@ pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
         applied.map_err(|error| with_causes(&error))?;
         Ok::<_, String>((next, read))
     };
-    match taken.await {
+    let result = match taken.await {
         Ok((next, read)) => {
             tracing::info!(in_force = ?differences([&*present, &next]), "the configuration was read again");
             let waiting = differences([&next, &read]);
@@ -110,10 +110,15 @@ pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
                 tracing::warn!(?waiting, "some keys take effect only after a restart");
             }
             *present = next;
+            Ok(())
         }
-        Err(why) => tracing::error!(why, "the configuration was not reloaded; the previous one stays in effect"),
-    }
+        Err(why) => {
+            tracing::error!(why, "the configuration was not reloaded; the previous one stays in effect");
+            Err(why)
+        }
+    };
     notify(&[NotifyState::Ready]);
+    result
 }
 
 /// Reports that the node is stopping.

@@ -56,7 +56,11 @@ impl Hypervisor for HostHypervisor {
 impl GuestControl for HostHypervisor {
     fn host_details(&self) -> HostDetails {
         match self {
-            Self::Libvirt(libvirt) => libvirt.host_details(),
+            Self::Libvirt(libvirt) => {
+                let mut details = libvirt.host_details();
+                *details.watchdog = quorumfence_drivers::feeder::free_watchdog().unwrap_or_default();
+                details
+            }
             Self::Laboratory(laboratory) => laboratory.host_details(),
         }
     }

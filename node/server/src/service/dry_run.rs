@@ -8,7 +8,7 @@ use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Runtime;
 
 use super::mutation::checked_reason;
-use super::{Caller, Error, Node, authority, enrolment, lifecycle, members, upgrade};
+use super::{Caller, Error, Node, arming, authority, enrolment, lifecycle, members, upgrade};
 
 /// The longest operation has four changes that depend on each other.
 const EARLIER_MAX: usize = 16;
@@ -83,7 +83,12 @@ async fn dispatch<E: Environment>(
         lifecycle::check_step(step)?;
     }
     steps.extend(enrolment::steps(node, &change));
-    evaluate(node, steps, move |controller| controller.dry_run_after(by, earlier, change)).await
+    let is_arming = matches!(change, Change::Arm { .. });
+    let mut reply = evaluate(node, steps, move |controller| controller.dry_run_after(by, earlier, change)).await?;
+    if is_arming {
+        reply.survival = arming::survival(node).await?;
+    }
+    Ok(reply)
 }
 
 /// Refuses a request id that was used before, and reports its outcome.
@@ -114,5 +119,6 @@ pub(super) async fn evaluate<E: Environment>(
         next: outcome.next.into_iter().map(Into::into).collect(),
         steps,
         arm_effects: outcome.arm_effects,
+        survival: Vec::new(),
     })
 }

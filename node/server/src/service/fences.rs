@@ -169,6 +169,7 @@ async fn read_device<E: Environment>(node: &Node<E>, host: &Host, device: &Devic
         restore_policy: notes.restore_policy.map(Into::into),
         took_ms,
         power_supplies: notes.power_supplies,
+        model: notes.model,
     }
 }
 

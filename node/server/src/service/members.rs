@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorumfence_machine::{Actor, Change, Controller, ControllerId, LogIndex, Millis};
+use quorumfence_machine::{Actor, CertificatesEnd, Change, Controller, ControllerId, LogIndex, Millis};
 use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::operator::controller_of_operator;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::leader_transfer_request::Wish;
 use quorumfence_proto::pb::member_wish;
@@ -92,7 +93,13 @@ pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
     // A removal that was interrupted must show.
     let members = view.raft.voters.iter().chain(&view.raft.learners);
     all.extend(members.map(|peer| (peer.id, peer.address.clone())));
-    all.into_iter().map(|(id, address)| member(&view, Peer { id, address })).collect()
+    let verdict = node.assessor.latest();
+    let mut reports = Vec::new();
+    for (id, address) in all {
+        let host = verdict.health.history.host_of(id).map(ToString::to_string);
+        reports.push(pb::Member { host, ..member(&view, Peer { id, address }) });
+    }
+    reports
 }
 
 /// This controller's view of the members. A follower knows only who votes and who leads.
@@ -296,7 +303,22 @@ pub async fn remove<E: Environment>(
     if replica.version() < retire.since() {
         return Ok(removed);
     }
-    propose(node, by, request.mutation.as_ref(), retire).await
+    let retired = propose(node, by.clone(), request.mutation.as_ref(), retire).await?;
+    revoke_operators_of(node, by, controller).await?;
+    Ok(retired)
+}
+
+/// Revokes the identity that root got on a controller's machine when that joined.
+async fn revoke_operators_of<E: Environment>(node: &Node<E>, by: Actor, controller: ControllerId) -> Result<(), Error> {
+    let replica = node.controller.replica();
+    let operators: Vec<Actor> = replica.read(|state| {
+        let joined = state.certificates().filter(|record| record.joined).map(|record| record.of.clone());
+        joined.filter(|actor| controller_of_operator(&actor.clone().into()) == Some(controller)).collect()
+    });
+    for of in operators {
+        replica.propose(by.clone(), None, Change::CertificatesEnd { of, end: CertificatesEnd::Refused }).await?;
+    }
+    Ok(())
 }
 
 /// Returns what a change of the members would do, or why it would be refused.

@@ -12,6 +12,9 @@ pub(crate) enum Subject {
     KeyCredential,
     KeyHistory,
     SignOn,
+    Console,
+    MasakariApi,
+    Reload,
 }
 
 /// A controller's present warnings.

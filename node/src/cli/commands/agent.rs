@@ -1,7 +1,7 @@
 //! `quorumfence agent`: the daemon on each hypervisor host.
 
 mod guard;
-mod join;
+pub(super) mod join;
 mod release;
 mod run;
 mod state_service;

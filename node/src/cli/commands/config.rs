@@ -5,11 +5,11 @@ mod schema;
 mod show;
 mod validate;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config::layers::KeyLocations;
-use quorumfence_node_server::config::{Agent, Controller, Error, File, OpenStack, Sso, layers};
+use quorumfence_node_server::config::{Agent, Controller, Error, File, layers};
 use serde::Serialize;
 
 use crate::cli::Globals;
@@ -17,7 +17,7 @@ use crate::cli::Globals;
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Check a configuration, its clouds.yaml and its API token file, without starting the node.
+    /// Check a configuration without starting the node. A controller's files are read as its user.
     Validate(validate::Args),
     /// Show the effective values, defaults included, and where each comes from.
     Show(show::Args),
@@ -43,9 +43,7 @@ struct LoadedConfig {
     node: &'static str,
     values: toml::Table,
     places: KeyLocations,
-    openstack: Option<OpenStack>,
-    console_sso: Option<Sso>,
-    masakari_tokens: Option<PathBuf>,
+    controller: Option<Controller>,
 }
 
 /// Loads a configuration. It is an agent's if it has the key `host`, or other keys of an agent and none of a controller.
@@ -62,25 +60,11 @@ fn accepted(path: &Path) -> Result<LoadedConfig, Failure> {
     if is_agent {
         let config = Agent::load(path).map_err(refused)?;
         let (_, places) = layers::read::<Agent>(path).map_err(refused)?;
-        return Ok(LoadedConfig {
-            node: "agent",
-            values: table(&config),
-            places,
-            openstack: None,
-            console_sso: None,
-            masakari_tokens: None,
-        });
+        return Ok(LoadedConfig { node: "agent", values: table(&config), places, controller: None });
     }
     let config = Controller::load(path).map_err(refused)?;
     let (_, places) = layers::read::<Controller>(path).map_err(refused)?;
-    Ok(LoadedConfig {
-        node: "controller",
-        values: table(&config),
-        places,
-        openstack: config.openstack,
-        console_sso: config.console_sso,
-        masakari_tokens: config.masakari_tokens,
-    })
+    Ok(LoadedConfig { node: "controller", values: table(&config), places, controller: Some(config) })
 }
 
 fn table<T: Serialize>(config: &T) -> toml::Table {

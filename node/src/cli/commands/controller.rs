@@ -2,11 +2,12 @@
 
 mod join;
 mod run;
+pub(super) mod with_agent;
 
-use std::io::Write;
 use std::path::Path;
 
 use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_pki::file::{self, Readers};
 use serde::Serialize;
 
 use crate::cli::Globals;
@@ -17,14 +18,14 @@ pub enum Verb {
     /// Run this controller in the foreground.
     Run(run::Args),
     /// Join this machine to a cluster as a controller.
-    Join(join::Args),
+    Join(Box<join::Args>),
 }
 
 impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Run(args) => run::run(args, globals).await,
-            Self::Join(args) => join::run(args, globals).await,
+            Self::Join(args) => join::run(*args, globals).await,
         }
     }
 }
@@ -54,12 +55,7 @@ pub(super) fn check_config_place(path: &Path, data_dir: &Path) -> Result<(), Fai
 /// Writes a node's configuration. Never overwrites a file.
 pub(super) fn write_config<T: Serialize>(path: &Path, config: &T) -> Result<(), Failure> {
     let text = toml::to_string(config).expect("configurations have texts and lists, which TOML has too");
-    let written = || -> std::io::Result<()> {
-        let mut file = std::fs::OpenOptions::new().write(true).create_new(true).open(path)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    };
-    written().map_err(|error| {
+    file::create(path, text.as_bytes(), Readers::Everyone).map_err(|error| {
         Failure::new(Exit::Failed, format!("cannot write the configuration {}", path.display())).because(Some(&error))
     })
 }

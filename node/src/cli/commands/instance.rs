@@ -34,7 +34,7 @@ pub enum Verb {
     Stop(stop::Args),
     /// Move a libvirt guest to another host, live if it runs, with its TPM state and UEFI variables.
     Move(migrate::Args),
-    /// Change the protection of a libvirt guest, in its live and its persistent metadata.
+    /// Change the protection of libvirt guests, in their live and their persistent metadata.
     Set(set::Args),
     /// Print the definition with which a libvirt guest would be recovered, with its passwords.
     Export(export::Args),

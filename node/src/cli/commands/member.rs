@@ -5,7 +5,7 @@ mod demote;
 mod promote;
 mod remove;
 mod replace;
-mod vote;
+pub(super) mod vote;
 
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::member::MemberView;

@@ -49,7 +49,7 @@ pub(crate) enum How {
     Elsewhere(&'static str),
 }
 
-const WAYS: [(&str, How); 49] = [
+const WAYS: [(&str, How); 52] = [
     ("./deploy/demo.sh", How::Elsewhere("node/tests/rig/demo/real.rs")),
     ("./deploy/test.sh", How::Elsewhere("deploy/test.sh")),
     ("quorumfence bench commit", How::Elsewhere("node/tests/cli/measuring.rs")),
@@ -57,7 +57,10 @@ const WAYS: [(&str, How); 49] = [
     ("quorumfence demo --embedded --hold", How::Elsewhere("node/tests/cli/masakari/trying.rs")),
     ("quorumfence demo", How::Elsewhere("node/tests/rig/demo/real.rs")),
     ("quorumfence host confirm-dead", How::Elsewhere("node/tests/rig/demo/run.rs")),
-    ("quorumfence cluster init --enable", How::Elsewhere("node/tests/package/by_hand.rs")),
+    ("quorumfence cluster init --with-agent", How::Elsewhere("node/tests/package/guide.rs")),
+    ("quorumfence controller join --console --with-agent", How::Elsewhere("node/tests/package/guide.rs")),
+    ("quorumfence site apply", How::Elsewhere("node/tests/package/guide.rs")),
+    ("quorumfence arm --reason \"site applied\"", How::Elsewhere("node/tests/package/guide.rs")),
     ("quorumfence cluster init", How::MakesController),
     ("quorumfence cluster backup", How::Ends),
     ("quorumfence cluster restore", How::Elsewhere("node/tests/cli/backup.rs")),

@@ -64,7 +64,9 @@ fn with_a_value(flag: &str) -> String {
 
 fn help(lab: &Lab, name: &str, flags: &[&str]) -> Option<String> {
     let words: Vec<&str> = name.split_whitespace().collect();
-    let ran = lab.run(&[&words[..], flags, &["--help"]].concat());
+    // At the top level, only this way of asking lists everything.
+    let asked = if words.is_empty() && flags.is_empty() { "help" } else { "--help" };
+    let ran = lab.run(&[&words[..], flags, &[asked]].concat());
     // A command with arguments takes an unknown word for one of them, and prints its own help.
     (ran.code == 0 && ran.out.contains(&format!("Usage: quorumfence {name}"))).then_some(ran.out)
 }

@@ -99,6 +99,16 @@ pub(super) fn check(state: &State, problems: &[GuestProblem], assessment: &Asses
         // Its agent may be writing the tag again.
         findings.add(finding.after(RESTART_GRACE));
     }
+    for guest in state.instances().filter(|guest| state.lacks_default_protection(guest)) {
+        let mut text = format!("{} has no usable tag, although its segment protects all guests", guest.name);
+        if !guest.tracking.failure.is_empty() {
+            text += &format!(": {}", guest.tracking.failure);
+        }
+        let finding = Finding::new(Code::ProtectionLost, guest, text)
+            .plural("guests have no usable tag, although their segment protects all guests")
+            .advise("Run {} (or off).", [Op::SetGuest.with("--protection on")]);
+        findings.add(finding.after(RESTART_GRACE));
+    }
 }
 
 /// Returns whether two copies may be the two ends of a live migration, whose hosts report a moment apart.

@@ -53,6 +53,13 @@ pub struct History {
     controller_hosts: BTreeMap<ControllerId, HostId>,
 }
 
+impl History {
+    /// Returns the host that a controller runs on, or last ran on.
+    pub fn host_of(&self, controller: ControllerId) -> Option<&HostId> {
+        self.controller_hosts.get(&controller)
+    }
+}
+
 /// A finding that others can follow from.
 #[derive(Debug, Clone)]
 struct Cause {

@@ -29,6 +29,7 @@ impl Segment {
             guest_check_threshold,
             evacuations,
             reactions,
+            protect_all,
         } = patch;
         set_if_given(&mut self.failure_threshold, failure_threshold);
         set_if_given(&mut self.evacuation_enabled, evacuation_enabled);
@@ -47,6 +48,7 @@ impl Segment {
         set_if_given(&mut policy.evacuations.timeout, &evacuations.timeout);
         set_if_given(&mut policy.reactions.failures, &reactions.failures);
         set_if_given(&mut policy.reactions.wait, &reactions.wait);
+        set_if_given(&mut policy.protect_all.0, protect_all);
         *policy.planning = policy.planning.patched(planning);
         *policy.fencing = policy.fencing.patched(fencing);
         *policy.guest_checks = policy.guest_checks.patched(*guest_check_interval, *guest_check_threshold);

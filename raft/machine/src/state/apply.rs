@@ -34,7 +34,10 @@ pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Appli
         return Applied { reply: stored.reply.clone(), events: Vec::new() };
     }
     let (reply, events) = match dispatch(state, at, command) {
-        Ok((reply, events)) => (Ok(reply), events),
+        Ok((reply, mut events)) => {
+            events.extend(guest::protect_all::follow(state, at, &command.change));
+            (Ok(reply), events)
+        }
         Err(Rejected::Held(Reason::StormBrake)) => {
             (Err(Rejected::Held(Reason::StormBrake)), trip_storm_limit(state, at, &command.change))
         }

@@ -12,6 +12,7 @@
 //! | `boot`, `outage`, `copies` | guests of a host that reboots or returns from a fence |
 //! | `storage`, `segment_storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
 //! | `lost_settings`, `forgotten` | old definitions that turn up again |
+//! | `protect_all` | segments that protect all their guests |
 //! | `restored` | guests after a restore of the cluster |
 //! | `status` | the problems that operators are shown |
 //! | `storable` | reports under older cluster versions |
@@ -25,6 +26,7 @@ mod forgotten;
 pub(super) mod lost_settings;
 mod migration;
 mod outage;
+pub(super) mod protect_all;
 pub(super) mod record;
 pub(super) mod request;
 mod restored;

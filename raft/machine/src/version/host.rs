@@ -100,6 +100,7 @@ fn of_details(details: &HostDetails) -> Version {
         feeder,
         start_checks,
         failure_signs,
+        watchdog,
     } = details;
     newest([
         Version::GUARDS_GUESTS,
@@ -111,6 +112,7 @@ fn of_details(details: &HostDetails) -> Version {
         if_set(start_checks, Version::ASKS_TARGETS),
         if_set(feeder, Version::HAS_FALLBACKS),
         if_set(failure_signs, Version::HAS_REACTIONS),
+        if_set(watchdog, Version::OFFERS_CHOICES),
         newest(storage.iter().map(|storage| if_set(&storage.ceph, Version::KNOWS_CEPH_CLIENTS))),
         newest(feeder.iter().map(|feeder| if_set(&feeder.notes, Version::TIMES_DRILLS))),
     ])

@@ -87,6 +87,7 @@ fn of_policy(policy: &SegmentPolicy) -> Version {
         guest_checks,
         evacuations,
         reactions,
+        protect_all,
     } = policy;
     let default = SegmentPolicy::default();
     newest([
@@ -100,6 +101,7 @@ fn of_policy(policy: &SegmentPolicy) -> Version {
         if_set(recover_after_shutdown, Version::RECORDS_GUESTS),
         if_set(evacuations, Version::FINISHES_EVACUATIONS),
         if_set(reactions, Version::HAS_REACTIONS),
+        if_set(protect_all, Version::OFFERS_CHOICES),
         of_planning(planning),
         of_fencing(fencing),
         of_guest_checks(guest_checks),
@@ -173,6 +175,7 @@ fn of_patch(patch: &SegmentPatch) -> Version {
         guest_check_threshold,
         evacuations,
         reactions,
+        protect_all,
     } = patch;
     newest([
         Version::PROTECTS_HOSTS,
@@ -183,6 +186,7 @@ fn of_patch(patch: &SegmentPatch) -> Version {
         if_set(guest_check_threshold, Version::TUNES_MONITORS),
         if_set(evacuations, Version::FINISHES_EVACUATIONS),
         if_set(reactions, Version::HAS_REACTIONS),
+        if_set(protect_all, Version::OFFERS_CHOICES),
         of_inheritable(own),
         of_planning_patch(planning),
         of_fencing_patch(fencing),

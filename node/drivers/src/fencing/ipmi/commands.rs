@@ -78,6 +78,29 @@ impl IpmiCommand for SystemGuid {
     }
 }
 
+/// Get Device ID (IPMI 2.0, section 20.1), as words for a bug report. The manufacturer is an enterprise number of IANA.
+pub(super) struct DeviceId;
+
+impl From<DeviceId> for Message {
+    fn from(_: DeviceId) -> Self {
+        Self::new_request(NetFn::App, 0x01, Vec::new())
+    }
+}
+
+impl IpmiCommand for DeviceId {
+    type Output = String;
+    type Error = NotEnoughData;
+
+    fn parse_success_response(data: &[u8]) -> Result<String, NotEnoughData> {
+        let [_, _, major, minor, _, _, maker_0, maker_1, maker_2, product_0, product_1, ..] = *data else {
+            return Err(NotEnoughData);
+        };
+        let maker = u32::from_le_bytes([maker_0, maker_1, maker_2, 0]);
+        let product = u16::from_le_bytes([product_0, product_1]);
+        Ok(format!("manufacturer {maker}, product {product}, firmware {}.{minor:02x}", major & 0x7f))
+    }
+}
+
 /// Set Session Privilege Level (IPMI 2.0, section 22.18). Without it a session stays at User, which may not switch.
 pub(super) struct SetPrivilege(pub(super) Privilege);
 

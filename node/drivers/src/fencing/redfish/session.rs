@@ -211,8 +211,14 @@ impl FenceSession for Session {
 
     async fn inspect(&mut self, deadline: Duration) {
         let supplies = async { chassis::power_supplies(self, &self.system.as_ref()?.chassis()?, deadline).await };
-        let (may_switch, supplies) = tokio::join!(self.may_switch(deadline), timeout(deadline, supplies));
+        let model = async {
+            let system = self.system.as_ref()?;
+            let manager = self.follow(system.manager(), deadline).await.unwrap_or_default();
+            Some(system.model(&manager))
+        };
+        let (may_switch, supplies, model) = tokio::join!(self.may_switch(deadline), timeout(deadline, supplies), model);
         let mut notes = self.notes.lock();
+        notes.model = model;
         notes.may_switch = may_switch;
         notes.power_supplies = supplies.ok().flatten();
         notes.error = (may_switch == Some(false)).then(|| account::MAY_NOT_SWITCH.into());

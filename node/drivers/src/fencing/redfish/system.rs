@@ -40,6 +40,27 @@ impl System {
         link(&self.0["Links"]["Chassis"][0])
     }
 
+    /// Returns the link to its BMC.
+    pub(super) fn manager(&self) -> &Value {
+        &self.0["Links"]["ManagedBy"][0]
+    }
+
+    /// Describes the machine and its BMC, as far as they say.
+    pub(super) fn model(&self, manager: &Value) -> String {
+        let mut parts = Vec::new();
+        for (label, value) in [
+            ("manufacturer", &self.0["Manufacturer"]),
+            ("product", &self.0["Model"]),
+            ("BMC", &manager["Model"]),
+            ("firmware", &manager["FirmwareVersion"]),
+        ] {
+            if let Some(text) = value.as_str() {
+                parts.push(format!("{label} {}", quoted(text, [])));
+            }
+        }
+        parts.join(", ")
+    }
+
     pub(super) fn reset_target(&self) -> Result<String, DeviceError> {
         path(&self.reset()["target"])
             .ok_or_else(|| DeviceError::refused(Refusal::Unsupported, "the System has no action ComputerSystem.Reset"))

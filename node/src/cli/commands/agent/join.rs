@@ -1,12 +1,12 @@
 //! `quorumfence agent join`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorumfence_machine::{ClusterId, HostId, LogIndex};
-use quorumfence_node_client::join::{Target, cluster_of, controllers, join};
+use quorumfence_node_client::join::{Target, cluster_of, controllers, join, join_repeatably};
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, output};
-use quorumfence_node_pki::directory::{AgentDescription, AgentDirectory};
+use quorumfence_node_pki::directory::{AgentDescription, AgentDirectory, unfinished};
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_server::config;
 use quorumfence_proto::{convert, pb};
@@ -15,6 +15,9 @@ use serde::Serialize;
 use super::super::controller::{check_config_place, write_config};
 use crate::cli::service::{self, EnableArgs};
 use crate::cli::{Globals, paths};
+
+/// libvirt's system instance of QEMU.
+pub(in crate::cli::commands) const HYPERVISOR: &str = "qemu:///system";
 
 /// Arguments of `agent join`.
 #[derive(Debug, clap::Args)]
@@ -28,7 +31,7 @@ pub struct Args {
     #[arg(long, value_name = "DIR", default_value = paths::AGENT_DIRECTORY)]
     data_dir: PathBuf,
     /// The hypervisor's connection URI.
-    #[arg(long, value_name = "URI", default_value = "qemu:///system")]
+    #[arg(long, value_name = "URI", default_value = HYPERVISOR)]
     hypervisor: String,
     /// Where to write the configuration [default: DIR/agent.toml].
     #[arg(long, value_name = "FILE")]
@@ -45,7 +48,7 @@ pub struct Args {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Joined {
+pub(in crate::cli::commands) struct Joined {
     cluster: ClusterId,
     name: String,
     host: HostId,
@@ -63,37 +66,53 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return again(args, host, globals).await;
     }
     let config_path = args.config.clone().unwrap_or_else(|| args.data_dir.join("agent.toml"));
-    if AgentDirectory::open(&args.data_dir).is_ok() {
+    let joined = join_into(&args.data_dir, &config_path, &args.target, host, args.hypervisor, globals).await?;
+    args.enable.start(service::AGENT)?;
+    output::print(globals.output, &[joined], |joined| joined.iter().map(|one| next_steps(one, args.enable)).collect())
+}
+
+/// Returns whether a join into this directory has ended.
+pub(in crate::cli::commands) fn has_joined(data_dir: &Path, config_path: &Path) -> bool {
+    AgentDirectory::open(data_dir).is_ok() && (config_path.exists() || !unfinished::is_interrupted(data_dir))
+}
+
+/// Joins, and writes the agent's directory and its configuration.
+pub(in crate::cli::commands) async fn join_into(
+    data_dir: &Path,
+    config_path: &Path,
+    target: &Target,
+    host: HostId,
+    hypervisor: String,
+    globals: &Globals,
+) -> Result<Joined, Failure> {
+    let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
+    if has_joined(data_dir, config_path) {
         let message = format!(
             "{} holds an agent already, so no token was used; start it with 'quorumfence agent run'",
-            args.data_dir.display()
+            data_dir.display()
         );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    check_config_place(&config_path, &args.data_dir)?;
+    check_config_place(config_path, data_dir)?;
+    unfinished::discard_files(data_dir).map_err(|error| failed(&error))?;
     let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Agent(host.to_string())) };
-    let admitted = join(&args.target, joiner, |_| Ok(Peer::Agent(host.clone())), globals.timeout).await?;
-    let cluster = convert::uuid(admitted.reply.cluster.clone(), "cluster");
-    let cluster = ClusterId(cluster.map_err(|error| Failure::of(Exit::Failed, &error))?);
+    let admitted =
+        join_repeatably(target, joiner, |_| Ok(Peer::Agent(host.clone())), globals.timeout, data_dir).await?;
+    let cluster = ClusterId(convert::uuid(admitted.reply.cluster.clone(), "cluster").map_err(|error| failed(&error))?);
     let description = AgentDescription {
         cluster,
         host: host.clone(),
         controllers: controllers(&admitted.reply),
         controllers_at: LogIndex(0),
     };
-    AgentDirectory::create(&args.data_dir, &description, &admitted.identity)
-        .map_err(|error| Failure::of(Exit::Failed, &error))?;
-    let config = config::Agent {
-        hypervisor: args.hypervisor,
-        ..config::Agent::new(paths::anchored(&args.data_dir), host.clone())
-    };
-    write_config(&config_path, &config)?;
-    let joined = Joined { cluster, name: admitted.reply.cluster_name, host, config: config_path };
-    args.enable.start(service::AGENT)?;
-    output::print(globals.output, &[joined], |joined| joined.iter().map(|one| next_steps(one, args.enable)).collect())
+    AgentDirectory::create(data_dir, &description, &admitted.identity).map_err(|error| failed(&error))?;
+    let config = config::Agent { hypervisor, ..config::Agent::new(paths::anchored(data_dir), host.clone()) };
+    write_config(config_path, &config)?;
+    unfinished::finish(data_dir).map_err(|error| failed(&error))?;
+    Ok(Joined { cluster, name: admitted.reply.cluster_name, host, config: config_path.into() })
 }
 
-fn machine_name() -> Result<HostId, Failure> {
+pub(in crate::cli::commands) fn machine_name() -> Result<HostId, Failure> {
     let name = rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase();
     let usable = name.parse().ok().filter(|_| !name.starts_with("localhost"));
     usable.ok_or_else(|| {

@@ -21,6 +21,7 @@ use quorumfence_node_server::config::Profile;
 use quorumfence_proto::pb;
 use serde::Serialize;
 
+use super::super::controller::with_agent::{self, HostArgs};
 use super::super::controller::{check_config_place, write_config};
 use crate::cli::service::{self, EnableArgs};
 use crate::cli::{Globals, paths};
@@ -50,7 +51,7 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t = Profile::Default)]
     profile: Profile,
     /// The first operator's name, recorded with every change that they make.
-    #[arg(long, value_name = "NAME", default_value = "admin")]
+    #[arg(long, value_name = "NAME", default_value = "admin", conflicts_with = "with_agent")]
     operator: HostId,
     /// Where to write the controller's configuration [default: DIR/controller.toml].
     #[arg(long, value_name = "FILE")]
@@ -70,8 +71,11 @@ pub struct Args {
     #[command(flatten)]
     enable: EnableArgs,
     /// With --enable: how many hosts can join with the token that is printed [default: 3].
-    #[arg(long, value_name = "COUNT", requires = "enable", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, value_name = "COUNT", requires = "enable", conflicts_with = "with_agent")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     hosts: Option<u32>,
+    #[command(flatten)]
+    machine: HostArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -92,14 +96,93 @@ impl Printed for ClusterCreated {
     const KIND: &'static str = "Cluster";
 }
 
-#[expect(clippy::disallowed_methods, reason = "a cluster is founded once, by hand")]
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let context_path = globals.context_path()?;
     let config_path = args.config.clone().unwrap_or_else(|| args.data_dir.join("controller.toml"));
     let config = checked_config(&args)?;
+    if args.machine.with_agent {
+        return init_with_agent(&args, &config, config_path, globals).await;
+    }
     refuse_existing(&context_path)?;
-    check_config_place(&config_path, &args.data_dir)?;
     args.enable.check(service::CONTROLLER)?;
+    let directory = create_controller(&args, &config, &config_path)?;
+    let mut created = ClusterCreated::of(&directory, config_path, context_path)?;
+    let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
+    let authority = directory.authority().map_err(|error| failed(&error))?;
+    let operator = authority.issue(&Peer::Operator(args.operator.to_string()), SystemTime::now(), LogIndex(0));
+    let context = Context {
+        cluster_name: args.name.to_string(),
+        cluster: created.cluster,
+        identity: operator.map_err(|error| failed(&error))?,
+        controllers: BTreeMap::from([(FIRST, args.advertise.clone())]),
+    };
+    context.create(&created.context).map_err(|error| failed(&error))?;
+    args.enable.start(service::CONTROLLER)?;
+    if args.enable.is_wanted {
+        let controller = join_options(&args, pb::Role::Controller, 2, globals).await?;
+        let agent = join_options(&args, pb::Role::Agent, args.hosts.unwrap_or(3), globals).await?;
+        created.next = vec![
+            format!("quorumfence controller join{} --enable {controller}", shared_options(&args, &config)),
+            format!("quorumfence agent join --enable {agent}"),
+        ];
+    }
+    output::print(globals.output, &[created], |created| created.iter().map(next_steps).collect())
+}
+
+async fn init_with_agent(
+    args: &Args,
+    config: &config::Controller,
+    config_path: PathBuf,
+    globals: &Globals,
+) -> Result<(), Failure> {
+    let earlier = ControllerDirectory::open(&args.data_dir).and_then(|directory| directory.description()).ok();
+    let host = args.machine.check(earlier.as_ref().map(|earlier| earlier.cluster), globals)?;
+    match earlier {
+        None => {
+            with_agent::check_address(config)?;
+            create_controller(args, config, &config_path)?;
+        }
+        Some(earlier) if earlier.controller != FIRST => {
+            let message = format!("this machine is {} of a cluster already, so nothing was done", earlier.controller);
+            return Err(Failure::new(Exit::Conflict, message));
+        }
+        // The earlier command was interrupted just before this step.
+        Some(_) if !config_path.exists() => write_config(&config_path, config)?,
+        Some(_) => args.machine.check_repetition(&config.advertise)?,
+    }
+    with_agent::set_up(&host, [(FIRST, args.advertise.clone())].into(), globals).await?;
+
+    let directory = ControllerDirectory::open(&args.data_dir).map_err(|error| Failure::of(Exit::Failed, &error))?;
+    let mut created = ClusterCreated::of(&directory, config_path, globals.context_path()?)?;
+    let target = join_options(args, pb::Role::Controller, 2, globals).await?;
+    let join = format!("quorumfence controller join{} --with-agent {target}", shared_options(args, config));
+    let text = format!(
+        "Cluster {} is created. {host} runs {FIRST} and its agent, and root can run commands here.\n\n\
+         On each of the two other hypervisors:\n     {join}\n\n\
+         The token is secret, and valid for an hour. Nothing is fenced until 'quorumfence arm'.\n",
+        created.name
+    );
+    created.next = vec![join];
+    output::print(globals.output, &[created], |_| text)
+}
+
+impl ClusterCreated {
+    fn of(directory: &ControllerDirectory, config: PathBuf, context: PathBuf) -> Result<Self, Failure> {
+        let failed = |error| Failure::of(Exit::Failed, &error);
+        let ControllerDescription { cluster, cluster_name, controller } = directory.description().map_err(failed)?;
+        let authority = directory.authority().map_err(failed)?.fingerprint().to_string();
+        Ok(Self { cluster, name: cluster_name, controller: controller.0, config, context, authority, next: Vec::new() })
+    }
+}
+
+/// Creates the CA, and writes the first controller's directory and its configuration.
+#[expect(clippy::disallowed_methods, reason = "a cluster is founded once, by hand")]
+fn create_controller(
+    args: &Args,
+    config: &config::Controller,
+    config_path: &Path,
+) -> Result<ControllerDirectory, Failure> {
+    check_config_place(config_path, &args.data_dir)?;
     let cluster = ClusterId(rand::random());
     let now = SystemTime::now();
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
@@ -109,9 +192,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         }
         (_, _) => Authority::create(&cluster, now).map_err(|error| failed(&error))?,
     };
-    let issue = |peer| authority.issue(&peer, now, LogIndex(0)).map_err(|error| failed(&error));
-    let identity = issue(Peer::Controller(FIRST))?;
-    let operator = issue(Peer::Operator(args.operator.to_string()))?;
+    let identity = authority.issue(&Peer::Controller(FIRST), now, LogIndex(0)).map_err(|error| failed(&error))?;
     let cluster_key = generate_cluster_key().map_err(|error| failed(&error))?;
     let description = ControllerDescription { cluster, cluster_name: args.name.to_string(), controller: FIRST };
     let files = ControllerFiles {
@@ -121,56 +202,34 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         cluster_key: &cluster_key,
         entry: Entry::Founds,
     };
-    ControllerDirectory::create(&args.data_dir, &files).map_err(|error| Failure::of(Exit::Conflict, &error))?;
-    write_config(&config_path, &config)?;
-    let context = Context {
-        cluster_name: args.name.to_string(),
-        cluster,
-        identity: operator,
-        controllers: BTreeMap::from([(FIRST, args.advertise.clone())]),
-    };
-    context.create(&context_path).map_err(|error| failed(&error))?;
-    args.enable.start(service::CONTROLLER)?;
-    let next = if args.enable.is_wanted { join_commands(&args, globals).await? } else { Vec::new() };
-    let founded = ClusterCreated {
-        next,
-        cluster,
-        name: args.name.to_string(),
-        controller: FIRST.0,
-        config: config_path,
-        context: context_path,
-        authority: authority.fingerprint().to_string(),
-    };
-    output::print(globals.output, &[founded], |founded| founded.iter().map(next_steps).collect())
+    let directory = ControllerDirectory::create(&args.data_dir, &files);
+    let directory = directory.map_err(|error| Failure::of(Exit::Conflict, &error))?;
+    write_config(config_path, config)?;
+    Ok(directory)
 }
 
-/// Creates the join tokens for a cluster of three controllers.
-async fn join_commands(args: &Args, globals: &Globals) -> Result<Vec<String>, Failure> {
+/// Creates a join token, and returns the options with which another machine uses it.
+async fn join_options(args: &Args, role: pb::Role, uses: u32, globals: &Globals) -> Result<String, Failure> {
     let mut client = globals.client()?;
-    let mut token = async |role: pb::Role, uses| {
-        let (mutation, role) = (Some(mutation("")), role.into());
-        let request = pb::TokenCreateRequest { mutation, role, life_ms: TOKEN_LIFE_MS, uses, remembered_as: None };
-        let created = rpc!(client.change, token_create, request).map_err(|failure| {
-            let message =
-                "the cluster is created, but made no join token; once it runs, use 'quorumfence token create'";
-            Failure {
-                field: None,
-                exit: failure.exit,
-                message: message.into(),
-                causes: [vec![failure.message], failure.causes].concat(),
-            }
-        });
-        Ok::<_, Failure>(format!(
-            "--enable --controller {} --token {}",
-            args.advertise,
-            join_token::token(created?)?.expose()
-        ))
+    let request = pb::TokenCreateRequest {
+        mutation: Some(mutation("")),
+        role: role.into(),
+        life_ms: TOKEN_LIFE_MS,
+        uses,
+        remembered_as: None,
     };
+    let created = rpc!(client.change, token_create, request).map_err(|failure| {
+        let message = "the cluster is created, but made no join token; once it runs, use 'quorumfence token create'";
+        Failure { causes: [vec![failure.message], failure.causes].concat(), ..Failure::new(failure.exit, message) }
+    })?;
+    Ok(format!("--controller {} --token {}", args.advertise, join_token::token(created)?.expose()))
+}
+
+/// Returns the options that all controllers should have in common.
+fn shared_options(args: &Args, config: &config::Controller) -> String {
     let profile = if args.profile == Profile::Fast { " --profile fast" } else { "" };
-    Ok(vec![
-        format!("quorumfence controller join{profile} {}", token(pb::Role::Controller, 2).await?),
-        format!("quorumfence agent join {}", token(pb::Role::Agent, args.hosts.unwrap_or(3)).await?),
-    ])
+    let console = if config.console_listen.is_some() { " --console" } else { "" };
+    format!("{profile}{console}")
 }
 
 fn checked_config(args: &Args) -> Result<config::Controller, Failure> {
@@ -185,7 +244,8 @@ fn checked_config(args: &Args) -> Result<config::Controller, Failure> {
         return Err(usage(message));
     }
     let usual = config::Controller::new(paths::anchored(&args.data_dir), args.listen.clone(), args.advertise.clone());
-    Ok(config::Controller { raft_profile: args.profile, laboratory: args.laboratory, ..usual })
+    let console_listen = args.machine.console_listen(&args.listen);
+    Ok(config::Controller { raft_profile: args.profile, laboratory: args.laboratory, console_listen, ..usual })
 }
 
 fn refuse_existing(path: &Path) -> Result<(), Failure> {

@@ -1,22 +1,23 @@
 //! `quorumfence controller join`
 
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::secret::{ClusterKey, Secret};
 use quorumfence_machine::{ClusterId, ControllerId};
-use quorumfence_node_client::join::{Admitted, Target, join};
+use quorumfence_node_client::join::{Admitted, Target, cluster_of, find_controllers, join_repeatably};
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_pki::authority::Authority;
-use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory, ControllerFiles, Entry};
+use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory, ControllerFiles, Entry, unfinished};
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_server::config;
 use quorumfence_node_server::config::Profile;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
+use super::with_agent::{self, HostArgs};
 use super::{check_config_place, write_config};
 use crate::cli::service::{self, EnableArgs};
 use crate::cli::{Globals, paths};
@@ -47,6 +48,8 @@ pub struct Args {
     laboratory: bool,
     #[command(flatten)]
     enable: EnableArgs,
+    #[command(flatten)]
+    machine: HostArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -73,25 +76,86 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         )
     })?;
     let usual = config::Controller::new(paths::anchored(&args.data_dir), args.listen.clone(), advertise.clone());
-    let config = config::Controller { raft_profile: args.profile, laboratory: args.laboratory, ..usual };
+    let console_listen = args.machine.console_listen(&args.listen);
+    let config =
+        config::Controller { raft_profile: args.profile, laboratory: args.laboratory, console_listen, ..usual };
     config::check_address("--advertise", &config.advertise).map_err(|message| Failure::new(Exit::Usage, message))?;
-    if ControllerDirectory::open(&args.data_dir).is_ok() {
+    if args.machine.with_agent {
+        return join_with_agent(&args, &config, &config_path, globals).await;
+    }
+    if has_joined(&args.data_dir, &config_path) {
         let message = format!(
             "{} holds a controller already, so no token was used; start it with 'quorumfence controller run', or move the directory aside if that controller has left the cluster",
             args.data_dir.display()
         );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    check_config_place(&config_path, &args.data_dir)?;
     args.enable.check(service::CONTROLLER)?;
-    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Controller(advertise.clone())) };
-    let expected =
-        |reply: &pb::JoinReply| Ok(Peer::Controller(ControllerId(required_field(reply.controller.as_ref())?.id)));
-    let admitted = join(&args.target, joiner, expected, globals.timeout).await?;
-    let joined = save_identity(admitted, &args, &config_path, advertise)?;
-    write_config(&config_path, &config)?;
+    let joined = join_and_save(&args, &config, &config_path, globals).await?;
     args.enable.start(service::CONTROLLER)?;
     output::print(globals.output, &[joined], |joined| joined.iter().map(|one| next_steps(one, args.enable)).collect())
+}
+
+fn has_joined(data_dir: &Path, config_path: &Path) -> bool {
+    ControllerDirectory::open(data_dir).is_ok() && (config_path.exists() || !unfinished::is_interrupted(data_dir))
+}
+
+async fn join_and_save(
+    args: &Args,
+    config: &config::Controller,
+    config_path: &Path,
+    globals: &Globals,
+) -> Result<Joined, Failure> {
+    let failed = |error| Failure::of(Exit::Failed, &error);
+    check_config_place(config_path, &args.data_dir)?;
+    unfinished::discard_files(&args.data_dir).map_err(failed)?;
+    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Controller(config.advertise.clone())) };
+    let expected =
+        |reply: &pb::JoinReply| Ok(Peer::Controller(ControllerId(required_field(reply.controller.as_ref())?.id)));
+    let admitted = join_repeatably(&args.target, joiner, expected, globals.timeout, &args.data_dir).await?;
+    let joined = save_identity(admitted, args, config_path, config.advertise.clone())?;
+    write_config(config_path, config)?;
+    unfinished::finish(&args.data_dir).map_err(failed)?;
+    Ok(joined)
+}
+
+async fn join_with_agent(
+    args: &Args,
+    config: &config::Controller,
+    config_path: &Path,
+    globals: &Globals,
+) -> Result<(), Failure> {
+    let cluster = cluster_of(&args.target, globals.timeout).await?;
+    let host = args.machine.check(Some(cluster), globals)?;
+    let joined = if has_joined(&args.data_dir, config_path) {
+        let known = ControllerDirectory::open(&args.data_dir).and_then(|directory| directory.description());
+        let known = known.map_err(|error| Failure::of(Exit::Failed, &error))?;
+        if known.cluster != cluster {
+            let message =
+                format!("{} belongs to another cluster, so nothing was done; move it away", args.data_dir.display());
+            return Err(Failure::new(Exit::Conflict, message));
+        }
+        args.machine.check_repetition(&config.advertise)?;
+        let advertise = config.advertise.clone();
+        Joined {
+            cluster,
+            name: known.cluster_name,
+            controller: known.controller.0,
+            config: config_path.into(),
+            advertise,
+        }
+    } else {
+        with_agent::check_address(config)?;
+        join_and_save(args, config, config_path, globals).await?
+    };
+    with_agent::set_up(&host, find_controllers(&args.target, globals.timeout).await?, globals).await?;
+    let text = format!(
+        "{host} has joined cluster {}: {} votes, the agent runs, and root can run commands here.\n\n\
+         Once all hosts have joined, on any of them:\n     quorumfence site apply site.yaml\n",
+        joined.name,
+        ControllerId(joined.controller),
+    );
+    output::print(globals.output, &[joined], |_| text)
 }
 
 /// Connecting a UDP socket picks the route, and sends nothing.
@@ -108,12 +172,7 @@ fn own_address(args: &Args) -> Option<String> {
     })
 }
 
-fn save_identity(
-    admitted: Admitted,
-    args: &Args,
-    config: &std::path::Path,
-    advertise: String,
-) -> Result<Joined, Failure> {
+fn save_identity(admitted: Admitted, args: &Args, config: &Path, advertise: String) -> Result<Joined, Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let reply = admitted.reply;
     let secrets = required_field(reply.controller)?;

@@ -5,10 +5,11 @@ use std::time::Duration;
 use quorumfence_machine::protection::Code;
 use quorumfence_machine::{GuestAction, Instance, InstanceState, RecoveryStage};
 use quorumfence_node_client::operation::guest::GuestRequest;
-use quorumfence_node_client::operation::{Context, read};
+use quorumfence_node_client::operation::{Context, Outcome, read};
 use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::view::print_change;
-use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
@@ -43,34 +44,107 @@ impl Request {
     pub(super) async fn send(self, globals: &Globals, action: GuestAction) -> Result<(), Failure> {
         let mut context = self.context(globals)?;
         let guest = self.instance.find(&mut context.client).await?;
-        let was_protected = guest.ha_enabled;
         let outcome = GuestRequest { guest: &guest, action: action.clone() }.run(&mut context).await?;
         let Some(at) = outcome.log_index().filter(|_| !self.no_wait) else { return outcome.print(globals.output) };
-        let host = read::host_record(&read::host(&mut context.client, &guest.owner).await?)?;
-        let (progress, deadline) = (waiting("waiting for the guest's host"), Instant::now() + globals.timeout);
-        loop {
-            let guest = Guest::Id(guest.id).find(&mut context.client).await?;
-            let is_open = guest.tracking.requests.iter().any(|request| request.token.0.0 == at);
-            if let Some(result) = result(&guest, &action, is_open, host.fence().is_some()) {
-                drop(progress);
-                let mut message = result.map_err(|why| Failure::new(Exit::Failed, why))?;
-                if action == GuestAction::Start && !was_protected && guest.owner != host.id {
-                    message += &format!("; it is protected now, so that {} cannot start it again", host.id);
-                } else if matches!(&action, GuestAction::Tag(change) if change.enabled == Some(true)) {
-                    message += &caveat(&mut context, &guest).await.unwrap_or_default();
-                }
-                return print_change(globals.output, at, message);
+        let mut message = wait(&mut context, &guest, &action, at, Instant::now() + globals.timeout).await?;
+        message += &caveat(&mut context, &guest, &action).await.unwrap_or_default();
+        print_change(globals.output, at, message)
+    }
+
+    /// Sends one request for this guest and one for each of the others. A guest that fails does not hold up the rest.
+    pub(super) async fn send_for_all(
+        self,
+        others: Vec<Guest>,
+        globals: &Globals,
+        action: GuestAction,
+    ) -> Result<(), Failure> {
+        // A mistyped name must change nothing.
+        let mut context = self.context(globals)?;
+        let mut guests: Vec<Instance> = Vec::new();
+        for name in [self.instance.clone()].into_iter().chain(others) {
+            let guest = name.find(&mut context.client).await?;
+            if guests.iter().all(|known| known.id != guest.id) {
+                guests.push(guest);
             }
-            if Instant::now() >= deadline {
-                return Err(Failure::new(Exit::TimedOut, late(&guest, &action, is_open)));
-            }
-            sleep(POLL).await;
         }
+        let mut failures = Vec::new();
+        let mut requested = Vec::new();
+        let mut preview = DryRunReport::default();
+        for guest in &guests {
+            // Each request has its own id.
+            match (GuestRequest { guest, action: action.clone() }).run(&mut self.context(globals)?).await {
+                Ok(Outcome::Committed(change)) => requested.push((guest, change)),
+                Ok(Outcome::DryRun(report)) => preview.events.extend(report.events),
+                Err(failure) => failures.push((guest, failure)),
+            }
+        }
+        let deadline = Instant::now() + globals.timeout;
+        let mut done = Vec::new();
+        for (guest, mut change) in requested {
+            if !self.no_wait {
+                match wait(&mut context, guest, &action, change.log_index, deadline).await {
+                    Ok(message) => change.message = message,
+                    Err(failure) => {
+                        failures.push((guest, failure));
+                        continue;
+                    }
+                }
+            }
+            done.push((guest, change));
+        }
+        // Only now that all are protected does the forecast know whether there is room for them together.
+        let mut changes = Vec::new();
+        for (guest, mut change) in done {
+            if !self.no_wait {
+                change.message += &caveat(&mut context, guest, &action).await.unwrap_or_default();
+            }
+            changes.push(change);
+        }
+        if context.is_dry_run() {
+            preview.print(globals.output)?;
+        } else {
+            let text = String::from_iter(changes.iter().map(|change| format!("{}\n", change.message)));
+            output::print(globals.output, &changes, |_| text)?;
+        }
+        let Some((_, first)) = failures.first() else { return Ok(()) };
+        let causes = failures.iter().map(|(guest, failure)| format!("{}: {}", guest.name, failure.message)).collect();
+        let message = format!("the request failed for {} of {} guests", failures.len(), guests.len());
+        Err(Failure { causes, ..Failure::new(first.exit, message) })
+    }
+}
+
+/// Waits until the request of entry `at` is carried out, and returns the result in words.
+async fn wait(
+    context: &mut Context,
+    before: &Instance,
+    action: &GuestAction,
+    at: u64,
+    deadline: Instant,
+) -> Result<String, Failure> {
+    let host = read::host_record(&read::host(&mut context.client, &before.owner).await?)?;
+    let _progress = waiting("waiting for the guest's host");
+    loop {
+        let guest = Guest::Id(before.id).find(&mut context.client).await?;
+        let is_open = guest.tracking.requests.iter().any(|request| request.token.0.0 == at);
+        if let Some(result) = result(&guest, action, is_open, host.fence().is_some()) {
+            let mut message = result.map_err(|why| Failure::new(Exit::Failed, why))?;
+            if *action == GuestAction::Start && !before.ha_enabled && guest.owner != host.id {
+                message += &format!("; it is protected now, so that {} cannot start it again", host.id);
+            }
+            return Ok(message);
+        }
+        if Instant::now() >= deadline {
+            return Err(Failure::new(Exit::TimedOut, late(&guest, action, is_open)));
+        }
+        sleep(POLL).await;
     }
 }
 
 /// Says so if a guest that has just been protected would not be recovered.
-async fn caveat(context: &mut Context, guest: &Instance) -> Option<String> {
+async fn caveat(context: &mut Context, guest: &Instance, action: &GuestAction) -> Option<String> {
+    if !matches!(action, GuestAction::Tag(change) if change.enabled == Some(true)) {
+        return None;
+    }
     let findings = read::findings(&mut context.client, false).await.ok()??;
     // Unlike the forecast, this finding is there before the first arming too.
     let is_pinned = |finding: &&pb::ProtectionFinding| {

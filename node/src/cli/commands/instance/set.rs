@@ -6,6 +6,7 @@ use clap::ArgGroup;
 use quorumfence_machine::{Added, GuestAction, PRIORITY_MAX, RESTARTS_MAX, StateKind, TagChange};
 use quorumfence_node_client::Failure;
 
+use super::Guest;
 use super::request::Request;
 use crate::cli::Globals;
 
@@ -38,6 +39,9 @@ pub struct Args {
     copy_state: Option<bool>,
     #[command(flatten)]
     request: Request,
+    /// Further guests, at most 1000.
+    #[arg(value_name = "INSTANCE", num_args = ..=1000)]
+    others: Vec<Guest>,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -51,7 +55,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         heartbeat: args.heartbeat,
         copy_state: Added(args.copy_state),
     };
-    args.request.send(globals, GuestAction::Tag(change)).await
+    if args.others.is_empty() {
+        args.request.send(globals, GuestAction::Tag(change)).await
+    } else {
+        args.request.send_for_all(args.others, globals, GuestAction::Tag(change)).await
+    }
 }
 
 /// A guest's own limit of restarts, or none.

@@ -16,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Gives a learner a vote. With `waits`, one that is behind, or another change under way, is waited for.
 ///
 /// All attempts share one request id, so the reason is recorded once.
-pub(super) async fn give(
+pub(in crate::cli::commands) async fn give(
     context: &mut Context,
     learner: ControllerId,
     promotion: MemberOperation,

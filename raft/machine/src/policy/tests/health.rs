@@ -5,6 +5,7 @@ mod hosts;
 mod present;
 mod properties;
 mod quorum;
+mod survival;
 mod triage;
 
 use std::sync::Arc;

@@ -48,6 +48,12 @@ impl State {
         {
             Arc::make_mut(host).failure_signs = Added::default();
         }
+        if self.version() < Version::OFFERS_CHOICES
+            && report.details.as_ref().is_some_and(|host| !host.watchdog.is_empty())
+            && let Some(host) = report.to_mut().details.as_mut()
+        {
+            Arc::make_mut(host).watchdog.clear();
+        }
         report
     }
 }

@@ -76,6 +76,8 @@ pub(in crate::state) fn apply_inventory(
         events.extend(transfer_departed_guests(state, at, &sender, &running_before));
         mark_missing_guests_stopped(state, &sender, &running_before);
         guest::storage::record_identities(state, host, before);
+        // This comes before the results. An opt-out that has just ended may not show in this report's listing yet.
+        events.extend(guest::protect_all::tag_guests_of(state, at, host));
         events.extend(guest::apply_absences_and_results(state, at, host, report));
     }
     events

@@ -72,6 +72,14 @@ fn invalid_policy(segment: &Segment) -> Option<InvalidValue> {
     if let Err(why) = segment.policy.storage_heartbeat.to_string().parse::<HeartbeatSetting>() {
         return Some(("storageHeartbeat", why));
     }
+    if *segment.policy.protect_all && segment.platform.is_nova() {
+        let why = format!(
+            "segment {0} is Nova's, so its recovery rules say which servers are protected; see 'quorumfence segment \
+             recovery {0} --help'",
+            segment.id
+        );
+        return Some(("protectAll", why));
+    }
     if segment.minimum_healthy_percent > 100 {
         return Some(("minimumHealthyPercent", "the minimum healthy share is a percentage from 0 to 100".into()));
     }

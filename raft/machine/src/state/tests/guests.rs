@@ -4,6 +4,7 @@ mod check_timing;
 mod crash;
 mod drain;
 mod offline;
+mod protect_all;
 mod record;
 mod restored;
 mod state_copies;

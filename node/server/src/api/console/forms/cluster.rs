@@ -56,7 +56,7 @@ pub(in crate::api::console) async fn arming_preview(request: &PageRequest) -> Ve
     if let Err(failure) = preview_effects(&mut client, "preview", &mut preview).await {
         tracing::debug!(failure.message, "the leader did not say what arming sets off");
     }
-    preview.text(Format::Table).lines().map(Into::into).collect()
+    preview.text(Format::Table).lines().filter(|line| !line.is_empty()).map(Into::into).collect()
 }
 
 pub(in crate::api::console) fn settings(now: &Settings) -> Vec<Field> {

@@ -25,7 +25,11 @@ pub(crate) struct Arm {
 
 pub(crate) async fn arm(call: Call, Arm { reason, despite }: Arm) -> Result<Outcome, Failure> {
     let request = arm::Arm { despite: despite.map(|why| why.0) };
-    let (outcome, preview) = request.run(&mut call.context(&reason.0), |_| ()).await?;
+    let (mut outcome, preview) = request.run(&mut call.context(&reason.0), |_| ()).await?;
+    let gaps = Vec::from_iter(preview.survival.iter().filter(|answer| !answer.covered).map(|gap| gap.sentence()));
+    if !gaps.is_empty() {
+        outcome = outcome.and(format!("its gaps are these. {}", gaps.join(" ").trim_end_matches('.')));
+    }
     Ok(preview.objections.iter().fold(outcome, |outcome, what| outcome.and(format!("the doctor objects: {what}"))))
 }
 
