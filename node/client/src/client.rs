@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::join_all;
 use quorumfence_machine::{ControllerId, RequestId};
 use quorumfence_node_pki::identity::Peer;
-use quorumfence_node_pki::operator::Context;
+use quorumfence_node_pki::operator::{Context, controller_of_operator};
 use quorumfence_proto::pb::join_client::JoinClient;
 use quorumfence_proto::status::{self, Detail};
 use quorumfence_proto::{convert, pb};
@@ -357,11 +357,14 @@ impl Client {
         self.channels().get(target).cloned()
     }
 
-    /// The leader first, where it is known.
+    /// The leader comes first, where it is known. Root on a hypervisor then asks that machine's controller, because a
+    /// dead one would delay each command.
     fn targets(&self) -> Vec<Target> {
         let known = self.context.controllers.iter();
         let mut targets: Vec<Target> =
             known.map(|(id, address)| Target { id: *id, address: address.clone() }).collect();
+        let own = controller_of_operator(self.person());
+        targets.sort_by_key(|target| Some(target.id) != own);
         if let Some(leader) = &self.leader {
             targets.retain(|target| target != leader);
             targets.insert(0, leader.clone());

@@ -26,6 +26,7 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub(crate) use self::collect::has_unread_devices;
 use self::grouping::{GroupKey, grouped};
 
 /// Rows of a table of hosts, unless it is wide. With more hosts than this, healthy ones are left out.

@@ -120,6 +120,15 @@ impl Fleet {
         ));
     }
 
+    /// Gives a controller the boot id of its container, as boot.sh does for the agent. With that mount its unit can no
+    /// longer allow pings, so this does.
+    pub(crate) fn let_controller_see_its_host(&self, number: usize) {
+        self.host(number).must(
+            "cd /etc/systemd/system && cp --recursive quorumfence-agent.service.d/. quorumfence-controller.service.d && \
+             systemctl daemon-reload && echo 0 65535 >/proc/sys/net/ipv4/ping_group_range",
+        );
+    }
+
     /// Starts a guest with autostart. Its disk is in this directory, and `more` is added to its definition.
     fn start_domain(&self, number: usize, name: &str, directory: &str, more: &str) {
         let xml = format!(

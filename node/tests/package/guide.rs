@@ -49,6 +49,9 @@ impl Site {
             machine.must("dpkg --install /quorumfence.deb");
         }
         fleet.wire_in_band(3);
+        for number in 1..=3 {
+            fleet.let_controller_see_its_host(number);
+        }
         // The machines share a bind mount, which unlike NFS must be declared.
         let site = site_file_in(GUIDE).replace("name: default", "name: default, shared_storage: /shared");
         fleet.host(3).must(&format!(
@@ -86,8 +89,15 @@ impl Site {
         self.fleet.machines[2].until_prints(line, wanted);
     }
 
+    fn run_until_accepted(&mut self, beginning: &str) {
+        let line = format!("{} --yes && echo accepted", self.command(beginning));
+        self.until_prints(&line, "accepted");
+    }
+
     fn until_green(&mut self) {
-        self.until_prints("quorumfence status --check >/dev/null && echo green", "green");
+        self.until_prints("quorumfence status", " 3 up,");
+        self.until_prints("quorumfence status", "2 of 2 guests would be recovered");
+        self.fleet.host(3).must("quorumfence status --check");
     }
 
     fn run_five_commands(&mut self) {
@@ -98,8 +108,12 @@ impl Site {
             self.run_with_token(self.fleet.host(number), join.trim_start_matches("quorumfence "), token);
         }
         self.run(3, "site apply");
-        let armed = self.run(3, "arm --reason \"site applied\"");
-        assert!(armed.contains("plug"), "{armed}");
+        let armed = self.fleet.host(3).must(&format!("{} 2>&1", self.command("arm --reason \"site applied\"")));
+        assert!(armed.contains("ok   Protected guests: 2 of 2"), "{armed}");
+        assert!(
+            armed.contains("BMC answers: recovered after about 6 s") && armed.contains("GAP  A host's plug is pulled"),
+            "{armed}"
+        );
         self.until_green();
         let status = self.run(2, "status");
         assert!(status.contains("2 of 2"), "{status}");
@@ -108,12 +122,18 @@ impl Site {
     /// Ends host1 as a kernel panic would, and waits until each of its guests runs once on another host.
     fn lose_host1(&mut self) {
         self.fleet.kill(1);
-        self.until_prints("quorumfence instance list | grep -wE 'host2|host3' | grep -cw running", "2");
+        self.until_prints("quorumfence instance list | grep -wE 'web|db' | grep -wv host1 | grep -cw running", "2");
         let copies = [2, 3].map(|number| self.fleet.host(number).must("virsh list --name")).concat();
         let mut copies: Vec<&str> = copies.split_whitespace().filter(|guest| *guest != "scratch").collect();
         copies.sort_unstable();
         assert_eq!(copies, ["db", "web"]);
         assert_eq!(self.fleet.orders(), "/bmc1/orders:off\n");
+    }
+
+    /// These machines start no service by themselves.
+    fn start_host1(&self) {
+        self.fleet.let_controller_see_its_host(1);
+        self.fleet.host(1).must("systemctl start quorumfence-controller quorumfence-agent");
     }
 
     fn check_the_result_and_choose_guests(&mut self) {
@@ -141,7 +161,7 @@ impl Site {
         self.run_with_token(&fourth, "agent join", &self.run(3, "token create --role agent"));
         assert!(!fourth.run("quorumfence status").status.success(), "an agent alone has no command line");
         self.run_with_token(&fourth, "operator join", &self.run(3, "token create --role operator"));
-        fourth.must("quorumfence status && quorumfence cert revoke host4.agent --reason tried --yes");
+        fourth.must("quorumfence status && quorumfence host remove host4 --reason tried --yes");
     }
 
     fn do_maintenance(&mut self) {
@@ -168,26 +188,28 @@ impl Site {
         assert!(self.run(3, "incident list").contains("host1"));
         assert!(self.run(3, "explain host host1").contains("off"));
         self.run(3, "host power on host1");
-        assert!(self.fleet.orders().ends_with("/bmc1/orders:on\n"));
-        self.fleet.repair();
+        assert!(self.fleet.orders().ends_with("/bmc1/orders:power-1\n"));
+        self.fleet.boot_again();
+        self.start_host1();
         self.until_green();
 
         assert!(self.run(3, "instance show web").contains("running"));
-        self.fleet.host(3).must("quorumfence instance stop web --reason tried --yes");
+        self.fleet.host(3).must("quorumfence instance stop web --force --reason tried --yes");
         self.run(3, "instance start web");
         self.run(3, "cluster status");
-        self.run(3, "status --local");
+        assert!(self.run(3, "status --local").contains("applied at controller-3"));
         self.run(3, "config validate");
     }
 
     fn help_a_fence_whose_bmc_is_dead(&mut self) {
         self.run(3, "fence test host1");
         self.fleet.host(3).must("ip address delete 192.0.2.101/24 dev lan");
-        let fence = format!("{} --yes --no-wait", self.command("host fence host1"));
-        self.fleet.host(3).must(&fence);
-        self.run(3, "fence cancel host1");
         self.fleet.kill(1);
-        self.run(3, "host confirm-dead host1");
+        self.until_prints("quorumfence status", "[silent]");
+        self.fleet.host(3).must(&format!("{} --yes --no-wait", self.command("host fence host1")));
+        self.run(3, "fence cancel host1");
+        // It is refused until the dead controller's last vote has expired.
+        self.run_until_accepted("host confirm-dead host1");
         self.fleet.host(3).must("ip address add 192.0.2.101/24 dev lan");
     }
 
@@ -196,6 +218,7 @@ impl Site {
         self.run(3, "cert revoke host1.agent");
         let token = self.run(3, "token create --role controller");
         self.fleet.boot_again();
+        self.fleet.let_controller_see_its_host(1);
         let first = self.fleet.host(1);
         assert!(!first.run("quorumfence member list").status.success(), "root's access ended with its controller");
         first.must(
@@ -217,7 +240,8 @@ impl Site {
         self.fleet.host(3).must("quorumfence host fence host2 --reason tried --yes --force --no-wait");
         self.fleet.kill(2);
         self.until_prints("quorumfence instance list | grep -wE 'web|db' | grep -wv host2 | grep -cw running", "2");
-        self.run(3, "host remove host2");
+        // It is refused while a power-off may still arrive.
+        self.run_until_accepted("host remove host2");
     }
 }
 

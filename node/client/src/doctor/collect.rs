@@ -161,6 +161,19 @@ fn is_doubtful(host: &Host, observations: &BTreeMap<ControllerId, Result<Control
     is_free && has_devices && !is_good_news && !says(&Outcome::Refused(Refusal::Credentials))
 }
 
+/// Returns whether a controller that answers has not read the devices of a host that is up yet.
+pub(crate) async fn has_unread_devices(client: &mut Client) -> Result<bool, Failure> {
+    let mut hosts = read::hosts(client).await?;
+    hosts.retain(|host| host.up_boot().is_some() && host.maintenance.is_none() && !host.levels().is_empty());
+    for asked in client.each(examine).await.into_values().flatten() {
+        let observed = observation(asked)?.hosts;
+        if hosts.iter().any(|host| observed.get(&host.id).is_none_or(|seen| seen.readings.is_none())) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Logs in to a host's devices and reads the power.
 async fn test(mut client: Client, host: HostId) -> Result<(HostId, Readings), Failure> {
     let request = pb::HostRequest { host: host.to_string(), local: false };

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{Change, Host, Millis, Version};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Context, Outcome, read};
 use crate::client::Client;
@@ -16,6 +17,11 @@ use crate::{Exit, Failure, duration, rpc};
 
 /// How long a cluster that was armed before waits for the doctor: guests may be down meanwhile.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A script arms right after it has applied the site. By this time the agents have connected to every controller, and
+/// the first three voters have checked the BMCs.
+const SETTLING_TIME: Duration = Duration::from_secs(12);
+const SETTLING_POLL: Duration = Duration::from_millis(500);
 
 /// Longest part of a finding that is recorded, because the length of a reason is limited.
 const FINDING_CHARS_MAX: usize = 200;
@@ -36,6 +42,35 @@ pub async fn consult_doctor(client: &mut Client, is_first: bool) -> Preview {
             objections: vec![format!("the doctor could not look: {}", failure.message)],
             ..Preview::default()
         },
+    }
+}
+
+/// Returns whether a finding is one that a new site has for some seconds.
+fn may_pass(finding: &pb::ProtectionFinding) -> bool {
+    const CHECKS: [Code; 7] = [
+        Code::NotHeard,
+        Code::TooFewVoters,
+        Code::DevicesUnread,
+        Code::ProtectionLost,
+        Code::StorageUnchecked,
+        Code::StartUnchecked,
+        Code::NotPlanned,
+    ];
+    let Some(code) = Code::named(&finding.code) else { return false };
+    code == Code::NotAdmitted || (CHECKS.contains(&code) && finding.deadline_ms.is_some())
+}
+
+/// Waits a while for a site that was applied a moment ago, so that the verdict is about what it will be.
+async fn wait_for_new_site(client: &mut Client) {
+    let deadline = Instant::now() + SETTLING_TIME;
+    while Instant::now() < deadline {
+        // The doctor reports a failure to read them.
+        let Ok(Some(findings)) = read::findings(client, false).await else { return };
+        // Until a majority has read a BMC, the forecast has the time of a hang for a power loss too.
+        if !findings.iter().any(may_pass) && !doctor::has_unread_devices(client).await.unwrap_or(false) {
+            return;
+        }
+        sleep(SETTLING_POLL).await;
     }
 }
 
@@ -84,6 +119,9 @@ impl Arm {
     /// much is broken. It never asks, because scripts run on terminals too. `show` gets the preview before the change.
     pub async fn run(self, context: &mut Context, show: impl Fn(&Preview)) -> Result<(Outcome, Preview), Failure> {
         let is_first = read::status(&mut context.client, false).await?.never_armed;
+        if is_first && self.despite.is_none() {
+            wait_for_new_site(&mut context.client).await;
+        }
         let mut preview = consult_doctor(&mut context.client, is_first).await;
         // The findings may differ on a retry, so they are not part of the request id.
         context.identify(&Change::Arm { reason: context.reason.clone() });
@@ -152,7 +190,7 @@ async fn armed_watchdogs(mut client: Client) -> String {
         if armed.is_empty() {
             return String::new();
         }
-        tokio::time::sleep(PAUSE).await;
+        sleep(PAUSE).await;
     }
     format!(
         "; these hosts have not confirmed that their watchdog is disarmed, and reset if they lose both the controllers and \

@@ -65,6 +65,10 @@ pub(super) fn for_hangs(site: &SegmentHosts<'_>) -> Vec<Advice> {
     if !policy.fencing.bmc_heartbeat && site.have_ipmi() {
         let pattern = "A BMC timer shortens the wait to 12 s. It needs /dev/ipmi0 on each host: {}.";
         offers.push(site.offer(pattern, Op::SetSegment.with("--bmc-heartbeat on")));
+    } else if policy.fencing.bmc_heartbeat {
+        let pattern =
+            "The BMC timer is on, but does not count yet. Once it does, the wait is 12 s; {} says what it needs.";
+        offers.push(site.offer(pattern, Op::Doctor.plain()));
     }
     if *policy.storage_heartbeat != HeartbeatSetting::Off {
         return offers;

@@ -236,7 +236,7 @@ fn short_name(host: &Host) -> Option<&str> {
 fn not_enrolled(state: &State, host: &Host) -> Finding {
     let finding = Finding::new(Code::NotEnrolled, host, format!("host {} joined and is not enrolled", host.id));
     let finding = if host.maintenance.is_some() { finding.urgency(Urgency::Note) } else { finding.blocking_arming() };
-    let mut declared = state.hosts_in_question().filter(|other| !other.agent_joined);
+    let mut declared = state.hosts_in_question().filter(|other| !other.agent_joined && other.id != host.id);
     if let Some(twin) = declared.find(|other| short_name(other) == short_name(host)) {
         let twin = &twin.id;
         let advice =

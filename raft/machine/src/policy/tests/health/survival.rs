@@ -64,3 +64,13 @@ fn a_broken_bmc_is_named_with_the_guests_that_it_leaves_down() {
     let Survival { is_covered, outcome, .. } = answer(&mut site, "hangs");
     assert!(!is_covered && outcome.contains("host1") && outcome.contains("The others are recovered"), "{outcome}");
 }
+
+#[test]
+fn a_bmc_timer_that_is_on_and_does_not_count_is_named_as_the_cause_of_a_long_wait() {
+    let mut site = Site::new();
+    site.edit_segment(|segment| {
+        segment.check_interval = Millis(30_000);
+        segment.policy.fencing.bmc_heartbeat = true;
+    });
+    assert!(offers(&mut site, "hangs").starts_with("The BMC timer is on, but does not count yet."));
+}
