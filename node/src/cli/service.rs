@@ -38,6 +38,12 @@ impl EnableArgs {
     }
 }
 
+/// Stops a unit, if it runs.
+pub(super) fn stop(unit: &str) -> Result<(), Failure> {
+    systemctl(&["stop", unit])
+        .map_err(|why| Failure { causes: vec![why], ..Failure::new(Exit::Failed, format!("{unit} cannot be stopped")) })
+}
+
 /// Refuses an option that needs a unit, unless systemd runs and has it.
 pub(super) fn require(unit: &str, option: &str) -> Result<(), Failure> {
     if Path::new("/run/systemd/system").is_dir() && systemctl(&["cat", unit]).is_ok() {

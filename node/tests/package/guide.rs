@@ -4,6 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use tokio::time::Instant;
+
 use crate::ansible::tool;
 use crate::fleet::{Fleet, PASSWORD};
 use crate::{Machine, package};
@@ -33,6 +35,11 @@ fn commands_in(text: &str) -> impl Iterator<Item = &str> {
 fn site_file_in(page: &str) -> &str {
     let (_, rest) = page.split_once("```yaml\n").expect("it shows a site file");
     rest.split_once("```").expect("the block is closed").0
+}
+
+fn refuses(machine: &Machine, line: &str, words: &str) {
+    let ran = machine.run(line);
+    assert!(!ran.status.success() && String::from_utf8_lossy(&ran.stderr).contains(words), "{line}: {ran:?}");
 }
 
 struct Site {
@@ -101,6 +108,7 @@ impl Site {
     }
 
     fn run_five_commands(&mut self) {
+        let began = Instant::now();
         let created = self.run(1, "cluster init");
         let printed = commands_in(&created).next().expect("it prints the next command");
         let (join, token) = printed.rsplit_once(' ').expect("it ends with the token");
@@ -115,6 +123,7 @@ impl Site {
             "{armed}"
         );
         self.until_green();
+        eprintln!("from the installed package to green: {:.1?}", began.elapsed());
         let status = self.run(2, "status");
         assert!(status.contains("2 of 2"), "{status}");
     }
@@ -221,11 +230,14 @@ impl Site {
         self.fleet.let_controller_see_its_host(1);
         let first = self.fleet.host(1);
         assert!(!first.run("quorumfence member list").status.success(), "root's access ended with its controller");
+        let join = self.command("controller join --console --with-agent --controller 192.0.2.3");
+        let join = join.replace("TOKEN", token.trim());
+        refuses(first, &join, "controller-1 was removed from the cluster");
         first.must(
             "systemctl stop quorumfence-controller quorumfence-agent && cd /var/lib && \
              mv quorumfence quorumfence-agent /var/tmp",
         );
-        self.run_with_token(first, "controller join --console --with-agent --controller 192.0.2.3", &token);
+        first.must(&join);
         assert_eq!(first.must("quorumfence member list").matches(" voter ").count(), 3);
         self.until_green();
     }
@@ -272,4 +284,37 @@ fn every_command_of_the_guide_succeeds_on_debian_12() {
     site.replace_a_controller();
     site.report_a_bug_and_remove_a_host();
     assert_eq!(site.untried.into_inner(), BTreeSet::new());
+}
+
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
+fn a_first_setup_with_mistakes_ends_with_three_voters_and_three_agents() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let mut site = Site::boot([Path::new("/"); 3], &package(built.path()));
+    let [first, second, third] = &site.fleet.machines;
+    let init = site.command("cluster init");
+    refuses(first, &init.replace("192.0.2.1", "127.0.0.1"), "other hosts cannot reach 127.0.0.1:7420");
+    let created = first.must(init);
+    let join = commands_in(&created).next().expect("it prints the next command");
+
+    // A join is interrupted at several moments, and has a name that is taken.
+    for seconds in ["0.1", "0.2", "0.4", "0.8"] {
+        second.run(&format!("timeout --signal KILL {seconds} {join} --host host1"));
+    }
+    refuses(second, &format!("{join} --host host1"), "host1");
+    second.must(join);
+    assert!(first.must("quorumfence cert list").contains("host2.controller-2"));
+
+    // A second cluster is created by mistake, and its agent is left running.
+    third.must(&init.replace("192.0.2.1", "192.0.2.3"));
+    refuses(third, join, "/var/lib/quorumfence /var/lib/quorumfence-agent /var/tmp/.config/quorumfence/operator.toml");
+    third.must("mkdir /old && mv /var/lib/quorumfence /var/lib/quorumfence-agent /var/tmp/.config/quorumfence/* /old");
+    refuses(third, join, "stop quorumfence-controller.service");
+    third.must(&format!("systemctl stop quorumfence-controller.service && {join}"));
+
+    let members = third.must("quorumfence member list");
+    assert!(members.matches(" voter ").count() == 3 && members.lines().count() == 4, "{members}");
+    site.run(3, "site apply");
+    site.run(3, "arm --reason \"site applied\"");
+    site.until_green();
 }

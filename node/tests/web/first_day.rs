@@ -28,6 +28,7 @@ fn is_protected(site: &Site, guest: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn one_command_protects_many_guests_and_names_those_that_would_stay_down() {
     let site = with_unprotected_guests();
     site.must("arm --reason test --despite test-driver");
@@ -41,6 +42,7 @@ fn one_command_protects_many_guests_and_names_those_that_would_stay_down() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_segment_protects_all_its_guests_except_those_that_opt_out() {
     let site = with_unprotected_guests();
     site.must("instance set scratch --protection off");
@@ -50,6 +52,7 @@ fn a_segment_protects_all_its_guests_except_those_that_opt_out() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_bug_report_has_the_answer_to_each_question_and_no_secret() {
     let site = Site::armed(1);
     write(&site.lab.path("url"), &format!("http://{}:9/hooks/t0ken\n", own_ip()));

@@ -37,7 +37,7 @@ const QUESTIONS: [&str; 9] = [
     "segment list --local -o wide",
     "host list --local -o wide",
     "instance list --local -o wide",
-    "settings show --local",
+    "settings show",
     "event list --since 7d",
 ];
 

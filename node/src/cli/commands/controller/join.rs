@@ -131,9 +131,7 @@ async fn join_with_agent(
         let known = ControllerDirectory::open(&args.data_dir).and_then(|directory| directory.description());
         let known = known.map_err(|error| Failure::of(Exit::Failed, &error))?;
         if known.cluster != cluster {
-            let message =
-                format!("{} belongs to another cluster, so nothing was done; move it away", args.data_dir.display());
-            return Err(Failure::new(Exit::Conflict, message));
+            return Err(with_agent::start_afresh("this machine's controller belongs to another cluster", globals));
         }
         args.machine.check_repetition(&config.advertise)?;
         let advertise = config.advertise.clone();
@@ -146,7 +144,7 @@ async fn join_with_agent(
         }
     } else {
         with_agent::check_address(config)?;
-        join_and_save(args, config, config_path, globals).await?
+        join_and_save(args, config, config_path, globals).await.map_err(with_next_step)?
     };
     with_agent::set_up(&host, find_controllers(&args.target, globals.timeout).await?, globals).await?;
     let text = format!(
@@ -156,6 +154,20 @@ async fn join_with_agent(
         ControllerId(joined.controller),
     );
     output::print(globals.output, &[joined], |_| text)
+}
+
+/// The cluster's refusals are part of its log, and do not know what the operator is doing.
+fn with_next_step(mut failure: Failure) -> Failure {
+    if failure.message.starts_with("a controller with the address") {
+        failure.causes.push(
+            "if this machine was reinstalled, find its old controller with 'quorumfence member list' on another host, \
+             and follow 'Replace a controller' in the guide"
+                .into(),
+        );
+    } else if failure.message.starts_with("join token") {
+        failure.causes.push("a controller needs one from 'quorumfence token create --role controller'".into());
+    }
+    failure
 }
 
 /// Connecting a UDP socket picks the route, and sends nothing.

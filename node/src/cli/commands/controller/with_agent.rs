@@ -3,8 +3,8 @@
 //! | step | is skipped if |
 //! | --- | --- |
 //! | The command creates or joins the controller, and starts it. | its directory is complete |
-//! | Root joins as the operator `HOST.controller-N`. | root has a context of this cluster |
 //! | The agent joins, and is started. | its directory is complete |
+//! | Root joins as the operator `HOST.controller-N`. | root has a context of this cluster |
 //! | The controller gets its vote. | it has one |
 //!
 //! Each step is one that an operator can take by hand, so the same command goes on after an interruption. The vote
@@ -79,13 +79,9 @@ impl HostArgs {
         for unit in [service::CONTROLLER, service::AGENT] {
             service::require(unit, "--with-agent")?;
         }
-        let of_another_cluster = |path: &Path| {
-            let message = format!("{} belongs to another cluster, so nothing was done; move it away", path.display());
-            Err(Failure::new(Exit::Conflict, message))
-        };
         let context = globals.context_path()?;
         if context.exists() && Some(Context::load(&context).map_err(failed)?.cluster) != cluster {
-            return of_another_cluster(&context);
+            return Err(start_afresh(&format!("{} belongs to another cluster", context.display()), globals));
         }
         let directory = Path::new(paths::AGENT_DIRECTORY);
         if !agent::has_joined(directory, Path::new(paths::AGENT_CONFIG)) {
@@ -93,7 +89,7 @@ impl HostArgs {
         }
         let known = AgentDirectory::open(directory).and_then(|directory| directory.description()).map_err(failed)?;
         if Some(known.cluster) != cluster {
-            return of_another_cluster(directory);
+            return Err(start_afresh("this machine's agent belongs to another cluster", globals));
         }
         if self.host.as_ref().is_some_and(|host| *host != known.host) {
             let message =
@@ -125,15 +121,42 @@ fn failed(error: impl std::error::Error + 'static) -> Failure {
     Failure::of(Exit::Failed, &error)
 }
 
+/// Refuses a machine that has the files of an earlier membership, and says how to give that up.
+pub(in crate::cli::commands) fn start_afresh(why: &str, globals: &Globals) -> Failure {
+    let context = globals.context_path().unwrap_or_default();
+    let places = [Path::new(paths::CONTROLLER_DIRECTORY), Path::new(paths::AGENT_DIRECTORY), &context];
+    let places = Vec::from_iter(places.iter().filter(|place| place.exists()).map(|place| place.display().to_string()));
+    let message = format!(
+        "{why}. If this machine is to start afresh, run 'systemctl stop {} {}', move these away, and repeat this \
+         command: {}",
+        service::CONTROLLER,
+        service::AGENT,
+        places.join(" ")
+    );
+    Failure::new(Exit::Conflict, message)
+}
+
 /// Checks that the controller's port is free, and that its advertised address leads there.
 pub(in crate::cli::commands) fn check_address(config: &config::Controller) -> Result<(), Failure> {
     let config::Controller { listen, advertise, .. } = config;
+    let addresses: Vec<SocketAddr> = advertise.to_socket_addrs().into_iter().flatten().collect();
+    // A name is not judged: Debian resolves a machine's own name to loopback, and other machines do not.
+    if advertise.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
+        let message = format!(
+            "other hosts cannot reach {advertise}, so nothing was done; give --advertise this machine's address in \
+             their network"
+        );
+        return Err(Failure::new(Exit::Usage, message));
+    }
     let listener = TcpListener::bind(listen).map_err(|error| {
-        Failure::new(Exit::Usage, format!("cannot listen at {listen}, so nothing was done; free it, or give --listen"))
-            .because(Some(&error))
+        let message = format!(
+            "cannot listen at {listen}, so nothing was done; if an earlier controller still runs, stop {}, or else \
+             give --listen",
+            service::CONTROLLER
+        );
+        Failure::new(Exit::Usage, message).because(Some(&error))
     })?;
     listener.set_nonblocking(true).map_err(failed)?;
-    let addresses: Vec<SocketAddr> = advertise.to_socket_addrs().into_iter().flatten().collect();
     for address in addresses {
         if let Ok(_connection) = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)
             && listener.accept().is_ok()
@@ -164,16 +187,37 @@ async fn take_steps(host: &HostId, known: BTreeMap<ControllerId, String>, global
     let directory = ControllerDirectory::open(Path::new(paths::CONTROLLER_DIRECTORY)).map_err(failed)?;
     let description = directory.description().map_err(failed)?;
     EnableArgs::WANTED.start(service::CONTROLLER)?;
-    let addresses = Vec::from_iter(known.values().cloned());
-    if !has_context(description.controller, globals)? {
-        join_as_operator(host, &directory, &description, known, globals).await?;
-    }
-    let client = globals.client()?;
+    let installer = installer(&directory, &description, known)?;
+    let mut client = Client::new(installer.clone(), PathBuf::new(), globals.timeout);
+    let controller = description.controller;
+    let members = read::members(&mut client, false).await?;
+    let own = members.iter().find(|member| member.peer.as_ref().is_some_and(|peer| peer.id == controller.0));
+    let Some(own) = own else {
+        return Err(start_afresh(&format!("this machine's {controller} was removed from the cluster"), globals));
+    };
+    // The agent comes first, because the cluster may refuse the host's name, and the operator is named after it.
     if !agent::has_joined(Path::new(paths::AGENT_DIRECTORY), Path::new(paths::AGENT_CONFIG)) {
-        join_as_agent(host, &client, addresses, globals).await?;
+        // An agent whose directory was moved away goes on with its old identity.
+        service::stop(service::AGENT)?;
+        join_as_agent(host, &client, installer.controllers.values().cloned().collect(), globals).await?;
     }
     EnableArgs::WANTED.start(service::AGENT)?;
-    give_vote(client, description.controller).await
+    if !has_context(controller, globals)? {
+        join_as_operator(operator_of_machine(host, controller), &client, installer, globals).await?;
+    }
+    give_vote(client, controller, own).await
+}
+
+/// Returns an identity for these steps, which is never stored. A controller has the CA's key, and so can issue one.
+fn installer(
+    directory: &ControllerDirectory,
+    description: &ControllerDescription,
+    known: BTreeMap<ControllerId, String>,
+) -> Result<Context, Failure> {
+    let ControllerDescription { cluster, cluster_name, controller } = description.clone();
+    let name = Peer::Operator(format!("set-up-of-{controller}"));
+    let identity = directory.authority().map_err(failed)?.issue(&name, SystemTime::now(), LogIndex(0));
+    Ok(Context { cluster_name, cluster, identity: identity.map_err(failed)?, controllers: known })
 }
 
 /// Returns whether root has a context that lasts. That of an earlier controller on this machine has ended with it.
@@ -195,35 +239,21 @@ async fn token(client: &Client, role: Role) -> Result<String, Failure> {
     Ok(required_field(created)?.token)
 }
 
-/// A controller has the CA's key, and so can act as an operator. The lasting identity still joins with a token, because
-/// only then does the log know it, and can `member remove` revoke it.
-async fn join_as_operator(
-    host: &HostId,
-    directory: &ControllerDirectory,
-    description: &ControllerDescription,
-    known: BTreeMap<ControllerId, String>,
-    globals: &Globals,
-) -> Result<(), Failure> {
-    let ControllerDescription { cluster, cluster_name, controller } = description.clone();
-    let installer = Peer::Operator(format!("set-up-of-{controller}"));
-    let identity = directory.authority().map_err(failed)?.issue(&installer, SystemTime::now(), LogIndex(0));
-    let addresses = Vec::from_iter(known.values().cloned());
-    let temporary = Context { cluster_name, cluster, identity: identity.map_err(failed)?, controllers: known };
-    let client = Client::new(temporary.clone(), PathBuf::new(), globals.timeout);
-
-    let name = operator_of_machine(host, controller);
+/// The lasting identity joins with a token, because only then does the log know it, and can `member remove` revoke it.
+async fn join_as_operator(name: String, client: &Client, installer: Context, globals: &Globals) -> Result<(), Failure> {
+    let addresses = Vec::from_iter(installer.controllers.values().cloned());
     let operator = Peer::Operator(name.clone());
     // An interrupted attempt may have joined under this name, and lost its key.
     let mut reader = client.clone();
     let listed = quorumfence_node_client::rpc!(reader.read, certificate_list, pb::ReadRequest { local: false })?;
     if listed.certificates.iter().any(|row| holder(row).is_ok_and(|holder| holder == operator)) {
-        Revoke::Certificates(operator.clone()).run(&mut context(&client)).await?;
+        Revoke::Certificates(operator.clone()).run(&mut context(client)).await?;
     }
-    let target = Target::new(token(&client, Role::Operator).await?, addresses);
+    let target = Target::new(token(client, Role::Operator).await?, addresses);
     let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Operator(name)) };
     let admitted = join(&target, joiner, |_| Ok(operator.clone()), globals.timeout).await?;
     let controllers = controllers(&admitted.reply).into_iter().map(|known| (known.id, known.address)).collect();
-    let lasting = Context { identity: admitted.identity, controllers, ..temporary };
+    let lasting = Context { identity: admitted.identity, controllers, ..installer };
     let path = globals.context_path()?;
     if path.exists() { lasting.replace(&path) } else { lasting.create(&path) }.map_err(failed)
 }
@@ -238,6 +268,9 @@ async fn join_as_agent(
     let data_dir = Path::new(paths::AGENT_DIRECTORY);
     let config = Path::new(paths::AGENT_CONFIG);
     let kept = globals.context_path()?.with_added_extension("agent-token");
+    if let Some(folder) = kept.parent() {
+        file::create_directory(folder).map_err(failed)?;
+    }
     let join = async |token| {
         let target = Target::new(token, addresses.clone());
         agent::join_into(data_dir, config, &target, host.clone(), agent::HYPERVISOR.into(), globals).await
@@ -254,10 +287,8 @@ async fn join_as_agent(
     std::fs::remove_file(&kept).map_err(failed)
 }
 
-async fn give_vote(mut client: Client, controller: ControllerId) -> Result<(), Failure> {
-    let members = read::members(&mut client, false).await?;
-    let own = members.iter().find(|member| member.peer.as_ref().is_some_and(|peer| peer.id == controller.0));
-    if own.is_some_and(|member| member.role() == pb::MemberRole::Voter) {
+async fn give_vote(client: Client, controller: ControllerId, own: &pb::Member) -> Result<(), Failure> {
+    if own.role() == pb::MemberRole::Voter {
         return Ok(());
     }
     let deadline = Instant::now() + client.limit();
@@ -269,7 +300,7 @@ async fn give_vote(mut client: Client, controller: ControllerId) -> Result<(), F
     }
     let promoted = vote::give(&mut context(&client), controller, MemberOperation::Promote, true).await;
     promoted.map(drop).map_err(|mut failure| {
-        if let Some(peer) = own.and_then(|member| member.peer.as_ref()) {
+        if let Some(peer) = &own.peer {
             failure
                 .causes
                 .push(format!("the other controllers must reach {}; check this machine's firewall", peer.address));
