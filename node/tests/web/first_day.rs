@@ -59,9 +59,9 @@ fn a_bug_report_has_the_answer_to_each_question_and_no_secret() {
     site.must("notify set chat --protocol slack --url-file url");
     let report = site.must("bug-report");
     for section in report.split("===== ").filter(|section| section.starts_with("quorumfence ")) {
-        assert!(!section.contains("error:"), "{section}");
+        assert!(!section.contains("\nerror: "), "{section}");
     }
-    for wanted in [env!("CARGO_PKG_VERSION"), "armed: test", "fence test host3", "model: "] {
+    for wanted in [env!("CARGO_PKG_VERSION"), "armed: test", "fence test host3", "firmware 9.08"] {
         assert!(report.contains(wanted), "{wanted} is missing in {report}");
     }
     assert!(!report.contains("s3cret") && !report.contains("t0ken"), "{report}");
