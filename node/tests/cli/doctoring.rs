@@ -16,13 +16,12 @@ fn a_controller_that_is_away_keeps_a_new_cluster_from_being_armed() {
     join(&mut lab, &known, "2");
     let third = join(&mut lab, &known, "3");
     let doctor = ["doctor", "-o", "json"];
-    let well = diagnosis(&lab.eventually(&doctor, |ran| ran.code == 0));
-    assert_eq!(well["safeToArm"], json!(true));
     let reached =
         |diagnosis: &Value, from: usize, to: &str| diagnosis["controllers"][from - 1]["reachesMs"][to].is_u64();
-    assert!(
-        [(1, "2"), (1, "3"), (2, "1"), (2, "3"), (3, "1"), (3, "2")].iter().all(|(from, to)| reached(&well, *from, to))
-    );
+    // A follower learns of the newest member a moment after the leader.
+    let links = [(1, "2"), (1, "3"), (2, "1"), (2, "3"), (3, "1"), (3, "2")];
+    let is_well = |ran: &Ran| ran.code == 0 && links.iter().all(|(from, to)| reached(&diagnosis(ran), *from, to));
+    assert_eq!(diagnosis(&lab.eventually(&doctor, is_well))["safeToArm"], json!(true));
 
     let watched = lab.on_a_terminal(&["doctor"]);
     assert!(watched.out.contains("asking every controller what it sees"), "{watched:?}");
