@@ -186,7 +186,7 @@ mod slow {
             .output()
             .expect("'deploy/test.sh cluster' installs schemathesis");
         let said = String::from_utf8_lossy(&ran.stdout);
-        assert!(ran.status.success() && said.contains("Tested: 81"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
+        assert!(ran.status.success() && said.contains("Tested: 82"), "{said}{}", String::from_utf8_lossy(&ran.stderr));
         assert_eq!(api.get("/settings").status, 200, "the token was valid to the end");
     }
 
