@@ -88,7 +88,9 @@ mod tests {
 
     #[test]
     fn the_sweep_pings_the_hosts_that_a_scan_finds_due() {
-        let (mut log, mut scheduler, mut view) = (Log::of_many(7), network::Scheduler::default(), View::default());
+        let mut log = Log::of_many(7);
+        let mut scheduler = network::Scheduler::default();
+        let mut view = View::default();
         let mut pinged = std::collections::BTreeMap::new();
         for step in 0..3000 {
             let now = Millis(step * 700);

@@ -1,4 +1,4 @@
-//! The BMC's watchdog timer (IPMI 2.0, sections 27.5 to 27.7), as the BMC timer uses it in-band and over the LAN.
+//! The BMC timer: IPMI's watchdog timer (IPMI 2.0, sections 27.5 to 27.7), used in-band and over the LAN.
 
 use ipmi_rs::connection::{IpmiCommand, Message, NetFn, NotEnoughData};
 use quorumfence_machine::Millis;

@@ -291,7 +291,9 @@ mod tests {
 
     #[test]
     fn the_sweep_leaves_out_no_host_that_a_scan_finds_due() {
-        let (mut log, mut scheduler, mut asked) = (Log::of_many(7), Scheduler::default(), 0);
+        let mut log = Log::of_many(7);
+        let mut scheduler = Scheduler::default();
+        let mut asked = 0;
         for step in 0..3000 {
             let now = Millis(step * 700);
             change_some_host(&mut log, step);

@@ -227,7 +227,8 @@ fn an_off_in_doubt_is_no_evidence_and_an_account_that_may_not_switch_stays_known
 #[test]
 fn a_failed_check_is_repeated_after_a_minute_although_a_round_takes_longer() {
     let log = Log::of_many(2000);
-    let (mut scheduler, mut asked) = (Scheduler::default(), Vec::new());
+    let mut scheduler = Scheduler::default();
+    let mut asked = Vec::new();
     for now in (0..100_000).step_by(250).map(Millis) {
         for request in scheduler.sweep(&log.state, 0, now) {
             let mut outcome = Outcome::Observed(Power::On);
