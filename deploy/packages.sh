@@ -19,7 +19,7 @@ set -eu
 
 build_packages="ca-certificates clang g++ libclang-dev libvirt-dev make pkg-config"
 host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-clients libvirt-daemon-system nftables openipmi qemu-system-x86 util-linux"
-test_packages="chromium dbus fence-agents fonts-dejavu-core openssl ovmf polkitd python3 python3-aiosmtpd python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
+test_packages="chromium dbus faketime fence-agents fonts-dejavu-core openssl ovmf polkitd python3 python3-aiosmtpd python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
 ceph_packages="ceph-common ceph-mon ceph-osd qemu-block-extra"
 storage_packages="binutils ceph-fuse ceph-mds lvm2 nfs-kernel-server python3-fusepy python3-pyghmi tgt valgrind"
 libvirt_build_packages="dpkg-dev gettext libglib2.0-dev libgnutls28-dev libnl-route-3-dev libtirpc-dev libxml2-dev libxml2-utils libyajl-dev meson python3-docutils rpcsvc-proto xsltproc"

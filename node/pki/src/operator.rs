@@ -28,7 +28,8 @@ pub enum Error {
     /// The file was not read or written.
     #[error(
         "the operator context cannot be used. On a controller's machine, root gets one with 'quorumfence operator issue --name root'; \
-         elsewhere use 'quorumfence operator join', or name the file in {CONTEXT_VARIABLE}"
+         elsewhere use 'quorumfence operator join', or name the file in {CONTEXT_VARIABLE}. A new site begins with \
+         'quorumfence cluster init'"
     )]
     File(#[from] file::Error),
     /// The file is malformed.

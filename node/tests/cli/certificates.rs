@@ -257,3 +257,30 @@ fn a_controllers_machine_lets_an_operator_in_when_nobody_else_can() {
         "operator night-shift"
     );
 }
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_join_with_a_wrong_clock_names_it_and_keeps_the_token() {
+    let (lab, known) = Lab::with_one_controller();
+    let token = lab.must(&["token", "create", "--role", "agent"]);
+    let options = ["--controller", &known, "--host", "host1", "--data-dir", "host1", "--hypervisor", "test:///default"];
+    let join = [&["agent", "join", "--token", token.trim()][..], &options].concat();
+    let words = format!("error: by this machine's clock the certificate of {known} is not valid, so no token was used");
+    for offset in ["-30d", "+20y"] {
+        let ran = lab.run_with_clock(offset, &join);
+        assert!(ran.code == 1 && ran.err.starts_with(&words), "{offset}: {ran:?}");
+    }
+    lab.must(&join);
+}
+
+#[test]
+fn the_certificate_of_a_removed_controller_is_not_listed_as_valid() {
+    let (mut lab, known) = Lab::with_one_controller();
+    super::members::join(&mut lab, &known, "2");
+    // Only a controller that calls the other one shows its certificate.
+    lab.must(&["leader", "transfer", "2"]);
+    lab.must(&["leader", "transfer", "1"]);
+    assert_eq!(state(&lab, "controller-2"), "valid");
+    lab.must(&["member", "remove", "2", "--demote", "--yes"]);
+    assert_eq!(state(&lab, "controller-2"), "revoked");
+}

@@ -228,6 +228,13 @@ impl Lab {
         panic!("{arguments:?} did not give the wanted answer within {TIMEOUT:?}: {last:?}");
     }
 
+    /// Runs a command whose wall clock is off by an offset of faketime, such as `-2d`.
+    pub(crate) fn run_with_clock(&self, offset: &str, arguments: &[&str]) -> Ran {
+        let mut command = self.command_of("faketime");
+        command.args(["-m", "--exclude-monotonic", "-f", offset]).arg(&self.program).args(arguments);
+        ran(command)
+    }
+
     /// Returns a path in the laboratory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.place.path().join(name)

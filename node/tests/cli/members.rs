@@ -437,3 +437,13 @@ fn each_controller_tells_how_it_is_also_without_a_quorum() {
     let alone = until(&lab, ["no leader seen", "unreachable", "unreachable"]);
     assert!(alone.iter().all(|row| row["leader"] == false && row["leaseLeftMs"].is_null()), "{alone:?}");
 }
+
+#[test]
+fn a_controller_that_joined_and_is_no_member_is_named_until_it_is_one() {
+    let (mut lab, known) = Lab::with_one_controller();
+    enter(&mut lab, &known, "2");
+    let named = lab.eventually(&["doctor"], |ran| ran.out.contains("joined, and is no member"));
+    assert!(named.out.contains("quorumfence member add controller-2 --promote --wait"), "{named:?}");
+    lab.must(&["member", "add", "2", "--promote", "--wait"]);
+    lab.eventually(&["doctor"], |ran| ran.out.contains("an even number") && !ran.out.contains("is no member"));
+}

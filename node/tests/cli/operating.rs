@@ -278,7 +278,8 @@ fn an_operator_without_a_context_is_told_where_one_comes_from() {
     let expected = format!(
         "error: the operator context cannot be used. On a controller's machine, root gets one with 'quorumfence \
          operator issue --name root'; elsewhere use 'quorumfence operator join', or name the file in \
-         QUORUMFENCE_CONTEXT\n  because: cannot open {context}\n  because: No such file or directory (os error 2)\n"
+         QUORUMFENCE_CONTEXT. A new site begins with 'quorumfence cluster init'\n  because: cannot open \
+         {context}\n  because: No such file or directory (os error 2)\n"
     );
     assert_eq!(lab.run(&["status"]), failed(1, &expected));
 }

@@ -45,8 +45,9 @@ pub async fn list<E: Environment>(
     let own = node.identity.get();
     shown.insert(own.peer().clone(), PresentedCertificate { claims: own.claims().clone(), at: SystemTime::now() });
     // The founding operator, and any admitted locally on a controller's machine, are not in the state.
+    // A controller that is not in the state was removed.
     for peer in shown.keys() {
-        members.entry(peer.clone().into()).or_insert(true);
+        members.entry(peer.clone().into()).or_insert(!matches!(peer, Peer::Controller(_)));
     }
     let report = |(of, joined): (Actor, bool)| {
         let last = shown.get(&Peer::from(of.clone()));

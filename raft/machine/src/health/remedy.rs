@@ -43,6 +43,7 @@ operations! {
     Status = "status", Cluster;
     CreateToken = "token create", Cluster;
     Upgrade = "cluster upgrade", Cluster;
+    AddMember = "member add", Controller;
     DemoteMember = "member demote", Controller;
     RemoveMember = "member remove", Controller;
     ReplaceMember = "member replace", Controller;

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | The command creates or joins the controller, and starts it. | its directory is complete |
 //! | The agent joins, and is started. | its directory is complete |
+//! | The command waits for the agent's first report. | the cluster has one |
 //! | Root joins as the operator `HOST.controller-N`. | root has a context of this cluster |
 //! | The controller gets its vote. | it has one |
 //!
@@ -45,7 +46,10 @@ const TOKEN_LIFE: Millis = Millis(300_000);
 /// Time for this machine to connect to itself.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Pause while another machine is changing the members.
+/// An agent reports within a second or two. This leaves it time for a slow libvirt and for several connection attempts.
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Pause while the agent has not reported, or another machine is changing the members.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The options that `cluster init` and `controller join` share.
@@ -202,10 +206,27 @@ async fn take_steps(host: &HostId, known: BTreeMap<ControllerId, String>, global
         join_as_agent(host, &client, installer.controllers.values().cloned().collect(), globals).await?;
     }
     EnableArgs::WANTED.start(service::AGENT)?;
+    wait_for_first_report(host, &mut client).await?;
     if !has_context(controller, globals)? {
         join_as_operator(operator_of_machine(host, controller), &client, installer, globals).await?;
     }
     give_vote(client, controller, own).await
+}
+
+/// An agent tells systemd that it is ready before it has reached a controller or its hypervisor.
+async fn wait_for_first_report(host: &HostId, client: &mut Client) -> Result<(), Failure> {
+    let deadline = Instant::now() + FIRST_REPORT_TIMEOUT;
+    while Instant::now() < deadline {
+        if read::hosts(client).await?.iter().any(|known| known.id == *host && known.agent.is_some()) {
+            return Ok(());
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    let message = format!(
+        "the agent of {host} runs, but has not reported to the cluster; 'journalctl -u {}' says why",
+        service::AGENT
+    );
+    Err(Failure::new(Exit::TimedOut, message))
 }
 
 /// Returns an identity for these steps, which is never stored. A controller has the CA's key, and so can issue one.

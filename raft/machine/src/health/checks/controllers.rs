@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::health::{ControllerChecks, Finding, Findings, Inputs, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::protection::Code;
-use crate::{Cluster, ControllerId, Host, State, Store, Version};
+use crate::{Cluster, Controller, ControllerId, Host, State, Store, Version};
 
 pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
     let Some(cluster) = state.cluster() else { return };
@@ -22,6 +22,21 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
                     .meaning("It does not vote, so no decision waits for it.");
             findings.push(finding.advise("Check its process and its log.", []));
         }
+    }
+    check_unfinished_joins(state, inputs, findings);
+}
+
+/// A controller that has joined holds the cluster's keys and its address, even if it never became a member.
+fn check_unfinished_joins(state: &State, inputs: &Inputs, findings: &mut Findings) {
+    for Controller { id, address, .. } in state.controllers() {
+        if inputs.members.contains_key(id) || state.cluster().is_some_and(|cluster| cluster.voters.contains(id)) {
+            continue;
+        }
+        let finding = Finding::hint(Code::ControllerSetup, *id, format!("{id} at {address} joined, and is no member"))
+            .meaning("It does not vote, and does not follow the log.");
+        let advice =
+            "If its join with --with-agent was interrupted, repeat that. Otherwise run {}, or give it up with {}.";
+        findings.push(finding.advise(advice, [Op::AddMember.with("--promote --wait"), Op::RemoveMember.plain()]));
     }
 }
 
@@ -147,7 +162,8 @@ fn check_witness(state: &State, cluster: &Cluster, inputs: &Inputs, findings: &m
         return hint(
             "every controller runs on one of the two hosts".into(),
             "The quorum can be lost together with a host, and then nothing is recovered.",
-            "Run one controller on each host, and a third on a machine of its own: see deploy/docs/setup/witness.md.",
+            "Run one controller on each host, and a third on a machine of its own: see \
+             /usr/share/doc/quorumfence/deploy/docs/setup/witness.md.",
         );
     };
     for host in hosts.iter().filter(|host| seen.why_unfenceable(host).is_some()) {

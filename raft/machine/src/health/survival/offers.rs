@@ -91,7 +91,8 @@ pub(super) fn for_dark_hosts(site: &SegmentHosts<'_>) -> Vec<Advice> {
     if let Some((_, fsid)) = site.ceph()
         && fencing.ceph.0.is_none()
     {
-        let pattern = "Ceph can lock the host out. Give each controller a key, as deploy/docs/fencing/dark-hosts.md shows, \
+        let pattern = "Ceph can lock the host out. Give each controller a key, as \
+                       /usr/share/doc/quorumfence/deploy/docs/fencing/dark-hosts.md shows, \
                        and run {}.";
         offers.push(site.offer(pattern, Op::SetSegment.with("--ceph-fencing").value(fsid)));
     }
@@ -99,13 +100,15 @@ pub(super) fn for_dark_hosts(site: &SegmentHosts<'_>) -> Vec<Advice> {
         && fencing.watchdog.0.is_none()
         && site.have_watchdogs()
     {
-        let pattern = "Each host has a watchdog that can reset it. Read the risks in deploy/docs/fencing/dark-hosts.md, run \
+        let pattern = "Each host has a watchdog that can reset it. Read the risks in \
+                       /usr/share/doc/quorumfence/deploy/docs/fencing/dark-hosts.md, run \
                        {}, and drill each host.";
         offers
             .push(site.offer(pattern, Op::SetSegment.with("--watchdog-fencing").value(format!("{folder}/mailboxes"))));
     }
     if offers.is_empty() {
-        let pattern = "Add switched outlets to the site file, as deploy/docs/fencing/devices.md shows. Ceph, or a hardware \
+        let pattern = "Add switched outlets to the site file, as \
+                       /usr/share/doc/quorumfence/deploy/docs/fencing/devices.md shows. Ceph, or a hardware \
                        watchdog on each host with a shared folder, would also do; the agents have not found those.";
         offers.push(Advice::new(&Subject::Cluster, pattern, []));
     }

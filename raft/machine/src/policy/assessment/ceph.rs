@@ -239,7 +239,11 @@ fn uses_ceph(guest: &Instance, mounts: &BTreeSet<String>) -> bool {
 
 fn ceph_unusable(controller: ControllerId, why: &str) -> Finding {
     Finding::new(Code::CephUnusable, controller, format!("{controller} could not blocklist a host in Ceph: {why}"))
-        .advise("Give it librbd, a ceph.conf and a keyring, as deploy/docs/fencing/dark-hosts.md shows.", [])
+        .advise(
+            "Give it librbd, a ceph.conf and a keyring, as \
+             /usr/share/doc/quorumfence/deploy/docs/fencing/dark-hosts.md shows.",
+            [],
+        )
         // One check can fail while Ceph's monitors elect a leader.
         .after(UNKNOWN_GRACE)
 }

@@ -50,7 +50,10 @@ impl<'a> FeederForecaster<'a> {
         let unusable = |why: &str, advice| Err(Gap::certain(watchdog_unusable(host, why).advise(advice, [])));
         let Some(feeder) = host.feeder() else { return unusable(NO_FEEDER, START_FEEDER) };
         if !feeder.problem.is_empty() {
-            return unusable(&feeder.problem, "Follow the setup in deploy/docs/fencing/dark-hosts.md.");
+            return unusable(
+                &feeder.problem,
+                "Follow the setup in /usr/share/doc/quorumfence/deploy/docs/fencing/dark-hosts.md.",
+            );
         }
         if !feeder.directory_problem.is_empty() {
             return unusable(&feeder.directory_problem, MOUNT_DIRECTORY);
@@ -103,7 +106,8 @@ impl<'a> FeederForecaster<'a> {
         }
         if host.has_drilled_watchdog() && host.feeder().is_some_and(|feeder| feeder.notes.has_crash_kernel) {
             let text = format!("the watchdog of host {id} would reset it before kdump has saved a crash dump");
-            let advice = "Let the crash kernel load the watchdog's driver, as deploy/docs/fencing/dark-hosts.md shows, or switch kdump off.";
+            let advice = "Let the crash kernel load the watchdog's driver, as \
+                          /usr/share/doc/quorumfence/deploy/docs/fencing/dark-hosts.md shows, or switch kdump off.";
             findings.add(Finding::note(Code::DumpCutShort, host, text).advise(advice, []));
         }
     }

@@ -246,7 +246,8 @@ fn not_enrolled(state: &State, host: &Host) -> Finding {
     let segments = Vec::from_iter(state.segments().take(2));
     let segment = if let [only] = segments[..] { only.id.as_str() } else { "SEGMENT" };
     let enrol = Op::Enrol.with("--segment").value(segment);
-    finding.advise("Run {}.", [enrol.with("--ping ADDRESS --bmc ADDRESS --user USER --password-file FILE")])
+    let enrol = enrol.with("--ping ADDRESS --bmc ADDRESS --user USER --password-file FILE");
+    finding.advise("List it in your site file and apply that, or run {}.", [enrol])
 }
 
 fn not_admitted(host: &Host) -> Finding {
