@@ -135,6 +135,10 @@ impl Promise for FenceFirst {
             self.been.entry(*instance).or_default().insert(host.clone());
             self.ever.entry(*instance).or_default().insert(host.clone(), false);
             self.died.remove(instance);
+            if self.offline_targets.get(instance) == Some(host) {
+                // It has run there, so the next move to that host is no move of a stopped instance.
+                self.offline_targets.remove(instance);
+            }
             let Some(token) = token else { return Ok(()) };
             self.judged += 1;
             if let Some(open) = self.open.get_mut(instance).filter(|open| open.token == *token) {

@@ -188,6 +188,21 @@ fn only_a_stopped_instance_goes_where_it_has_not_been_and_only_as_requested() {
 }
 
 #[test]
+fn what_ran_on_the_target_of_its_offline_move_may_have_died_there() {
+    let action = GuestAction::Migrate(Box::new(Migration::offline(host("a"))));
+    let asked = Event::InstanceChanged { instance: instance(1), host: host("b"), what: GuestEvent::Requested(action) };
+    let moved = || Event::InstanceMoved { instance: instance(1), from: host("b"), to: host("a") };
+    let plan = |scenario: Scenario| {
+        let dead = scenario.entry(10, vec![decided("a", 10)]).power_off("a", Cause::Bmc);
+        let back = dead.entry(11, vec![fenced("a", 10, off_proof())]).entry(12, vec![admitted("a", 2)]);
+        back.entry(13, vec![moved()]).entry(14, vec![planned(1, "a", "c", 14)])
+    };
+    let stopped = before().entry(3, vec![registered(1, "b"), asked]);
+    assert_holds::<FenceFirst>(&plan(stopped.clone().started(1, "a", None).ended(1, "a")));
+    assert_violation::<FenceFirst>(&plan(stopped), "its home a was not proven dead since #13");
+}
+
+#[test]
 fn what_is_given_to_a_host_has_been_there() {
     let moved = |to: &str| Event::InstanceMoved { instance: instance(1), from: host("a"), to: host(to) };
     assert_violation::<FenceFirst>(&before().entry(3, vec![moved("b")]), "is given to b at #3, and has not been there");
