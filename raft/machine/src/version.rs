@@ -44,6 +44,7 @@
 //! | 6 | Nova: failed orders are repeated; unclear servers are watched; reserved hosts by zone; a segment's limits |
 //! | 6 | reactions to a lost uplink, lost storage and a frozen host |
 //! | 6 | segments that protect all their guests; hosts report their watchdog |
+//! | 6 | a second crash counts without a report of the run; a guest that waits to start prevents its host's removal |
 
 mod change;
 mod guest;
@@ -158,6 +159,11 @@ impl Version {
     pub const HAS_REACTIONS: Self = Self(6);
     /// From this one on a segment can protect all its guests, and the log knows which hosts have a watchdog.
     pub(crate) const OFFERS_CHOICES: Self = Self(6);
+    /// From this one on a crashed guest that is started by hand and crashes again is restarted, also if no report of
+    /// its run reached the log.
+    pub(crate) const COUNTS_SECOND_CRASHES: Self = Self(6);
+    /// From this one on a host is not removed while a protected guest waits to start there.
+    pub(crate) const KEEPS_WAITING_GUESTS: Self = Self(6);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

@@ -343,6 +343,14 @@ fn check_removal(state: &State, host: &Host) -> Result<(), String> {
                 guest.name
             ));
         }
+        // The removal would forget the guest, and nothing would show that it is down.
+        if guest.owner == *name && guest.is_requested_to_run() && state.version() >= Version::KEEPS_WAITING_GUESTS {
+            let guest = &guest.name;
+            return Err(format!(
+                "the protected guest {guest} waits to start on {name}; 'quorumfence instance show {guest}' says why. Drain \
+                 the host once it runs, or give it up with 'quorumfence instance stop {guest}'"
+            ));
+        }
     }
     let is_fenced = matches!(host.state, HostState::Fenced { .. });
     if is_fenced && let Some(protected) = state.instances_of(name).find(|guest| guest.ha_enabled) {

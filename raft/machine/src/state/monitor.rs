@@ -152,7 +152,7 @@ fn host_faults(report: &MonitorReport) -> impl Iterator<Item = (HostFault, &Stri
     units.chain(directories)
 }
 
-/// Returns whether a report brings the crash of a guest that its agent saw running, and that the log has as stopped.
+/// Returns whether a report brings the crash of a guest that its agent saw running, and that the log has as down.
 /// That happens when somebody starts the guest by hand while there is no quorum.
 pub(super) fn crashed_in_unreported_run(
     state: &State,
@@ -169,7 +169,14 @@ pub(super) fn crashed_in_unreported_run(
     }
     let Some(guest) = state.instance(id) else { return false };
     // If a start is open, its result says whether the guest has crashed.
-    guest.state == InstanceState::Stopped && guest.requested_power().is_none()
+    if guest.requested_power().is_some() {
+        return false;
+    }
+    if guest.state == InstanceState::Crashed && state.version() >= Version::COUNTS_SECOND_CRASHES {
+        // A report may show a crash in its inventory before its monitors do. Only another fault means another crash.
+        return known_fault.is_some_and(|known| known.kind == FaultKind::Crashed);
+    }
+    guest.state == InstanceState::Stopped
 }
 
 /// Returns whether the agent saw a guest's fault begin, and did not have it in its previous report.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::{first, list, request, running, send, site};
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{Change, FaultKind, GuestAction, GuestDetails, GuestFault, InstanceState, Location, Millis, RequestResult};
+use crate::{
+    Change, FaultKind, GuestAction, GuestDetails, GuestFault, HostStep, InstanceState, Location, Millis, RequestResult,
+};
 
 fn report(rig: &mut Rig, state: InstanceState) {
     send(rig, 1, list(1, &[1], state, &GuestDetails::default()));
@@ -144,4 +146,33 @@ fn a_guest_whose_restart_fails_while_disarmed_is_parked() {
     answer(&mut rig, InstanceState::Crashed, "no disk");
     let text = &rig.state.guest_problems()[0].text;
     assert!(text.contains("is parked") && text.ends_with("(no disk)"), "{text}");
+}
+
+#[test]
+fn a_second_crash_counts_if_only_the_agent_saw_the_guest_run_again() {
+    let crashed_at = |millis| {
+        let mut crashed = list(1, &[1], InstanceState::Crashed, &GuestDetails::default());
+        let monitors = &mut Arc::make_mut(crashed.details.as_mut().unwrap()).monitors;
+        monitors.guests.insert(instance(1), GuestFault { kind: FaultKind::Crashed, since: Some(Millis(millis)) });
+        crashed
+    };
+    let mut rig = site();
+    rig.ok(Change::Disarm { reason: "test".into() });
+    report(&mut rig, InstanceState::Crashed);
+    rig.ok(Change::Arm { reason: "test".into() });
+    // The monitors name the first crash a report later than the inventory did.
+    send(&mut rig, 1, crashed_at(5000));
+    assert_eq!(due(&rig), [0; 0]);
+    send(&mut rig, 1, crashed_at(9000));
+    assert_eq!(due(&rig), [0]);
+}
+
+#[test]
+fn a_host_is_not_removed_while_a_protected_guest_waits_to_start_there() {
+    let remove = || Change::Host { host: host(1), step: HostStep::Remove };
+    let mut rig = crashed_once();
+    let refusal = rig.refused(remove()).to_string();
+    assert!(refusal.contains("waits to start on host1"), "{refusal}");
+    rig.ok(request(GuestAction::Shutdown));
+    rig.ok(remove());
 }
