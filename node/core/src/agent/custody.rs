@@ -98,13 +98,28 @@ impl Guests {
     }
 }
 
-/// Returns a guest's state for the record of arrivals. The hypervisor lists a start that has not finished like an incoming
-/// migration, but only the migration outdates what an earlier arrival left on this host.
-fn arrival_state(custody: &Custody, instance: &InstanceId, guest: &LocalGuest) -> InstanceState {
-    let location = custody.guests.get(instance).map(|ownership| &ownership.location);
-    let is_starting =
-        guest.state == InstanceState::Moving && matches!(location, Some(Location::Here | Location::Undecided));
-    if is_starting { InstanceState::Stopped } else { guest.state }
+/// Returns how a guest counts for the record of arrivals: its ID, its state, and whether a boot has ended its arrival.
+fn arrival<E: AgentEnvironment>(
+    shared: &Shared<E>,
+    custody: &Custody,
+    instance: InstanceId,
+    guest: &LocalGuest,
+) -> (InstanceId, InstanceState, bool) {
+    let location = custody.guests.get(&instance).map(|ownership| &ownership.location);
+    // The hypervisor lists a start that has not finished like an incoming migration, but only the migration outdates
+    // what an earlier arrival left on this host.
+    if guest.state == InstanceState::Moving && matches!(location, Some(Location::Here | Location::Undecided)) {
+        return (instance, InstanceState::Stopped, guest.was_booted);
+    }
+    let is_undecided = matches!(location, None | Some(Location::Undecided));
+    if guest.state == InstanceState::Running && guest.was_booted && is_undecided {
+        // A recovery is an arrival too, until the log has its result. A restarted agent has forgotten its orders, and
+        // leaves the record as it is.
+        let state =
+            if orders::has_sent_start(shared, instance) { InstanceState::Running } else { InstanceState::Stopped };
+        return (instance, state, false);
+    }
+    (instance, guest.state, guest.was_booted)
 }
 
 /// Applies changes of custody and inventory. Failures are retried after the next inventory. Never returns.
@@ -119,9 +134,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
         {
             shared.hypervisor.store_guard_table(table).await;
         }
-        let states = local
-            .as_ref()
-            .map(|local| local.iter().map(|(id, guest)| (*id, arrival_state(&custody, id, guest), guest.was_booted)));
+        let states = local.as_ref().map(|local| local.iter().map(|(id, guest)| arrival(shared, &custody, *id, guest)));
         if let Some(table) = states.and_then(|states| shared.hypervisor.guard_table().after_inventory(as_of, states)) {
             shared.hypervisor.store_guard_table(table).await;
         }

@@ -109,6 +109,11 @@ async fn read_holder<E: AgentEnvironment>(shared: &Shared<E>, instance: Instance
     (shared.clock.now(), Outcome::Unknown(Doubt::Unreachable))
 }
 
+/// Returns whether this process has ever sent the hypervisor a recovery's start of a guest.
+pub(super) fn has_sent_start<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> bool {
+    shared.starts().get(&instance).is_some_and(|record| record.given.is_some())
+}
+
 pub(super) fn is_server_in_doubt<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> bool {
     shared.hypervisor.guard_table().ownership(&instance, shared.boot).is_some_and(|known| known.is_server_in_doubt())
 }
