@@ -156,8 +156,8 @@ pub struct GuardTable {
     pub enforced: bool,
     /// The guests that are defined on the host.
     pub guests: BTreeMap<InstanceId, Ownership>,
-    /// The guests that a live migration had brought here when they last had a process on this host, each with the last
-    /// entry that this host knew then. Their definitions and state files are current even if the log has not heard of it.
+    /// The guests that a live migration or an unreported recovery had brought here when they last ran here, each with the
+    /// last entry that this host knew then. Their definitions and state files are current even if the log lacks them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub arrivals: BTreeMap<InstanceId, LogIndex>,
 }
