@@ -6,7 +6,7 @@ use super::QUIET;
 use crate::invariants::Promise;
 use crate::invariants::committed::Committed;
 use crate::invariants::fleet::{Fleet, Standing};
-use crate::observation::{Cause, Observation, Seen};
+use crate::observation::{Cause, GuestChange, Observation, Seen};
 
 /// Entries without events in the last [`QUIET`] of a run: one of a new leader, and one of a late word.
 const SILENT_MAX: usize = 1;
@@ -28,7 +28,9 @@ pub struct Quiet {
     noise: Option<(Millis, String)>,
     /// When a guest last started.
     started: Option<Millis>,
-    /// The last entries without events.
+    /// Whether the entry that is being applied has recorded newer disks or state of a guest, which has no event.
+    has_recorded: bool,
+    /// The last entries that changed nothing.
     silent: Vec<(Millis, LogIndex)>,
     judged: u64,
 }
@@ -50,8 +52,13 @@ impl Promise for Quiet {
         if matches!(observation.seen, Seen::Started { .. }) {
             self.started = Some(observation.at);
         }
+        if matches!(observation.seen, Seen::Changed { change: GuestChange::Recorded(_), .. }) {
+            self.has_recorded = true;
+        }
         if let Some(entry) = self.committed.entry(observation) {
-            if entry.events.is_empty() && self.started.is_none_or(|started| entry.at > started + START_REPORTED) {
+            let has_recorded = std::mem::take(&mut self.has_recorded);
+            let changes_nothing = entry.events.is_empty() && !has_recorded;
+            if changes_nothing && self.started.is_none_or(|started| entry.at > started + START_REPORTED) {
                 self.silent.retain(|(at, _)| *at + QUIET > entry.at);
                 self.silent.push((entry.at, entry.index));
             }

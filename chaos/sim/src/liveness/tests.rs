@@ -1,3 +1,4 @@
+use quorumfence_drivers::lab::Versions;
 use quorumfence_machine::{
     ControllerId, Destination, Driver, Finding, LogIndex, NoticeKind, Outcome, Parking, Segment, Settings, Verdict,
 };
@@ -7,7 +8,7 @@ use crate::invariants::sample::{
     EntryCopy, Scenario, admitted, armed, assert_holds, assert_violation, decided, fenced, granted, host, instance,
     lost, needs_human, off_proof, parked, planned, rebooted, registered, runs, token,
 };
-use crate::observation::Cause;
+use crate::observation::{Cause, GuestChange};
 
 /// Hosts a, b and c are up and armed, and instance 1 runs on a.
 fn before() -> Scenario {
@@ -250,6 +251,16 @@ fn what_is_proposed_again_and_again_is_not_quiet() {
     );
     let before_that = healed.at(42_000).entry(20, Vec::new()).at(47_000).entry(21, Vec::new());
     assert_holds::<Quiet>(&before_that.at(60_000).seen(Seen::Closed));
+}
+
+#[test]
+fn a_copy_of_newer_state_is_no_repetition() {
+    let newer = GuestChange::Recorded(Versions { disks: 0, state: 2 });
+    let healed = before().at(20_000).seen(Seen::Healed).at(52_000);
+    let copied = healed.changed(1, "a", newer).entry(20, Vec::new()).changed(2, "a", newer).entry(21, Vec::new());
+    assert_holds::<Quiet>(&copied.clone().at(60_000).seen(Seen::Closed));
+    let again = copied.at(55_000).entry(22, Vec::new()).entry(23, Vec::new());
+    assert_violation::<Quiet>(&again.at(60_000).seen(Seen::Closed), "committed to the end: #22, #23");
 }
 
 #[test]

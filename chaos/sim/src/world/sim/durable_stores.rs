@@ -1,5 +1,5 @@
-//! The early form of S6: a vote that is granted is on its voter's durable storage, and an entry that is applied is on those of a
-//! quorum. No power cut has to fall into the gap for a missing sync to show.
+//! The early form of S6: a granted vote and an acknowledged snapshot are on that controller's durable storage, and an applied
+//! entry is on those of a quorum. No power cut has to fall into the gap for a missing sync to show.
 //!
 //! The bytes are read here and not by the store that is judged. They are frozen, and what cannot be read counts as absent.
 
@@ -47,6 +47,17 @@ impl DurableStores {
         let is_kept = self.excused.contains(&voter) || kept.is_some_and(binds);
         (!is_kept)
             .then(|| format!("{voter} grants {candidate} its vote in term {term}, which is not in its durable storage"))
+    }
+
+    /// Says so when a follower acknowledges a snapshot because its log has the last entry, and has not synced that entry.
+    pub(super) fn lacks_snapshots_end(&self, follower: ControllerId, last: LogIndex) -> Option<String> {
+        let disk = self.disks.get(&follower)?;
+        let key = last.0.to_be_bytes();
+        let is_written = matches!(disk.get(Column::Log, &key), Ok(Some(_)));
+        if !is_written || disk.durable_value(Column::Log, &key).is_some() || self.excused.contains(&follower) {
+            return None;
+        }
+        Some(format!("{follower} acknowledges a snapshot up to {last}, and that entry is not in its durable storage"))
     }
 
     /// Says so when an entry is applied that no quorum has synced.

@@ -129,6 +129,14 @@ impl Record {
         }
     }
 
+    /// Hears that a follower acknowledges a snapshot that ends with this entry.
+    pub(super) fn acknowledged_snapshot(&self, follower: ControllerId, last: LogIndex) {
+        let why = self.lock().durable_stores.lacks_snapshots_end(follower, last);
+        if let Some(why) = why {
+            self.doubt("S6", why);
+        }
+    }
+
     /// Asks nothing more of a controller's durable storage: what it lacks is the world's doing.
     pub(super) fn excuse(&self, controller: ControllerId) {
         self.lock().durable_stores.excused.insert(controller);

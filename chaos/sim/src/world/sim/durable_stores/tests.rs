@@ -128,3 +128,16 @@ fn replicas_that_answer_what_is_not_synced_are_detected_without_a_power_cut() {
         assert!(broken.starts_with("S6") && broken.contains(why), "{broken:?}");
     }
 }
+
+#[test]
+fn a_snapshot_is_acknowledged_only_once_an_entry_that_overtook_it_is_synced() {
+    let stores = group(THREE).with(2, &[], &[1]);
+    let mut unsynced = Batch::default();
+    unsynced.put(Column::Log, 3_u64.to_be_bytes(), vec![0]);
+    stores.disks[&ControllerId(1)].write(unsynced).unwrap();
+    let lacks = |index| stores.lacks_snapshots_end(ControllerId(1), LogIndex(index)).is_some();
+    assert!(!lacks(2));
+    assert!(lacks(3));
+    // A follower without the entry has installed the snapshot.
+    assert!(!lacks(4));
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
-use quorumfence_machine::ControllerId;
+use quorumfence_machine::{ControllerId, LogIndex};
 use quorumfence_proto::pb;
 use quorumfence_raft::{CallError, HandleError, Lane, Peer, Request, Response, Transport};
 
@@ -88,6 +88,11 @@ impl Transport for SimTransport {
         };
         self.connect(to, demand(&request), deadline).await?;
         let vote = if let Request::Vote(asked) = &request { asked.vote } else { None };
+        let snapshot = if let Request::InstallSnapshot(sent) = &request {
+            sent.header.last_log_id.map(|last| (sent.vote, LogIndex(last.index)))
+        } else {
+            None
+        };
         let serve = || {
             let (network, record, request) = (Arc::clone(&self.network), self.record.clone(), request.clone());
             async move {
@@ -98,6 +103,12 @@ impl Transport for SimTransport {
                         && reply.granted
                     {
                         record.granted(to, &vote);
+                    }
+                    // A reply with another vote is a refusal.
+                    if let (Some((sender, last)), Ok(Response::InstallSnapshot(reply))) = (snapshot, &answer)
+                        && reply.vote == Some(sender)
+                    {
+                        record.acknowledged_snapshot(to, last);
                     }
                     answer
                 });
