@@ -18,6 +18,8 @@ previous=
 for argument in "$@"; do
     case "$previous $argument" in
     *" --") break ;;
+    # For nextest, --profile names a lane.
+    "--profile release" | *" --profile=release") [ "$1" = nextest ] || kind=static ;;
     " install" | " bench" | *" --release" | *" -r" | *profile[\ =]release | *profile[\ =]dist) kind=static ;;
     esac
     previous=$argument

@@ -1,6 +1,7 @@
 //! The gate's own scripts, tried on small projects: the linters find what they should, and the build cache is never stale.
 
 use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, SystemTime};
@@ -37,6 +38,40 @@ fn new_scripts_are_linted_and_those_of_the_release_are_not() {
     assert_eq!(lint("deploy/new.py", untyped), found("mypy"));
     assert_eq!(lint("node/tests/new.py", untyped), None);
     assert_eq!(lint("node/tests/new.py", "import os\n"), found("ruff"));
+}
+
+/// Returns the kind of RocksDB that `deploy/cargo.sh` chooses for these arguments. Nothing is built.
+fn rocksdb_for(arguments: &str) -> String {
+    let clone = tempfile::tempdir().expect("a temporary directory");
+    let deploy = clone.path().join("deploy");
+    for (name, body) in [("rocksdb.sh", "echo \"$1\""), ("reuse.sh", "echo \"$ROCKSDB_LIB_DIR\"")] {
+        write(&deploy, name, &format!("#!/bin/sh\n{body}\n"));
+        fs::set_permissions(deploy.join(name), fs::Permissions::from_mode(0o755)).expect("it was written");
+    }
+    for name in ["cargo.sh", "target.sh"] {
+        fs::copy(script(name), deploy.join(name)).expect("it can be copied");
+    }
+    let ran = Command::new("sh").arg(deploy.join("cargo.sh")).args(arguments.split(' ')).output().expect("a shell");
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+    String::from_utf8_lossy(&ran.stdout).trim().into()
+}
+
+#[test]
+fn only_optimised_builds_link_rocksdb_statically() {
+    for arguments in [
+        "build --release",
+        "build --profile release",
+        "build --profile=dist",
+        "install",
+        "bench",
+        "nextest run --cargo-profile dist",
+    ] {
+        assert_eq!(rocksdb_for(arguments), "static", "{arguments}");
+    }
+    // Another library would build all tests a second time for the lane `release`.
+    for arguments in ["build", "run -- --release", "nextest run --profile release", "nextest run --profile=release"] {
+        assert_eq!(rocksdb_for(arguments), "any", "{arguments}");
+    }
 }
 
 /// Clones of a project of one program, which share a build directory.
