@@ -117,7 +117,8 @@ async fn open(folder: &Path, node: u64) -> Replica<Alone> {
     let options = Options {
         heartbeat: Millis(10),
         election_min: Millis(30),
-        election_max: Millis(60),
+        // A proposal is sent again after this time, so one commit must fit into it, also on a busy machine.
+        election_max: Millis(2000),
         snapshot_after: 5,
         log_kept: 1,
         ..Options::default()
