@@ -126,7 +126,9 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
         let work = || -> anyhow::Result<()> {
             while !stop.load(Ordering::SeqCst) {
                 let seed = next.fetch_add(1, Ordering::SeqCst);
-                if seed >= end || args.until.is_some_and(|until| case::clock() >= until) {
+                // The first seed is always played, so that no soak passes without one.
+                let is_over = seed > args.from && args.until.is_some_and(|until| case::clock() >= until);
+                if seed >= end || is_over {
                     break;
                 }
                 let report = child.seed(seed)?;

@@ -164,4 +164,12 @@ mod slow {
         let none = chaos(&["soak"]);
         assert_eq!(none.status.code(), Some(2));
     }
+
+    #[test]
+    fn a_soak_whose_time_is_over_at_once_plays_one_seed() {
+        let place = tempfile::tempdir().unwrap();
+        let ran = chaos(&["soak", "--minutes", "0.0000001", "--from", "7", "--cases", place.path().to_str().unwrap()]);
+        let said = String::from_utf8(ran.stdout).unwrap();
+        assert!(ran.status.success() && said.contains("\n1 seeds, "), "{said}");
+    }
 }
