@@ -82,10 +82,20 @@ fn an_armed_cluster_of_release_0_1_0_is_upgraded_without_a_fence_and_then_recove
 #[test]
 #[ignore = "needs root, systemd and the packaging tools"]
 fn an_armed_cluster_of_release_0_2_0_is_upgraded_without_a_fence_and_is_removed_with_a_controller_dead() {
+    deploy_upgrade_and_remove("0.2.0", "60be3b77");
+}
+
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
+fn an_armed_cluster_of_release_0_3_0_is_upgraded_without_a_fence_and_is_removed_with_a_controller_dead() {
+    deploy_upgrade_and_remove("0.3.0", "c7145ad7");
+}
+
+fn deploy_upgrade_and_remove(release: &str, commit: &str) {
     let control = Control::new();
     let old = tempfile::tempdir().expect("a temporary directory");
     let new = tempfile::tempdir().expect("a temporary directory");
-    let released = released_package(old.path(), "0.2.0", "60be3b77");
+    let released = released_package(old.path(), release, commit);
     let mut fleet = Fleet::boot(&released);
     serve_ssh(&control, &fleet.machines);
     let hypervisors = "host1\nhost2 quorumfence_bmc_address=192.0.2.102";
@@ -98,7 +108,7 @@ fn an_armed_cluster_of_release_0_2_0_is_upgraded_without_a_fence_and_is_removed_
     assert_eq!(control.play(&fleet.machines, "upgrade", &["--check"]), ["host1", "host2", "host3"]);
     assert_eq!(
         fleet.host(3).must("quorumfence --version && ! ls /var/lib/quorumfence/*.backup"),
-        "quorumfence 0.2.0\n"
+        format!("quorumfence {release}\n")
     );
     control.play(&fleet.machines, "upgrade", &[]);
     assert_upgraded_without_a_fence(&fleet);
