@@ -71,13 +71,14 @@ impl From<pb::Member> for MemberView {
 impl Listed for MemberView {
     const COLUMNS: &'static [Column<Self>] = &[
         Column::new("CONTROLLER", |member| member.name.clone()),
-        Column::new("HOST", |member| dash(member.host.as_ref())),
         Column::new("ADDRESS", |member| member.address.clone()),
         Column::new("ROLE", |member| member.role.to_string()),
         Column::new("LEADER", |member| if member.leader { "yes" } else { "-" }.to_string()),
         Column::new("LOG", |member| dash(member.matched.map(|index| format!("#{index}")))),
         Column::new("BEHIND", |member| dash(member.behind)),
         Column::new("ANSWERS", answers),
+        // Last, because the Helm chart, also that of earlier releases, reads the first two columns by position.
+        Column::new("HOST", |member| dash(member.host.as_ref())),
     ];
     const NONE: &'static str = "No controller is known.";
 }
