@@ -128,12 +128,12 @@ mod tests {
             member(5, false, None, None),
         ];
         let expected = "\
-            CONTROLLER    HOST  ADDRESS  ROLE     LEADER  LOG  BEHIND  ANSWERS\n\
-            controller-1  -     c1:1     voter    yes     #9   0       a quorum, 0.031 s ago\n\
-            controller-2  h2    c2:1     voter    -       #8   1       yes, 0.040 s ago\n\
-            controller-3  -     c3:1     voter    -       #7   2       NO, last 12.041 s ago\n\
-            controller-4  -     c4:1     voter    -       #6   3       NO, not to this leader\n\
-            controller-5  -     c5:1     outside  -       -    -       -\n";
+            CONTROLLER    ADDRESS  ROLE     LEADER  LOG  BEHIND  ANSWERS                 HOST\n\
+            controller-1  c1:1     voter    yes     #9   0       a quorum, 0.031 s ago   -\n\
+            controller-2  c2:1     voter    -       #8   1       yes, 0.040 s ago        h2\n\
+            controller-3  c3:1     voter    -       #7   2       NO, last 12.041 s ago   -\n\
+            controller-4  c4:1     voter    -       #6   3       NO, not to this leader  -\n\
+            controller-5  c5:1     outside  -       -    -       -                       -\n";
         assert_eq!(listing(Format::Table, &members), expected);
     }
 }
