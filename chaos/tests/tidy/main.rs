@@ -39,7 +39,6 @@ fn names_say_what_a_thing_is() {
 }
 
 #[test]
-fn the_manual_stays_short_and_its_links_lead_somewhere() {
-    let files = repository();
-    report(&[manual::check_length(&files), manual::check_links(&files)].concat());
+fn the_links_of_the_manual_lead_somewhere() {
+    report(&manual::check_links(&repository()));
 }

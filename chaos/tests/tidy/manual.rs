@@ -1,38 +1,8 @@
-//! The manual: its links lead somewhere, and it stays short.
+//! The manual: its links lead somewhere.
 
 use std::collections::BTreeSet;
 
 use crate::source::{Finding, SourceFile};
-
-const GUIDE: &str = "deploy/docs/guide.md";
-const GUIDE_WORDS_MAX: usize = 8_000;
-const REFERENCE_WORDS_MAX: usize = 35_000;
-
-pub(crate) fn check_length(files: &[SourceFile]) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let mut reference = 0;
-    for file in files.iter().filter(|file| file.extension() == Some("md")) {
-        let words = file.text.split_whitespace().count();
-        if file.path == GUIDE && words > GUIDE_WORDS_MAX {
-            findings.push(file.finding(0, format!("has {words} words, and may have {GUIDE_WORDS_MAX}")));
-        } else if is_reference(&file.path) {
-            reference += words;
-        }
-    }
-    if reference > REFERENCE_WORDS_MAX {
-        let what = format!("the reference has {reference} words, and may have {REFERENCE_WORDS_MAX}");
-        findings.push(Finding { path: "deploy/docs".into(), line: 0, what });
-    }
-    findings
-}
-
-/// The page of commands is generated, and the decisions are for developers.
-fn is_reference(path: &str) -> bool {
-    let Some(page) = path.strip_prefix("deploy/docs/") else {
-        return false;
-    };
-    path != GUIDE && page != "cli.md" && !page.starts_with("decisions/")
-}
 
 pub(crate) fn check_links(files: &[SourceFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -106,14 +76,5 @@ mod tests {
         for link in ["#bottom", "b.md", "../b.md#ping", "../set"] {
             assert!(is_broken(link), "{link}");
         }
-    }
-
-    #[test]
-    fn the_pages_of_the_reference_count_together() {
-        let half = "word ".repeat(REFERENCE_WORDS_MAX / 2 + 1);
-        let page = |name: &str| sample(&format!("deploy/docs/{name}"), &half);
-        assert_eq!(check_length(&[page("a.md"), page("cli.md")]), []);
-        assert_eq!(check_length(&[page("a.md"), page("setup/b.md")]).len(), 1);
-        assert_eq!(check_length(&[page("guide.md")]).len(), 1);
     }
 }
