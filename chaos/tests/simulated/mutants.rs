@@ -85,7 +85,7 @@ fn all_bugs_apply_together_to_this_tree() {
         let why = String::from_utf8_lossy(&applied.stderr).into_owned();
         assert!(applied.status.success(), "{}: {why}", patch.display());
     }
-    let switched = fs::read_to_string(copy.join("raft/machine/src/policy/access.rs")).unwrap();
+    let switched = fs::read_to_string(copy.join("raft/machine/src/state/fence/access.rs")).unwrap();
     assert!(switched.contains("planted(\"disarm-ignored\")"), "a patch that changes nothing applies everywhere");
     fs::remove_dir_all(copy).unwrap();
 }

@@ -9,7 +9,6 @@
 //!
 //! Neither changes anything. A vote or a change takes effect only when it is committed and applied.
 
-pub(crate) mod access;
 mod admission;
 pub(crate) mod assessment;
 mod bmc_heartbeat;
@@ -19,7 +18,6 @@ mod eligibility;
 mod fallback;
 mod feasibility;
 mod fencing;
-pub(crate) mod guard;
 mod lifecycle;
 mod liveness;
 mod offline;
@@ -46,23 +44,21 @@ pub use drain::{DrainStep, plan_drain, plan_move, plan_restore};
 pub(crate) use drain::{copied_files, drainable, restorable, target_obstacle};
 pub use eligibility::{Obstacle, obstacle, pinned, storage_obstacle, store_needs};
 pub use feasibility::check_feasible;
-pub(crate) use liveness::silence_min;
-pub use liveness::{
-    RECONNECT_TIME, VOTE_REFRESH, changed_votes, failure_timeout, judge, judge_changes, late_after, outage, suspects,
-};
+pub use liveness::{changed_votes, judge, judge_changes, late_after, outage, suspects};
 pub(crate) use offline::{offline_obstacle, offline_target_obstacle};
 pub use quorum::{lost_host_of, successors};
 pub(crate) use recovery::Pool;
 pub(crate) use recovery::loss::parked_reasons;
-pub use report::{Decision, Reason, Report};
+pub use report::{Decision, Report};
 pub use storage::{STORAGE_SILENCE, StorageEvidence, WATCHED_MAX, storage_witnesses};
 pub use verdict::ANSWER_FRESH;
 pub use view::{Heartbeat, HostObservation, Outage, PowerReading, View};
 pub use watchlist::{Watched, Watchlist};
 pub use what_if::{Loss, what_if, what_if_without};
 
-use self::guard::LimitCache;
 use self::quorum::SurvivingVoters;
+use crate::RECONNECT_TIME;
+use crate::state::fence::limits::LimitCache;
 use crate::state::monitor::{self, StorageCensus};
 use crate::{Change, Host, HostStep, Millis, Settings, State};
 

@@ -14,7 +14,7 @@ mod cluster;
 mod digest;
 mod facts;
 pub(crate) mod fallback;
-mod fence;
+pub(crate) mod fence;
 mod findings;
 mod guest;
 mod host;
@@ -34,6 +34,7 @@ mod recovery;
 mod reserve;
 mod segment;
 mod settings;
+pub(crate) mod silence;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -65,6 +66,7 @@ pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
 pub use placement::broken::BrokenRule;
 pub(crate) use recovery::{awaited_inventories, confirmed_host, may_run_on};
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
+pub use silence::{RECONNECT_TIME, VOTE_REFRESH, failure_timeout};
 use table::Table;
 pub use unlisted::UnlistedHosts;
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::protection::Observations;
+use crate::state::silence::silence_min;
 use crate::{
     ControllerId, Host, HostId, InstanceId, Millis, Outcome, Refusal, SegmentId, Settings, SystemUuid, Tolerance,
 };
@@ -79,7 +80,7 @@ pub struct HostChecks {
 impl HostChecks {
     /// Returns whether a host counts as heard. A busy machine gets a second more than a vote would give it.
     pub fn is_heard(settings: &Settings, heartbeat_age: Option<Millis>) -> bool {
-        heartbeat_age.is_some_and(|age| age <= crate::silence_min(settings) + Millis(1000))
+        heartbeat_age.is_some_and(|age| age <= silence_min(settings) + Millis(1000))
     }
 }
 

@@ -3,9 +3,9 @@
 //! The replicated state knows the conditions of an admission, and checks them again when it applies one. The leader
 //! adds what only it can see: the host's latest heartbeat, which may be newer than anything in the log.
 
-use super::report::{Decision, Reason};
+use super::report::Decision;
 use crate::state::{admission_waits_for, is_readmitted_in_place};
-use crate::{BootId, Change, ClusterTime, Host, HostState, Millis, State, View};
+use crate::{BootId, Change, ClusterTime, Host, HostState, Millis, Reason, State, View};
 
 /// How long the leader's last heartbeat from a host can delay its admission. A majority receives the host's heartbeats,
 /// so a longer silence means that the leader's own connection is broken.

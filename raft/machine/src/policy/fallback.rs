@@ -1,7 +1,8 @@
 //! The leader's decisions about fallbacks: changes of leases, and the proof by one that has run out.
 
 use super::quorum::SurvivingVoters;
-use super::report::{Decision, Reason};
+use super::report::Decision;
+use crate::Reason;
 use crate::state::fallback::{self, Transition, lease};
 use crate::{
     Change, ClusterTime, FallbackStep, Hold, Host, HostState, HostStep, LeaseStage, Millis, State, Uncertainty,

@@ -11,10 +11,11 @@
 //! Invariant: the leader opens a fence only if the limits allow it ([`guard`]) and a quorum of controllers survives it
 //! ([`SurvivingVoters`]).
 
-use super::access::VoteCount;
-use super::guard::{self, LimitCache};
 use super::quorum::SurvivingVoters;
-use super::report::{Decision, Reason};
+use super::report::Decision;
+use crate::Reason;
+use crate::state::fence::access::VoteCount;
+use crate::state::fence::limits::{self, LimitCache};
 use crate::state::unclear_since;
 use crate::{Change, ClusterTime, Fence, Hold, Host, HostState, Proof, ProofClass, Stage, State};
 
@@ -28,7 +29,7 @@ pub(super) fn decide(
     match host.state {
         HostState::Lost { at, .. } => {
             // The quorum is checked last, because a host that passes that check is counted as powered off.
-            let hold = guard::reason_to_hold_fence(state, host, cache)
+            let hold = limits::reason_to_hold_fence(state, host, cache)
                 .or_else(|| survivors.reserve_power_off(state, host).err());
             let fence = Change::FenceDecide { host: host.id.clone(), lost_at: at };
             let Some(reason) = hold else {

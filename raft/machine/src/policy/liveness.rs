@@ -10,26 +10,19 @@
 
 use std::collections::BTreeSet;
 
-use super::access::{self, Access};
 use super::verdict::{VerdictInput, fresh_heartbeat};
+use crate::VOTE_REFRESH;
+use crate::state::fence::access::{self, Access};
+use crate::state::silence::{BEATS_MISSED_MIN, silence_min};
 use crate::state::unclear_since;
 use crate::{
-    BootId, CastVote, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Segment,
-    Settings, State, Uncertainty, Verdict, View, Vote, Watched,
+    BootId, CastVote, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Settings,
+    State, Uncertainty, Verdict, View, Vote, Watched,
 };
-
-/// The longest that an agent needs to reconnect once its controllers are reachable: one backoff, one failed attempt and
-/// one that succeeds.
-pub const RECONNECT_TIME: Millis = Millis(5000);
+use crate::{RECONNECT_TIME, failure_timeout};
 
 /// An outage does not excuse a host that was already silent for longer: its agent had three chances to reconnect.
 const EXCUSED_MAX: Millis = RECONNECT_TIME.times(3);
-
-/// A dead vote on a host that is not lost is cast again after this long, on the cluster's clock.
-pub const VOTE_REFRESH: Millis = Millis(10_000);
-
-/// The fewest heartbeats that a host misses before it is voted dead.
-const BEATS_MISSED_MIN: u64 = 3;
 
 /// Returns this controller's verdicts on the enrolled hosts for which it has one.
 ///
@@ -235,31 +228,6 @@ fn silence_max(state: &State, view: &View, host: &HostId, settings: &Settings) -
         None => silence_min(settings),
     };
     timeout + view.slack(host, settings.heartbeat_interval)
-}
-
-/// Returns the silence after which a host is voted dead, once its agent knows the current heartbeat interval.
-pub fn failure_timeout(state: &State, host: &Host) -> Millis {
-    failure_timeout_under(state, host, &state.settings())
-}
-
-/// Returns the [`failure_timeout`] for a caller that already has a copy of the settings.
-pub(super) fn failure_timeout_under(state: &State, host: &Host, settings: &Settings) -> Millis {
-    match host.segment().and_then(|id| state.segment(id)) {
-        Some(segment) => segment.silence_limit(settings),
-        None => silence_min(settings),
-    }
-}
-
-impl Segment {
-    /// Returns how long a host of this segment may be silent before controllers vote it dead.
-    pub fn silence_limit(&self, settings: &Settings) -> Millis {
-        self.check_interval.times(u64::from(self.failure_threshold)).max(silence_min(settings))
-    }
-}
-
-/// Returns after how long without a heartbeat a host is called silent, whatever its segment's threshold.
-pub(crate) fn silence_min(settings: &Settings) -> Millis {
-    settings.suspect_after.max(settings.heartbeat_interval.times(BEATS_MISSED_MIN))
 }
 
 /// Returns the hosts whose BMC should be asked now whether the power is off.

@@ -1,8 +1,8 @@
 //! Nova policy: proposes reserved hosts, and reports what evacuations wait for. Calls to Nova come from `State::work`.
 
-use super::report::{Decision, Reason};
+use super::report::Decision;
 use crate::state::unclear_since;
-use crate::{Change, ServiceStep, State};
+use crate::{Change, Reason, ServiceStep, State};
 
 pub(super) fn decide(state: &State, decision: &mut Decision) {
     for host in state.hosts_with_service_updates() {

@@ -7,8 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use super::guard::{self, saturating_u32};
-use super::report::Reason;
+use crate::Reason;
+use crate::state::fence::access::boot_of;
+use crate::state::fence::limits::{self, saturating_u32};
 use crate::{BootId, ControllerId, DrillPhase, Host, HostId, HostState, LeaseStage, State, Uncertainty, Verdict, View};
 
 /// The voters that answer the leader and survive the fences decided so far.
@@ -30,7 +31,7 @@ impl SurvivingVoters {
     /// Later calls count the host as powered off, so that two power-offs of one decision cannot break the quorum
     /// together. Call it after every other check.
     pub(super) fn reserve_power_off(&mut self, state: &State, host: &Host) -> Result<(), Reason> {
-        if !guard::needs_power(state, host) {
+        if !limits::needs_power(state, host) {
             return Ok(());
         }
         let Some(cluster) = state.cluster() else { return Ok(()) };
@@ -79,15 +80,6 @@ pub fn successors(state: &State) -> BTreeSet<ControllerId> {
         voters.retain(|voter| !may_run_on(state, host, *voter));
     }
     voters
-}
-
-/// Returns a host's admitted boot, or the boot that its fence is against. A controller in that boot runs on the host.
-pub(super) fn boot_of(state: &State, host: &Host) -> Option<BootId> {
-    match host.state {
-        HostState::Up { boot } | HostState::Lost { boot, .. } => Some(boot),
-        HostState::Fencing { token } | HostState::Fenced { token } => state.fence(&token).and_then(|fence| fence.boot),
-        HostState::New => None,
-    }
 }
 
 /// Returns whether a voter may run on a host, as far as its vote on that host tells.

@@ -25,10 +25,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 pub(crate) use self::method::Pool;
-use super::report::{Decision, Reason};
+use super::report::Decision;
 use crate::state::{awaited_inventories, confirmed_host, may_run_on, waits_for_owner};
 use crate::{
-    Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Move, Parking, PlacementChange,
+    Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Move, Parking, PlacementChange, Reason,
     RecoveryStage, SegmentId, State, Token,
 };
 

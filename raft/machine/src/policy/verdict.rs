@@ -18,8 +18,8 @@
 //! (rule 72).
 
 use super::bmc_heartbeat::TimerVerdict;
-use super::liveness::{failure_timeout_under, silence_min};
-use super::quorum::boot_of;
+use crate::state::fence::access::boot_of;
+use crate::state::silence::{failure_timeout_under, silence_min};
 use crate::{
     Added, Evidence, Heartbeat, Host, HostObservation, HostState, Millis, PartialFailure, Power, STORAGE_SILENCE,
     Segment, Settings, State, StopKind, Uncertainty, Verdict, View, Vote,

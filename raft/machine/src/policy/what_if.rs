@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::assessment::plans::{LossPlans, plan_loss};
-use super::guard;
 use super::recovery::loss;
+use crate::state::fence::limits;
 use crate::{Destination, Host, HostId, Instance, InstanceId, Reason, State};
 
 /// What would follow the death of one host.
@@ -37,7 +37,7 @@ pub fn what_if_without<'a>(
 }
 
 fn loss_of<'a>(state: &'a State, host: &'a Host, lost: &BTreeSet<HostId>, plans: &LossPlans) -> Loss<'a> {
-    let held = guard::reason_to_hold_if_dead(state, host, lost);
+    let held = limits::reason_to_hold_if_dead(state, host, lost);
     let mut loss = Loss { host, held, guests: Vec::new(), lacks: BTreeMap::new() };
     // Nova places its own servers.
     if state.platform(&host.id).is_nova() {

@@ -20,7 +20,7 @@ pub(crate) mod watchdog_drill;
 
 use super::apply::Effect;
 use super::{AgentFacts, Fence, Host, HostState, Stage, State};
-use crate::policy::access;
+use crate::state::fence::access;
 use crate::{
     Actor, Blocklisting, ClusterTime, Command, Event, FallbackEvent, FallbackEvidence, FallbackStep, Fallbacks,
     FencingOptions, HostEvent, HostId, LogIndex, Rejected, Reply,

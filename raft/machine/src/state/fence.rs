@@ -14,24 +14,26 @@
 //! Invariant: no guest is recovered under a fence before [`prove`], and neither a timeout nor an accepted order is a
 //! proof (S2 and rules 1 to 4 in deploy/docs/safety.md).
 
+pub(crate) mod access;
 mod attempt;
 mod confirmation;
+pub(crate) mod limits;
 mod permit;
 mod record;
 
 use std::collections::BTreeSet;
 
+use self::access::Access;
 use self::attempt::Attempt;
 pub(crate) use self::confirmation::unclear_since;
 pub(super) use self::confirmation::{Confirmation, confirm_dead};
+use self::limits::LimitCache;
 pub use self::permit::Permit;
 pub(super) use self::permit::{Request, grant};
 pub use self::record::{Fence, Proof, ProofClass, Stage};
 use super::apply::Effect;
 use super::lifecycle::wiring;
 use super::{Host, HostState, State, recovery, vote};
-use crate::policy::access::{self, Access};
-use crate::policy::guard::{self, LimitCache};
 use crate::{
     Added, BootId, ClusterTime, Device, Event, FenceWork, HostEvent, HostId, Level, LogIndex, Millis, OffSeen, Outcome,
     Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Trust, Version, Wiring, Work,
@@ -56,10 +58,10 @@ pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: Lo
         | HostState::Fenced { .. } => return Err(Rejected::NoParent(lost_at)),
     };
     // The limits are checked again here, because two decisions that were each allowed alone may meet in the log.
-    if let Some(reason) = guard::reason_to_hold_fence(state, host, &mut LimitCache::at(state.clock())) {
+    if let Some(reason) = limits::reason_to_hold_fence(state, host, &mut LimitCache::at(state.clock())) {
         return Err(Rejected::Held(reason));
     }
-    let needs_power = guard::needs_power(state, host);
+    let needs_power = limits::needs_power(state, host);
     let read_only = needs_power && access::to_host(state, host, state.clock()) == Ok(Access::Read);
     // The storm limit counts only the power-offs that the cluster decides by itself.
     let is_automatic_power_off = needs_power && !read_only && host.life.order.is_none();

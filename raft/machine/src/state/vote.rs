@@ -13,8 +13,9 @@
 
 use super::apply::Effect;
 use super::{CastVote, Host, HostState, State, certificates, fallback, instance, lifecycle};
-use crate::policy::VOTE_REFRESH;
-use crate::{BootId, ControllerId, Event, HostId, LogIndex, Millis, PartialFailure, Rejected, Reply, Verdict, Vote};
+use crate::{
+    BootId, ControllerId, Event, HostId, LogIndex, Millis, PartialFailure, Rejected, Reply, VOTE_REFRESH, Verdict, Vote,
+};
 
 /// How long a dead vote counts: three refresh intervals.
 pub(in crate::state) const VOTE_TTL: Millis = Millis(3 * VOTE_REFRESH.0);

@@ -18,11 +18,12 @@ use super::feeder::FeederForecaster;
 use super::voters::{Voter, Voters};
 use super::{AT_ONCE, Estimate, Gap, protected_guests};
 use crate::health::{Finding, Findings, Operation as Op, Subject};
+use crate::policy::TIMER_STOPPED_AFTER;
 use crate::policy::recovery::loss;
 use crate::policy::verdict::{wait_by_storage_heartbeat, wait_for_hung_host};
-use crate::policy::{TIMER_STOPPED_AFTER, failure_timeout, guard};
 use crate::protection::{Code, Forecast, HostFailure, Observations, Outlook};
-use crate::{ConditionKind, Enrolment, Host, HostId, HostState, InstanceId, Millis, Settings, State};
+use crate::state::fence::limits;
+use crate::{ConditionKind, Enrolment, Host, HostId, HostState, InstanceId, Millis, Settings, State, failure_timeout};
 
 /// From a host's suspicion to the proof, if it reads Off.
 const CONFIRM_TIME: Millis = Millis(1000);
@@ -101,7 +102,7 @@ impl<'a> FenceForecaster<'a> {
             unheard: unheard.map(|(id, why)| (id.clone(), why)).collect(),
             conditions: conditions.map(|(host, condition)| (&host.id, condition.kind)).collect(),
             hears_dumps: observations.controllers.values().any(|seen| seen.hears_dumps),
-            power_offs_left: guard::power_offs_left(state, observations.clock),
+            power_offs_left: limits::power_offs_left(state, observations.clock),
         };
         // A limit that is used up is reported even if no host is left to run into it.
         forecaster.check_storm_limit(1, findings);

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{AT_ONCE, Gap, protected_guests};
 use crate::health::{Finding, Findings, Operation as Op, Subject, Urgency};
-use crate::policy::guard;
 use crate::protection::{Code, Observations, Outlook};
+use crate::state::fence::limits;
 use crate::{
     Cluster, Event, Host, HostId, HostState, Millis, PolicyEvent, ProofClass, Reason, Segment, SegmentId, State,
     WallMillis,
@@ -218,9 +218,9 @@ impl<'a> Holds<'a> {
         let id = &segment.id;
         let lost = BTreeSet::from_iter(lost.iter().map(|host| host.id.clone()));
         let text = if lost.len() > 1 {
-            format!("segment {id} would not recover these hosts: {}", guard::minimum_healthy(self.state, id, &lost)?)
+            format!("segment {id} would not recover these hosts: {}", limits::minimum_healthy(self.state, id, &lost)?)
         } else {
-            let why = self.single_losses.entry(id).or_insert_with(|| guard::minimum_healthy(self.state, id, &lost));
+            let why = self.single_losses.entry(id).or_insert_with(|| limits::minimum_healthy(self.state, id, &lost));
             format!("segment {id} would not recover the next host that it loses: {}", why.as_ref()?)
         };
         let finding = Finding::new(Code::MinimumHealthy, segment, text)

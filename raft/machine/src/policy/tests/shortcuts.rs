@@ -2,9 +2,9 @@
 //!
 //! The rig makes the comparison for each entry of every test, and `state/tests/property.rs` for arbitrary logs.
 
-use crate::policy::guard::LimitCache;
 use crate::policy::quorum::SurvivingVoters;
 use crate::policy::{admission, fencing, lifecycle};
+use crate::state::fence::limits::LimitCache;
 use crate::state::{fallback, may_run_on};
 use crate::{
     BootId, ControllerId, Decision, HostId, Millis, SegmentStorageIndex, State, StopKind, UnlistedHosts, View, Watched,

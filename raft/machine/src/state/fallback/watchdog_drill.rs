@@ -9,7 +9,7 @@
 //! Invariant (rule 17 in deploy/docs/safety.md): from cluster version 6 on, a reboot at another time passes no drill.
 
 use super::{event, lease, update};
-use crate::policy::access::{self, VoteCount};
+use crate::state::fence::access::{self, VoteCount};
 use crate::state::lifecycle::drill;
 use crate::state::{CastVote, Host, State};
 use crate::{

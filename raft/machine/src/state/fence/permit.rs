@@ -12,8 +12,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::access::{self, Access};
 use super::{Fence, level_devices, unproven_fence_mut};
-use crate::policy::access::{self, Access};
 use crate::state::State;
 use crate::state::apply::Effect;
 use crate::{Added, ClusterTime, ControllerId, Device, Event, LogIndex, Millis, Rejected, Reply, Settings, Token};

@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use crate::policy::guard::needs_power;
+use crate::state::fence::limits::needs_power;
 use crate::state::openstack::evacuation;
 use crate::state::{Cluster, Host, State, recovery};
 use crate::{Event, GuestAction, HostId, InstanceId, InstanceState, LogIndex, Refusal};

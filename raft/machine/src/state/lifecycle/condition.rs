@@ -1,8 +1,8 @@
 //! Host conditions for operators: what is the matter with a host, since when, and whether a person is needed (L4).
 
 use super::QUARANTINE;
-use crate::policy::access::VoteCount;
-use crate::policy::guard::{self, LimitCache};
+use crate::state::fence::access::VoteCount;
+use crate::state::fence::limits::{self, LimitCache};
 use crate::state::{Host, HostState, Stage, State};
 use crate::{ClusterTime, ConditionKind, Hold, HostCondition, Millis, Reason, StopKind, failure_timeout};
 
@@ -50,7 +50,7 @@ impl State {
         };
         let is_stuck = match host.state {
             HostState::Lost { .. } => {
-                guard::reason_to_hold_fence(self, host, cache).is_some_and(|reason| !passes_by_itself(&reason))
+                limits::reason_to_hold_fence(self, host, cache).is_some_and(|reason| !passes_by_itself(&reason))
             }
             HostState::Fencing { token } => self.fence(&token).is_some_and(|fence| fence.stage == Stage::NeedsHuman),
             HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => {

@@ -16,9 +16,9 @@ mod verdict;
 
 use self::verdict::{judge, refute};
 use super::{power, store_with_event, store_without_event};
-use crate::policy::access::{self, VoteCount};
-use crate::policy::silence_min;
 use crate::state::apply::Effect;
+use crate::state::fence::access::{self, VoteCount};
+use crate::state::silence::silence_min;
 use crate::state::{Host, State, fence};
 use crate::{
     BootId, Change, ClusterTime, ControllerId, Drill, DrillFailure, DrillPhase, DrillRecord, Event, HostEvent,

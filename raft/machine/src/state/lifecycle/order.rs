@@ -14,7 +14,7 @@
 
 use super::power::{self, RequestedBy};
 use super::{drill, store_with_event};
-use crate::policy::access::{self, VoteCount};
+use crate::state::fence::access::{self, VoteCount};
 use crate::state::{Fence, Host, HostState, State, fallback, vote};
 use crate::{
     BootId, ClusterTime, DrillFailure, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, PowerJob, Rejected,

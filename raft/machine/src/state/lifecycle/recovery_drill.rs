@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 use super::order;
 use super::power::{self, RequestedBy};
-use crate::policy::access::VoteCount;
+use crate::state::fence::access::VoteCount;
 use crate::state::{EvacuationStage, Fence, Host, HostState, RecoveryStage, Stage, State, recovery};
 use crate::{
     Added, Change, ClusterTime, Event, HostEvent, HostId, HostStep, InstanceId, LogIndex, Millis, RecoveryDrill,

@@ -8,13 +8,13 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::{restart, service};
-use crate::policy::{failure_timeout, silence_min};
 use crate::state::apply::Effect;
 use crate::state::indexed::Grouped;
+use crate::state::silence::silence_min;
 use crate::state::{Digest, Fence, Host, HostState, Stage, State, digest, monitor, recovery};
 use crate::{
     ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart,
-    Token, Verdict, Version, WallMillis,
+    Token, Verdict, Version, WallMillis, failure_timeout,
 };
 
 /// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those

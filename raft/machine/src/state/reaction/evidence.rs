@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::REST;
-use crate::policy::access::VoteCount;
+use crate::state::fence::access::VoteCount;
 use crate::state::{Host, Instance, State, vote};
 use crate::{
     CanStart, ClusterTime, FailureSigns, HostId, InstanceId, InstanceState, PartialFailure, Reaction, Reserve,

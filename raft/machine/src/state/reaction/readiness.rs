@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::evidence::{self, DiskUse, needs_fence};
 use super::record;
-use crate::policy::guard;
+use crate::state::fence::limits;
 use crate::state::{Host, State};
 use crate::{
     ClusterTime, GuestWait, InstanceId, Millis, PartialFailure, Reaction, ReactionStage, RelocationEnd, pinned,
@@ -52,7 +52,7 @@ fn delay(state: &State, host: &Host, clock: ClusterTime) -> Option<String> {
     let window = state.settings().storm_window;
     let others = state.hosts_that_have_reacted().filter(|other| other.id != host.id);
     let earlier = others.filter_map(|other| other.life.past_reaction.as_deref());
-    if earlier.filter(|past| clock.since(past.at) < window).count() >= guard::power_offs_left(state, clock) {
+    if earlier.filter(|past| clock.since(past.at) < window).count() >= limits::power_offs_left(state, clock) {
         return Some("the storm limit is reached".into());
     }
     None
@@ -143,7 +143,7 @@ fn why_not_to_fence(state: &State, host: &Host, stalled: &BTreeSet<InstanceId>) 
             return Some(format!("that needs a fence of the host, which would end {name}; move or stop {name} first"));
         }
     }
-    let reason = guard::reason_to_hold_if_dead(state, host, &[host.id.clone()].into())?;
+    let reason = limits::reason_to_hold_if_dead(state, host, &[host.id.clone()].into())?;
     Some(format!("that needs a fence of the host, and {reason}"))
 }
 

@@ -11,9 +11,9 @@
 //! A drill that distrusts its level fails. Other hosts count only from cluster version 5 on.
 
 use super::has_rebooted;
-use crate::policy::access::VoteCount;
-use crate::policy::silence_min;
+use crate::state::fence::access::VoteCount;
 use crate::state::lifecycle::wiring;
+use crate::state::silence::silence_min;
 use crate::state::{Host, State};
 use crate::{Drill, DrillFailure, Event, HostEvent, HostId, LogIndex, Trust, Version};
 

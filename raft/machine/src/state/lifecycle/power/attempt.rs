@@ -13,8 +13,8 @@
 //! Invariant: only the result under a job's latest permit counts.
 
 use super::{bmc_level, record_off_again};
-use crate::policy::access::VoteCount;
 use crate::state::apply::Effect;
+use crate::state::fence::access::VoteCount;
 use crate::state::lifecycle::{drill, store_with_event, store_without_event};
 use crate::state::{Host, State, fence};
 use crate::{

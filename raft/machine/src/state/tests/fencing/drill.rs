@@ -1,6 +1,6 @@
 //! Fence drills: each fencing level switches an empty host off and on.
 
-use crate::policy::access;
+use crate::state::fence::access;
 use crate::state::tests::hosts::lifecycle::{announce, lead};
 use crate::state::tests::rig::{Rig, boot, host};
 use crate::{

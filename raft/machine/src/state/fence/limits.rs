@@ -15,15 +15,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{self, Access};
-use super::{RECONNECT_TIME, failure_timeout};
 use crate::state::is_readmitted_in_place;
-use crate::{ClusterTime, Hold, Host, HostId, HostState, Level, LogIndex, ProofClass, Reason, SegmentId, Stage, State};
+use crate::{
+    ClusterTime, Hold, Host, HostId, HostState, Level, LogIndex, ProofClass, RECONNECT_TIME, Reason, SegmentId, Stage,
+    State, failure_timeout,
+};
 
 /// Per-segment cache of the limits. They count hosts and fences, and one decision may check thousands of lost hosts.
 /// MUST NOT outlive the state that it was computed from.
 #[derive(Debug)]
 pub(crate) struct LimitCache {
-    pub(super) clock: ClusterTime,
+    pub(crate) clock: ClusterTime,
     segments: BTreeMap<SegmentId, SegmentLimits>,
 }
 
@@ -130,7 +132,7 @@ pub(crate) fn reason_to_hold_if_dead(state: &State, host: &Host, lost: &BTreeSet
 }
 
 /// Returns `Reason::MinimumHealthy` if a segment would have too few healthy hosts once these hosts were lost too.
-pub(super) fn minimum_healthy(state: &State, segment: &SegmentId, lost: &BTreeSet<HostId>) -> Option<Reason> {
+pub(crate) fn minimum_healthy(state: &State, segment: &SegmentId, lost: &BTreeSet<HostId>) -> Option<Reason> {
     SegmentHealth::of(state, segment, lost).shortfall()
 }
 
@@ -243,6 +245,6 @@ impl<'a> SegmentHealth<'a> {
     }
 }
 
-pub(super) fn saturating_u32(count: usize) -> u32 {
+pub(crate) fn saturating_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }

@@ -11,10 +11,9 @@
 
 use std::collections::BTreeMap;
 
-use super::quorum::boot_of;
 use crate::{
-    BootId, CastVote, ClusterTime, Fence, Hold, Host, ORDER_LIFE, PartialFailure, ProofClass, Reason, Stage, State,
-    Token, Uncertainty, Verdict, Version,
+    BootId, CastVote, ClusterTime, Fence, Hold, Host, HostState, ORDER_LIFE, PartialFailure, ProofClass, Reason, Stage,
+    State, Token, Uncertainty, Verdict, Version,
 };
 
 /// The attempts that a read-only fence gets against a majority of silence. The first is the leader's, which may not reach
@@ -252,5 +251,14 @@ impl State {
         }
         let Some(fence) = self.fence(&token) else { return false };
         of_fence(self, fence) == Ok(Access::Order)
+    }
+}
+
+/// Returns a host's admitted boot, or the boot that its fence is against. A controller in that boot runs on the host.
+pub(crate) fn boot_of(state: &State, host: &Host) -> Option<BootId> {
+    match host.state {
+        HostState::Up { boot } | HostState::Lost { boot, .. } => Some(boot),
+        HostState::Fencing { token } | HostState::Fenced { token } => state.fence(&token).and_then(|fence| fence.boot),
+        HostState::New => None,
     }
 }
