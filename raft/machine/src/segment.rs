@@ -1,5 +1,6 @@
 //! Segments, their recovery methods, and the labels that Masakari clients keep on segments and hosts.
 
+mod method;
 mod patch;
 
 use std::fmt;
@@ -7,6 +8,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::method::Pool;
 use crate::{
     Added, Change, Inheritable, Millis, Placement, PolicyChange, RequestId, Rules, SegmentId, SegmentPatch,
     SegmentPolicy, WallMillis,

@@ -21,8 +21,8 @@ use std::collections::BTreeMap;
 
 use self::constraint::Constraint;
 pub(super) use self::plan::Goal;
-use super::eligibility::unavailable;
-use super::room::{Demand, Room};
+use crate::state::placement::eligibility::unavailable;
+use crate::state::placement::room::{Demand, Room};
 use crate::{Host, HostId, Instance, InstanceId, PlacementRule, Reserve, Segment, State};
 
 /// Returns why a host cannot run a guest, whatever room it has, as the rest of a sentence that begins with its name.

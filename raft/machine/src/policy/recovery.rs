@@ -19,12 +19,10 @@
 //! only proposes; `state/recovery.rs` checks both conditions again when it applies a proposal.
 
 pub(super) mod loss;
-mod method;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-pub(crate) use self::method::Pool;
 use super::report::Decision;
 use crate::state::{awaited_inventories, confirmed_host, may_run_on, waits_for_owner};
 use crate::{

@@ -15,9 +15,10 @@
 
 use std::collections::BTreeSet;
 
-use super::drain::{DrainStep, plan_drain_without, plan_restore_without, restorable};
-use super::eligibility::unavailable;
+use super::drain::{DrainStep, plan_drain_without, plan_restore_without};
 use super::report::Decision;
+use crate::state::placement::eligibility::unavailable;
+use crate::state::placement::relocation::restorable;
 use crate::{
     Change, ClusterTime, Host, HostId, Instance, InstanceState, Millis, MoveState, PlacementChange, Relocation,
     RelocationEnd, RelocationKind, RelocationStep, Reserve, State,

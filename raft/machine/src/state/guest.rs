@@ -24,7 +24,7 @@ mod custody;
 mod disks;
 mod forgotten;
 pub(super) mod lost_settings;
-mod migration;
+pub(crate) mod migration;
 mod outage;
 pub(super) mod protect_all;
 pub(super) mod record;

@@ -1,7 +1,9 @@
-//! The replicated part of placement: labels, rules, start orders, drains and restores.
+//! The replicated part of placement: labels, rules, start orders, drains and restores, and the checks of a target.
 
 pub(super) mod broken;
-pub(super) mod relocation;
+pub(crate) mod eligibility;
+pub(crate) mod relocation;
+pub(crate) mod room;
 pub(super) mod rules;
 mod start_order;
 

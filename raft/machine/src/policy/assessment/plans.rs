@@ -7,14 +7,15 @@ use std::path::Path;
 use super::questions::{self, Questions};
 use super::{Estimate, Gap};
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
-use crate::policy::eligibility::{Obstacle, pinned, recovery_obstacle, store_needs, unavailable};
 use crate::policy::planner::{Goal, Layout, Planner};
 use crate::policy::recovery::loss;
+use crate::policy::targets::recovery_obstacle;
 use crate::protection::Code;
 use crate::state::monitor::StorageCensus;
+use crate::state::placement::eligibility::unavailable;
 use crate::{
-    Destination, GuestFile, Host, HostId, Instance, InstanceId, LogIndex, Millis, Parking, PlacementRule, Segment,
-    SegmentId, State, StateKind, Store,
+    Destination, GuestFile, Host, HostId, Instance, InstanceId, LogIndex, Millis, Obstacle, Parking, PlacementRule,
+    Segment, SegmentId, State, StateKind, Store, pinned, store_needs,
 };
 
 /// From the order until a guest's process runs.

@@ -8,9 +8,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::State;
-use crate::policy::eligibility::Requirements;
 use crate::policy::planner::{Layout, Planner};
-use crate::policy::room::{Demand, Room};
+use crate::policy::targets::Requirements;
+use crate::state::placement::room::{Demand, Room};
 
 /// Past this much work nothing is proven. It takes about half a second.
 const STEPS_MAX: u64 = 30_000_000;

@@ -2,7 +2,7 @@
 
 use super::{Layout, Planner};
 use crate::Parking;
-use crate::policy::eligibility::outside_pool;
+use crate::state::placement::eligibility::outside_pool;
 
 /// So many hosts are examined for one guest, the most promising first.
 const HOSTS_EXAMINED: usize = 32;

@@ -12,11 +12,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::policy::eligibility::{pinned, recovery_obstacle};
 use crate::policy::planner::{Eligibility, Excluded, Goal, Layout, Planner, Request};
+use crate::policy::targets::recovery_obstacle;
 use crate::{
     ClusterTime, ConditionKind, Destination, Host, HostId, HostState, Instance, InstanceId, LOSSES_MAX, Parking,
-    RecoveryStage, Segment, SegmentId, Stage, State, Verdict,
+    RecoveryStage, Segment, SegmentId, Stage, State, Verdict, pinned,
 };
 
 /// The plan for one guest.

@@ -11,7 +11,11 @@
 //!
 //! Invariant: a stopped guest changes hands only after its owner has released it (rule 53 in deploy/docs/safety.md).
 
-use crate::policy::{copied_files, offline_obstacle, offline_target_obstacle, target_obstacle};
+pub(crate) mod live;
+pub(crate) mod offline;
+
+use self::live::{copied_files, target_obstacle};
+use self::offline::{offline_obstacle, offline_target_obstacle};
 use crate::state::instance::Group;
 use crate::state::{Host, Instance, State};
 use crate::{Added, Event, GuestRequest, HostId, InstanceState, LogIndex, Migration, Millis, Rejected, Segment, Token};

@@ -15,13 +15,13 @@
 //! Invariant: a relocation follows one migration at a time and tries each guest once. A drain begins maintenance only
 //! if no protected guest runs on the host or is on its way there.
 
-use crate::policy::{copied_files, drainable, restorable};
+use crate::state::guest::migration::live::copied_files;
 use crate::state::host::set_maintenance;
 use crate::state::instance::Group;
 use crate::state::{Host, Instance, State, guest, reaction};
 use crate::{
     ClusterTime, Event, GuestAction, HostEvent, HostId, InstanceId, InstanceState, LiveOptions, LogIndex, Millis,
-    MoveState, Rejected, RelocatedGuest, Relocation, RelocationEnd, RelocationKind, RelocationStep,
+    MoveState, Rejected, RelocatedGuest, Relocation, RelocationEnd, RelocationKind, RelocationStep, Segment, Version,
 };
 
 /// A migration fails if an agent's report is this late. The target's check, and the report of a migration's end, each
@@ -292,4 +292,43 @@ fn finish(
     }
     open.end = Some(end.clone());
     Ok(events)
+}
+
+/// Returns the segment of a host that can be drained.
+pub(crate) fn drainable<'a>(state: &'a State, name: &HostId) -> Result<&'a Segment, Rejected> {
+    let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    let why = match host.segment().and_then(|id| state.segment(id)) {
+        None => format!("{name} is in no segment, so its guests have no targets; enrol it first"),
+        Some(segment) if segment.platform.is_nova() => format!(
+            "a drain through Nova needs cluster version 5; run 'quorumfence cluster upgrade', or 'openstack server migrate \
+             --live-migration --wait SERVER' for each of 'openstack server list --all-projects --host {name}'"
+        ),
+        Some(_) if !state.guards_guests() => {
+            "a drain needs cluster version 4; see 'quorumfence cluster upgrade'".into()
+        }
+        Some(_) if host.up_boot().is_none() => format!("{name} is not up; see 'quorumfence host show {name}'"),
+        Some(_) if !host.takes_guest_requests() => {
+            format!("the agent of {name} is too old for this; upgrade and restart it")
+        }
+        Some(segment) => return Ok(segment),
+    };
+    Err(Rejected::Conflict(why))
+}
+
+/// Returns the segment of a host that can get its guests back.
+pub(crate) fn restorable<'a>(state: &'a State, name: &HostId) -> Result<&'a Segment, Rejected> {
+    let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    if state.platform(name).is_nova() {
+        return Err(Rejected::Conflict(format!("Nova places the servers of {name}; use 'openstack server migrate'")));
+    }
+    if !state.plans_placement() {
+        return Err(Rejected::NeedsVersion(Version::PLANS_PLACEMENT));
+    }
+    if host.maintenance.is_some() {
+        let why = format!(
+            "{name} is in maintenance; end that first, with 'quorumfence host maintenance off {name} --reason TEXT'"
+        );
+        return Err(Rejected::Conflict(why));
+    }
+    drainable(state, name)
 }

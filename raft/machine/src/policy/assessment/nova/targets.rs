@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::policy::eligibility::unavailable;
 use crate::policy::recovery::loss;
 use crate::protection::Observations;
 use crate::protection::cloud::{
     Candidates, CloudObservation, ComputeStatus, GroupPolicy, NovaServices, ServerGroup, ServerNeeds,
 };
+use crate::state::placement::eligibility::unavailable;
 use crate::{Host, HostId, Reserve, Segment, State, UnlikeHosts};
 
 /// Hosts that a finding names with their reasons.

@@ -9,7 +9,7 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::{Evacuation, EvacuationStage, Evacuee, may_begin};
-use crate::policy::Pool;
+use crate::segment::Pool;
 use crate::state::apply::Effect;
 use crate::state::{recovery, reserve};
 use crate::{Event, Host, HostId, LogIndex, Refusal, Reply, Reserve, State, Stay, UnlikeHosts};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Obstacle;
+use super::eligibility::Obstacle;
 use crate::{Host, Instance, InstanceId, Segment, State};
 
 /// The vCPUs of a host that has no limit. The number is small enough that adding to it cannot overflow.
@@ -10,25 +10,25 @@ const UNLIMITED: u64 = u64::MAX / 4;
 
 /// What one guest takes, or several with the same kind of memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Demand {
-    pub(super) memory_mib: u64,
+pub(crate) struct Demand {
+    pub(crate) memory_mib: u64,
     /// The size of its huge pages; 0 for ordinary memory.
-    pub(super) page_kib: u64,
+    pub(crate) page_kib: u64,
     /// Its vCPUs, or 0 if the segment has no vCPU ratio and so does not count them.
-    pub(super) vcpus: u64,
+    pub(crate) vcpus: u64,
 }
 
 /// What is free on a host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Room {
+pub(crate) struct Room {
     memory_mib: u64,
     /// The free memory in huge pages, by the size of a page in KiB.
     huge_pages_mib: BTreeMap<u64, u64>,
-    pub(super) vcpus: u64,
+    pub(crate) vcpus: u64,
 }
 
 impl Demand {
-    pub(super) fn of(guest: &Instance, segment: &Segment) -> Self {
+    pub(crate) fn of(guest: &Instance, segment: &Segment) -> Self {
         let size = guest.details.as_ref().map(|details| *details.size).unwrap_or_default();
         let vcpus = if segment.policy.planning.vcpu_percent == 0 { 0 } else { size.vcpus.into() };
         Self { memory_mib: guest.memory_mib, page_kib: size.huge_page_kib, vcpus }
@@ -37,7 +37,7 @@ impl Demand {
 
 impl Room {
     /// Returns what a host has for guests when none runs there.
-    pub(super) fn of_empty(segment: &Segment, host: &Host) -> Self {
+    pub(crate) fn of_empty(segment: &Segment, host: &Host) -> Self {
         let Some(agent) = &host.agent else { return Self::default() };
         let hardware = agent.details.as_ref().map(|details| details.hardware.0.clone()).unwrap_or_default();
         // Huge pages are lost to ordinary guests, and cannot be overcommitted.
@@ -55,7 +55,7 @@ impl Room {
 
     /// Returns what is free beside the guests that run on a host or are migrating there. The guest `without` is not
     /// counted, so that a guest that is being placed does not compete with itself.
-    pub(super) fn of(state: &State, segment: &Segment, host: &Host, without: Option<InstanceId>) -> Self {
+    pub(crate) fn of(state: &State, segment: &Segment, host: &Host, without: Option<InstanceId>) -> Self {
         let mut room = Self::of_empty(segment, host);
         let running =
             state.instances_of(&host.id).filter(|guest| guest.recovery.is_none() && guest.state.dies_with_its_owner());
@@ -68,16 +68,16 @@ impl Room {
     }
 
     /// Returns the free memory in huge pages of this size, or the free ordinary memory if `page_kib` is 0.
-    pub(super) fn memory_mib(&self, page_kib: u64) -> u64 {
+    pub(crate) fn memory_mib(&self, page_kib: u64) -> u64 {
         if page_kib == 0 { self.memory_mib } else { self.huge_pages_mib.get(&page_kib).copied().unwrap_or(0) }
     }
 
-    pub(super) fn fits(&self, demand: Demand) -> bool {
+    pub(crate) fn fits(&self, demand: Demand) -> bool {
         demand.memory_mib <= self.memory_mib(demand.page_kib) && demand.vcpus <= self.vcpus
     }
 
     /// Returns the resource that is too scarce for a demand, or `None` if the demand fits.
-    pub(super) fn lack(&self, demand: Demand) -> Option<Obstacle> {
+    pub(crate) fn lack(&self, demand: Demand) -> Option<Obstacle> {
         if self.fits(demand) {
             None
         } else if demand.vcpus > self.vcpus {
@@ -89,7 +89,7 @@ impl Room {
         }
     }
 
-    pub(super) fn take(&mut self, demand: Demand) {
+    pub(crate) fn take(&mut self, demand: Demand) {
         self.vcpus = self.vcpus.saturating_sub(demand.vcpus);
         if let Some(free) = self.memory_mut(demand.page_kib) {
             *free = free.saturating_sub(demand.memory_mib);
@@ -97,7 +97,7 @@ impl Room {
     }
 
     /// Undoes [`Self::take`] of a demand that did fit.
-    pub(super) fn give_back(&mut self, demand: Demand) {
+    pub(crate) fn give_back(&mut self, demand: Demand) {
         self.vcpus += demand.vcpus;
         if let Some(free) = self.memory_mut(demand.page_kib) {
             *free += demand.memory_mib;

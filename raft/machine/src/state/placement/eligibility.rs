@@ -1,5 +1,5 @@
-//! Target eligibility: whether a host has what a guest needs. The planner, `doctor` and `instance show` share these
-//! checks.
+//! Target eligibility: whether a host has what a guest needs. `apply`, the planner, `doctor` and `instance show`
+//! share these checks.
 //!
 //! Each check returns the first obstacle that it finds, or `None` if there is none.
 //!
@@ -7,10 +7,9 @@
 //! | --- | --- |
 //! | [`pinned`] | Is the guest tied to its owner, which is the host that it belongs to now? |
 //! | [`unavailable`] | Does the host take no guests at all? |
-//! | [`recovery_obstacle`] | May a recovery start this guest on this host? The planner checks availability and room. |
 //! | [`obstacle`] | Could this host take this guest now, counting its availability and its room? |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::room::{Demand, Room};
@@ -69,21 +68,21 @@ fn may_lose(guest: &Instance, kind: StateKind) -> bool {
 
 /// Returns the files that a guest must find on its next host: all but those that it may lose, and those that the
 /// cluster copies there.
-fn needed_files<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iterator<Item = &'a GuestFile> {
+pub(crate) fn needed_files<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iterator<Item = &'a GuestFile> {
     let files = guest.details.iter().flat_map(|details| &details.files);
     files.filter(|file| !may_lose(guest, file.kind) && guest.copied_state(placement).all(|kind| kind != file.kind))
 }
 
 /// Returns the kinds of state, such as that of a TPM, that the cluster must copy to a guest's next host.
-fn needed_copies<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iterator<Item = StateKind> {
+pub(crate) fn needed_copies<'a>(guest: &'a Instance, placement: &'a Placement) -> impl Iterator<Item = StateKind> {
     guest.copied_state(placement).filter(|kind| !may_lose(guest, *kind))
 }
 
-pub(super) const CANNOT_RESTORE: &str =
+pub(crate) const CANNOT_RESTORE: &str =
     "cannot restore TPM state or UEFI variables, because quorumfence-state.service does not run there";
 
 /// Returns an obstacle if the guest needs copies of its state, and the host cannot put them in place.
-fn restore_obstacle(guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
+pub(crate) fn restore_obstacle(guest: &Instance, placement: &Placement, host: &Host) -> Option<Obstacle> {
     let needs_copies = needed_copies(guest, placement).next().is_some();
     if needs_copies && !host.restores_state() {
         return Some(Obstacle::Unavailable(CANNOT_RESTORE));
@@ -137,7 +136,7 @@ pub fn storage_obstacle(needs: &[StoreNeed], host: &Host) -> Option<Obstacle> {
 }
 
 /// Returns why a host cannot serve the stores that a guest needs.
-fn storage_mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
+pub(crate) fn storage_mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
     // A host that reports no storage passes, so the guest's needs are not worked out for it.
     host.storage()?;
     let placement = &state.segment_of(&guest.owner)?.placement;
@@ -147,7 +146,7 @@ fn storage_mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obst
 
 /// Returns the first thing that a host lacks for a guest: the mount of one of `files`, another resource such as a
 /// network, a store, or a free name.
-fn unmet_need<'a>(
+pub(crate) fn unmet_need<'a>(
     state: &State,
     guest: &'a Instance,
     host: &Host,
@@ -190,7 +189,7 @@ pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host)
 /// Returns why a host could not take a guest that needs the mounts of `files`. Copies of its state are not checked.
 ///
 /// `goes_home` says that the guest returns to the host from which a drain or a recovery took it.
-pub(super) fn obstacle_for_files<'a>(
+pub(crate) fn obstacle_for_files<'a>(
     state: &State,
     segment: &Segment,
     guest: &'a Instance,
@@ -216,7 +215,7 @@ pub(super) fn obstacle_for_files<'a>(
 }
 
 /// Returns why a host takes no guests, as the rest of a sentence that begins with its name.
-pub(super) fn unavailable(host: &Host) -> Option<&'static str> {
+pub(crate) fn unavailable(host: &Host) -> Option<&'static str> {
     let agent = match &host.agent {
         Some(agent) if host.up_boot() == Some(agent.boot) => agent,
         Some(_) | None => return Some("is not up"),
@@ -235,63 +234,13 @@ pub(super) fn unavailable(host: &Host) -> Option<&'static str> {
 }
 
 /// Says why the recovery method does not use a host.
-pub(super) fn outside_pool(reserve: &Reserve) -> &'static str {
+pub(crate) fn outside_pool(reserve: &Reserve) -> &'static str {
     if *reserve == Reserve::No { "is not a reserved host" } else { "is reserved" }
 }
 
-/// Returns why a recovery cannot start a guest on a host, whatever room that has.
-pub(super) fn recovery_obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
-    // The guest's own host has its local state, but other storage may have taken the place of a store (rule 52 in
-    // deploy/docs/safety.md).
-    if host.id == guest.owner {
-        return storage_mismatch(state, guest, host);
-    }
-    // A reserved host is kept for the guests of a dead host. A relocated guest was stopped by an owner that is alive.
-    if guest.is_relocated() && host.service.reserve == Reserve::Reserved {
-        return Some(Obstacle::Unavailable(outside_pool(&Reserve::Reserved)));
-    }
-    let placement = &segment.placement;
-    if let Some(obstacle) = pinned(guest, placement) {
-        return Some(obstacle);
-    }
-    if let Some(obstacle) = unmet_need(state, guest, host, needed_files(guest, placement)) {
-        return Some(obstacle);
-    }
-    if let Some(obstacle) = restore_obstacle(guest, placement, host) {
-        return Some(obstacle);
-    }
-    match guest.recovery {
-        None => answer_obstacle(guest, host),
-        Some(_) if *guest.tracking.tries_every_host => None,
-        // A guest that is down loses nothing by another attempt. The planner takes a host that has refused it last.
-        Some(_) => host.objection(guest),
-    }
-}
-
 /// Returns what the host itself has said against a guest, in a check or at a real start.
-fn answer_obstacle(guest: &Instance, host: &Host) -> Option<Obstacle> {
+pub(crate) fn answer_obstacle(guest: &Instance, host: &Host) -> Option<Obstacle> {
     host.objection(guest).or_else(|| host.refusal(guest))
-}
-
-/// All that [`unmet_need`] and [`restore_obstacle`] ask of a host for a guest, apart from a free name. Guests with
-/// equal requirements need to be checked against a host only once.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Requirements<'a> {
-    needs: Option<&'a [Need]>,
-    mounts: BTreeSet<&'a str>,
-    stores: Vec<StoreNeed>,
-    needs_copies: bool,
-}
-
-impl<'a> Requirements<'a> {
-    pub(super) fn of(state: &State, guest: &'a Instance, placement: &'a Placement) -> Self {
-        Self {
-            needs: guest.details.as_ref().map(|details| &details.needs[..]),
-            mounts: needed_files(guest, placement).map(|file| file.mount.as_str()).collect(),
-            stores: store_needs(guest, placement, state.host(&guest.owner)),
-            needs_copies: needed_copies(guest, placement).next().is_some(),
-        }
-    }
 }
 
 impl fmt::Display for Obstacle {

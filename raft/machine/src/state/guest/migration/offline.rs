@@ -1,9 +1,9 @@
 //! Obstacles to an offline migration, which moves a stopped guest. Only its definition and the cluster's copies of its
 //! TPM state and UEFI variables go with it.
 
-use super::drain::{current_details, target_obstacle};
-use super::eligibility::{CANNOT_RESTORE, Obstacle};
-use crate::{Cluster, GuestDetails, GuestFile, Host, Instance, Segment, State, StateKind};
+use super::live::{current_details, target_obstacle};
+use crate::state::placement::eligibility::CANNOT_RESTORE;
+use crate::{Cluster, GuestDetails, GuestFile, Host, Instance, Obstacle, Segment, State, StateKind};
 
 /// Returns why a stopped guest cannot move to any host.
 pub(crate) fn offline_obstacle(state: &State, segment: &Segment, guest: &Instance) -> Option<String> {
