@@ -91,8 +91,7 @@ fn arguments(mut calls: &str) -> String {
 
 /// Returns each remedy of the verdict as a command.
 fn remedies() -> Vec<String> {
-    let sources = ["health", "policy/assessment", "policy/assessment.rs"];
-    let text = sources.map(|source| read(&Path::new("../raft/machine/src").join(source))).concat();
+    let text = read(Path::new("../raft/machine/src/health"));
     let commands = text.split("Op::").skip(1).map(|rest| {
         let (name, calls) = rest.split_at(rest.find(|letter: char| !letter.is_alphabetic()).expect("the name ends"));
         let words = Operation::ALL.iter().find(|known| format!("{known:?}") == name).expect("an operation").words();

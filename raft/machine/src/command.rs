@@ -16,6 +16,7 @@ pub use self::join::{CertificatesEnd, Joiner, Role};
 pub use self::probes::{MoreProbes, PROBES_MAX};
 pub use self::report::{AgentReport, InstanceReport};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
+use crate::findings::FindingChange;
 use crate::{
     Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, HostStep, InstanceId,
     InstanceState, IntegrationChange, JoinTokenId, Label, Level, LogIndex, Millis, Notice, NovaInstance, Outcome,
@@ -364,7 +365,7 @@ pub enum Change {
     /// Changes a rule, a host's labels, a drain or a restore.
     Placement(PlacementChange),
     /// Accepts or announces findings.
-    Finding(crate::protection::FindingChange),
+    Finding(FindingChange),
     /// Takes a step in the rotation of the cluster key.
     Key(crate::KeyStep),
 }

@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::protection::FindingEvent;
+use crate::findings::FindingEvent;
 use crate::{
     Actor, Added, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding,
     GuestEvent, HostEvent, HostId, InstanceId, IntegrationEvent, JoinTokenId, KeyId, KeyStage, LogIndex, Millis,

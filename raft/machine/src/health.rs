@@ -6,7 +6,7 @@
 //! | step | module | question |
 //! | --- | --- | --- |
 //! | 1 | `hosts` | What is the matter with each host right now? |
-//! | 2 | `policy/assessment` | What would follow if each host failed now? |
+//! | 2 | `assessment` | What would follow if each host failed now? |
 //! | 3 | `guests`, `reactions`, `servers` | What is the matter with each guest right now, and what will be done? |
 //! | 4 | `checks` | Is anything set up in a way that would do harm, or weaken a fence? |
 //! | 5 | `triage` | Which findings follow from another, and which need a person by now? |
@@ -15,14 +15,15 @@
 //! Invariant: a protected guest that would not be recovered has a finding that needs a person, is accepted, or has a
 //! deadline.
 
+pub(crate) mod assessment;
 mod checks;
 mod finding;
 mod guests;
 mod hosts;
 mod inputs;
 mod losses;
-mod names;
 pub mod present;
+pub(crate) mod protection;
 mod reactions;
 mod remedy;
 mod servers;
@@ -36,11 +37,11 @@ pub(crate) use self::finding::{Findings, RESTART_GRACE, UNKNOWN_GRACE};
 pub use self::guests::GuestState;
 pub use self::inputs::{CloudCheck, ControllerChecks, HostChecks, Inputs, ProbeFailure, ServiceMismatch, Warning};
 pub use self::losses::{Losses, losses};
-pub use self::names::{NAMES_SHOWN, named, named_of};
 pub use self::remedy::{Advice, AdvicePart, Operation, Remedy};
 pub use self::triage::History;
-use crate::policy::assessment;
-use crate::protection::{Assessment, Code, LossPlans};
+use crate::health::assessment::LossPlans;
+use crate::health::protection::{Assessment, Code};
+pub use crate::names::{NAMES_SHOWN, named, named_of};
 use crate::{GuestProblem, InstanceId, ProblemKind, State};
 
 /// The result of [`health`].

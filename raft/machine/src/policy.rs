@@ -10,20 +10,20 @@
 //! Neither changes anything. A vote or a change takes effect only when it is committed and applied.
 
 mod admission;
-pub(crate) mod assessment;
 mod bmc_heartbeat;
 mod capacity;
-mod drain;
+pub(crate) mod drain;
 mod fallback;
 mod feasibility;
 mod fencing;
 mod lifecycle;
 mod liveness;
+pub(crate) mod losses;
 mod openstack;
-mod planner;
+pub(crate) mod planner;
 mod quorum;
 mod reaction;
-mod recovery;
+pub(crate) mod recovery;
 mod relocation;
 mod report;
 mod start_order;
@@ -31,7 +31,7 @@ mod storage;
 pub(crate) mod targets;
 #[cfg(test)]
 pub(crate) mod tests;
-mod verdict;
+pub(crate) mod verdict;
 mod view;
 mod watchlist;
 mod what_if;

@@ -73,9 +73,9 @@ pub use unlisted::UnlistedHosts;
 
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
+use crate::findings::FindingRecord;
 use crate::incident::Incident;
 use crate::login::EndedLogins;
-use crate::protection::FindingRecord;
 use crate::{
     Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, IntegrationId,
     JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId,

@@ -8,7 +8,7 @@ mod settings;
 mod storage;
 
 use super::{Finding, Findings, Inputs, Operation as Op, ServiceMismatch, Subject, UNKNOWN_GRACE, losses};
-use crate::protection::Code;
+use crate::health::protection::Code;
 use crate::{BrokenRule, Host, NotifyTarget, RelocationEnd, RelocationKind, State};
 
 pub(super) fn run(state: &State, inputs: &Inputs, findings: &mut Findings) {

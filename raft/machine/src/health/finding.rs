@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Advice, AdvicePart, Remedy};
-use crate::protection::{self, Acceptance, Code, Scope};
+use crate::findings::Acceptance;
+use crate::health::protection::{self, Code, Scope};
 use crate::{ControllerId, Host, HostId, Instance, InstanceId, IntegrationId, Millis, RuleId, Segment, SegmentId};
 
 /// A restart of a service, as in a package upgrade, is over within this time.

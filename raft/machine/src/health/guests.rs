@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
-use crate::protection::{Assessment, Code};
+use crate::health::protection::{Assessment, Code};
 use crate::{
     Event, GuestAction, GuestEvent, GuestProblem, HostId, Instance, InstanceId, InstanceState, Parking, Presence,
     ProblemKind, RecoveryStage, State,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GRACE, Remedy, Subject, Urgency};
-use crate::protection::Code;
+use crate::health::protection::Code;
 use crate::state::fence::limits::{LimitCache, reason_to_hold_fence};
 use crate::{
     ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, PartialFailure, Reason, Stage, State,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::protection::Observations;
+use crate::health::protection::Observations;
 use crate::state::silence::silence_min;
 use crate::{
     ControllerId, Host, HostId, InstanceId, Millis, Outcome, Refusal, SegmentId, Settings, SystemUuid, Tolerance,

@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::summary::{Paragraph, down_line, paragraphs, recovered_lines};
 use super::{Finding, GuestState, Inputs, Operation as Op, Subject, Urgency, hosts};
-use crate::protection::Code;
-use crate::protection::cloud::ServerException;
+use crate::health::protection::Code;
+use crate::health::protection::cloud::ServerException;
 use crate::{Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, Presence, RecoveryStage, State};
 
 /// A start that takes longer needs a person. The longest ordinary wait is 90 s, for a dead host's lock on NFS.

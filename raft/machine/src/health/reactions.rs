@@ -1,7 +1,7 @@
 //! Findings about partial failures: a lost uplink, and what the cluster is going to do about each failure.
 
 use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, named};
-use crate::protection::{Assessment, Code};
+use crate::health::protection::{Assessment, Code};
 use crate::state::reaction::{affected_guests, needs_fence, time_until_reaction, updated};
 use crate::{Host, InstanceId, Millis, PartialFailure, Reaction, ReactionStage, State, span};
 

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use super::Subject;
-use crate::protection::Scope;
+use crate::health::protection::Scope;
 
 macro_rules! operations {
     ($($variant:ident = $words:literal, $scope:ident;)*) => {

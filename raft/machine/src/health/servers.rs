@@ -1,8 +1,8 @@
 //! Findings where Nova and the agents differ: servers that do not run, and hosts that are back but down in Nova (L4).
 
 use super::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
-use crate::protection::cloud::{ComputeStatus, ServerException};
-use crate::protection::{Code, Observations};
+use crate::health::protection::cloud::{ComputeStatus, ServerException};
+use crate::health::protection::{Code, Observations};
 use crate::{Downtime, Millis, Outcome, ServiceState, State};
 
 /// A server may have no process for this long while Nova reboots, suspends, shelves or snapshots it.

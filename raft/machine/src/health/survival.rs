@@ -7,7 +7,7 @@ mod offers;
 use std::collections::BTreeSet;
 
 use super::{Advice, Operation as Op, Subject, named};
-use crate::protection::{Assessment, Code, Forecast, HostFailure, Outlook};
+use crate::health::protection::{Assessment, Code, Forecast, HostFailure, Outlook};
 use crate::{Host, Millis, PartialFailure, Segment, State, span};
 
 /// A hung host that is recovered within this time needs no faster means.

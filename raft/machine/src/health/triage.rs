@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Advice, Finding, FindingKey, Findings, Inputs, RESTART_GRACE, Subject, UNKNOWN_GRACE, Urgency};
-use crate::protection::{Assessment, Code};
+use crate::health::protection::{Assessment, Code};
 use crate::{ControllerId, HostId, Millis, SegmentId, State};
 
 /// A consequence can show this long before its cause: a voter is missed sooner than the host that it runs on.

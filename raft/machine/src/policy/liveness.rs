@@ -11,15 +11,13 @@
 use std::collections::BTreeSet;
 
 use super::verdict::{VerdictInput, fresh_heartbeat};
-use crate::VOTE_REFRESH;
 use crate::state::fence::access::{self, Access};
 use crate::state::silence::{BEATS_MISSED_MIN, silence_min};
 use crate::state::unclear_since;
 use crate::{
-    BootId, CastVote, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Settings,
-    State, Uncertainty, Verdict, View, Vote, Watched,
+    BootId, CastVote, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power,
+    RECONNECT_TIME, Settings, State, Uncertainty, VOTE_REFRESH, Verdict, View, Vote, Watched, failure_timeout,
 };
-use crate::{RECONNECT_TIME, failure_timeout};
 
 /// An outage does not excuse a host that was already silent for longer: its agent had three chances to reconnect.
 const EXCUSED_MAX: Millis = RECONNECT_TIME.times(3);

@@ -20,7 +20,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use self::constraint::Constraint;
-pub(super) use self::plan::Goal;
+pub(crate) use self::plan::Goal;
 use crate::state::placement::eligibility::unavailable;
 use crate::state::placement::room::{Demand, Room};
 use crate::{Host, HostId, Instance, InstanceId, PlacementRule, Reserve, Segment, State};
@@ -33,7 +33,7 @@ pub(super) type Excluded<'a> = &'a dyn Fn(&Host) -> Option<&'static str>;
 
 /// A guest that the planner may place, and what its caller prefers for it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Request<'a> {
+pub(crate) struct Request<'a> {
     pub(super) row: &'a Instance,
     /// The guest's own host, which may take it even if the recovery method would not use that host.
     pub(super) own: Option<&'a HostId>,
@@ -46,16 +46,16 @@ pub(super) struct Request<'a> {
 }
 
 /// The hosts of one segment, the guests that may move, and the rules about them.
-pub(super) struct Planner<'a> {
-    pub(super) segment: &'a Segment,
+pub(crate) struct Planner<'a> {
+    pub(crate) segment: &'a Segment,
     /// All hosts of the segment, sorted by name.
-    pub(super) hosts: Vec<Target<'a>>,
+    pub(crate) hosts: Vec<Target<'a>>,
     /// The guests, in the order of their requests.
-    pub(super) guests: Vec<Guest<'a>>,
+    pub(crate) guests: Vec<Guest<'a>>,
     /// The hosts that take guests, most free memory first.
     pub(super) targets: Vec<usize>,
     /// Where the guests are before any is planned.
-    pub(super) layout: Layout,
+    pub(crate) layout: Layout,
     constraints: Vec<Constraint<'a>>,
     eligibility: Eligibility<'a>,
     /// The targets that have said yes to each guest, after [`Planner::index_answers`].
@@ -65,8 +65,8 @@ pub(super) struct Planner<'a> {
 }
 
 /// A host of the segment.
-pub(super) struct Target<'a> {
-    pub(super) row: &'a Host,
+pub(crate) struct Target<'a> {
+    pub(crate) row: &'a Host,
     /// Why it takes no guests.
     unavailable: Option<&'static str>,
     /// It is in quarantine or is being drained, which is still better than no host.
@@ -76,8 +76,8 @@ pub(super) struct Target<'a> {
 }
 
 /// A [`Request`] with indexes in place of names.
-pub(super) struct Guest<'a> {
-    pub(super) row: &'a Instance,
+pub(crate) struct Guest<'a> {
+    pub(crate) row: &'a Instance,
     pub(super) demand: Demand,
     own: Option<usize>,
     prefers_own: bool,
@@ -92,7 +92,7 @@ pub(super) struct Guest<'a> {
 /// One arrangement of the guests on the hosts. `places` has an entry for each guest, and the other lists have one for
 /// each host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Layout {
+pub(crate) struct Layout {
     pub(super) rooms: Vec<Room>,
     reserves: Vec<Reserve>,
     is_lost: Vec<bool>,
@@ -133,7 +133,7 @@ impl<'a> Request<'a> {
 
 impl<'a> Planner<'a> {
     /// Returns a planner for guests whose owners are in the segment, under the cluster's rules.
-    pub(super) fn new(
+    pub(crate) fn new(
         state: &'a State,
         segment: &'a Segment,
         requests: &[Request<'a>],
@@ -229,7 +229,7 @@ impl<'a> Planner<'a> {
         });
     }
 
-    pub(super) fn index_of(&self, name: &HostId) -> Option<usize> {
+    pub(crate) fn index_of(&self, name: &HostId) -> Option<usize> {
         self.hosts.binary_search_by(|host| host.row.id.cmp(name)).ok()
     }
 
@@ -238,7 +238,7 @@ impl<'a> Planner<'a> {
         self.index_of(name).filter(|host| self.hosts[*host].unavailable.is_none())
     }
 
-    pub(super) fn steps(&self) -> u64 {
+    pub(crate) fn steps(&self) -> u64 {
         self.steps.get()
     }
 
@@ -292,26 +292,26 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the host that a guest is on.
-    pub(super) fn host_of(&self, layout: &Layout, guest: usize) -> Option<&'a Host> {
+    pub(crate) fn host_of(&self, layout: &Layout, guest: usize) -> Option<&'a Host> {
         layout.place_of(guest).map(|host| self.hosts[host].row)
     }
 }
 
 impl Layout {
-    pub(super) fn place_of(&self, guest: usize) -> Option<usize> {
+    pub(crate) fn place_of(&self, guest: usize) -> Option<usize> {
         let place = self.places[guest];
         if place.is_there { Some(place.host) } else { None }
     }
 
     /// Takes guests off their hosts. Their room there stays taken.
-    pub(super) fn lift(&mut self, guests: &[usize]) {
+    pub(crate) fn lift(&mut self, guests: &[usize]) {
         for guest in guests {
             self.places[*guest].is_there = false;
         }
     }
 
     /// Takes hosts away, and returns the guests that were on them.
-    pub(super) fn lose(&mut self, hosts: &[usize]) -> Vec<usize> {
+    pub(crate) fn lose(&mut self, hosts: &[usize]) -> Vec<usize> {
         for host in hosts {
             self.is_lost[*host] = true;
         }
@@ -328,7 +328,7 @@ impl Layout {
     /// Makes this a copy of `start` again, after these hosts were lost and these guests displaced or planned.
     ///
     /// A whole new copy for the loss of each host would take time that grows with the square of the fleet.
-    pub(super) fn restore(&mut self, start: &Self, lost: &[usize], guests: &[usize]) {
+    pub(crate) fn restore(&mut self, start: &Self, lost: &[usize], guests: &[usize]) {
         for host in lost {
             self.is_lost[*host] = start.is_lost[*host];
         }

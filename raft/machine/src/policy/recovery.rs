@@ -18,7 +18,7 @@
 //! The invariant: no start is proposed while another is in flight, or while another host may run the guest. This module
 //! only proposes; `state/recovery.rs` checks both conditions again when it applies a proposal.
 
-pub(super) mod loss;
+pub(crate) mod loss;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

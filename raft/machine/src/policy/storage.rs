@@ -33,7 +33,7 @@ pub struct StorageEvidence {
 }
 
 impl Host {
-    pub(super) fn working_directories(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn working_directories(&self) -> impl Iterator<Item = &String> {
         self.monitors().into_iter().flat_map(|report| report.working_directories())
     }
 

@@ -310,7 +310,7 @@ impl VerdictInput<'_> {
 }
 
 /// Returns how long a host may be silent, given its segment's `timeout` and the state of its storage heartbeat.
-pub(super) fn wait_by_storage_heartbeat(
+pub(crate) fn wait_by_storage_heartbeat(
     state: &State,
     host: &Host,
     timeout: Millis,
@@ -337,7 +337,7 @@ fn has_default_timeout(state: &State, host: &Host) -> bool {
 }
 
 /// Returns how long a host may be silent if its BMC timer has stopped too.
-pub(super) fn wait_for_hung_host(settings: &Settings, timeout: Millis, hears_dumps: bool) -> Millis {
+pub(crate) fn wait_for_hung_host(settings: &Settings, timeout: Millis, hears_dumps: bool) -> Millis {
     // A crash kernel does not restart the BMC's timer either, so it gets the time to send its first kdump message.
     if hears_dumps { timeout.min(FIRST_DUMP_MESSAGE) } else { timeout.min(silence_min(settings)) }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::assessment::plans::{LossPlans, plan_loss};
+use super::losses;
 use super::recovery::loss;
 use crate::state::fence::limits;
 use crate::{Destination, Host, HostId, Instance, InstanceId, Reason, State};
@@ -20,6 +20,15 @@ pub struct Loss<'a> {
     pub lacks: BTreeMap<InstanceId, String>,
 }
 
+/// Where the planner would put one guest.
+struct Plan {
+    destination: Destination,
+    /// What the hosts lack, if it finds no place.
+    lack: Option<String>,
+}
+
+type Plans = BTreeMap<InstanceId, Plan>;
+
 /// Returns what would follow if these hosts died now. Names that are not known are left out.
 pub fn what_if<'a>(state: &'a State, lost: &BTreeSet<HostId>) -> Vec<Loss<'a>> {
     what_if_without(state, lost, &BTreeSet::new())
@@ -31,12 +40,22 @@ pub fn what_if_without<'a>(
     lost: &BTreeSet<HostId>,
     hypervisors_down: &BTreeSet<HostId>,
 ) -> Vec<Loss<'a>> {
-    let plans = plan_loss(state, lost, hypervisors_down);
+    let mut plans = Plans::new();
+    losses::plan(state, Some(lost), hypervisors_down, &mut |planner, layout, guests| {
+        for guest in guests {
+            let destination = loss::destination(state, planner, layout, guest);
+            let lack = match planner.host_of(layout, guest) {
+                Some(_) => None,
+                None => Some(loss::explain_unplaced(planner, layout, guest)),
+            };
+            plans.insert(planner.guests[guest].row.id, Plan { destination, lack });
+        }
+    });
     let hosts = lost.iter().filter_map(|id| state.host(id));
     hosts.map(|host| loss_of(state, host, lost, &plans)).collect()
 }
 
-fn loss_of<'a>(state: &'a State, host: &'a Host, lost: &BTreeSet<HostId>, plans: &LossPlans) -> Loss<'a> {
+fn loss_of<'a>(state: &'a State, host: &'a Host, lost: &BTreeSet<HostId>, plans: &Plans) -> Loss<'a> {
     let held = limits::reason_to_hold_if_dead(state, host, lost);
     let mut loss = Loss { host, held, guests: Vec::new(), lacks: BTreeMap::new() };
     // Nova places its own servers.
@@ -46,7 +65,7 @@ fn loss_of<'a>(state: &'a State, host: &'a Host, lost: &BTreeSet<HostId>, plans:
     for guest in state.instances_of(&host.id).filter(|guest| guest.state.dies_with_its_owner()) {
         let destination = if guest.ha_enabled { destination_of(state, guest, lost, plans) } else { None };
         loss.guests.push((guest, destination));
-        if let Some(plan) = plans.of(guest)
+        if let Some(plan) = plans.get(&guest.id)
             && let Some(lack) = &plan.lack
         {
             loss.lacks.insert(guest.id, lack.clone());
@@ -55,7 +74,7 @@ fn loss_of<'a>(state: &'a State, host: &'a Host, lost: &BTreeSet<HostId>, plans:
     loss
 }
 
-fn destination_of(state: &State, guest: &Instance, lost: &BTreeSet<HostId>, plans: &LossPlans) -> Option<Destination> {
+fn destination_of(state: &State, guest: &Instance, lost: &BTreeSet<HostId>, plans: &Plans) -> Option<Destination> {
     // A start that is under way goes on, unless its target dies too.
     if let Some(assignment) = guest.assignment()
         && !lost.contains(&assignment.host)
@@ -65,5 +84,5 @@ fn destination_of(state: &State, guest: &Instance, lost: &BTreeSet<HostId>, plan
     if let Some(why) = loss::without_recovery(state, guest) {
         return Some(Destination::Parked(why));
     }
-    plans.of(guest).map(|plan| plan.destination.clone())
+    plans.get(&guest.id).map(|plan| plan.destination.clone())
 }

@@ -7,8 +7,8 @@ use super::{
     AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, ForgottenGuest, Host, Instance, JoinToken,
     Notification, State, StoredReply, journal,
 };
+use crate::findings::FindingRecord;
 use crate::incident::Incident;
-use crate::protection::FindingRecord;
 use crate::{
     Actor, ApiToken, ControllerId, EndedLogins, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId,
     KeyRotation, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use super::apply::Effect;
-use crate::protection::{Acceptance, FindingChange, FindingEvent, FindingRecord};
+use crate::findings::{Acceptance, FindingChange, FindingEvent, FindingRecord};
 use crate::{ClusterTime, Command, Event, Millis, Rejected, Reply, WallMillis};
 
 /// An acceptance with this subject covers every finding of its code.

@@ -8,7 +8,7 @@
 //! extends the type of such a field must take it apart here too.
 
 use super::{guest, host, if_set, newest, segment};
-use crate::protection::FindingChange;
+use crate::findings::FindingChange;
 use crate::{
     Change, IntegrationChange, Joiner, KeyStep, NotifyTarget, Outcome, PlacementChange, Role, Settings, StateUpload,
     TargetKind, Version,

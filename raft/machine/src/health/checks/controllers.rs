@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use crate::health::protection::Code;
 use crate::health::{ControllerChecks, Finding, Findings, Inputs, Operation as Op, Subject, UNKNOWN_GRACE};
-use crate::protection::Code;
 use crate::{Cluster, Controller, ControllerId, Host, State, Store, Version};
 
 pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, Urgency};
-use crate::protection::Code;
 use crate::{Device, Driver, Host, Level, State, SystemUuid, Trust, Version, Wiring};
 
 /// Returns the UUIDs that identify no machine: vendors' placeholders, and those that several hosts report.

@@ -1,7 +1,8 @@
 //! Checks of guests' definitions, and of the hosts' means to start each guest once and only once.
 
-use crate::health::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, named};
-use crate::protection::Code;
+use crate::health::protection::Code;
+use crate::health::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject};
+use crate::names::named;
 use crate::{Host, HostDetails, State, StateKind, Uplink};
 
 pub(super) fn check(state: &State, findings: &mut Findings) {

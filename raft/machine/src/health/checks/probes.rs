@@ -3,8 +3,8 @@
 use core::net::IpAddr;
 use std::collections::BTreeSet;
 
+use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, ProbeFailure};
-use crate::protection::Code;
 use crate::{Enrolment, Host};
 
 pub(super) fn check_host(inputs: &Inputs, host: &Host, findings: &mut Findings) {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, Subject};
-use crate::protection::Code;
 use crate::{Host, Millis, Segment, Settings, State};
 
 /// A switch that reboots, or spanning tree converging, silences healthy hosts for at least this long.

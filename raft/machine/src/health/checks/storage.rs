@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::health::losses::hosts_by_segment;
-use crate::health::{Finding, Findings, Operation as Op, named};
-use crate::protection::Code;
+use crate::health::protection::Code;
+use crate::health::{Finding, Findings, Operation as Op};
+use crate::names::named;
 use crate::{
     HeartbeatSetting, Host, Segment, State, Store, StoreNeed, StoreReading, StoreStatus, Version, pinned, store_needs,
 };

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Impact, Outage, Party};
-use crate::health::{Advice, AdvicePart, Health, named};
+use crate::health::protection::Code;
+use crate::health::{Advice, AdvicePart, Health};
 use crate::incident::{GuestOutcome, Incident};
-use crate::protection::Code;
+use crate::names::named;
 use crate::{Millis, span};
 
 /// Guests that a headline names.

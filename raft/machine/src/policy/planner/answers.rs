@@ -35,7 +35,7 @@ impl Prospect {
 
 impl Planner<'_> {
     /// Lists the targets that have said yes to each guest. That pays for a caller that plans for most guests.
-    pub(in crate::policy) fn index_answers(&mut self) {
+    pub(crate) fn index_answers(&mut self) {
         let mut willing: BTreeMap<InstanceId, Vec<usize>> = BTreeMap::new();
         for host in self.targets.iter().copied() {
             for (guest, answer) in self.hosts[host].row.start_checks().into_iter().flat_map(|checks| &checks.answers) {
@@ -60,7 +60,7 @@ impl Planner<'_> {
     ///
     /// Each guest looks from its own place in the list of hosts. By free memory, the emptiest host would be asked
     /// about every guest, and the choice would change with each start.
-    pub(in crate::policy) fn spares(&self, layout: &Layout, guest: usize) -> Vec<usize> {
+    pub(crate) fn spares(&self, layout: &Layout, guest: usize) -> Vec<usize> {
         let id = u128::from_be_bytes(self.guests[guest].row.id.0);
         let first = usize::try_from(id % self.hosts.len() as u128).expect("it is below the number of hosts");
         let mut best = Vec::new();

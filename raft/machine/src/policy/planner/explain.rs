@@ -20,7 +20,7 @@ struct HostReason {
 
 impl Planner<'_> {
     /// Returns the kind of reason for a guest that is left over.
-    pub(in crate::policy) fn parking(&self, layout: &Layout, guest: usize) -> Parking {
+    pub(crate) fn parking(&self, layout: &Layout, guest: usize) -> Parking {
         let mut pool_has_host = false;
         for host in self.targets.iter().copied() {
             if layout.is_lost[host] || self.pool_rank(layout, guest, host).is_none() {

@@ -22,7 +22,7 @@ const SELECTION_STEPS: u64 = 4_000_000;
 
 /// What a plan is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::policy) enum Goal {
+pub(crate) enum Goal {
     /// It is carried out, so it should break few soft rules.
     Best,
     /// It only tells whether the guests fit.
@@ -85,7 +85,7 @@ impl Planner<'_> {
     /// Places guests that are on no host. Returns those that are left over.
     ///
     /// Which guests of a priority get a place does not depend on those of lower priorities.
-    pub(in crate::policy) fn plan(&self, layout: &mut Layout, guests: &[usize], goal: Goal) -> Vec<usize> {
+    pub(crate) fn plan(&self, layout: &mut Layout, guests: &[usize], goal: Goal) -> Vec<usize> {
         let mut undo = Vec::new();
         let first_pass = self.place_with_undo(layout, guests, &mut undo);
         if let Some(breaches) = first_pass

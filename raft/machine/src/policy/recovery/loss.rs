@@ -174,7 +174,7 @@ fn parking_for_refusals(guest: &Instance, attempts_max: u32, clock: ClusterTime)
 }
 
 /// Returns the planner's test of whether a host could run a guest in a recovery, if it had room.
-pub(in crate::policy) fn eligibility<'a>(state: &'a State, segment: &'a Segment) -> Eligibility<'a> {
+pub(crate) fn eligibility<'a>(state: &'a State, segment: &'a Segment) -> Eligibility<'a> {
     Box::new(|guest, host| recovery_obstacle(state, segment, guest, host).map(|why| why.to_string()))
 }
 
@@ -194,7 +194,7 @@ fn eligibility_of_untried_hosts<'a>(
 }
 
 /// Returns the planner's input for one guest, with the hosts that its recovery prefers and avoids.
-pub(in crate::policy) fn request(guest: &Instance) -> Request<'_> {
+pub(crate) fn request(guest: &Instance) -> Request<'_> {
     let mut request = Request::of(guest);
     // A guest goes back to its own host if it can, unless it is being moved because it kept crashing there.
     request.prefers_own = !guest.is_relocated();
@@ -208,7 +208,7 @@ pub(in crate::policy) fn request(guest: &Instance) -> Request<'_> {
 }
 
 /// Returns why a guest may not be recovered on any host, or `None` if its segment allows a recovery.
-pub(in crate::policy) fn without_recovery(state: &State, guest: &Instance) -> Option<Parking> {
+pub(crate) fn without_recovery(state: &State, guest: &Instance) -> Option<Parking> {
     match state.segment_of(&guest.owner) {
         // An operator confirmed the death of a host without a segment. Its guests have no targets until it has one.
         None => Some(Parking::NoHost),
@@ -218,12 +218,12 @@ pub(in crate::policy) fn without_recovery(state: &State, guest: &Instance) -> Op
 }
 
 /// Returns whether a guest would be recovered if the host that holds it died.
-pub(in crate::policy) fn is_recovered(guest: &Instance) -> bool {
+pub(crate) fn is_recovered(guest: &Instance) -> bool {
     guest.recovery.is_some() || (guest.ha_enabled && guest.state.dies_with_its_owner())
 }
 
 /// Returns the hosts that a recovery would pass over as unhealthy, as far as the log knows, each with the reason.
-pub(in crate::policy) fn unheard_hosts<'a>(
+pub(crate) fn unheard_hosts<'a>(
     state: &'a State,
     unusable_targets: &'a BTreeSet<HostId>,
 ) -> BTreeMap<&'a HostId, &'static str> {
@@ -246,12 +246,7 @@ pub(in crate::policy) fn unheard_hosts<'a>(
 }
 
 /// Returns the target that a layout has for the planner's guest at `index`, or else the reason to park that guest.
-pub(in crate::policy) fn destination(
-    state: &State,
-    planner: &Planner<'_>,
-    layout: &Layout,
-    index: usize,
-) -> Destination {
+pub(crate) fn destination(state: &State, planner: &Planner<'_>, layout: &Layout, index: usize) -> Destination {
     if let Some(host) = planner.host_of(layout, index)
         && let Some(facts) = &host.agent
     {
@@ -266,7 +261,7 @@ pub(in crate::policy) fn destination(
 }
 
 /// Explains to an operator why a layout has no place for the planner's guest at `index`.
-pub(in crate::policy) fn explain_unplaced(planner: &Planner<'_>, layout: &Layout, index: usize) -> String {
+pub(crate) fn explain_unplaced(planner: &Planner<'_>, layout: &Layout, index: usize) -> String {
     let guest = planner.guests[index].row;
     let owner_takes_guests = planner.available(&guest.owner).is_some_and(|owner| !layout.is_lost(owner));
     // If the guest cannot leave an owner that is gone, it does not matter what the other hosts lack.

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 
 use super::fleet::{FIRST, Fleet, Vm, machine, rule, set, vm};
 use super::start_order::after;
-use crate::protection::{
-    Assessment, Code, ControllerObservation, FindingChange, HostFailure, LevelCheck, Observations, Outlook,
-    ServerObservation, assess, assess_loss, plan_losses,
+use crate::findings::FindingChange;
+use crate::health::assessment::{assess, assess_loss, plan_losses};
+use crate::health::protection::{
+    Assessment, Code, ControllerObservation, HostFailure, LevelCheck, Observations, Outlook, ServerObservation,
 };
 use crate::state::tests_rig::{boot, host, instance};
 use crate::{

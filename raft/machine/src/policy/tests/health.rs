@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use super::assessment;
 use super::fleet::{FIRST, vm};
+use crate::health::assessment::plan_losses;
+use crate::health::protection::{Code, ControllerObservation};
 use crate::health::{ControllerChecks, Finding, Health, History, HostChecks, Inputs, health};
-use crate::protection::{Code, ControllerObservation, plan_losses};
 use crate::state::tests_rig::{Rig, boot, host, instance};
 use crate::{
     Announcement, ControllerId, GuestDetails, Host, HostDetails, Instance, LogIndex, Maintenance, Millis, Record,

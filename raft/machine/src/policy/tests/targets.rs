@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::fleet::{FIRST, Fleet, Vm, machine, vm};
-use crate::protection::plan_losses;
+use crate::health::assessment::plan_losses;
 use crate::state::tests_rig::{host, instance};
 use crate::{
     Added, CanStart, Change, Correction, Destination, GuestAction, InstanceState, Outcome, RecordFacts, RecordOrigin,

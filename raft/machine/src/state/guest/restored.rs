@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::request;
-use crate::health::named;
+use crate::names::named;
 use crate::state::apply::Effect;
 use crate::state::{AgentFacts, Host, HostState, Instance, State};
 use crate::{

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::protection::cloud::{
+use crate::health::protection::cloud::{
     CloudAnswers, CloudFailure, ComputeService, ComputeStatus, GroupPolicy, NovaServices, PortBinding, ServerException,
     ServerGroup, ServerKind, ServerNeeds,
 };

@@ -79,7 +79,7 @@ fn the_advice_to_arm_says_so_when_arming_alone_would_fence_nothing() {
 
 #[test]
 fn a_host_that_is_back_and_still_down_in_nova_says_what_it_needs() {
-    use crate::protection::cloud::{ComputeService, ComputeStatus, NovaServices};
+    use crate::health::protection::cloud::{ComputeService, ComputeStatus, NovaServices};
     use crate::{Downtime, Errand, Outcome, ServiceState};
 
     let advice = |status, trouble: Option<ServiceState>| {

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::findings::FindingChange;
 use crate::health::Subject;
-use crate::protection::FindingChange;
 use crate::{Change, InstanceState, Need, Resource};
 
 /// Each gets the number of a host or a voter.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::WallMillis;
-use crate::protection::{LinkTest, QuorumTests};
+use crate::health::protection::{LinkTest, QuorumTests};
 
 impl Site {
     /// Returns the tests of a controller, which all pass at first.

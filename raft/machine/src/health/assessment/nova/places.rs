@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::room::is_sure_of_room;
 use super::targets::{self, Loss, NAMED_MAX, Obstacle, Shortlist, Target};
-use crate::protection::Observations;
-use crate::protection::cloud::{CloudObservation, ServerGroup, ServerNeeds};
+use crate::health::protection::Observations;
+use crate::health::protection::cloud::{CloudObservation, ServerGroup, ServerNeeds};
 use crate::{Host, HostId, InstanceId, Reserve, Segment, State, UnlikeHosts};
 
 /// Whether a server would find a place.

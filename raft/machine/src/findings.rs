@@ -7,8 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::health::named;
 use crate::incident::IncidentNews;
+use crate::names::named;
 use crate::time::span;
 use crate::{Actor, Millis, WallMillis};
 

@@ -2,8 +2,8 @@
 
 use super::voters::Voter;
 use super::{Estimate, Gap};
+use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Operation as Op, UNKNOWN_GRACE};
-use crate::protection::Code;
 use crate::{FeederReport, Host, Lease, LeaseStage, Millis, State};
 
 /// From a revocation until a peer has reported the mailbox closed.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{AT_ONCE, Gap, protected_guests};
+use crate::health::protection::{Code, Observations, Outlook};
 use crate::health::{Finding, Findings, Operation as Op, Subject, Urgency};
-use crate::protection::{Code, Observations, Outlook};
 use crate::state::fence::limits;
 use crate::{
     Cluster, Event, Host, HostId, HostState, Millis, PolicyEvent, ProofClass, Reason, Segment, SegmentId, State,

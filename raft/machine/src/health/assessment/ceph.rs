@@ -5,8 +5,9 @@ use std::path::Path;
 
 use super::voters::Voter;
 use super::{Estimate, Gap, protected_guests};
-use crate::health::{Finding, Findings, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE, named};
-use crate::protection::{Code, Observations};
+use crate::health::protection::{Code, Observations};
+use crate::health::{Finding, Findings, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
+use crate::names::named;
 use crate::{BlocklistStage, CephAccess, ControllerId, Host, HostId, Instance, InstanceId, Millis, State, Store};
 
 /// From the permit until the entries are read back.

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Gap;
+use crate::health::protection::Code;
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
 use crate::policy::planner::{Layout, Planner};
-use crate::protection::Code;
 use crate::{Host, HostId, Instance, InstanceId, SegmentId, State};
 
 /// Up to this many hosts, each host of a segment is asked about each guest, also about the stopped ones.

@@ -17,11 +17,11 @@ use super::devices::{Levels, Retries};
 use super::feeder::FeederForecaster;
 use super::voters::{Voter, Voters};
 use super::{AT_ONCE, Estimate, Gap, protected_guests};
+use crate::health::protection::{Code, Forecast, HostFailure, Observations, Outlook};
 use crate::health::{Finding, Findings, Operation as Op, Subject};
 use crate::policy::TIMER_STOPPED_AFTER;
 use crate::policy::recovery::loss;
 use crate::policy::verdict::{wait_by_storage_heartbeat, wait_for_hung_host};
-use crate::protection::{Code, Forecast, HostFailure, Observations, Outlook};
 use crate::state::fence::limits;
 use crate::{ConditionKind, Enrolment, Host, HostId, HostState, InstanceId, Millis, Settings, State, failure_timeout};
 

@@ -21,7 +21,7 @@ mod fence;
 mod holds;
 mod nova;
 mod partial;
-pub(super) mod plans;
+mod plans;
 mod questions;
 mod quorum;
 mod voters;
@@ -32,9 +32,9 @@ use self::fence::{FenceForecaster, Fences};
 use self::holds::Holds;
 pub use self::partial::{PartialOutlook, assess_partial_failure};
 pub use self::plans::{LossPlans, plan_losses};
-use super::recovery::loss;
+use crate::health::protection::{Assessment, Code, Forecast, GuestForecast, Observations, Outlook};
 use crate::health::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
-use crate::protection::{Assessment, Code, Forecast, GuestForecast, Observations, Outlook};
+use crate::policy::recovery::loss;
 use crate::{
     Destination, Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, SegmentId, State, Store,
 };

@@ -2,8 +2,8 @@
 
 use super::quorum::Defects;
 use super::{Estimate, Gap};
+use crate::health::protection::{Code, ControllerObservation, LevelCheck, LinkTest, Observations};
 use crate::health::{Finding, Findings, Operation as Op, RESTART_GRACE, UNKNOWN_GRACE};
-use crate::protection::{Code, ControllerObservation, LevelCheck, LinkTest, Observations};
 use crate::{ControllerId, Host, Millis, State, Uncertainty, Verdict};
 
 /// A voter that answers the leader.

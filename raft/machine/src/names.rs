@@ -1,4 +1,4 @@
-//! Lists of names that stay short however large the fleet is.
+//! Lists of names that stay short however large the fleet is. `apply` puts such a list into a stored refusal.
 
 /// Names in one line of text.
 pub const NAMES_SHOWN: usize = 5;

@@ -14,9 +14,9 @@ mod targets;
 use self::places::{Place, Placer};
 use self::targets::Obstacle;
 use super::{AT_ONCE, Gap, Restart};
+use crate::health::protection::cloud::{CloudFailure, ServerException};
+use crate::health::protection::{Code, Observations, Outlook, ServerObservation};
 use crate::health::{Finding, Findings, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
-use crate::protection::cloud::{CloudFailure, ServerException};
-use crate::protection::{Code, Observations, Outlook, ServerObservation};
 use crate::{Host, HostId, Millis, State};
 
 /// From the proof until Nova has rebuilt a server.

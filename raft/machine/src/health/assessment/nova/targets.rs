@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::policy::recovery::loss;
-use crate::protection::Observations;
-use crate::protection::cloud::{
+use crate::health::protection::Observations;
+use crate::health::protection::cloud::{
     Candidates, CloudObservation, ComputeStatus, GroupPolicy, NovaServices, ServerGroup, ServerNeeds,
 };
+use crate::policy::recovery::loss;
 use crate::state::placement::eligibility::unavailable;
 use crate::{Host, HostId, Reserve, Segment, State, UnlikeHosts};
 

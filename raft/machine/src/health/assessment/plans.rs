@@ -6,12 +6,13 @@ use std::path::Path;
 
 use super::questions::{self, Questions};
 use super::{Estimate, Gap};
+use crate::health::protection::Code;
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
-use crate::policy::planner::{Goal, Layout, Planner};
+use crate::policy::losses;
+use crate::policy::losses::Search;
+use crate::policy::planner::{Layout, Planner};
 use crate::policy::recovery::loss;
 use crate::policy::targets::recovery_obstacle;
-use crate::protection::Code;
-use crate::state::monitor::StorageCensus;
 use crate::state::placement::eligibility::unavailable;
 use crate::{
     Destination, GuestFile, Host, HostId, Instance, InstanceId, LogIndex, Millis, Obstacle, Parking, PlacementRule,
@@ -23,13 +24,6 @@ const START_TIME: Millis = Millis(2000);
 
 /// How long a dead host's lock can last on NFS 4.
 const NFS_LOCK_TIME: Millis = Millis(90_000);
-
-/// Steps that the searches of one segment may take, which is some seconds, beside one pass for each loss.
-const SEARCH_STEPS: u64 = 500_000_000;
-
-/// Up to so many guests that need a place already are planned anew together with those of each loss. When a rack has
-/// failed, that would take minutes.
-const DUE_GUESTS_MAX: usize = 100;
 
 /// The plan of each protected guest that runs.
 #[derive(Debug, Clone, Default)]
@@ -47,11 +41,9 @@ pub struct LossPlans {
 }
 
 #[derive(Debug, Clone)]
-pub(in crate::policy) struct Plan {
+pub(crate) struct Plan {
     from: HostId,
-    pub(in crate::policy) destination: Destination,
-    /// What the hosts lack, if it finds no place.
-    pub(in crate::policy) lack: Option<String>,
+    pub(crate) destination: Destination,
     /// From the proof on.
     pub(super) estimate: Estimate,
 }
@@ -93,7 +85,7 @@ impl LossPlans {
     }
 
     /// Returns a guest's plan, unless it has moved since.
-    pub(in crate::policy) fn of(&self, guest: &Instance) -> Option<&Plan> {
+    pub(crate) fn of(&self, guest: &Instance) -> Option<&Plan> {
         self.guests.get(&guest.id).filter(|plan| plan.from == guest.owner)
     }
 }
@@ -108,15 +100,10 @@ pub fn plan_losses(state: &State, unusable_targets: &BTreeSet<HostId>) -> LossPl
 }
 
 /// Plans the loss of these hosts at once.
-pub(in crate::policy) fn plan_loss(
-    state: &State,
-    lost: &BTreeSet<HostId>,
-    unusable_targets: &BTreeSet<HostId>,
-) -> LossPlans {
+pub(super) fn plan_loss(state: &State, lost: &BTreeSet<HostId>, unusable_targets: &BTreeSet<HostId>) -> LossPlans {
     plan(state, Some(lost), unusable_targets)
 }
 
-/// `together` are the hosts that fail at once. Without it, each host fails alone.
 fn plan(state: &State, together: Option<&BTreeSet<HostId>>, unusable_targets: &BTreeSet<HostId>) -> LossPlans {
     let mut plans = LossPlans {
         as_of: state.last_entry(),
@@ -124,85 +111,11 @@ fn plan(state: &State, together: Option<&BTreeSet<HostId>>, unusable_targets: &B
         rules: state.rules().cloned().collect(),
         ..LossPlans::default()
     };
-    let mut by_segment: BTreeMap<&SegmentId, Vec<&Instance>> = BTreeMap::new();
-    let is_lost = |host: &HostId| together.is_some_and(|lost| lost.contains(host));
-    for guest in state.instances().filter(|guest| loss::is_recovered(guest)) {
-        // A start that is under way needs no plan, unless its target fails.
-        if guest.assignment().is_some_and(|order| !is_lost(&order.host)) {
-            continue;
-        }
-        let Some(owner) = state.host(&guest.owner) else { continue };
-        let Some(segment) = state.segment_of(&owner.id) else { continue };
-        if segment.platform.is_nova() || loss::without_recovery(state, guest).is_some() {
-            continue;
-        }
-        if together.is_none() || is_lost(&owner.id) || is_due(guest, owner) {
-            by_segment.entry(&segment.id).or_default().push(guest);
-        }
-    }
-    let mut no_targets = loss::unheard_hosts(state, unusable_targets);
-    for host in StorageCensus::hosts_close_to_degraded(state) {
-        no_targets.entry(host).or_insert("cannot write its storage heartbeats");
-    }
-    for (segment, guests) in by_segment.into_iter().filter_map(|(id, guests)| Some((state.segment(id)?, guests))) {
-        let requests = Vec::from_iter(guests.into_iter().map(loss::request));
-        let excluded = |host: &Host| no_targets.get(&host.id).copied();
-        let mut planner = Planner::new(state, segment, &requests, &excluded, loss::eligibility(state, segment));
-        if together.is_none() {
-            planner.index_answers();
-        }
-        plan_segment(state, &planner, together, &mut plans);
-    }
+    let search = losses::plan(state, together, unusable_targets, &mut |planner, layout, guests| {
+        record(state, planner, layout, guests, &mut plans);
+    });
+    plans.is_cut_short = search == Search::CutShort;
     plans
-}
-
-/// Returns whether a guest needs a place already, so that it competes with those of the next loss.
-fn is_due(guest: &Instance, owner: &Host) -> bool {
-    guest.recovery.is_some() || (owner.up_boot().is_none() && owner.admitted_boot().is_some())
-}
-
-fn plan_segment(state: &State, planner: &Planner<'_>, together: Option<&BTreeSet<HostId>>, plans: &mut LossPlans) {
-    let mut due = Vec::new();
-    let mut by_host: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    for (index, guest) in planner.guests.iter().enumerate() {
-        let Some(host) = planner.index_of(&guest.row.owner) else { continue };
-        if is_due(guest.row, planner.hosts[host].row) {
-            due.push(index);
-        }
-        by_host.entry(host).or_default().push(index);
-    }
-    let mut start = planner.layout.clone();
-    let plans_due_first = together.is_none() && due.len() > DUE_GUESTS_MAX;
-    if plans_due_first {
-        start.lift(&due);
-        planner.plan(&mut start, &due, Goal::Best);
-        by_host.values_mut().for_each(|guests| guests.retain(|guest| due.binary_search(guest).is_err()));
-        by_host.retain(|_, guests| !guests.is_empty());
-        record(state, planner, &start, std::mem::take(&mut due), plans);
-    }
-    let losses = match together {
-        Some(lost) => vec![Vec::from_iter(lost.iter().filter_map(|host| planner.index_of(host)))],
-        None => by_host.keys().map(|host| vec![*host]).collect(),
-    };
-    let steps_max = SEARCH_STEPS + 4 * (planner.hosts.len() as u64) * (planner.guests.len() as u64);
-    let mut layout = start.clone();
-    for lost in losses {
-        if planner.steps() > steps_max {
-            plans.is_cut_short = true;
-            return;
-        }
-        let own = Vec::from_iter(lost.iter().filter_map(|host| by_host.get(host)).flatten().copied());
-        // One layout serves all losses: each takes its hosts away, plans, and puts everything back.
-        let displaced = layout.lose(&lost);
-        // If the due guests have their places, only those that were to start on the lost host need another.
-        let competing = if plans_due_first { &displaced } else { &due };
-        let all = Vec::from_iter(BTreeSet::from_iter(own.iter().chain(competing).copied()));
-        layout.lift(&all);
-        planner.plan(&mut layout, &all, Goal::Best);
-        record(state, planner, &layout, own, plans);
-        layout.restore(&start, &lost, &[all, displaced].concat());
-    }
-    assert!(layout == start, "a plan changes only the places of its guests, and the hosts that take them");
 }
 
 /// Records what a plan means for these guests.
@@ -214,7 +127,6 @@ fn record(state: &State, planner: &Planner<'_>, layout: &Layout, mut guests: Vec
     for index in guests {
         let guest = planner.guests[index].row;
         questions::ask_planned(planner, layout, index, &mut plans.questions);
-        let mut lack = None;
         let estimate = match planner.host_of(layout, index) {
             Some(target) => {
                 // A target starts only so many guests at a time, those of high priority first.
@@ -227,15 +139,15 @@ fn record(state: &State, planner: &Planner<'_>, layout: &Layout, mut guests: Vec
                     .map(|()| time)
             }
             None => {
-                let lack = lack.insert(loss::explain_unplaced(planner, layout, index));
+                let lack = loss::explain_unplaced(planner, layout, index);
                 Err(Gap::certain(match pinned(guest, &planner.segment.placement) {
                     Some(why) => stays(guest, planner.segment, &why),
-                    None => left_over(state, guest, planner.parking(layout, index), lack),
+                    None => left_over(state, guest, planner.parking(layout, index), &lack),
                 }))
             }
         };
         let destination = loss::destination(state, planner, layout, index);
-        let plan = Plan { from: guest.owner.clone(), destination, lack, estimate };
+        let plan = Plan { from: guest.owner.clone(), destination, estimate };
         plans.guests.insert(guest.id, plan);
     }
 }

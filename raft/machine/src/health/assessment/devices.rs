@@ -2,8 +2,8 @@
 
 use super::voters::{Voter, Voters};
 use super::{Estimate, Gap};
+use crate::health::protection::{Code, HostFailure, LevelCheck};
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
-use crate::protection::{Code, HostFailure, LevelCheck};
 use crate::{Host, Level, Millis, Settings, State, Trust};
 
 /// From the order to the proof, for a level that no drill has timed.

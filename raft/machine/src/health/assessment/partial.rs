@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::health::protection::{Assessment, GuestForecast, HostFailure, Observations, Outlook};
 use crate::policy::drain::{DrainStep, plan_drain};
-use crate::protection::{Assessment, GuestForecast, HostFailure, Observations, Outlook};
 use crate::state::reaction::{STOP_TIME_PER_GUEST, is_resting, needs_fence};
 use crate::{Host, InstanceId, Millis, PartialFailure, State, TIMER_STOPPED_AFTER};
 

@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 
 use super::Gap;
+use crate::health::protection::{Code, LinkTest, Observations, QuorumTests};
 use crate::health::{Finding, Findings, RESTART_GRACE, UNKNOWN_GRACE, Urgency};
-use crate::protection::{Code, LinkTest, Observations, QuorumTests};
 use crate::{ControllerId, Millis, State, span};
 
 /// A recovery is a chain of some ten entries, and each may wait for several syncs.

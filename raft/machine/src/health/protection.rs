@@ -1,11 +1,10 @@
 //! The types of the forecast: for each guest, what would follow if its host failed now.
 //!
-//! `policy/assessment` makes the forecast, and [`crate::health`] judges it together with the present.
+//! `assessment` makes the forecast, and [`crate::health`] judges it together with the present.
 
 pub mod cloud;
 mod code;
 mod observations;
-mod record;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +12,6 @@ use std::sync::Arc;
 pub use self::code::{Code, Scope};
 pub use self::observations::{
     ControllerObservation, LevelCheck, LinkTest, Observations, QuorumTests, ServerObservation, describe_check,
-};
-pub use self::record::{Acceptance, FindingChange, FindingEvent, FindingRecord};
-pub use crate::policy::assessment::{
-    LossPlans, PartialOutlook, assess, assess_loss, assess_partial_failure, plan_losses,
 };
 use crate::{HostId, InstanceId, Millis};
 
