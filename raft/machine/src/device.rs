@@ -314,13 +314,3 @@ impl Trust {
         }
     }
 }
-
-impl fmt::Display for Trust {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Trusted => "trusted",
-            Self::Unverified => "unverified",
-            Self::Distrusted => "distrusted",
-        })
-    }
-}

@@ -8,8 +8,6 @@
 
 mod recovery;
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 pub use self::recovery::{RecoveryDrill, RecoveryDrillPhase, Tour, TourStep};
@@ -72,22 +70,4 @@ pub enum DrillFailure {
     PowerOn,
     /// The host was not admitted in a new boot within its stop grace.
     NoReturn,
-}
-
-impl fmt::Display for DrillFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Cancelled => "an operator cancelled it",
-            Self::Held => {
-                "the power-off was held back; the cluster must be armed, the host up and empty, and a quorum left without it"
-            }
-            Self::PowerOff => "the level did not prove the host off",
-            Self::StillRuns => {
-                "the level read off, but the host kept running. Its devices switch another machine or miss a power feed, \
-                 and no fence uses them now"
-            }
-            Self::PowerOn => "the level did not power on again, so the host may be off",
-            Self::NoReturn => "the host did not come back in a new boot, so it may be off",
-        })
-    }
 }

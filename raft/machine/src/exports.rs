@@ -10,6 +10,7 @@ pub use crate::drill::*;
 pub use crate::event::*;
 pub use crate::fallback::*;
 pub use crate::guest::*;
+pub use crate::health::problems::{GuestProblem, ProblemKind};
 pub use crate::id::*;
 pub use crate::incident::{IncidentCause, IncidentPhase};
 pub use crate::integration::*;

@@ -10,7 +10,6 @@ mod lease;
 mod options;
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -141,45 +140,5 @@ impl FallbackEvent {
             self,
             Self::BlocklistFailed(_) | Self::BlocklistVanished | Self::WatchdogDistrusted | Self::DrillFailed(_)
         )
-    }
-}
-
-/// The rest of a sentence about a host.
-impl fmt::Display for FallbackStep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Advance => f.write_str("go on with its lease or its blocklisting"),
-            Self::Expire { .. } => f.write_str("its lease has expired"),
-            Self::Refute { .. } => f.write_str("it has outlived its lease"),
-            Self::Permit { executor, .. } => write!(f, "let {executor} change its entries in Ceph's blocklist"),
-            Self::Read { .. } => f.write_str("result of reading Ceph's blocklist"),
-            Self::Drill => f.write_str("drill its watchdog"),
-        }
-    }
-}
-
-/// The rest of a sentence that begins with the host's name.
-impl fmt::Display for FallbackEvent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::BlocklistOrdered(addresses) => write!(f, "is to be blocklisted in Ceph at {addresses}"),
-            Self::BlocklistFailed(why) => write!(f, "has a change or check of Ceph's blocklist that fails: {why}"),
-            Self::BlocklistVanished => {
-                f.write_str("is no longer in Ceph's blocklist, so its guests may write twice; the entry is put back")
-            }
-            Self::BlocklistRestored => f.write_str("is in Ceph's blocklist again"),
-            Self::BlocklistCleared => f.write_str("is out of Ceph's blocklist"),
-            Self::BootEnded => f.write_str("is now proven not to run its former guests"),
-            Self::WatchdogArmed(timeout) => write!(f, "has armed its watchdog, with a timeout of {timeout}"),
-            Self::WatchdogReleased => f.write_str("may disarm its watchdog"),
-            Self::LeaseRevoked => f.write_str("had its watchdog's lease revoked"),
-            Self::MailboxClosed(wait) => write!(f, "can renew its lease nowhere, and counts as reset in {wait}"),
-            Self::WatchdogDistrusted => {
-                f.write_str("ran on after its watchdog should have reset it; no fence uses that watchdog now")
-            }
-            Self::DrillStarted => f.write_str("begins the drill of its watchdog"),
-            Self::DrillPassed(driver) => write!(f, "passed the drill of its watchdog '{driver}'"),
-            Self::DrillFailed(why) => write!(f, "failed the drill of its watchdog: {why}"),
-        }
     }
 }

@@ -313,23 +313,6 @@ impl Placement {
     pub fn is_shared(&self, file: &GuestFile) -> bool {
         file.is_remote || self.shared_storage.iter().any(|root| is_at_or_below(&file.path, root))
     }
-
-    /// Describes the given parts of a placement, with the ratio as operators type it.
-    pub fn describe(overcommit_percent: Option<u32>, shared_storage: Option<&BTreeSet<String>>) -> String {
-        let mut parts = Vec::new();
-        if let Some(percent) = overcommit_percent {
-            parts.push(format!("overcommit {}.{:02}", percent / 100, percent % 100));
-        }
-        if let Some(paths) = shared_storage {
-            let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-            if paths.is_empty() {
-                parts.push("no declared shared storage".into());
-            } else {
-                parts.push(format!("shared storage {}", paths.join(" and ")));
-            }
-        }
-        parts.join(", ")
-    }
 }
 
 /// Compares whole components: `/srv/vm2` is not below `/srv/vm`.

@@ -17,17 +17,20 @@
 
 pub(crate) mod assessment;
 mod checks;
+mod condition;
 mod finding;
 mod guests;
 mod hosts;
 mod inputs;
 mod losses;
 pub mod present;
+pub(crate) mod problems;
 pub(crate) mod protection;
 mod reactions;
 mod remedy;
 mod servers;
 pub mod survival;
+mod text;
 mod triage;
 
 use std::collections::BTreeMap;

@@ -142,20 +142,6 @@ impl IncidentCause {
         }
     }
 
-    /// Says what happened to or on these hosts, as a sentence without its full stop.
-    pub fn describe(self, hosts: &str) -> String {
-        match self {
-            Self::PowerLoss => format!("{hosts} lost power"),
-            Self::Silence => format!("{hosts} stopped answering"),
-            Self::Reboot => format!("{hosts} rebooted unexpectedly"),
-            Self::Order => format!("An operator fenced {hosts}"),
-            Self::GuestCrash => format!("A guest crashed on {hosts}"),
-            Self::GuestHang => format!("A guest hung on {hosts}"),
-            Self::IoError => format!("A guest got I/O errors on {hosts}"),
-            Self::GuestStall | Self::LostStorage => format!("{hosts} lost the storage of its guests"),
-        }
-    }
-
     /// Returns whether the host itself failed.
     pub fn is_host_failure(self) -> bool {
         matches!(self, Self::PowerLoss | Self::Silence | Self::Reboot | Self::Order | Self::LostStorage)

@@ -1,7 +1,6 @@
 //! Integrations: API tokens, and the targets that notifications are sent to. No decision depends on them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -127,32 +126,6 @@ impl TargetKind {
             Self::Mail => "mail",
             Self::Teams => "teams",
             Self::GoogleChat => "google-chat",
-        }
-    }
-}
-
-impl fmt::Display for IntegrationChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TokenCreate(token) => write!(f, "create API token {}", token.id),
-            Self::TokenRevoke(id) => write!(f, "revoke API token {id}"),
-            Self::TargetSet(target) => write!(f, "set notification target {}", target.id),
-            Self::TargetRemove(id) => write!(f, "remove notification target {id}"),
-            Self::Delivered { target, through } => write!(f, "record that {target} has the events up to {through}"),
-            Self::Progress { target, .. } => write!(f, "record which events the recipients of {target} have"),
-            Self::LoginEnd(end) => write!(f, "end a login of {}", end.user),
-        }
-    }
-}
-
-impl fmt::Display for IntegrationEvent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TokenCreated { token, read_only: true } => write!(f, "read-only API token {token} created"),
-            Self::TokenCreated { token, read_only: false } => write!(f, "operator API token {token} created"),
-            Self::TokenRevoked(token) => write!(f, "API token {token} revoked"),
-            Self::TargetSet { target, destination } => write!(f, "notification target {target} sends to {destination}"),
-            Self::TargetRemoved(target) => write!(f, "notification target {target} removed"),
         }
     }
 }

@@ -107,28 +107,3 @@ impl fmt::Display for KeyId {
         write!(f, "{:016x}", u64::from_be_bytes(self.0))
     }
 }
-
-impl fmt::Display for KeyStep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Begin => f.write_str("replace the cluster key"),
-            Self::Offer { key, .. } => write!(f, "distribute cluster key {key}"),
-            Self::Ready { controller, key, .. } => write!(f, "note that {controller} is ready for cluster key {key}"),
-            Self::Advance { key, .. } => write!(f, "go on with cluster key {key}"),
-            Self::Reseal(values) => write!(f, "seal {} value(s) again", values.len()),
-        }
-    }
-}
-
-/// Describes that a rotation has reached a stage, in which `key` seals.
-pub(crate) fn describe(stage: KeyStage, key: Option<KeyId>) -> String {
-    match (stage, key) {
-        (KeyStage::Resealing, Some(key)) => {
-            format!("cluster key {key} is in use, and stored secrets are encrypted again")
-        }
-        (KeyStage::Finished, Some(key)) => {
-            format!("cluster key {key} encrypts all secrets; save a controller's directory again, and take a backup")
-        }
-        (KeyStage::Distributing, _) | (_, None) => "the cluster key is being replaced".into(),
-    }
-}

@@ -2,8 +2,6 @@
 //!
 //! `deploy/docs/fencing/hosts.md` has the state diagram.
 
-mod text;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};

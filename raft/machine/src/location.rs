@@ -1,7 +1,6 @@
 //! Segment policy from cluster version 4 on, and the locations that segments inherit it from.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -204,79 +203,4 @@ pub enum PolicyEvent {
     Rule { rule: Box<PlacementRule>, text: String },
     /// A rule was deleted.
     RuleDeleted(RuleId),
-}
-
-impl fmt::Display for PolicyChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Segment { segment, .. } => write!(f, "change segment {segment}"),
-            Self::LocationCreate(location) => write!(f, "create location {}", location.id),
-            Self::Location { location, .. } => write!(f, "change location {location}"),
-            Self::LocationDelete(location) => write!(f, "delete location {location}"),
-        }
-    }
-}
-
-impl fmt::Display for PolicyEvent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let switch = |on| if on { "on" } else { "off" };
-        match self {
-            Self::Segment(segment) => {
-                let policy = &segment.policy;
-                write!(
-                    f,
-                    "segment {} changed: HA {}, {} checks of {}, evacuation {}, minimum healthy {} %, power-on {}, stop grace {}",
-                    segment.id,
-                    switch(policy.enabled),
-                    segment.failure_threshold,
-                    segment.check_interval,
-                    switch(segment.evacuation_enabled),
-                    segment.minimum_healthy_percent,
-                    switch(policy.power_on),
-                    policy.stop_grace,
-                )?;
-                if !policy.storage_heartbeat.is_unset() {
-                    write!(f, ", storage heartbeats in {}", *policy.storage_heartbeat)?;
-                }
-                if !policy.announce.is_on {
-                    f.write_str(", announcements off")?;
-                }
-                if *policy.recover_after_shutdown {
-                    f.write_str(", recovery after a shutdown on")?;
-                }
-                if policy.guest_checks.interval != Millis::ZERO {
-                    write!(f, ", guest checks every {}", policy.guest_checks.interval)?;
-                }
-                if policy.guest_checks.threshold != 0 {
-                    write!(f, ", a guest hangs after {} checks", policy.guest_checks.threshold)?;
-                }
-                if policy.evacuations.at_once != 0 {
-                    write!(f, ", {} evacuations at once", policy.evacuations.at_once)?;
-                }
-                if policy.evacuations.timeout != Millis::ZERO {
-                    write!(f, ", an evacuation may take {}", policy.evacuations.timeout)?;
-                }
-                if !policy.reactions.is_unset() {
-                    write!(f, ", recovery from {} after {}", policy.reactions.failures, policy.reactions.wait)?;
-                }
-                if *policy.protect_all {
-                    f.write_str(", all guests protected")?;
-                }
-                policy.planning.fmt(f)?;
-                policy.fencing.fmt(f)?;
-                if let Some(location) = &policy.location {
-                    write!(f, ", location {location}")?;
-                }
-                Ok(())
-            }
-            Self::Location(LocationPolicy { id, enabled, failure_threshold, evacuation_enabled }) => {
-                let ha = switch(*enabled);
-                let evacuation = switch(*evacuation_enabled);
-                write!(f, "location {id} has HA {ha}, failure threshold {failure_threshold}, evacuation {evacuation}")
-            }
-            Self::LocationDeleted(location) => write!(f, "location {location} deleted"),
-            Self::Rule { rule, text } => write!(f, "rule {} set: {text}", rule.id),
-            Self::RuleDeleted(rule) => write!(f, "rule {rule} deleted"),
-        }
-    }
 }

@@ -6,7 +6,6 @@ mod guest_watch;
 mod peer_watch;
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -131,34 +130,6 @@ impl MonitorReport {
             Failure::Guest(id, kind) => self.guests.get(id).is_some_and(|fault| fault.kind == *kind),
             Failure::Unit(name) => self.units.contains_key(name),
             Failure::Directory(path) => self.lost_directories().any(|(lost, _)| lost == path),
-        }
-    }
-}
-
-/// The rest of a sentence that begins with the guest's name.
-impl fmt::Display for FaultKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Crashed => "crashed",
-            Self::Hung => "hangs",
-            Self::IoError => "is paused by an I/O error",
-        })
-    }
-}
-
-/// The rest of a sentence that begins with the host's name.
-impl fmt::Display for MonitorEvent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Failed { what: Failure::Guest(id, kind), .. } => write!(f, "reports that instance {id} {kind}"),
-            Self::Failed { what: Failure::Unit(name), reason } => write!(f, "reports that {name} failed: {reason}"),
-            Self::Failed { what: Failure::Directory(path), reason } => write!(f, "cannot write to {path}: {reason}"),
-            Self::StoreFailed { store, reason } => write!(f, "cannot use the {store}: {reason}"),
-            Self::StoreRecovered(store) => write!(f, "can use the {store} again"),
-            Self::IoErrors { guest, disk } => write!(f, "reports that {guest} gets I/O errors from its disk {disk}"),
-            Self::UnitRestarted(name) => write!(f, "is ordered to restart {name}"),
-            Self::Degraded => f.write_str("is degraded by a failed service or lost storage, and takes no guests"),
-            Self::Recovered => f.write_str("is no longer degraded"),
         }
     }
 }

@@ -153,13 +153,6 @@ impl Doubt {
     }
 }
 
-impl Refusal {
-    /// Says why a check found a device unfit for a fence. A check has no permit: it foresees that one would end too soon.
-    pub fn in_check(self) -> String {
-        if self == Self::PermitEnded { "the device is too slow to fence".into() } else { self.to_string() }
-    }
-}
-
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
@@ -177,44 +170,6 @@ impl fmt::Display for Refusal {
             Self::Certificate => "the device's certificate is not the trusted one",
             Self::Untrusted => "the device is not trusted or its level needs a drill, so its off proves nothing",
             Self::StillRuns => "the device reads off, but the host is still running",
-        })
-    }
-}
-
-impl Doubt {
-    /// Returns the rest of a sentence that begins with a fencing device.
-    pub(crate) fn of_device(self) -> &'static str {
-        match self {
-            Self::Timeout => "does not answer",
-            Self::Unreachable => "cannot be reached",
-            Self::Busy => "has no session free",
-            Self::Garbled => "gives an answer that cannot be understood",
-            Self::Ambiguous => "says neither on nor off",
-            Self::Internal => "cannot be asked, because its driver has failed",
-            Self::NoEffect => "has not switched in time",
-        }
-    }
-}
-
-impl fmt::Display for Doubt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Timeout => "no answer before the deadline",
-            Self::Unreachable => "could not be reached",
-            Self::Busy => "no session free",
-            Self::Garbled => "the answer could not be understood",
-            Self::Ambiguous => "the answer was neither on nor a definite off",
-            Self::Internal => "the driver failed",
-            Self::NoEffect => "the order had no effect in time",
-        })
-    }
-}
-
-impl fmt::Display for Power {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::On => "on",
-            Self::Off => "off",
         })
     }
 }

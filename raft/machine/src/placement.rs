@@ -168,36 +168,3 @@ impl fmt::Display for HostLabel {
         write!(f, "{}={}", self.key, self.value)
     }
 }
-
-/// Writes each setting that is on, with a comma before it.
-impl fmt::Display for Planning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.vcpu_percent > 0 {
-            write!(f, ", vCPU ratio {}.{:02}", self.vcpu_percent / 100, self.vcpu_percent % 100)?;
-        }
-        if self.losses_wanted > 0 {
-            write!(f, ", {} host loss(es) to be tolerated", self.losses_wanted)?;
-        }
-        if self.restore_after > Millis::ZERO {
-            let uri = self.restore_options().uri;
-            let tls = if self.restore_tls { " with TLS" } else { "" };
-            write!(f, ", guests go back after {} s by {uri}{tls}", self.restore_after.0 / 1000)?;
-        }
-        Ok(())
-    }
-}
-
-impl fmt::Display for PlacementChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::RuleSet(rule) => write!(f, "set rule {}", rule.id),
-            Self::RuleDelete(rule) => write!(f, "delete rule {rule}"),
-            Self::Labels { host, .. } => write!(f, "set the labels of host {host}"),
-            Self::Relocate { host, kind, .. } => write!(f, "begin the {} of host {host}", kind.noun()),
-            Self::RelocationCancel(host) => write!(f, "cancel the drain or restore of host {host}"),
-            Self::RelocationStep { host, .. } => write!(f, "go on with the drain or restore of host {host}"),
-            Self::Queue(guests) => write!(f, "queue the starts of {} guest(s)", guests.len()),
-            Self::Gates(rules) => write!(f, "update {} start order(s)", rules.len()),
-        }
-    }
-}

@@ -261,21 +261,6 @@ impl fmt::Display for PartialFailures {
     }
 }
 
-impl ReactionEvent {
-    /// Returns the rest of a sentence that begins with the host's name.
-    pub(crate) fn describe(self, failure: PartialFailure) -> String {
-        let predicate = failure.predicate();
-        match self {
-            Self::Noticed => predicate.into(),
-            Self::Hurried => format!("{predicate}, and an operator has ended the wait"),
-            Self::Began => format!("{predicate}, so they are recovered elsewhere"),
-            Self::Fences => format!("{predicate}, so it is to be fenced"),
-            Self::GaveUp => format!("{predicate}, and the cluster leaves the recovery to a person"),
-            Self::Ended => format!("has no guests left to recover from '{}'", failure.name()),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

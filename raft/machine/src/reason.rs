@@ -133,3 +133,28 @@ impl fmt::Display for Reason {
         }
     }
 }
+
+impl fmt::Display for Hold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::SegmentOff => "HA is switched off for its segment",
+            Self::Cancelled => {
+                "an operator cancelled its fence; only 'host fence' starts another before it is up again"
+            }
+            Self::Heard => "controllers receive its heartbeats, so it is not powered off",
+            Self::Answers => {
+                "its agent is silent but the host answers or writes to its storage; check its agent and network, or use 'host fence' if the host hangs"
+            }
+            Self::Waiting => "it has not been silent for its segment's threshold yet; 'host fence' does not wait",
+            Self::PlannedStop => "it announced a stop, and is given time to come back; 'host fence' does not wait",
+            Self::Booting => "it was off and is on again, and is given time to boot; 'host fence' does not wait",
+            Self::ProbeFailed => "its probes cannot be sent, so it may be running; 'quorumfence doctor' says why",
+            Self::Dumping => "it is saving a crash dump, and is given up to ten minutes; 'host fence' does not wait",
+            Self::MailboxOpen => "its watchdog's lease is revoked; another host must overwrite its mailbox before the wait begins",
+            Self::LeaseRunsOut => "its lease can be renewed nowhere; it counts as fenced once its watchdog must have reset it",
+            Self::Blocklisted => "it is in Ceph's blocklist; the entry is removed after its next boot, and admission waits for that",
+            Self::NotOff => "most controllers have no reading that it is off, so a fence that may power it off is decided instead",
+            Self::PeersReturning => "other hosts of its segment have just come back, and it is given time to follow",
+        })
+    }
+}

@@ -1,7 +1,5 @@
 //! CA rotation commands: the steps that replace the certificate authority.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use crate::{Actor, LogIndex};
@@ -49,23 +47,4 @@ pub enum AuthorityStage {
     Beside,
     /// Only the new authority is trusted.
     Alone,
-}
-
-impl fmt::Display for AuthorityStep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Begin { next, .. } => write!(f, "let authority {} sign", next.fingerprint),
-            Self::Shown { members, .. } => write!(f, "note that {} member(s) renewed", members.len()),
-            Self::Retire => f.write_str("retire the old authority"),
-        }
-    }
-}
-
-impl fmt::Display for AuthorityStage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Beside => "signs, and the old one is trusted beside it",
-            Self::Alone => "alone is trusted",
-        })
-    }
 }

@@ -6,11 +6,9 @@
 //!
 //! The fence is an operator's order, and the recovery the usual one. The drill only watches them, and restores the power.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, HostId, InstanceId, Millis, WallMillis, span};
+use crate::{Added, ClusterTime, HostId, InstanceId, Millis, WallMillis};
 
 /// A host's last recovery drill. Its times count from its start.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -67,17 +65,6 @@ pub enum TourStep {
     Starting,
 }
 
-impl Tour {
-    fn describe_step(&self, guest: &str) -> String {
-        let target = self.remaining.first().map_or("no host", HostId::as_str);
-        match self.step {
-            TourStep::Stopping => format!("{guest} is stopped for its start on {target}"),
-            TourStep::Moving => format!("{guest} is moved to {target}"),
-            TourStep::Starting => format!("{guest} is started on {target}"),
-        }
-    }
-}
-
 /// How far a recovery drill is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RecoveryDrillPhase {
@@ -99,38 +86,5 @@ impl RecoveryDrill {
     /// Returns whether it is under way.
     pub fn is_open(&self) -> bool {
         self.phase != RecoveryDrillPhase::Ended
-    }
-}
-
-/// The rest of a sentence that begins with the host's name.
-impl fmt::Display for RecoveryDrill {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = &self.name;
-        let target = self.target.as_ref().map_or("another host", HostId::as_str);
-        let [fenced, started, wrote, back] = [self.fenced_after, self.started_after, self.wrote_after, self.back_after]
-            .map(|time| span(time.unwrap_or_default()));
-        let tour = self.tour.0.clone().unwrap_or_default();
-        let mut others = Vec::from_iter(tour.passed.iter().map(HostId::as_str)).join(", ");
-        if !others.is_empty() {
-            others = format!("; {name} also wrote on {others}");
-        }
-        match (self.phase, &self.failure) {
-            (RecoveryDrillPhase::Touring, _) => write!(f, "is in a recovery drill: {}", tour.describe_step(name)),
-            (RecoveryDrillPhase::Ended, Some(why)) => write!(f, "failed its recovery drill: {why}"),
-            (_, Some(why)) => write!(f, "is being powered on after its recovery drill went wrong: {why}"),
-            (RecoveryDrillPhase::Fencing, None) => write!(f, "is being fenced in a recovery drill with {name}"),
-            (RecoveryDrillPhase::Recovering, None) => write!(f, "was proven off {fenced} into its recovery drill"),
-            (RecoveryDrillPhase::Writing, None) => {
-                write!(f, "had {name} started on {target} {started} into its recovery drill")
-            }
-            (RecoveryDrillPhase::Returning, None) => {
-                write!(f, "is being powered on: {name} wrote to its disk {wrote} into the recovery drill")
-            }
-            (RecoveryDrillPhase::Ended, None) => write!(
-                f,
-                "passed its recovery drill: proven off after {fenced}, {name} started on {target} after {started} and \
-                 wrote after {wrote}, back after {back}{others}"
-            ),
-        }
     }
 }

@@ -183,19 +183,6 @@ impl fmt::Display for WatchdogFencing {
     }
 }
 
-/// What is switched on, each after a comma.
-impl fmt::Display for FencingOptions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(access) = &self.ceph.0 {
-            write!(f, ", Ceph fencing in {access}")?;
-        }
-        if let Some(directory) = &self.watchdog.0 {
-            write!(f, ", self-fencing with mailboxes in {directory} and a lease of {}", self.lease)?;
-        }
-        if self.bmc_heartbeat { f.write_str(", BMC timer on") } else { Ok(()) }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

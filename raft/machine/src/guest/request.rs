@@ -240,34 +240,6 @@ impl fmt::Display for GuestAction {
     }
 }
 
-impl fmt::Display for GuestEvent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Requested(action) => write!(f, "requested {action}"),
-            Self::Done(action) => write!(f, "carried out {action}"),
-            Self::Failed(reason) => write!(f, "the request failed: {reason}"),
-            Self::Forgotten(name) => write!(f, "{name} was removed from the registry"),
-            Self::CopyStopped { was_only: false } => f.write_str("a second copy was stopped"),
-            Self::CopyStopped { was_only: true } => f.write_str("a copy was stopped, and no other copy is running"),
-            Self::KeepsCrashing(restarts) => write!(f, "it failed again after {restarts} restart(s), and is parked"),
-            Self::Fault(kind) => write!(f, "it {kind}"),
-            Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
-            Self::MigrationAsked => f.write_str("Nova is asked to live-migrate it away"),
-            Self::StartedTwice => f.write_str("it was started there while another host was running it"),
-            Self::WaitTimedOut(rule) => {
-                write!(f, "its wait under rule {rule} has timed out, so it starts out of order")
-            }
-            Self::EvacuationFailed(why) => write!(f, "its evacuation to this host failed: {why}"),
-            Self::ProtectionLost => {
-                f.write_str("it is no longer protected, because its definition was changed on its host")
-            }
-            Self::StateLeftBehind(kinds) => {
-                write!(f, "recovered without the state of its former host ({})", StateKind::list(kinds))
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,6 @@
 //! A report is only a hint. Controllers probe the host at once, and decide on their own evidence.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -80,40 +79,4 @@ pub enum Finding {
     Resolved,
     /// The failure lasts, and its host takes no guests.
     Degraded,
-}
-
-impl fmt::Display for NoticeKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::HostStopped => "it stopped",
-            Self::HostStarted => "it started",
-            Self::Process => "something happened to a process of it",
-            Self::Instance => "something happened to an instance on it",
-        })
-    }
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Recovered { started } => write!(f, "the host was proven dead; {started} instance(s) run elsewhere"),
-            Self::Parked { parked: 0 } => {
-                f.write_str("the host was proven dead; Nova has not listed its instances, so they may be off")
-            }
-            Self::Parked { parked } => {
-                write!(f, "the host was proven dead; {parked} instance(s) have not been recovered")
-            }
-            Self::HostLives => f.write_str("a quorum sees the host alive, so nothing is recovered"),
-            Self::Maintenance => f.write_str("the host is in maintenance, so nothing is recovered"),
-            Self::NotWatched => f.write_str("the host is in no segment or was never admitted, so nothing is recovered"),
-            Self::EvacuationDisabled => f.write_str("evacuation is switched off for the segment"),
-            Self::HostStarted => f.write_str("a host that started needs no recovery"),
-            Self::NotActedOn => f.write_str("notifications of this type are only recorded"),
-            Self::NovaKnows => f.write_str("its compute service is up to date in Nova; the host is still monitored"),
-            Self::Instance { instance, ending } => write!(f, "instance {instance} {ending}"),
-            Self::Resolved => f.write_str("the failure is over"),
-            Self::Degraded => f.write_str("the failure lasts, so the host is degraded and takes no guests"),
-            Self::Expired => f.write_str("the host was neither seen alive nor recovered within a day"),
-        }
-    }
 }

@@ -1,8 +1,6 @@
 //! Restart types: a Nova instance that crashes on a healthy host is rebooted there, and migrated if it keeps crashing
 //! (rule 37 in deploy/docs/safety.md).
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use crate::{Added, ClusterTime, InstanceId, LogIndex, Millis, WallMillis};
@@ -86,34 +84,4 @@ pub enum RestartEnding {
     TooOld,
     /// Its host is fenced. Nova may have it as stopped by then, and it is evacuated as that.
     HostFailed,
-}
-
-impl fmt::Display for Remedy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Reboot => "reboot",
-            Self::Migrate => "migrate",
-        })
-    }
-}
-
-impl fmt::Display for RestartEnding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Restarted => "runs again",
-            Self::Moved => "runs again, on another host as it crashed too often on this one",
-            Self::NotMoved => "was restarted, and was not seen to leave the host on which it crashes",
-            Self::NotOptedIn => "is not restarted: its tags do not ask for it",
-            Self::Gone => "is not restarted: Nova does not have it on this host",
-            Self::LeftAlone => "is left alone: somebody stopped or started it, or it is neither active nor stopped",
-            Self::Held => "is left alone: recovery is disarmed or switched off, or its host is in maintenance",
-            Self::Failed => "does not run after its reboot; 'openstack server event list' says why",
-            Self::Refused => "is not restarted: Nova accepted no request; the leader's log says why",
-            Self::KeepsCrashing => "has had all restarts of this hour; find out why it crashes, and start it by hand",
-            Self::TooOld => "is not restarted: the report is over half an hour old, or the monitor's clock is behind",
-            Self::HostFailed => "is left to the recovery of its host; if it is off after that, start it by hand",
-            Self::TooMany => "is not restarted: too many others wait for that; start it by hand",
-            Self::Expired => "was not seen running within half an hour; look at it, and at the leader's log",
-        })
-    }
 }

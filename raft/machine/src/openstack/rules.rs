@@ -1,6 +1,5 @@
 //! Recovery rules of a Nova segment. A rule that Masakari also has keeps Masakari's name.
 
-use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
@@ -94,7 +93,7 @@ impl Rules {
         ]
     }
 
-    fn unusual(&self) -> impl Iterator<Item = (&'static str, String)> {
+    pub(crate) fn unusual(&self) -> impl Iterator<Item = (&'static str, String)> {
         let usual = Self::default().named();
         self.named().into_iter().filter(move |rule| !usual.contains(rule))
     }
@@ -104,12 +103,5 @@ impl Rules {
 impl Hash for Rules {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.unusual().for_each(|rule| rule.hash(state));
-    }
-}
-
-impl fmt::Display for Rules {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unusual: Vec<String> = self.unusual().map(|(name, value)| format!("{name}={value}")).collect();
-        if unusual.is_empty() { f.write_str("the usual rules") } else { f.write_str(&unusual.join(", ")) }
     }
 }

@@ -146,16 +146,6 @@ pub enum ServiceChange {
     StaysDown,
 }
 
-impl fmt::Display for Reserve {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::No => f.write_str("is not reserved"),
-            Self::Reserved => f.write_str("is reserved"),
-            Self::StandsIn(host) => write!(f, "leaves the reserve and stands in for {host}"),
-        }
-    }
-}
-
 impl fmt::Display for ServiceState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -166,18 +156,5 @@ impl fmt::Display for ServiceState {
             Self::Silent => "does not report to Nova; start nova-compute",
             Self::ForcedDown => "is forced down; 'openstack compute service set --up' ends that",
         })
-    }
-}
-
-impl fmt::Display for ServiceChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Reserve(reserve) => reserve.fmt(f),
-            Self::Told(state) => write!(f, "has a compute service that {state}"),
-            Self::Returns => f.write_str("is on probation before it is marked up in Nova"),
-            Self::StaysDown => f.write_str(
-                "stays down in Nova, as an instance of it may run elsewhere; settle that, and bring it back by hand",
-            ),
-        }
     }
 }

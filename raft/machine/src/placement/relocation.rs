@@ -162,19 +162,6 @@ impl Relocation {
     pub fn has_tried(&self, instance: InstanceId) -> bool {
         self.guests.iter().any(|guest| guest.instance == instance)
     }
-
-    /// Says how far it is.
-    pub fn describe(&self) -> String {
-        let noun = self.kind.noun();
-        match (&self.end, self.under_way()) {
-            (Some(end), _) => format!("its last {noun} {end}"),
-            (None, Some(guest)) => format!("its {noun} is migrating {} to {}", guest.name, guest.to),
-            (None, None) if self.kind == RelocationKind::AutomaticRestore && self.guests.is_empty() => {
-                "it gets its guests back once it has been stable".into()
-            }
-            (None, None) => format!("its {noun} is under way"),
-        }
-    }
 }
 
 impl RelocationKind {

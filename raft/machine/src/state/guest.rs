@@ -14,25 +14,25 @@
 //! | `lost_settings`, `forgotten` | old definitions that turn up again |
 //! | `protect_all` | segments that protect all their guests |
 //! | `restored` | guests after a restore of the cluster |
-//! | `status` | the problems that operators are shown |
+//! | `presence` | whether a guest really runs |
 //! | `storable` | reports under older cluster versions |
 
 mod boot;
 mod copies;
 mod crash;
 mod custody;
-mod disks;
+pub(crate) mod disks;
 mod forgotten;
 pub(super) mod lost_settings;
 pub(crate) mod migration;
 mod outage;
+mod presence;
 pub(super) mod protect_all;
 pub(super) mod record;
 pub(super) mod request;
 mod restored;
 pub(super) mod segment_storage;
 pub(super) mod state_copy;
-mod status;
 mod storable;
 pub(super) mod storage;
 pub(super) mod targets;
@@ -47,8 +47,8 @@ pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy
 pub(super) use self::crash::{RESTART_WINDOW, evict_stalled, may_restart_on, record_failure};
 pub use self::forgotten::{FORGOTTEN_MAX, ForgottenGuest};
 pub(crate) use self::outage::waits_for_owner;
+pub use self::presence::Presence;
 pub(super) use self::request::{forget, request, request_by_operator};
-pub use self::status::{GuestProblem, Presence, ProblemKind};
 use super::{Host, HostState, Instance, State};
 use crate::{
     AgentReport, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceReport, InstanceState,

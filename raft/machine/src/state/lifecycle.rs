@@ -13,7 +13,6 @@
 //! A function that takes a `Host` by value works on a copy. Its changes count only once it stores that copy, so a step
 //! that is refused halfway leaves the host as it was.
 
-mod condition;
 pub(crate) mod drill;
 pub(crate) mod order;
 pub(crate) mod power;
@@ -34,7 +33,7 @@ const FLAPS_MAX: usize = 3;
 const FLAP_WINDOW: Millis = Millis(3_600_000);
 
 /// A quarantine lasts this long after the host's last loss (rule 29 in deploy/docs/safety.md).
-const QUARANTINE: Millis = Millis(7_200_000);
+pub(crate) const QUARANTINE: Millis = Millis(7_200_000);
 
 impl State {
     /// Returns whether the cluster version in force has planned stops, fences that can be withdrawn, and power control.

@@ -48,7 +48,7 @@ impl Host {
         self.all_ceph_addresses().filter(|address| !movable.contains(*address)).cloned().collect()
     }
 
-    pub(in crate::state) fn has_used_ceph_address(&self, address: &str) -> bool {
+    pub(crate) fn has_used_ceph_address(&self, address: &str) -> bool {
         self.all_ceph_addresses().any(|own| own == address)
     }
 

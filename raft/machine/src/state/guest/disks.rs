@@ -1,15 +1,13 @@
 //! Disks that two guests write, although their definitions do not mark them shareable.
 //!
-//! The cluster does not start the second writer of such an *exclusive* disk. If both run already, it only reports them.
-
-use std::collections::BTreeMap;
+//! The cluster does not start the second writer of such an *exclusive* disk. If both run already, `health` reports them.
 
 use crate::state::{Instance, State};
 use crate::{GuestFile, HostId, InstanceId, InstanceState, Presence, SegmentId, Token};
 
 /// The hosts on which a path names the same disk: one host for a local disk, and a whole segment for a shared one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Scope<'a> {
+pub(crate) enum Scope<'a> {
     Host(&'a HostId),
     Segment(&'a SegmentId),
 }
@@ -23,7 +21,7 @@ enum Claim {
 }
 
 impl Instance {
-    fn exclusive_disks(&self) -> impl Iterator<Item = &GuestFile> {
+    pub(crate) fn exclusive_disks(&self) -> impl Iterator<Item = &GuestFile> {
         self.details.iter().flat_map(|details| details.exclusive_disks.iter())
     }
 
@@ -38,7 +36,7 @@ impl Instance {
 }
 
 impl State {
-    fn disk_scope<'a>(&'a self, guest: &'a Instance, disk: &GuestFile) -> Scope<'a> {
+    pub(crate) fn disk_scope<'a>(&'a self, guest: &'a Instance, disk: &GuestFile) -> Scope<'a> {
         match self.segment_of(&guest.owner) {
             Some(segment) if segment.placement.is_shared(disk) => Scope::Segment(&segment.id),
             Some(_) | None => Scope::Host(&guest.owner),
@@ -50,13 +48,13 @@ impl State {
         guest.exclusive_disks().find(|disk| self.has_disk_too(other, guest, disk))
     }
 
-    fn has_disk_too(&self, other: &Instance, guest: &Instance, disk: &GuestFile) -> bool {
+    pub(crate) fn has_disk_too(&self, other: &Instance, guest: &Instance, disk: &GuestFile) -> bool {
         let mut namesakes = other.exclusive_disks().filter(|theirs| theirs.path == disk.path);
         namesakes.any(|theirs| self.disk_scope(guest, disk) == self.disk_scope(other, theirs))
     }
 
     /// Returns whether a guest may be writing to its disks. That includes a guest whose host is silent.
-    fn may_write(&self, guest: &Instance) -> bool {
+    pub(crate) fn may_write(&self, guest: &Instance) -> bool {
         let has_process = matches!(guest.state, InstanceState::Running | InstanceState::Migrated);
         has_process && guest.recovery.is_none() && !guest.tracking.undefined && self.presence(guest) != Presence::Down
     }
@@ -78,59 +76,9 @@ impl State {
         }
         None
     }
-
-    /// Says which running guest writes a disk that only this guest's persistent definition names.
-    pub(super) fn dormant_disk_conflict(&self, guest: &Instance) -> Option<String> {
-        for disk in &guest.record()?.dormant_disks {
-            let mut writers = self.instances().filter(|other| other.id != guest.id && self.may_write(other));
-            if let Some(writer) = writers.find(|other| self.has_disk_too(other, guest, disk)) {
-                return Some(format!("{} writes the {disk} of that definition", name_on_host(writer)));
-            }
-        }
-        None
-    }
-
-    /// Returns what is wrong with each guest or server whose RBD image another machine writes, as Ceph's locks show.
-    pub(super) fn second_ceph_writers(&self) -> BTreeMap<InstanceId, String> {
-        let mut problems = BTreeMap::new();
-        for host in self.hosts().filter(|host| host.up_boot().is_some()) {
-            for (id, clients) in host.ceph_usage().into_iter().flat_map(|usage| &usage.guests) {
-                let Some(address) = clients.second_writers.first() else { continue };
-                let writer = match self.hosts().find(|other| other.has_used_ceph_address(address)) {
-                    Some(other) => format!("{} at {address}", other.id),
-                    None => format!("a machine at {address}"),
-                };
-                problems.insert(*id, format!("runs on {}, and {writer} writes its RBD image too", host.id));
-            }
-        }
-        problems
-    }
-
-    /// Returns what is wrong with each running guest that writes a disk of another running guest.
-    pub(super) fn double_writers(&self) -> BTreeMap<InstanceId, String> {
-        let mut first_writers: BTreeMap<(Scope<'_>, &str), &Instance> = BTreeMap::new();
-        let mut problems = BTreeMap::new();
-        for guest in self.instances() {
-            if guest.state != InstanceState::Running || self.presence(guest) != Presence::AsReported {
-                continue;
-            }
-            for disk in guest.exclusive_disks() {
-                let first = *first_writers.entry((self.disk_scope(guest, disk), &disk.path)).or_insert(guest);
-                if first.id != guest.id {
-                    problems.insert(guest.id, describe_double_write(guest, first, disk));
-                    problems.insert(first.id, describe_double_write(first, guest, disk));
-                }
-            }
-        }
-        problems
-    }
-}
-
-fn describe_double_write(guest: &Instance, other: &Instance, disk: &GuestFile) -> String {
-    format!("on {} writes the {disk}, and so does {}", guest.owner, name_on_host(other))
 }
 
 /// Two guests that write one disk often have the same name, so the UUID is given too.
-fn name_on_host(guest: &Instance) -> String {
+pub(crate) fn name_on_host(guest: &Instance) -> String {
     format!("{} ({}) on {}", guest.name, guest.id, guest.owner)
 }

@@ -56,23 +56,6 @@ impl Host {
     pub(crate) fn refusal(&self, guest: &Instance) -> Option<Obstacle> {
         guest.tracking.refusals.get(&self.id).cloned().map(Obstacle::HasRefused)
     }
-
-    /// Says why it has given no answer about a guest, as the rest of a sentence that begins with its name.
-    pub fn why_start_is_unknown(&self, guest: &Instance) -> Option<String> {
-        // The guests of older agents are compared with hosts by the names of what they need.
-        guest.record()?;
-        let Some(checks) = self.start_checks() else {
-            return Some("has an agent that is too old to check its definition".into());
-        };
-        match self.can_start(guest) {
-            Some(CanStart::Yes | CanStart::No(_)) => None,
-            Some(CanStart::Unknown(why)) => Some(format!("cannot tell whether it could start it: {why}")),
-            None if checks.answers.len() >= START_QUESTIONS_MAX => {
-                Some(format!("checks {START_QUESTIONS_MAX} other guests, which is the limit"))
-            }
-            None => Some("has not checked its definition yet".into()),
-        }
-    }
 }
 
 impl State {

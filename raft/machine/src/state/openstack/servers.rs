@@ -5,7 +5,6 @@
 
 pub(in crate::state) mod drain;
 mod locks;
-mod status;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -48,7 +47,7 @@ impl State {
     }
 
     /// Returns the servers of a host whose last report is from a boot that is not known to be lost.
-    fn live_servers<'a>(&self, host: &'a Host) -> Option<&'a ServerList> {
+    pub(crate) fn live_servers<'a>(&self, host: &'a Host) -> Option<&'a ServerList> {
         let agent = host.agent.as_ref()?;
         let is_over = match host.state {
             HostState::Fenced { .. } => {

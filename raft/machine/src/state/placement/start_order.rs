@@ -57,18 +57,6 @@ impl State {
         None
     }
 
-    /// Says what a guest that is held back waits for.
-    pub fn why_held(&self, guest: &Instance) -> Option<String> {
-        let rule = self.holding_rule(guest)?;
-        let order = rule.start_order()?;
-        let what = match self.first_unready(order) {
-            Some(first) if order.needs_agent => format!("the guest agent of {}", first.name),
-            Some(first) => first.name.clone(),
-            None => "the delay".into(),
-        };
-        Some(format!("it waits for {what} under rule {}, at most {} s", rule.id, order.timeout.0 / 1000))
-    }
-
     /// Returns a gate as it should be at this time. `is_heard` says whether the hosts of the awaited guests send
     /// heartbeats: after a power cut, the log still has guests running on hosts that are booting.
     pub(crate) fn next_gate(&self, record: &RuleRecord, is_heard: bool, clock: ClusterTime) -> StartGate {
@@ -104,7 +92,7 @@ impl State {
         order.awaited.iter().filter_map(|id| self.instance(id))
     }
 
-    fn first_unready<'a>(&'a self, order: &'a StartOrder) -> Option<&'a Instance> {
+    pub(crate) fn first_unready<'a>(&'a self, order: &'a StartOrder) -> Option<&'a Instance> {
         self.awaited(order).find(|guest| !self.is_ready(guest, order))
     }
 

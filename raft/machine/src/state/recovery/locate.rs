@@ -30,7 +30,7 @@ pub(super) fn may_run_elsewhere(state: &State, id: InstanceId, target: &HostId) 
 /// Returns whether a host's last inventory lists a guest, in a boot that is not proven over.
 ///
 /// That includes a lost host, and a fenced host that has booted again and lists the guest in its new boot.
-pub(in crate::state) fn may_run(state: &State, host: &Host, id: InstanceId) -> bool {
+pub(crate) fn may_run(state: &State, host: &Host, id: InstanceId) -> bool {
     let Some(facts) = &host.agent else { return false };
     facts.running.contains(&id) && !is_boot_over(state, host, facts.boot)
 }

@@ -1,8 +1,8 @@
 //! Host conditions for operators: what is the matter with a host, since when, and whether a person is needed (L4).
 
-use super::QUARANTINE;
 use crate::state::fence::access::VoteCount;
 use crate::state::fence::limits::{self, LimitCache};
+use crate::state::lifecycle::QUARANTINE;
 use crate::state::{Host, HostState, Stage, State};
 use crate::{ClusterTime, ConditionKind, Hold, HostCondition, Millis, Reason, StopKind, failure_timeout};
 

@@ -1,8 +1,7 @@
 //! The events of an outage in plain words. Tokens and UUIDs stay in [`EventRecord::message`], which programs and the
 //! audit trail get.
 
-use super::{Event, EventRecord};
-use crate::{Destination, GuestEvent, HostId, Outcome, Proof, Uncertainty, Verdict};
+use crate::{Destination, Event, EventRecord, GuestEvent, HostId, Outcome, Proof, Uncertainty, Verdict};
 
 impl EventRecord {
     /// Returns the event as a sentence for people.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::state::{EvacuationStage, GuestProblem, Host, ProblemKind, State};
+use super::{GuestProblem, ProblemKind};
+use crate::state::{EvacuationStage, Host, State};
 use crate::{DownServer, HostId, InstanceId, Stay};
 
 impl State {
     /// Returns the problems of Nova's servers, in no order.
-    pub(in crate::state) fn server_problems(&self) -> Vec<GuestProblem> {
+    pub(super) fn server_problems(&self) -> Vec<GuestProblem> {
         let mut problems = self.servers_running_twice();
         problems.extend(self.down_servers().map(|(host, id, server)| GuestProblem {
             instance: id,

@@ -1,10 +1,12 @@
-//! Messages about a host's lifecycle.
+//! Texts about a host: its lifecycle, its monitors, its reactions and its drains.
 
 use std::fmt;
 
-use super::{Hold, HostEvent, HostStep, StopKind};
-use crate::event::describe_failure;
-use crate::{HostLabel, ReactionStep, RelocationKind};
+use super::event::describe_failure;
+use crate::{
+    Failure, FaultKind, HostEvent, HostLabel, HostStep, MonitorEvent, PartialFailure, ReactionEvent, ReactionStep,
+    Relocation, RelocationKind, StopKind,
+};
 
 impl fmt::Display for HostStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -89,27 +91,60 @@ impl fmt::Display for HostEvent {
     }
 }
 
-impl fmt::Display for Hold {
+/// The rest of a sentence that begins with the guest's name.
+impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::SegmentOff => "HA is switched off for its segment",
-            Self::Cancelled => {
-                "an operator cancelled its fence; only 'host fence' starts another before it is up again"
-            }
-            Self::Heard => "controllers receive its heartbeats, so it is not powered off",
-            Self::Answers => {
-                "its agent is silent but the host answers or writes to its storage; check its agent and network, or use 'host fence' if the host hangs"
-            }
-            Self::Waiting => "it has not been silent for its segment's threshold yet; 'host fence' does not wait",
-            Self::PlannedStop => "it announced a stop, and is given time to come back; 'host fence' does not wait",
-            Self::Booting => "it was off and is on again, and is given time to boot; 'host fence' does not wait",
-            Self::ProbeFailed => "its probes cannot be sent, so it may be running; 'quorumfence doctor' says why",
-            Self::Dumping => "it is saving a crash dump, and is given up to ten minutes; 'host fence' does not wait",
-            Self::MailboxOpen => "its watchdog's lease is revoked; another host must overwrite its mailbox before the wait begins",
-            Self::LeaseRunsOut => "its lease can be renewed nowhere; it counts as fenced once its watchdog must have reset it",
-            Self::Blocklisted => "it is in Ceph's blocklist; the entry is removed after its next boot, and admission waits for that",
-            Self::NotOff => "most controllers have no reading that it is off, so a fence that may power it off is decided instead",
-            Self::PeersReturning => "other hosts of its segment have just come back, and it is given time to follow",
+            Self::Crashed => "crashed",
+            Self::Hung => "hangs",
+            Self::IoError => "is paused by an I/O error",
         })
+    }
+}
+
+/// The rest of a sentence that begins with the host's name.
+impl fmt::Display for MonitorEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed { what: Failure::Guest(id, kind), .. } => write!(f, "reports that instance {id} {kind}"),
+            Self::Failed { what: Failure::Unit(name), reason } => write!(f, "reports that {name} failed: {reason}"),
+            Self::Failed { what: Failure::Directory(path), reason } => write!(f, "cannot write to {path}: {reason}"),
+            Self::StoreFailed { store, reason } => write!(f, "cannot use the {store}: {reason}"),
+            Self::StoreRecovered(store) => write!(f, "can use the {store} again"),
+            Self::IoErrors { guest, disk } => write!(f, "reports that {guest} gets I/O errors from its disk {disk}"),
+            Self::UnitRestarted(name) => write!(f, "is ordered to restart {name}"),
+            Self::Degraded => f.write_str("is degraded by a failed service or lost storage, and takes no guests"),
+            Self::Recovered => f.write_str("is no longer degraded"),
+        }
+    }
+}
+
+impl ReactionEvent {
+    /// Returns the rest of a sentence that begins with the host's name.
+    pub(crate) fn describe(self, failure: PartialFailure) -> String {
+        let predicate = failure.predicate();
+        match self {
+            Self::Noticed => predicate.into(),
+            Self::Hurried => format!("{predicate}, and an operator has ended the wait"),
+            Self::Began => format!("{predicate}, so they are recovered elsewhere"),
+            Self::Fences => format!("{predicate}, so it is to be fenced"),
+            Self::GaveUp => format!("{predicate}, and the cluster leaves the recovery to a person"),
+            Self::Ended => format!("has no guests left to recover from '{}'", failure.name()),
+        }
+    }
+}
+
+impl Relocation {
+    /// Says how far it is.
+    pub fn describe(&self) -> String {
+        let noun = self.kind.noun();
+        match (&self.end, self.under_way()) {
+            (Some(end), _) => format!("its last {noun} {end}"),
+            (None, Some(guest)) => format!("its {noun} is migrating {} to {}", guest.name, guest.to),
+            (None, None) if self.kind == RelocationKind::AutomaticRestore && self.guests.is_empty() => {
+                "it gets its guests back once it has been stable".into()
+            }
+            (None, None) => format!("its {noun} is under way"),
+        }
     }
 }
