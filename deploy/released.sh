@@ -13,8 +13,9 @@ case $release in
 0.1.0) commit=39bf378 ;;
 0.2.0) commit=60be3b77 ;;
 0.3.0) commit=c7145ad7 ;;
+0.4.0) commit=fc3da68f ;;
 *)
-    echo "released: there is no release '$release'; choose 0.1.0, 0.2.0 or 0.3.0" >&2
+    echo "released: there is no release '$release'; choose 0.1.0, 0.2.0, 0.3.0 or 0.4.0" >&2
     exit 2
     ;;
 esac

@@ -16,13 +16,21 @@
 //! this host, in this boot, under the order's token. A start that was done or refused never runs again under that
 //! token.
 
+mod feeder;
+mod guard;
+mod guest_watch;
 mod message;
+mod peer_watch;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::message::{Action, Answer, Holder, Holding, Input, Order, Output, Refused, Stray};
+pub use self::feeder::{Feeder, FeederDuty};
+pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
+pub use self::guest_watch::{GuestWatch, Pulse};
+pub use self::message::{Action, Answer, Holder, Holding, Input, Order, Output, Refused};
+pub use self::peer_watch::{PeerReading, PeerWatch, STORAGE_INTERVAL, Stamp};
 use crate::{
     Added, BootId, ControllerId, Doubt, HostId, InstanceId, InstanceState, LogIndex, Millis, Outcome, Refusal, Token,
 };

@@ -15,6 +15,7 @@ pub use self::authority::{AuthorityStage, AuthorityStep, SealedAuthority};
 pub use self::join::{CertificatesEnd, Joiner, Role};
 pub use self::probes::{MoreProbes, PROBES_MAX};
 pub use self::report::{AgentReport, InstanceReport};
+pub(crate) use self::report::{moving_guests, postdates, predates, present_guests};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::findings::FindingChange;
 use crate::{

@@ -39,6 +39,11 @@ pub use crate::token::*;
 pub use crate::version::*;
 pub use crate::work::*;
 
+/// Inventory comparison: deciding whether an agent's report has to go into the log.
+pub mod inventory {
+    pub use crate::policy::inventory::{contradict, differs, listed_in};
+}
+
 /// The types of the forecast: for each guest, what would follow if its host failed now.
 pub mod protection {
     pub use crate::findings::{Acceptance, FindingChange, FindingEvent, FindingRecord};

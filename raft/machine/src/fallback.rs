@@ -5,7 +5,6 @@
 
 mod blocklist;
 mod clients;
-mod feeder;
 mod lease;
 mod options;
 
@@ -17,7 +16,6 @@ pub use self::blocklist::{
     BlocklistGoal, BlocklistReading, BlocklistStage, BlocklistWork, Blocklisting, CephClient, ceph_identity,
 };
 pub use self::clients::{CephUsage, GuestClients};
-pub use self::feeder::{Feeder, FeederDuty};
 pub use self::lease::{
     DrilledWatchdog, FeederOrders, FeederReport, Grant, Lease, LeaseAnswer, LeaseStage, LeaseStanding, Mailbox,
     RENEWAL_INTERVAL, WATCHDOG_TIMEOUTS, WatchdogDrill, WatchdogNotes,

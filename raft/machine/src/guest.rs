@@ -3,7 +3,6 @@
 //! A guest's *owner* is the only host that may run it. Its *definition* is its libvirt XML, and its *tag* is the
 //! cluster's metadata in that XML. `state/guest.rs` has the code that changes these types.
 
-mod guard;
 mod migration;
 mod record;
 mod request;
@@ -16,7 +15,6 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
 pub use self::migration::Migration;
 pub use self::record::{Correction, RecordFacts, RecordOrigin, Uplink};
 pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange};

@@ -63,7 +63,6 @@ pub mod health;
 mod id;
 pub mod incident;
 mod integration;
-pub mod inventory;
 mod key_rotation;
 mod lifecycle;
 mod location;

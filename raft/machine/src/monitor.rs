@@ -2,15 +2,10 @@
 //!
 //! Reports carry the present faults, not events, so a lost or repeated report changes nothing (`deploy/docs/guests/monitors.md`).
 
-mod guest_watch;
-mod peer_watch;
-
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::guest_watch::{GuestCheckTiming, GuestWatch, Pulse};
-pub use self::peer_watch::{PeerReading, PeerWatch, STORAGE_INTERVAL, Stamp};
 use crate::{ClusterTime, InstanceId, Millis};
 
 /// What an agent's monitors have found.
@@ -131,5 +126,51 @@ impl MonitorReport {
             Failure::Unit(name) => self.units.contains_key(name),
             Failure::Directory(path) => self.lost_directories().any(|(lost, _)| lost == path),
         }
+    }
+}
+
+/// A segment's timing of guest checks. A value of zero leaves it to each agent's configuration.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GuestCheckTiming {
+    /// Time between two checks of a guest.
+    pub interval: Millis,
+    /// Intervals without an answer and without I/O after which a guest hangs.
+    pub threshold: u32,
+}
+
+impl GuestCheckTiming {
+    /// The longest interval. A longer one is more likely a mistake of the unit.
+    const INTERVAL_MAX: Millis = Millis(3_600_000);
+    /// The highest threshold.
+    pub const THRESHOLD_MAX: u32 = 100;
+
+    /// Returns this timing with the given values in place.
+    #[must_use]
+    pub fn patched(self, interval: Option<Millis>, threshold: Option<u32>) -> Self {
+        Self { interval: interval.unwrap_or(self.interval), threshold: threshold.unwrap_or(self.threshold) }
+    }
+
+    /// Returns the timing of an agent that has `own` in its configuration.
+    #[must_use]
+    pub fn or(self, own: Self) -> Self {
+        Self {
+            interval: if self.interval == Millis::ZERO { own.interval } else { self.interval },
+            threshold: if self.threshold == 0 { own.threshold } else { self.threshold },
+        }
+    }
+
+    /// Returns the value that breaks a rule, by its key in JSON, and why it is refused.
+    pub(crate) fn invalid_value(self) -> Option<(&'static str, String)> {
+        if self.interval != Millis::ZERO && !(Millis(1000)..=Self::INTERVAL_MAX).contains(&self.interval) {
+            return Some((
+                "guestCheckIntervalMs",
+                "the interval of guest checks is a time from 1 s to 1 h, or 0".into(),
+            ));
+        }
+        if self.threshold > Self::THRESHOLD_MAX {
+            let why = format!("the threshold of guest checks is a number from 0 to {}", Self::THRESHOLD_MAX);
+            return Some(("guestCheckThreshold", why));
+        }
+        None
     }
 }

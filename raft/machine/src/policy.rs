@@ -12,10 +12,12 @@
 mod admission;
 mod bmc_heartbeat;
 mod capacity;
+mod custody;
 pub(crate) mod drain;
 mod fallback;
 mod feasibility;
 mod fencing;
+pub(crate) mod inventory;
 mod lifecycle;
 mod liveness;
 pub(crate) mod losses;

@@ -41,7 +41,7 @@ mod tests;
 #[cfg(test)]
 pub(crate) use tests::rig as tests_rig;
 mod unlisted;
-mod vote;
+pub(crate) mod vote;
 
 use std::collections::BTreeSet;
 
@@ -219,6 +219,11 @@ impl State {
     /// Returns a guest.
     pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
         self.instances.get(id)
+    }
+
+    /// Returns what is remembered of a guest that an operator has had forgotten.
+    pub(crate) fn forgotten_guest(&self, id: &InstanceId) -> Option<&ForgottenGuest> {
+        self.forgotten.get(id)
     }
 
     /// Returns the guests, by id.

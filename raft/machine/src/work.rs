@@ -234,3 +234,12 @@ impl Work {
         }
     }
 }
+
+/// A copy of a guest that is to be stopped.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Stray {
+    /// Where it is.
+    pub host: HostId,
+    /// The boot of the host that listed it.
+    pub boot: BootId,
+}

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Inventory;
 use crate::{
-    Added, BootId, ControllerId, GuestRecord, HostId, InstanceId, InstanceState, Millis, Outcome, Refusal, Token,
+    Added, BootId, ControllerId, GuestRecord, HostId, InstanceId, InstanceState, Millis, Outcome, Refusal, Stray, Token,
 };
 
 /// An order of the leader to one host's agent.
@@ -68,15 +68,6 @@ pub struct Holder {
     pub token: Token,
     /// The boot of the host that is to start it; `None` once the start is committed.
     pub boot: Option<BootId>,
-}
-
-/// A copy of a guest that is to be stopped.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Stray {
-    /// Where it is.
-    pub host: HostId,
-    /// The boot of the host that listed it.
-    pub boot: BootId,
 }
 
 /// The result of a quorum read about one guest.

@@ -1,5 +1,6 @@
 //! Agent reports: a host's boot, its memory and its inventory.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -52,4 +53,26 @@ pub struct InstanceReport {
     /// What it needs; `None` from an agent of release 0.1.0.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub details: Added<Option<Arc<GuestDetails>>>,
+}
+
+/// Returns whether an inventory was provably taken after an entry. `as_of` is the last entry that its agent knew of.
+///
+/// An inventory without `as_of`, as old logs have them, neither postdates nor [`predates`] any entry.
+pub(crate) fn postdates(as_of: Option<LogIndex>, entry: LogIndex) -> bool {
+    as_of.is_some_and(|as_of| as_of >= entry)
+}
+
+/// Returns whether an inventory was taken before its agent knew of an entry, so that it may miss the entry's effects.
+pub(crate) fn predates(as_of: Option<LogIndex>, entry: LogIndex) -> bool {
+    as_of.is_some_and(|as_of| as_of < entry)
+}
+
+/// Returns the guests of a report that run on its host, or may begin to.
+pub(crate) fn present_guests(report: &AgentReport) -> BTreeSet<InstanceId> {
+    report.instances.iter().filter(|listed| listed.state.is_here()).map(|listed| listed.id).collect()
+}
+
+/// Returns the guests of a report that a live migration is bringing or taking away.
+pub(crate) fn moving_guests(report: &AgentReport) -> BTreeSet<InstanceId> {
+    report.instances.iter().filter(|listed| listed.state == InstanceState::Moving).map(|listed| listed.id).collect()
 }

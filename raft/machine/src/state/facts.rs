@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::inventory::{moving_guests, predates, present_guests};
+use crate::command::{moving_guests, predates, present_guests};
 use crate::{Added, AgentReport, BootId, HostDetails, InstanceId, LogIndex, Millis, SystemUuid};
 
 /// The number of ended boots that are remembered. No report is delayed for as long as this many reboots take.

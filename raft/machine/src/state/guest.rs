@@ -6,7 +6,6 @@
 //! | module | subject |
 //! | --- | --- |
 //! | `request`, `migration` | requests to start, stop, tag or move a guest |
-//! | `custody` | the permissions and requests that an agent is sent |
 //! | `record`, `targets` | the text that is started, and whether other hosts could start it |
 //! | `crash` | guests that fail on a healthy host |
 //! | `boot`, `outage`, `copies` | guests of a host that reboots or returns from a fence |
@@ -19,8 +18,7 @@
 
 mod boot;
 mod copies;
-mod crash;
-mod custody;
+pub(crate) mod crash;
 pub(crate) mod disks;
 mod forgotten;
 pub(super) mod lost_settings;
@@ -41,7 +39,7 @@ mod unprotected;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub(crate) use self::boot::is_readmitted_in_place;
+pub(crate) use self::boot::{boot_holds_guests, is_readmitted_in_place};
 pub(super) use self::boot::{request_starts_after_boot, resolve_requests_of_fenced_host, restart_arrived_guest};
 pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy, second_copies, stopped_copies};
 pub(super) use self::crash::{RESTART_WINDOW, evict_stalled, may_restart_on, record_failure};
@@ -316,6 +314,6 @@ pub(super) fn state_left_behind(state: &State, id: InstanceId, target: &HostId) 
 }
 
 /// Returns whether a host is neither lost nor in a fence, so that its reports update its guests.
-pub(super) fn is_in_service(host: &Host) -> bool {
+pub(crate) fn is_in_service(host: &Host) -> bool {
     matches!(host.state, HostState::New | HostState::Up { .. })
 }

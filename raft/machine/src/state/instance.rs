@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::report::{apply_inventory, reconcile_migrations, transfer, transfer_to_confirmed_hosts};
 use super::indexed::Grouped;
 use super::{AgentFacts, Host, HostState};
-use crate::inventory::{postdates, predates};
+use crate::command::{postdates, predates};
 use crate::{
     Added, AgentReport, BootId, ClusterTime, GuestDetails, HostId, InstanceId, InstanceState, LogIndex, Parking,
     Refusal, Token, Tracking,

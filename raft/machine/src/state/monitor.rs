@@ -344,7 +344,7 @@ pub(super) fn advance(state: &mut State, at: LogIndex, wall: WallMillis, name: &
 }
 
 /// Returns the units that a host's agent is to restart, each with the failure that its restart was ordered for.
-pub(super) fn ordered_restarts(state: &State, host: &Host) -> BTreeMap<String, u64> {
+pub(crate) fn ordered_restarts(state: &State, host: &Host) -> BTreeMap<String, u64> {
     let mut ordered = BTreeMap::new();
     for (name, unit) in failed_units(host) {
         let Some(restarts) = host.life.monitors.units.get(name) else { continue };

@@ -60,7 +60,7 @@ impl Host {
     }
 
     /// Returns whether its last reaction chose a guest.
-    pub(in crate::state) fn has_reacted_for(&self, guest: InstanceId) -> bool {
+    pub(crate) fn has_reacted_for(&self, guest: InstanceId) -> bool {
         self.life.past_reaction.as_ref().is_some_and(|past| past.guests.contains(&guest))
     }
 
@@ -82,7 +82,7 @@ impl Reaction {
 
 impl State {
     /// Returns an agent's part in the reactions that are under way.
-    pub(in crate::state) fn reaction_orders(&self, host: &Host) -> ReactionOrders {
+    pub(crate) fn reaction_orders(&self, host: &Host) -> ReactionOrders {
         let mut orders = ReactionOrders::default();
         if let Some(own) = host.reaction()
             && own.failure == PartialFailure::Storage

@@ -100,7 +100,7 @@ pub(super) fn another_boot_is_heard(state: &State, name: &HostId, boot: BootId) 
 
 /// Returns whether a fenced host is running again, by its agent's report or an alive vote, in a boot that is not known
 /// to be over. If a majority has read it Off since, that boot has ended too.
-pub(super) fn is_back(state: &State, name: &HostId) -> bool {
+pub(crate) fn is_back(state: &State, name: &HostId) -> bool {
     let Some(host) = state.host(name) else { return false };
     // An alive vote is refreshed only while other voters disagree, so until then it never expires.
     let votes_expire = super::unclear_since(state, host).is_some();

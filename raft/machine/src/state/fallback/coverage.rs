@@ -116,7 +116,7 @@ impl State {
     }
 
     /// Returns those of a host's guests that its agent is to stop if it finds the host blocklisted.
-    pub(in crate::state) fn guests_behind_blocklist(&self, host: &Host, guests: &[InstanceId]) -> BTreeSet<InstanceId> {
+    pub(crate) fn guests_behind_blocklist(&self, host: &Host, guests: &[InstanceId]) -> BTreeSet<InstanceId> {
         if !self.is_armed_for(&host.id) || self.ceph_access(host).is_none() {
             return BTreeSet::new();
         }

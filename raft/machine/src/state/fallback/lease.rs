@@ -89,7 +89,7 @@ impl State {
     }
 
     /// Returns what the log wants of a host's feeder.
-    pub(in crate::state) fn feeder_orders(&self, host: &Host) -> FeederOrders {
+    pub(crate) fn feeder_orders(&self, host: &Host) -> FeederOrders {
         let options = self.fencing_options(host);
         let mut revocations = BTreeSet::new();
         for other in self.hosts_with_revoked_leases() {

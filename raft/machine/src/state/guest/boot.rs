@@ -15,7 +15,7 @@ use std::sync::Arc;
 use crate::state::fence::limits::needs_power;
 use crate::state::openstack::evacuation;
 use crate::state::{Cluster, Host, State, recovery};
-use crate::{Event, GuestAction, HostId, InstanceId, InstanceState, LogIndex, Refusal};
+use crate::{BootId, Event, GuestAction, HostId, HostState, InstanceId, InstanceState, LogIndex, Refusal};
 
 /// Returns whether a host that rebooted is admitted without a fence and keeps its guests: it announced the reboot, or
 /// no fence may be decided.
@@ -145,4 +145,28 @@ fn end_start_orders(state: &mut State, host: &HostId) -> Vec<Event> {
         events.extend(recovery::record_refusal(state, id, &order, Refusal::WrongBoot, ""));
     }
     events
+}
+
+impl State {
+    /// Returns whether a guest may have died on a host that it was migrated to. The fence of that host would then
+    /// recover it.
+    pub(crate) fn may_be_recovered(&self, id: InstanceId) -> bool {
+        for host in self.hosts_to_decide_on() {
+            if self.lost_at(host).is_some()
+                && let Some(agent) = &host.agent
+                && (agent.ran_before.contains(&id) || agent.came_before.contains(&id))
+            {
+                return true;
+            }
+        }
+        recovery::has_open_claim(self, id)
+    }
+}
+
+/// Returns whether a host's guests belong to this boot of it.
+///
+/// The admitted boot holds them until its fence is decided, even while the host is lost. A host that was never admitted
+/// cannot be fenced, so each of its boots holds them.
+pub(crate) fn boot_holds_guests(host: &Host, boot: BootId) -> bool {
+    host.state == HostState::New || host.admitted_boot() == Some(boot)
 }

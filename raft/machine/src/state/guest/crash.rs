@@ -32,7 +32,7 @@ impl Instance {
         self.recovery.as_ref().is_some_and(|recovery| self.tracking.crashes.stopped == Some(recovery.fence))
     }
 
-    pub(in crate::state) fn is_being_evicted(&self) -> bool {
+    pub(crate) fn is_being_evicted(&self) -> bool {
         self.has_open_request(&GuestAction::Evict)
     }
 
@@ -58,7 +58,7 @@ impl State {
 }
 
 /// Returns whether the cluster may restart guests and services on a host now.
-pub(in crate::state) fn may_restart_on(state: &State, host: &Host) -> bool {
+pub(crate) fn may_restart_on(state: &State, host: &Host) -> bool {
     state.is_armed_for(&host.id) && host.maintenance.is_none() && host.announced_stop().is_none()
 }
 

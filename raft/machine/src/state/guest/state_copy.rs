@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use super::custody::boot_holds_guests;
+use super::boot_holds_guests;
 use crate::state::apply::Effect;
 use crate::state::{Host, Instance, State};
 use crate::{
@@ -84,7 +84,7 @@ impl State {
     }
 
     /// Returns the state files that a host's agent is to watch, each with the digest of the cluster's copy.
-    pub(super) fn watched_state(&self, host: &Host, boot: BootId) -> BTreeMap<StateFileId, Option<StateDigest>> {
+    pub(crate) fn watched_state(&self, host: &Host, boot: BootId) -> BTreeMap<StateFileId, Option<StateDigest>> {
         let mut files = BTreeMap::new();
         for guest in self.instances_of(&host.id).filter(|guest| guest.takes_copies_from(host, boot)) {
             for kind in self.copied_kinds(guest) {
@@ -102,7 +102,7 @@ impl State {
     }
 
     /// Returns the copies that a host is to put in place before it starts or defines a guest.
-    pub(super) fn copies_to_restore(&self, guest: &Instance, host: &HostId) -> Vec<StateRestore> {
+    pub(crate) fn copies_to_restore(&self, guest: &Instance, host: &HostId) -> Vec<StateRestore> {
         let mut restores = Vec::new();
         for kind in self.copied_kinds(guest) {
             let Some(copy) = self.state_copies.get(&(guest.id, kind)) else { continue };

@@ -70,7 +70,7 @@ impl State {
     }
 
     /// Returns what an agent must check and clear right before it starts a guest.
-    pub(super) fn start_conditions(&self, guest: &Instance) -> StartConditions {
+    pub(crate) fn start_conditions(&self, guest: &Instance) -> StartConditions {
         let placement = match self.segment_of(&guest.owner) {
             Some(segment) => &segment.placement,
             None => &Placement::default(),

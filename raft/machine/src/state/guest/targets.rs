@@ -83,7 +83,7 @@ impl State {
     }
 
     /// Returns whether a host could become a guest's target, so that it may read the guest's record.
-    pub(super) fn may_check(&self, host: &Host, guest: &Instance) -> bool {
+    pub(crate) fn may_check(&self, host: &Host, guest: &Instance) -> bool {
         let Some(segment) = self.segment_of(&guest.owner) else { return false };
         let is_peer = host.id != guest.owner && host.segment() == Some(&segment.id);
         is_peer && host.start_checks().is_some() && guest.ha_enabled && !guest.tracking.definition_outdated

@@ -67,7 +67,7 @@ impl Instance {
     }
 
     /// Returns whether a host's start guard watches this guest, and whether a second copy there is stopped.
-    pub(super) fn is_guarded_on(&self, state: &State, host: &Host) -> bool {
+    pub(crate) fn is_guarded_on(&self, state: &State, host: &Host) -> bool {
         // Its new host may not have written the tag yet, or an operator may have switched it off again.
         let was_recovered_from_there = self.tracking.home.as_ref() == Some(&host.id) && host.fence().is_some();
         self.ha_enabled || (was_recovered_from_there && state.version() >= Version::STARTS_UNPROTECTED)

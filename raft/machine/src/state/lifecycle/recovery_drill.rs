@@ -53,7 +53,7 @@ impl Host {
 
 impl State {
     /// Returns the test guests whose first write a host's agent is to report.
-    pub(in crate::state) fn drilled_guests(&self, host: &HostId) -> BTreeSet<InstanceId> {
+    pub(crate) fn drilled_guests(&self, host: &HostId) -> BTreeSet<InstanceId> {
         let drills = self.hosts_in_recovery_drill().filter_map(Host::open_recovery_drill);
         let here = drills.filter(|drill| awaited_writer(drill) == Some(host));
         here.map(|drill| drill.guest).collect()

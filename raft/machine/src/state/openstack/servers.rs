@@ -9,10 +9,10 @@ mod locks;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::state::{AgentFacts, Host, HostState, State, monitor, vote};
+use crate::state::{AgentFacts, Host, HostState, State, monitor};
 use crate::{
-    Added, AgentReport, AgentsWord, BootId, Event, Failure, FaultKind, GuestEvent, HostId, InstanceId, Location,
-    LogIndex, Millis, Ownership, RestartEnding, ServerList, Stay, Verdict, Version,
+    Added, AgentReport, AgentsWord, Event, Failure, FaultKind, GuestEvent, HostId, InstanceId, LogIndex, Millis,
+    RestartEnding, ServerList, Stay, Verdict, Version,
 };
 
 /// A `nova-compute` that takes orders has carried out those of its queue within this time.
@@ -93,35 +93,13 @@ impl State {
     }
 
     /// Returns the servers whose old orders may still wait in a host's queue.
-    pub(in crate::state) fn departed<'a>(&self, host: &'a Host) -> impl Iterator<Item = &'a InstanceId> + use<'a> {
+    pub(crate) fn departed<'a>(&self, host: &'a Host) -> impl Iterator<Item = &'a InstanceId> + use<'a> {
         let is_open = !self.is_queue_empty(host);
         host.service.servers.departed.iter().filter(move |_| is_open)
     }
 
-    fn is_queue_empty(&self, host: &Host) -> bool {
+    pub(crate) fn is_queue_empty(&self, host: &Host) -> bool {
         host.service.servers.serves_since.is_some_and(|since| self.clock().since(since) >= QUEUE_TIME)
-    }
-
-    /// Returns whether a server may start in a boot of a compute host, as far as the log can say.
-    pub(in crate::state) fn server_ownership(&self, host: &Host, boot: BootId, server: InstanceId) -> Ownership {
-        let is_admitted = host.state == HostState::New || host.admitted_boot() == Some(boot);
-        // No evacuation begins once the log has a later boot than the one that died.
-        let is_back = || host.agent.as_ref().is_some_and(|agent| agent.boot == boot) && vote::is_back(self, &host.id);
-        let location = if host.service.servers.departed.contains(&server) && !self.is_queue_empty(host) {
-            Location::Migrated
-        } else if is_admitted || is_back() {
-            Location::Unregistered
-        } else {
-            Location::Undecided
-        };
-        Ownership { protected: true, location, belongs_to_nova: Added(true), ..Ownership::default() }
-    }
-
-    /// Returns whether a call to evacuate a server from a host may be under way, whatever Nova shows at this moment.
-    pub fn may_be_evacuating(&self, host: &HostId, server: InstanceId) -> bool {
-        let mut evacuees =
-            self.evacuations().filter(|row| row.host == *host).filter_map(|row| row.evacuees.get(&server));
-        evacuees.any(|evacuee| evacuee.intent().is_some() || self.clock() < evacuee.quiet_from)
     }
 }
 
@@ -231,4 +209,13 @@ pub(super) fn is_shown_absent(state: &State, name: &HostId, server: InstanceId, 
     let Some(host) = state.host(name) else { return false };
     let is_recent = host.agent.as_ref().is_some_and(|agent| agent.as_of >= Some(since));
     is_recent && state.live_servers(host).is_some_and(|listed| !listed.has(&server))
+}
+
+impl State {
+    /// Returns whether a call to evacuate a server from a host may be under way, whatever Nova shows at this moment.
+    pub fn may_be_evacuating(&self, host: &HostId, server: InstanceId) -> bool {
+        let mut evacuees =
+            self.evacuations().filter(|row| row.host == *host).filter_map(|row| row.evacuees.get(&server));
+        evacuees.any(|evacuee| evacuee.intent().is_some() || self.clock() < evacuee.quiet_from)
+    }
 }

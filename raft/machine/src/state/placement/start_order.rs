@@ -35,7 +35,7 @@ impl State {
     }
 
     /// Returns whether a start order waits for the answer of a guest's agent.
-    pub(in crate::state) fn is_agent_awaited(&self, guest: InstanceId) -> bool {
+    pub(crate) fn is_agent_awaited(&self, guest: InstanceId) -> bool {
         let mut orders = self.rules.group(&Group::Awaits(guest)).filter_map(|record| record.rule.start_order());
         orders.any(|order| order.needs_agent)
     }

@@ -13,7 +13,7 @@
 //! by then, and before the entry `list_at`, which committed it. So one inventory is provably later than another if its
 //! `as_of` has reached the other's `list_at`. Where the order is unknown, [`stale_inventory`] asks for a new one.
 
-use crate::inventory::predates;
+use crate::command::predates;
 use crate::state::{AgentFacts, Host, HostState, Instance, State};
 use crate::{AgentReport, BootId, HostId, InstanceId, LogIndex};
 

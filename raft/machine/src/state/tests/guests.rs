@@ -13,7 +13,7 @@ mod storage;
 use std::sync::Arc;
 
 use super::rig::{Rig, boot, host, instance};
-use crate::inventory::differs;
+use crate::policy::inventory::differs;
 use crate::{
     AgentReport, Change, CustodyMode, Destination, GuardTable, GuestAction, GuestDetails, GuestFile, HostDetails,
     Instance, InstanceState, Location, LogIndex, Move, Need, Obstacle, Placement, Rejected, RequestResult, Resource,

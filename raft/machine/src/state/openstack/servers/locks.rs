@@ -22,7 +22,7 @@ impl State {
     }
 
     /// Returns the servers whose stale locks a host is to remove.
-    pub(in crate::state) fn stale_locks_for(&self, helper: &Host) -> BTreeSet<InstanceId> {
+    pub(crate) fn stale_locks_for(&self, helper: &Host) -> BTreeSet<InstanceId> {
         let of_segment = self.dead_compute_hosts().filter(|(dead, _)| dead.segment() == helper.segment());
         let stale = of_segment.flat_map(|(dead, listed)| {
             let servers = listed.pools.iter().flat_map(|pool| &pool.images).map(|(server, _)| *server);
@@ -39,7 +39,7 @@ impl State {
     }
 
     /// Returns the images of a server that died with its host, and the addresses whose locks on them are stale.
-    pub(in crate::state) fn stale_locks_of(&self, server: InstanceId) -> Option<(Arc<GuestDetails>, StartConditions)> {
+    pub(crate) fn stale_locks_of(&self, server: InstanceId) -> Option<(Arc<GuestDetails>, StartConditions)> {
         let dead = Vec::from_iter(self.dead_compute_hosts().filter(|(_, listed)| listed.has(&server)));
         let (_, listed) = dead.first().filter(|_| dead.iter().all(|(host, _)| !host.may_write_server(server)))?;
         let details = GuestDetails { network_disks: Added(listed.disks_of(server)), ..GuestDetails::default() };

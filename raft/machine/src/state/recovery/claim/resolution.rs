@@ -18,7 +18,7 @@
 //! reported since the proof or is fenced, and no living host may list the guest. No timeout resolves a claim.
 
 use super::{Arrival, Claim, DeadBoot, NO_FENCE, drop_claims, open_claims};
-use crate::inventory::{postdates, predates};
+use crate::command::{postdates, predates};
 use crate::state::instance::transfer;
 use crate::state::recovery::locate::{confirmed_host, is_boot_over, may_run_on};
 use crate::state::recovery::wait_for_target;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::compute_service::{errand, messages, step, update};
 use super::evacuation::{asked, cloud, intend, planned, running};
-use crate::inventory::differs;
+use crate::policy::inventory::differs;
 use crate::state::lifecycle::power::is_due_on;
 use crate::state::tests::rig::{Rig, boot, host, instance};
 use crate::{

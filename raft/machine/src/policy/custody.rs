@@ -12,8 +12,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{crash, is_in_service};
-use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery};
+use crate::state::guest::{boot_holds_guests, crash, is_in_service};
+use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery, vote};
 use crate::{
     Added, BootId, Custody, CustodyMode, GuestAction, GuestCheckTiming, GuestDetails, GuestRecord, GuestRequest,
     HostId, InstanceId, InstanceState, Location, Ownership, Token,
@@ -67,20 +67,6 @@ impl State {
         let mut lists = self.hosts_witnessed_by(witness).filter_map(|watched| watched.agent.as_ref()?.servers());
         let servers = lists.find(|list| list.has(&id))?;
         Some(Arc::new(GuestDetails { network_disks: Added(servers.disks_of(id)), ..GuestDetails::default() }))
-    }
-
-    /// Returns whether a guest may have died on a host that it was migrated to. The fence of that host would then
-    /// recover it.
-    pub(super) fn may_be_recovered(&self, id: InstanceId) -> bool {
-        for host in self.hosts_to_decide_on() {
-            if self.lost_at(host).is_some()
-                && let Some(agent) = &host.agent
-                && (agent.ran_before.contains(&id) || agent.came_before.contains(&id))
-            {
-                return true;
-            }
-        }
-        recovery::has_open_claim(self, id)
     }
 }
 
@@ -230,14 +216,6 @@ fn is_held_back(state: &State, host: &Host, guest: &Instance, action: &GuestActi
     }
 }
 
-/// Returns whether a host's guests belong to this boot of it.
-///
-/// The admitted boot holds them until its fence is decided, even while the host is lost. A host that was never admitted
-/// cannot be fenced, so each of its boots holds them.
-pub(super) fn boot_holds_guests(host: &Host, boot: BootId) -> bool {
-    host.state == HostState::New || host.admitted_boot() == Some(boot)
-}
-
 /// Returns the ownership that an agent reads through a quorum. A copy on any other host forbids a start here.
 fn ownership_for_record(state: &State, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
     let mut ownership = ownership_in_log(state, host, boot, id);
@@ -278,7 +256,7 @@ fn ownership_in_log(state: &State, host: &Host, boot: BootId, id: InstanceId) ->
     if let Some(guest) = state.instance(&id) {
         return ownership_of_registered(state, host, boot, guest);
     }
-    if let Some(forgotten) = state.forgotten.get(&id) {
+    if let Some(forgotten) = state.forgotten_guest(&id) {
         return Ownership {
             protected: forgotten.was_protected,
             // Older agents do not know `is_forgotten`, but all agents refuse to start a migrated guest.
@@ -328,4 +306,21 @@ fn location_of_registered(host: &Host, boot: BootId, guest: &Instance) -> Locati
         return Location::Migrated;
     }
     Location::Here
+}
+
+impl State {
+    /// Returns whether a server may start in a boot of a compute host, as far as the log can say.
+    fn server_ownership(&self, host: &Host, boot: BootId, server: InstanceId) -> Ownership {
+        let is_admitted = host.state == HostState::New || host.admitted_boot() == Some(boot);
+        // No evacuation begins once the log has a later boot than the one that died.
+        let is_back = || host.agent.as_ref().is_some_and(|agent| agent.boot == boot) && vote::is_back(self, &host.id);
+        let location = if host.service.servers.departed.contains(&server) && !self.is_queue_empty(host) {
+            Location::Migrated
+        } else if is_admitted || is_back() {
+            Location::Unregistered
+        } else {
+            Location::Undecided
+        };
+        Ownership { protected: true, location, belongs_to_nova: Added(true), ..Ownership::default() }
+    }
 }

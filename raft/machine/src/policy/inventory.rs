@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::command::{moving_guests, postdates, predates, present_guests};
 use crate::state::definedness_changes;
 use crate::{
     AgentFacts, AgentReport, BootId, Host, HostId, HostState, Instance, InstanceId, InstanceReport, InstanceState,
@@ -141,28 +142,6 @@ pub fn listed_in(state: &State, host: &HostId, boot: BootId) -> Option<Millis> {
 /// Returns whether two system UUIDs are both known and differ.
 pub fn contradict(known: Option<SystemUuid>, reported: Option<SystemUuid>) -> bool {
     known.is_some() && reported.is_some() && known != reported
-}
-
-/// Returns whether an inventory was provably taken after an entry. `as_of` is the last entry that its agent knew of.
-///
-/// An inventory without `as_of`, as old logs have them, neither postdates nor [`predates`] any entry.
-pub(crate) fn postdates(as_of: Option<LogIndex>, entry: LogIndex) -> bool {
-    as_of.is_some_and(|as_of| as_of >= entry)
-}
-
-/// Returns whether an inventory was taken before its agent knew of an entry, so that it may miss the entry's effects.
-pub(crate) fn predates(as_of: Option<LogIndex>, entry: LogIndex) -> bool {
-    as_of.is_some_and(|as_of| as_of < entry)
-}
-
-/// Returns the guests of a report that run on its host, or may begin to.
-pub(crate) fn present_guests(report: &AgentReport) -> BTreeSet<InstanceId> {
-    report.instances.iter().filter(|listed| listed.state.is_here()).map(|listed| listed.id).collect()
-}
-
-/// Returns the guests of a report that a live migration is bringing or taking away.
-pub(crate) fn moving_guests(report: &AgentReport) -> BTreeSet<InstanceId> {
-    report.instances.iter().filter(|listed| listed.state == InstanceState::Moving).map(|listed| listed.id).collect()
 }
 
 #[cfg(test)]
