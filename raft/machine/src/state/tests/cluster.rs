@@ -8,10 +8,14 @@ mod settings;
 mod version;
 
 use super::rig::{Rig, host, operator};
-use crate::{
-    Change, ClusterId, ClusterTime, Command, ControllerId, Event, JoinToken, JoinTokenId, JoinTokenState, Joiner,
-    LogIndex, Millis, Rejected, Reply, RequestId, Role, Settings, State, Version, WallMillis,
-};
+use crate::command::{Change, Command, Joiner, Role};
+use crate::event::Event;
+use crate::id::{ClusterId, ControllerId, JoinTokenId, RequestId};
+use crate::reply::{Rejected, Reply};
+use crate::state::{Host, JoinToken, JoinTokenState, Record, Settings, State};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 fn token(id: &str) -> JoinTokenId {
     id.parse().unwrap()
@@ -173,9 +177,7 @@ fn accessors_return_the_controllers_segments_hosts_and_join_tokens() {
 fn agent_can_join_as_a_known_host_that_has_no_agent() {
     let rig = Rig::green();
     let records = rig.state.records().into_iter().map(|record| match record {
-        crate::Record::Host(row) if row.id == host(1) => {
-            crate::Record::Host(crate::Host { agent_joined: false, ..row })
-        }
+        Record::Host(row) if row.id == host(1) => Record::Host(Host { agent_joined: false, ..row }),
         other => other,
     });
     let mut rig = Rig { state: State::from_records(records), ..rig };

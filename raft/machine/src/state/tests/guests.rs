@@ -13,12 +13,19 @@ mod storage;
 use std::sync::Arc;
 
 use super::rig::{Rig, boot, host, instance};
-use crate::policy::inventory::differs;
-use crate::{
-    AgentReport, Change, CustodyMode, Destination, GuardTable, GuestAction, GuestDetails, GuestFile, HostDetails,
-    Instance, InstanceState, Location, LogIndex, Move, Need, Obstacle, Placement, Rejected, RequestResult, Resource,
-    Segment, StateKind, TagChange, Version, obstacle, pinned,
+use crate::agent::{CustodyMode, GuardTable, Location};
+use crate::command::{AgentReport, Change, Destination, Move};
+use crate::guest::{
+    GuestAction, GuestDetails, GuestFile, HostDetails, Need, Placement, RequestResult, Resource, StateKind, TagChange,
 };
+use crate::health::problems::ProblemKind;
+use crate::outcome::InstanceState;
+use crate::policy::inventory::differs;
+use crate::reply::Rejected;
+use crate::segment::Segment;
+use crate::state::{Instance, Obstacle, obstacle, pinned};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 fn list(boot_number: u8, guests: &[u8], state: InstanceState, details: &GuestDetails) -> AgentReport {
     let mut report = Rig::list(boot_number, guests);
@@ -157,7 +164,7 @@ fn a_copy_that_was_booted_is_stopped_although_it_looked_like_a_migration_at_firs
     assert_eq!(rig.state.strays(&instance(1)), []);
     send(&mut rig, 1, running(11, &[1]));
     assert_eq!(rig.state.strays(&instance(1))[0].host, host(1));
-    assert_eq!(rig.state.guest_problems()[0].kind, crate::ProblemKind::RunsTwice);
+    assert_eq!(rig.state.guest_problems()[0].kind, ProblemKind::RunsTwice);
 }
 
 #[test]

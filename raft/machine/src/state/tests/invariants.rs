@@ -1,10 +1,15 @@
 //! Invariant check tests: a violation is found in every kind of row.
 
 use super::rig::{Rig, boot, host, instance};
-use crate::state::{Assignment, InvariantViolation, Record, RecordKey, Recovery, RecoveryStage, Stage};
-use crate::{
-    ClusterTime, Controller, ControllerId, Evidence, Host, HostState, Instance, LogIndex, State, Token, Verdict,
+use crate::command::{Change, Evidence, Verdict};
+use crate::id::ControllerId;
+use crate::outcome::InstanceState;
+use crate::state::{
+    Assignment, CastVote, Controller, Host, HostState, Instance, InvariantViolation, Record, RecordKey, Recovery,
+    RecoveryStage, Stage, State,
 };
+use crate::time::ClusterTime;
+use crate::token::{LogIndex, Token};
 
 /// The flaws of a state in which these rows are others.
 fn violations(rig: &Rig, change: impl Fn(&mut Record)) -> Vec<InvariantViolation> {
@@ -67,7 +72,7 @@ fn check_finds_a_host_and_a_fence_that_disagree_on_the_proof() {
     let flaw = vec![InvariantViolation::ProofMissing { host: host(2), token }];
     assert_eq!(violations(&rig, with_host(2, |row| row.state = HostState::Fenced { token })), flaw);
     let permit = rig.permit(token);
-    rig.ok(crate::Change::FenceResult { token, permit, outcomes: vec![super::rig::OFF] });
+    rig.ok(Change::FenceResult { token, permit, outcomes: vec![super::rig::OFF] });
     assert_eq!(violations(&rig, with_host(2, |row| row.state = HostState::Fencing { token })), flaw);
 }
 
@@ -75,7 +80,7 @@ fn check_finds_a_host_and_a_fence_that_disagree_on_the_proof() {
 fn check_finds_a_vote_of_a_non_voter() {
     let rig = Rig::green();
     let stranger = ControllerId(7);
-    let vote = crate::CastVote {
+    let vote = CastVote {
         verdict: Verdict::Unreachable,
         at: LogIndex(1),
         clock: ClusterTime(0),
@@ -129,7 +134,7 @@ fn check_finds_a_protected_guest_of_a_fenced_host_without_a_recovery() {
     assert_eq!(violations(&rig, unprotected), [], "nobody asked for its recovery");
     let stopped = with_instance(2, |row| {
         row.recovery = None;
-        row.state = crate::InstanceState::Stopped;
+        row.state = InstanceState::Stopped;
     });
     assert_eq!(violations(&rig, stopped), [], "it did not run");
     assert_eq!(violations(&Rig::green(), with_instance(2, |row| row.recovery = None)), [], "its host is up");

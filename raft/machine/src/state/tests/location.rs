@@ -1,10 +1,13 @@
 //! Locations, and the policy that their segments inherit.
 
 use super::rig::{Rig, host};
-use crate::{
-    Change, Hold, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyField, Reason, Rejected, Segment,
-    SegmentPatch,
-};
+use crate::command::Change;
+use crate::id::LocationId;
+use crate::lifecycle::Hold;
+use crate::location::{Inheritable, LocationPolicy, PolicyChange, PolicyField, SegmentPatch};
+use crate::reason::Reason;
+use crate::reply::Rejected;
+use crate::segment::Segment;
 
 fn north() -> LocationId {
     "north".parse().unwrap()

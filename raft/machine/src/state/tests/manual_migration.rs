@@ -14,7 +14,10 @@ mod stale_inventory;
 
 use super::recovery::{plan, to};
 use super::rig::{Rig, host, instance};
-use crate::{AgentReport, Change, HostId, InstanceId, InstanceState, LogIndex, Outcome, Token};
+use crate::command::{AgentReport, Change};
+use crate::id::{HostId, InstanceId};
+use crate::outcome::{InstanceState, Outcome};
+use crate::token::{LogIndex, Token};
 
 fn owner(rig: &Rig, number: u8) -> (HostId, InstanceState) {
     let row = rig.state.instance(&instance(number)).unwrap();

@@ -8,12 +8,18 @@ use proptest::prelude::*;
 
 use super::openstack::notifications::stopped;
 use super::rig::{Rig, boot, host, instance};
-use crate::policy::tests::shortcuts::Follower;
-use crate::{
-    Actor, AgentReport, Change, ClusterTime, Command, ControllerId, Destination, Doubt, Evidence, HostState,
-    InstanceReport, InstanceState, Label, LogIndex, Millis, Move, OffSeen, Outcome, Parking, Refusal, Segment,
-    Settings, State, StopKind, Token, Verdict, Vote, WallMillis,
+use crate::command::{
+    Actor, AgentReport, Change, Command, Destination, Evidence, InstanceReport, Move, OffSeen, Parking, Uncertainty,
+    Verdict, Vote,
 };
+use crate::id::{BootId, ControllerId};
+use crate::lifecycle::StopKind;
+use crate::outcome::{Doubt, InstanceState, Outcome, Refusal};
+use crate::policy::tests::shortcuts::Follower;
+use crate::segment::{Label, Segment};
+use crate::state::{HostState, Settings, State};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::{LogIndex, Token};
 
 /// A step names things by small numbers, so that random steps often fit together; tokens and indexes are looked up in
 /// the state when the step is taken, with an offset that is wrong now and then.
@@ -66,7 +72,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// The boot that host `number` has in its `n`th life.
-fn life(number: u8, n: u8) -> crate::BootId {
+fn life(number: u8, n: u8) -> BootId {
     boot(number + 10 * n)
 }
 
@@ -79,7 +85,7 @@ fn change(rig: &Rig, step: &Step) -> Option<Change> {
                 0 => Verdict::Alive { boot: rig.state.host(&host(*number))?.agent.as_ref()?.boot },
                 1 => Verdict::Unreachable,
                 2 => Verdict::PoweredOff,
-                _ => Verdict::CannotTell(crate::Uncertainty::CutOff),
+                _ => Verdict::CannotTell(Uncertainty::CutOff),
             };
             let vote = Vote { host: host(*number), verdict, evidence: Evidence::default() };
             Change::Votes { controller: ControllerId(*controller), votes: vec![vote] }
@@ -159,7 +165,7 @@ fn change(rig: &Rig, step: &Step) -> Option<Change> {
     })
 }
 
-fn report(boot: crate::BootId, running: &[u8]) -> AgentReport {
+fn report(boot: BootId, running: &[u8]) -> AgentReport {
     let ids: BTreeSet<u8> = running.iter().copied().collect();
     let row = |id: &u8| InstanceReport {
         id: instance(*id),

@@ -4,10 +4,17 @@ mod inventory;
 mod reserved_hosts;
 
 use super::rig::{Rig, boot, host, instance};
-use crate::{
-    AgentReport, Change, Destination, Event, InstanceReport, InstanceState, LogIndex, Millis, Move, Outcome, Parking,
-    Reason, RecoveryStage, Refusal, Rejected, Token, Verdict, Work, WorkId,
-};
+use crate::command::{AgentReport, Change, Destination, InstanceReport, Move, Parking, Verdict};
+use crate::event::Event;
+use crate::id::SegmentId;
+use crate::outcome::{Doubt, InstanceState, Outcome, Refusal};
+use crate::reason::Reason;
+use crate::reply::Rejected;
+use crate::segment::Segment;
+use crate::state::{HostState, RecoveryStage, Settings};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
+use crate::work::{Work, WorkId};
 
 pub(super) fn to(number: u8, boot_number: u8) -> Destination {
     Destination::Host { host: host(number), boot: boot(boot_number) }
@@ -64,7 +71,7 @@ fn an_unknown_start_stays_assigned_and_a_refused_one_may_go_elsewhere() {
     let fence = rig.fence(2);
     rig.ok(plan(fence, 2, to(3, 3)));
     let first = Token(LogIndex(rig.index));
-    rig.ok(result(2, first, Outcome::Unknown(crate::Doubt::Timeout)));
+    rig.ok(result(2, first, Outcome::Unknown(Doubt::Timeout)));
     assert_eq!(rig.state.work().len(), 1, "nobody knows, so the same order is sent again");
     rig.ok(result(2, first, Outcome::Refused(Refusal::Hypervisor)));
     assert_eq!(rig.state.work(), Vec::new());
@@ -133,20 +140,20 @@ fn guests_listed_by_a_fenced_boot_do_not_delay_admission() {
     rig.ok(result(2, token, RUNS));
     rig.clock += 30_000;
     let row = rig.state.host(&host(2)).unwrap();
-    let reasons = crate::state::admission_waits_for(&rig.state, row, crate::ClusterTime(rig.clock));
+    let reasons = crate::state::admission_waits_for(&rig.state, row, ClusterTime(rig.clock));
     assert_eq!(reasons, [Reason::WaitsForNewBoot, Reason::WaitsForHeartbeats { heard: 1, needed: 2 }]);
 }
 
 #[test]
 fn when_every_host_is_lost_the_first_to_return_takes_its_own_guests() {
     let mut rig = Rig::green();
-    let settings = crate::Settings { fences_in_flight_max: 9, ..crate::Settings::default() };
+    let settings = Settings { fences_in_flight_max: 9, ..Settings::default() };
     rig.ok(Change::SettingsSet { settings });
     for number in 1..=3 {
         rig.report(number, 10 + number, &[]);
         rig.vote_all(number, Verdict::Alive { boot: boot(10 + number) });
         let lost_at = match rig.state.host(&host(number)).unwrap().state {
-            crate::HostState::Lost { at, .. } => at,
+            HostState::Lost { at, .. } => at,
             other => panic!("a rebooted host is lost, not {other:?}"),
         };
         rig.ok(Change::FenceDecide { host: host(number), lost_at });
@@ -395,13 +402,9 @@ fn guest_is_recovered_although_its_lost_host_reports_it_stopped() {
 /// Hosts 2 and 3 are in a segment without evacuation, fenced, and what they ran is parked.
 fn without_evacuation() -> (Rig, Token) {
     let mut rig = Rig::green();
-    let id: crate::SegmentId = "quiet".parse().unwrap();
-    let segment = crate::Segment {
-        id: id.clone(),
-        evacuation_enabled: false,
-        minimum_healthy_percent: 0,
-        ..crate::Segment::default()
-    };
+    let id: SegmentId = "quiet".parse().unwrap();
+    let segment =
+        Segment { id: id.clone(), evacuation_enabled: false, minimum_healthy_percent: 0, ..Segment::default() };
     rig.ok(Change::SegmentCreate { segment });
     for number in [2, 3] {
         let Change::HostEnrol { host, mut enrolment } = rig.enrolment(number, 1) else { unreachable!() };

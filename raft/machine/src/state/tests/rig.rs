@@ -2,13 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use crate::policy::tests::shortcuts::Follower;
-use crate::{
-    Actor, AgentReport, Applied, BootId, Change, ClusterId, ClusterTime, Command, ControllerId, Device, Driver,
-    Enrolment, Event, Evidence, HostId, HostStep, InstanceId, InstanceReport, InstanceState, JoinTokenId, Joiner,
-    Level, LogIndex, Millis, OffSeen, Outcome, Rejected, Reply, Role, Segment, Settings, State, Token, Verdict,
-    Version, Vote, WallMillis,
+use crate::command::{
+    Actor, AgentReport, Change, Command, Enrolment, Evidence, InstanceReport, Joiner, OffSeen, Role, Verdict, Vote,
 };
+use crate::device::{Device, Driver, Level};
+use crate::event::Event;
+use crate::id::{BootId, ClusterId, ControllerId, HostId, InstanceId, JoinTokenId};
+use crate::lifecycle::HostStep;
+use crate::outcome::{InstanceState, Outcome};
+use crate::policy::tests::shortcuts::Follower;
+use crate::reply::{Applied, Rejected, Reply};
+use crate::segment::Segment;
+use crate::state::{Settings, State};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 pub(crate) struct Rig {
     pub(crate) state: State,

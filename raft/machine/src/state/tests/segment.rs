@@ -1,10 +1,16 @@
 //! Segments that change, and hosts that come and go.
 
 use super::rig::{OFF, Rig, boot, host, instance};
-use crate::{
-    Actor, CertificatesEnd, Change, ClusterTime, Destination, Event, HostState, Label, Millis, Move, Parking, Platform,
-    Rejected, Reply, Segment, SegmentId, Verdict, Version, View, WallMillis, decide,
-};
+use crate::command::{Actor, CertificatesEnd, Change, Destination, Move, Parking, Verdict};
+use crate::event::Event;
+use crate::id::SegmentId;
+use crate::policy::{View, decide};
+use crate::reply::{Rejected, Reply};
+use crate::segment::{Label, Platform, Segment};
+use crate::state::HostState;
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 fn label(kind: &str) -> Label {
     Label { kind: kind.into(), text: "rack 7".into(), made: WallMillis(5), ..Label::default() }
@@ -220,7 +226,7 @@ fn segment_and_notification_commands_need_cluster_version_2() {
         Change::ReasonGive { wish: "delete it".into(), reason: "sold".into() },
         Change::SegmentSet { segment: rack(), evacuation_enabled: None, label: label("") },
         Change::NotificationCreate { notice: super::openstack::notifications::stopped(1) },
-        Change::NotificationSettle { notification: crate::LogIndex(1) },
+        Change::NotificationSettle { notification: LogIndex(1) },
         Change::SegmentCreate { segment: Segment { id: rack(), label: label("a"), ..Segment::default() } },
     ];
     for change in changes {

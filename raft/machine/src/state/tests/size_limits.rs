@@ -1,11 +1,16 @@
 //! Retention tests: every table is bounded, and evicts its oldest rows first.
 
 use super::rig::{Rig, boot, host, operator};
-use crate::state::{EVENTS_MAX, REQUESTS_MAX, State};
-use crate::{
-    AgentReport, BootId, Change, ClusterTime, Command, ControllerId, HostState, JoinTokenId, LogIndex, Millis,
-    Rejected, Reply, RequestId, Role, Token, Verdict, WallMillis,
-};
+use crate::command::{AgentReport, Change, Command, Evidence, Joiner, Role, Verdict, Vote};
+use crate::device::Device;
+use crate::event::Event;
+use crate::id::{BootId, ClusterId, ControllerId, JoinTokenId, RequestId};
+use crate::outcome::{Doubt, Outcome};
+use crate::reply::{Rejected, Reply};
+use crate::state::{EVENTS_MAX, HostState, REQUESTS_MAX, Settings, State};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 fn arm() -> Change {
     Change::Arm { reason: "again".into() }
@@ -71,11 +76,11 @@ fn create(number: usize, uses: u32, life: u64) -> Change {
 fn join_tokens_that_ended_or_are_used_up_make_room_for_others() {
     let mut rig = Rig::empty();
     rig.ok(Change::ClusterCreate {
-        cluster: crate::ClusterId([9; 16]),
+        cluster: ClusterId([9; 16]),
         name: "test".into(),
         address: "127.0.0.1:1".into(),
-        settings: crate::Settings::default(),
-        version: crate::Version::FIRST,
+        settings: Settings::default(),
+        version: Version::FIRST,
     });
     rig.ok(create(0, 1, 1000));
     for number in 1..1024 {
@@ -89,7 +94,7 @@ fn join_tokens_that_ended_or_are_used_up_make_room_for_others() {
     rig.ok(one_more);
     let kept: Vec<String> = rig.state.join_tokens().map(|row| row.id.to_string()).collect();
     assert_eq!((kept.len(), kept.contains(&"t0".into())), (1024, false));
-    let joiner = crate::Joiner::Controller { address: "127.0.0.1:2".into() };
+    let joiner = Joiner::Controller { address: "127.0.0.1:2".into() };
     rig.ok(Change::Join { id: "t5".parse().unwrap(), secret_hash: [1; 32], joiner });
     rig.ok(create(5, 0, 1));
     rig.ok(create(6000, 1, 1));
@@ -149,13 +154,13 @@ fn oldest_fence_is_evicted_unless_it_is_still_in_use() {
 #[test]
 fn pause_between_fence_attempts_doubles_up_to_a_cap() {
     let mut rig = Rig::green();
-    let settings = crate::Settings { attempts_per_level: 20, retry_pause: Millis(10), ..crate::Settings::default() };
+    let settings = Settings { attempts_per_level: 20, retry_pause: Millis(10), ..Settings::default() };
     rig.ok(Change::SettingsSet { settings });
     let token = rig.decide(2);
     let mut pauses = Vec::new();
     for _ in 0..13 {
         let permit = rig.permit(token);
-        let outcomes = vec![crate::Outcome::Unknown(crate::Doubt::Timeout)];
+        let outcomes = vec![Outcome::Unknown(Doubt::Timeout)];
         rig.ok(Change::FenceResult { token, permit, outcomes });
         pauses.push(rig.state.fence(&token).unwrap().not_before.0 - rig.clock);
     }
@@ -168,7 +173,7 @@ fn voter_count_in_an_event_saturates_at_255() {
     rig.index += 1;
     rig.state.apply_voters(LogIndex(rig.index), &(1..=300).map(ControllerId).collect());
     let votes = |number: u64| {
-        let vote = crate::Vote { host: host(2), verdict: Verdict::Unreachable, evidence: crate::Evidence::default() };
+        let vote = Vote { host: host(2), verdict: Verdict::Unreachable, evidence: Evidence::default() };
         Change::Votes { controller: ControllerId(number), votes: vec![vote] }
     };
     for number in 1..151 {
@@ -176,7 +181,7 @@ fn voter_count_in_an_event_saturates_at_255() {
     }
     assert_eq!(rig.state.host(&host(2)).unwrap().state, HostState::Up { boot: boot(2) });
     rig.ok(votes(151));
-    assert_eq!(rig.last_event(), crate::Event::HostLost { host: host(2), votes: 151, voters: 255 });
+    assert_eq!(rig.last_event(), Event::HostLost { host: host(2), votes: 151, voters: 255 });
 }
 
 #[test]
@@ -186,7 +191,7 @@ fn host_has_at_most_eight_levels_of_one_to_eight_devices() {
         let Change::HostEnrol { host, mut enrolment } = rig.enrolment(2, levels) else { unreachable!() };
         let Some(last) = enrolment.levels.last_mut() else { unreachable!() };
         let device = last.devices.remove(0);
-        let numbered = |number| crate::Device { address: format!("127.0.2.{levels}:{number}"), ..device.clone() };
+        let numbered = |number| Device { address: format!("127.0.2.{levels}:{number}"), ..device.clone() };
         last.devices = (0..devices).map(numbered).collect();
         Change::HostEnrol { host, enrolment }
     };

@@ -1,7 +1,12 @@
 //! Arming, disarming, and the timer that ends a timed disarm.
 
+use crate::command::Change;
+use crate::event::Event;
+use crate::reason::Reason;
+use crate::reply::Rejected;
 use crate::state::tests::rig::{Rig, host};
-use crate::{Change, ClusterTime, Event, Millis, Reason, Rejected, Settings, State};
+use crate::state::{Record, Settings, State};
+use crate::time::{ClusterTime, Millis};
 
 fn disarm_for(lasts: u64) -> Change {
     Change::DisarmFor { reason: "new switches".into(), lasts: Millis(lasts) }
@@ -61,7 +66,7 @@ fn the_time_to_arm_again_is_part_of_the_digest() {
         let mut rig = Rig::green().upgraded();
         rig.ok(disarm_for(lasts));
         let mut records = rig.state.records();
-        records.retain(|record| matches!(record, crate::Record::Cluster(_)));
+        records.retain(|record| matches!(record, Record::Cluster(_)));
         State::from_records(records).digest()
     });
     assert_ne!(digests[0], digests[1]);

@@ -1,10 +1,13 @@
 //! Rotation of the certificate authority.
 
+use crate::command::{Actor, AuthorityStep, CertificatesEnd, Change, Role, SealedAuthority};
+use crate::id::ControllerId;
+use crate::reply::Rejected;
 use crate::state::tests::rig::{Rig, host, operator};
-use crate::{
-    Actor, AuthorityRecord, AuthorityStep, CertificatesEnd, Change, ControllerId, LogIndex, Millis, Rejected, Role,
-    SealedAuthority, State, Version,
-};
+use crate::state::{AuthorityRecord, State};
+use crate::time::Millis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 const RETIRE: Change = Change::Authority(AuthorityStep::Retire);
 

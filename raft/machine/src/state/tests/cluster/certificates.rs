@@ -1,10 +1,14 @@
 //! Revocation and renewal of certificates, and the names under which users join.
 
+use crate::command::{Actor, CertificatesEnd, Change, Joiner, Role, Verdict};
+use crate::event::Event;
+use crate::id::{ControllerId, JoinTokenId, PersonId};
+use crate::reason::Reason;
+use crate::reply::Rejected;
+use crate::state::Certificates;
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{
-    Actor, Certificates, CertificatesEnd, Change, ControllerId, Event, JoinTokenId, Joiner, LogIndex, Millis, PersonId,
-    Reason, Rejected, Role, Verdict,
-};
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 fn ends(of: &Actor, end: CertificatesEnd) -> Change {
     Change::CertificatesEnd { of: of.clone(), end }

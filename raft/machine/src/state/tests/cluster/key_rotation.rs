@@ -1,10 +1,14 @@
 //! Rotation of the cluster key.
 
+use crate::command::{Change, Joiner, Role};
+use crate::event::Event;
+use crate::id::{ControllerId, JoinTokenId};
+use crate::key_rotation::{KeyId, KeyStage, KeyStep, Resealed, SealedPlace};
+use crate::reply::Rejected;
 use crate::state::tests::rig::{Rig, host, instance};
-use crate::{
-    Change, ControllerId, Event, JoinTokenId, Joiner, KeyId, KeyStage, KeyStep, LogIndex, Millis, Rejected, Resealed,
-    Role, SealedPlace, Version,
-};
+use crate::time::Millis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 const FIRST: KeyId = KeyId([1; 8]);
 const SECOND: KeyId = KeyId([2; 8]);

@@ -2,8 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use crate::command::{Change, Verdict};
+use crate::event::Event;
+use crate::outcome::{Doubt, Outcome};
+use crate::reason::Reason;
+use crate::reply::Rejected;
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{Change, Event, Millis, ProofClass, Reason, Rejected, STORM_WINDOW_MAX, Settings, Verdict};
+use crate::state::{ProofClass, STORM_WINDOW_MAX, Settings};
+use crate::time::Millis;
 
 fn set(rig: &mut Rig, settings: Settings) {
     rig.ok(Change::SettingsSet { settings });
@@ -130,7 +136,7 @@ fn admission_waits_for_a_permit_that_was_evicted_from_its_fence() {
     for _ in 0..100 {
         rig.clock += 25_000;
         let permit = rig.permit(token);
-        let outcomes = vec![crate::Outcome::Unknown(crate::Doubt::Timeout)];
+        let outcomes = vec![Outcome::Unknown(Doubt::Timeout)];
         rig.ok(Change::FenceResult { token, permit, outcomes });
     }
     let permit = rig.permit(token);

@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use crate::command::{Change, Evidence, Joiner, Role, Uncertainty, Verdict, Vote};
+use crate::event::Event;
+use crate::id::{ControllerId, JoinTokenId};
+use crate::reply::{Rejected, Reply};
+use crate::segment::{Platform, Segment};
 use crate::state::tests::rig::{Rig, host};
-use crate::{
-    Change, ControllerId, Event, Evidence, JoinTokenId, Joiner, LogIndex, Millis, Platform, Record, Rejected, Reply,
-    Role, Segment, State, Uncertainty, Verdict, Version, Vote,
-};
+use crate::state::{Cluster, Record, State};
+use crate::time::Millis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 const SECOND: Version = Version(2);
 
@@ -75,7 +80,7 @@ fn the_first_version_leaves_no_trace_in_a_digest() {
     let mut rig = Rig::green();
     let at = |state: &State, version: Version| {
         let records = state.records().into_iter().map(|record| match record {
-            Record::Cluster(row) => Record::Cluster(crate::Cluster { version, ..row }),
+            Record::Cluster(row) => Record::Cluster(Cluster { version, ..row }),
             other => other,
         });
         State::from_records(records).digest()

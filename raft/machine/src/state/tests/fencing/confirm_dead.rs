@@ -1,11 +1,14 @@
 //! `host confirm-dead`: an operator's confirmation as a proof, and the votes that block it.
 
+use crate::command::{Actor, Change, Uncertainty, Verdict};
+use crate::id::ControllerId;
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::state::HostState;
 use crate::state::tests::recovery::{plan, to};
 use crate::state::tests::rig::{Rig, boot, host, instance, operator};
-use crate::{
-    Actor, Change, ClusterTime, ControllerId, HostState, LogIndex, Millis, Reason, Rejected, Reply, Token, Uncertainty,
-    Verdict,
-};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 #[test]
 fn confirmation_needs_an_operator_and_a_lost_host_that_no_voter_hears() {

@@ -1,7 +1,11 @@
 //! Tests of changing a fencing device's credentials.
 
+use crate::command::Change;
+use crate::device::Device;
+use crate::outcome::{Outcome, Refusal};
+use crate::reply::Rejected;
 use crate::state::tests::rig::{Rig, host};
-use crate::{Change, Device, Outcome, Refusal, Rejected, Work};
+use crate::work::Work;
 
 fn login(number: u8, address: &str) -> Change {
     let (host, address) = (host(number), address.into());

@@ -1,11 +1,17 @@
 //! Fencing devices: their trust, their wiring and their timeouts.
 
 use super::drill::switch;
+use crate::command::{Change, OffSeen, Verdict};
+use crate::device::{Device, Level, Trust, Wiring};
+use crate::event::Event;
+use crate::lifecycle::HostStep;
+use crate::outcome::{Doubt, Outcome, Power, Refusal};
+use crate::reply::Rejected;
+use crate::state::HostState;
 use crate::state::tests::rig::{OFF, Rig, boot, host};
-use crate::{
-    Change, Device, Doubt, Event, HostState, HostStep, Level, LogIndex, Millis, OffSeen, Outcome, Power, Refusal,
-    Rejected, Token, Trust, Verdict, Wiring, Work,
-};
+use crate::time::Millis;
+use crate::token::{LogIndex, Token};
+use crate::work::Work;
 
 const FOUND_OFF: Outcome<OffSeen> = Outcome::Observed(OffSeen { reads: 2, sessions: 2, ordered: false });
 

@@ -1,12 +1,20 @@
 //! Fence drills: each fencing level switches an empty host off and on.
 
+use crate::command::{Change, Verdict};
+use crate::device::{DrillRecord, Trust, Wiring};
+use crate::drill::{DrillFailure, DrillPhase};
+use crate::event::Event;
+use crate::id::ControllerId;
+use crate::lifecycle::{Hold, HostEvent, HostStep, StopKind};
+use crate::outcome::{Doubt, Outcome, Power, Refusal};
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::state::Host;
 use crate::state::fence::access;
 use crate::state::tests::hosts::lifecycle::{announce, lead};
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{
-    Change, ControllerId, Doubt, DrillFailure, DrillPhase, DrillRecord, Event, Hold, Host, HostEvent, HostStep, Millis,
-    Outcome, Power, PowerWork, Reason, Refusal, Rejected, Reply, StopKind, Trust, Verdict, WallMillis, Wiring,
-};
+use crate::time::{Millis, WallMillis};
+use crate::work::PowerWork;
 
 const DONE: Outcome<()> = Outcome::Observed(());
 

@@ -2,9 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::command::{Change, OffSeen};
+use crate::id::ControllerId;
+use crate::outcome::{Doubt, Outcome, Refusal};
 use crate::state::tests::rig::{OFF, Rig, host};
-use crate::state::{InvariantViolation, Record};
-use crate::{Change, ControllerId, Doubt, LogIndex, OffSeen, Outcome, Refusal, Stage, State, Token, Work};
+use crate::state::{InvariantViolation, Record, Settings, Stage, State};
+use crate::token::{LogIndex, Token};
+use crate::work::Work;
 
 const DOUBT: Outcome<OffSeen> = Outcome::Unknown(Doubt::Timeout);
 const ON: Outcome<OffSeen> = Outcome::Observed(OffSeen { reads: 1, sessions: 1, ordered: true });
@@ -27,7 +31,7 @@ fn take_over(rig: &mut Rig, token: Token, by: u64, outcomes: &[Outcome<OffSeen>]
     let fence = rig.state.fence(&token).unwrap();
     let (level, not_before) = (fence.level, fence.not_before);
     rig.clock = rig.clock.max(not_before.0);
-    let life = crate::Settings::default().permit_life;
+    let life = Settings::default().permit_life;
     rig.ok(Change::PermitGrant { token, executor: ControllerId(by), level, life });
     let permit = LogIndex(rig.index);
     rig.ok(Change::FenceResult { token, permit, outcomes: outcomes.to_vec() });

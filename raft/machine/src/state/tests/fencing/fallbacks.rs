@@ -3,12 +3,24 @@
 mod blocklist;
 mod watchdog;
 
+use crate::added::Added;
+use crate::command::Change;
+use crate::event::Event;
+use crate::fallback::{FallbackStep, FencingPatch, ceph_identity};
+use crate::guest::HostDetails;
+use crate::id::ControllerId;
+use crate::lifecycle::HostStep;
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::openstack::servers::ServerList;
+use crate::reply::Rejected;
+use crate::segment::Segment;
+use crate::state::Host;
 use crate::state::tests::hosts::lifecycle::lead;
 use crate::state::tests::rig::{Rig, boot, host, instance, operator};
-use crate::{
-    Added, CephPool, Change, ControllerId, Event, FallbackStep, FencingPatch, Host, HostDetails, HostStep, LogIndex,
-    Millis, PolicyChange, Rejected, Segment, SegmentPatch, StorageReport, Store, StoreReading, Version, ceph_identity,
-};
+use crate::store::{CephPool, StorageReport, Store, StoreReading};
+use crate::time::Millis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 const FSID: &str = "0a1b2c3d-0000-4000-8000-00000000abcd";
 
@@ -23,7 +35,7 @@ fn first(rig: &Rig) -> &Host {
 }
 
 /// Returns the host as if its agent had listed these servers of Nova.
-fn with_servers(host: &Host, servers: crate::ServerList) -> Host {
+fn with_servers(host: &Host, servers: ServerList) -> Host {
     let mut host = host.clone();
     let details = &mut *host.agent.as_mut().unwrap().details;
     let others = HostDetails::clone(details.as_ref().unwrap());

@@ -1,10 +1,16 @@
 //! Fences: the decision and its limits, permits, retries and proofs.
 
+use crate::command::{Change, OffSeen, Verdict};
+use crate::event::Event;
+use crate::id::ControllerId;
+use crate::outcome::{Doubt, Outcome, Refusal};
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
 use crate::state::tests::rig::{OFF, Rig, boot, host};
-use crate::{
-    Change, ControllerId, Doubt, Event, HostState, LogIndex, Millis, OffSeen, Outcome, Proof, Reason, Refusal,
-    Rejected, Reply, Settings, Stage, Token, Verdict, Work,
-};
+use crate::state::{HostState, Proof, ProofClass, Settings, Stage};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
+use crate::work::Work;
 
 #[test]
 fn fence_decision_must_name_the_entry_that_made_the_host_lost() {
@@ -214,7 +220,7 @@ fn a_rebooted_host_is_not_powered_off() {
 #[test]
 fn maintenance_holds_the_fence_of_a_rebooted_host_when_a_new_boot_is_no_proof() {
     let mut rig = Rig::green();
-    let proofs = [crate::ProofClass::PowerOffVerified].into();
+    let proofs = [ProofClass::PowerOffVerified].into();
     rig.ok(Change::SettingsSet { settings: Settings { proofs, ..Settings::default() } });
     rig.ok(Change::HostMaintenance { host: host(2), reason: Some("firmware".into()) });
     rig.report(2, 12, &[]);
@@ -230,7 +236,7 @@ fn heartbeats_of_an_unreported_boot_make_a_host_lost_and_delay_its_power_off() {
     let HostState::Lost { at, .. } = rig.state.host(&host(2)).unwrap().state else { panic!("it is lost") };
     rig.ok(Change::FenceDecide { host: host(2), lost_at: at });
     let Work::Fence(work) = &rig.state.work()[0] else { panic!("a fence is due") };
-    assert_eq!(work.not_before, crate::ClusterTime(rig.clock + 5000));
+    assert_eq!(work.not_before, ClusterTime(rig.clock + 5000));
 }
 
 #[test]

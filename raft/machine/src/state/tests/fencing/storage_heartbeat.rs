@@ -1,7 +1,10 @@
 //! Storage heartbeats: who reads the file of a silent host.
 
+use crate::command::Change;
+use crate::guest::HostDetails;
+use crate::policy::{View, storage_witnesses};
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{Change, HostDetails, Millis, View, storage_witnesses};
+use crate::time::Millis;
 
 #[test]
 fn only_a_silent_host_is_read_and_only_by_peers_that_write_to_its_directories() {

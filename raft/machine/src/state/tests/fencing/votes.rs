@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use crate::command::{Change, Uncertainty, Verdict};
+use crate::event::Event;
+use crate::id::{BootId, ControllerId};
+use crate::reply::Rejected;
+use crate::state::HostState;
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{Change, ControllerId, Event, HostState, LogIndex, Rejected, Uncertainty, Verdict};
+use crate::token::LogIndex;
 
-const ALIVE: Verdict = Verdict::Alive { boot: crate::BootId([2; 16]) };
+const ALIVE: Verdict = Verdict::Alive { boot: BootId([2; 16]) };
 
 #[test]
 fn only_a_majority_makes_a_host_lost() {

@@ -1,7 +1,13 @@
 //! A segment's interval and threshold for the checks of its guests.
 
+use crate::command::Change;
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::monitor::GuestCheckTiming;
+use crate::reply::Rejected;
+use crate::segment::Segment;
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{Change, GuestCheckTiming, Millis, PolicyChange, Rejected, Segment, SegmentPatch, Version};
+use crate::time::Millis;
+use crate::version::Version;
 
 fn set(interval: Option<u64>, threshold: Option<u32>) -> Change {
     let patch = SegmentPatch {

@@ -3,10 +3,14 @@
 use std::sync::Arc;
 
 use super::{first, list, request, running, send, site};
+use crate::agent::Location;
+use crate::command::Change;
+use crate::guest::{GuestAction, GuestDetails, RequestResult};
+use crate::lifecycle::HostStep;
+use crate::monitor::{FaultKind, GuestFault};
+use crate::outcome::InstanceState;
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{
-    Change, FaultKind, GuestAction, GuestDetails, GuestFault, HostStep, InstanceState, Location, Millis, RequestResult,
-};
+use crate::time::Millis;
 
 fn report(rig: &mut Rig, state: InstanceState) {
     send(rig, 1, list(1, &[1], state, &GuestDetails::default()));

@@ -3,10 +3,14 @@
 use std::sync::Arc;
 
 use super::{Rig, boot, first, host, instance, list, request, running, send, site};
-use crate::{
-    Added, Change, ClusterTime, DrainStep, GuestAction, GuestDetails, GuestFile, HostDetails, InstanceState, Migration,
-    Millis, Rejected, RequestResult, StateKind, plan_drain,
-};
+use crate::added::Added;
+use crate::command::Change;
+use crate::guest::{GuestAction, GuestDetails, GuestFile, HostDetails, Migration, RequestResult, StateKind};
+use crate::outcome::InstanceState;
+use crate::policy::{DrainStep, plan_drain};
+use crate::reply::Rejected;
+use crate::segment::Platform;
+use crate::time::{ClusterTime, Millis};
 
 fn migrate(to: u8, copy_files: &[&str]) -> GuestAction {
     GuestAction::Migrate(Box::new(Migration {
@@ -145,7 +149,7 @@ fn a_migration_uri_has_a_known_transport_and_no_parameters() {
 
 #[test]
 fn a_nova_host_and_an_older_cluster_version_are_refused_with_what_to_do() {
-    let nova = crate::state::tests::openstack::evacuation::cloud(crate::Platform::Nova);
+    let nova = crate::state::tests::openstack::evacuation::cloud(Platform::Nova);
     for (rig, advice) in [(nova, "openstack server migrate"), (Rig::green(), "quorumfence cluster upgrade")] {
         let refusal = plan_drain(&rig.state, &host(1), |_| None).unwrap_err().to_string();
         assert!(refusal.contains(advice), "{refusal}");

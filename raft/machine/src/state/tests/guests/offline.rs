@@ -2,7 +2,10 @@
 
 use super::state_copies::{restores, upload, with_tpm};
 use super::*;
-use crate::{Added, DrainStep, Migration, StorageReport, plan_move};
+use crate::added::Added;
+use crate::guest::Migration;
+use crate::policy::{DrainStep, plan_move};
+use crate::store::StorageReport;
 
 fn report(number: u8, guests: &[u8], state: InstanceState, results: Vec<RequestResult>) -> AgentReport {
     let details = if guests == [1] { with_tpm("") } else { GuestDetails::default() };

@@ -1,7 +1,8 @@
 //! Segments that protect all their guests.
 
 use super::*;
-use crate::{Added, PolicyChange, SegmentPatch};
+use crate::added::Added;
+use crate::location::{PolicyChange, SegmentPatch};
 
 fn switch_on() -> Change {
     let patch = SegmentPatch { protect_all: Added(Some(true)), ..SegmentPatch::default() };

@@ -1,7 +1,13 @@
 //! The log as the record of guests: forgotten ones, disks that two of them write, and replaced definitions.
 
 use super::*;
-use crate::{Added, Event, FORGOTTEN_MAX, GuestEvent, InstanceId, ProblemKind, Record, StartVerdict};
+use crate::added::Added;
+use crate::agent::StartVerdict;
+use crate::event::Event;
+use crate::guest::GuestEvent;
+use crate::health::problems::ProblemKind;
+use crate::id::InstanceId;
+use crate::state::{FORGOTTEN_MAX, ForgottenGuest, Record, State};
 
 fn writing(path: &str, is_remote: bool) -> GuestDetails {
     let disk = GuestFile { kind: StateKind::Disk, path: path.into(), mount: String::new(), is_remote };
@@ -36,13 +42,9 @@ fn the_oldest_forgotten_guest_makes_room() {
     rig.fence(1);
     let id = |number: usize| InstanceId((u128::MAX - number as u128).to_be_bytes());
     let older = (0..FORGOTTEN_MAX).map(|number| {
-        Record::Forgotten(crate::ForgottenGuest {
-            id: id(number),
-            at: LogIndex(number.min(1) as u64),
-            was_protected: true,
-        })
+        Record::Forgotten(ForgottenGuest { id: id(number), at: LogIndex(number.min(1) as u64), was_protected: true })
     });
-    rig.state = crate::State::from_records(rig.state.records().into_iter().chain(older));
+    rig.state = State::from_records(rig.state.records().into_iter().chain(older));
     rig.ok(Change::InstanceForget { instance: instance(1) });
     let custody = rig.state.custody(&host(2), boot(2), &[id(0), id(1), instance(1)]);
     assert_eq!([id(0), id(1), instance(1)].map(|id| *custody.guests[&id].is_forgotten), [false, true, true]);

@@ -1,7 +1,8 @@
 //! Guests after a restore of the cluster.
 
 use super::*;
-use crate::{Record, State, Verdict};
+use crate::command::Verdict;
+use crate::state::{Record, State};
 
 /// Guest 1 ran on host 1. No host has reported since.
 fn restored() -> Rig {

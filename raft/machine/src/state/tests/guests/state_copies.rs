@@ -1,7 +1,9 @@
 //! Copies of TPM state and UEFI variables.
 
 use super::*;
-use crate::{Added, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateUpload};
+use crate::added::Added;
+use crate::guest::{STATE_COPY_BYTES_MAX, StateCopy, StateData, StateUpload};
+use crate::state::Record;
 
 const TPM: &str = "/var/lib/libvirt/swtpm/a";
 
@@ -43,7 +45,7 @@ pub(super) fn restores(rig: &Rig, number: u8) -> Vec<(u8, bool)> {
 }
 
 fn copies(rig: &Rig) -> usize {
-    rig.state.records().iter().filter(|record| matches!(record, crate::Record::StateCopy(_))).count()
+    rig.state.records().iter().filter(|record| matches!(record, Record::StateCopy(_))).count()
 }
 
 #[test]

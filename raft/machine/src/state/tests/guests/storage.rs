@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::{
-    Added, Outcome, ProblemKind, Refusal, StartConditions, StorageReport, Store, StoreReading, StoreStatus, Token,
-    what_if,
-};
+use crate::added::Added;
+use crate::health::problems::ProblemKind;
+use crate::outcome::{Outcome, Refusal};
+use crate::policy::what_if;
+use crate::store::{StartConditions, StorageReport, Store, StoreReading, StoreStatus};
+use crate::token::Token;
 
 const MOUNT: &str = "nas:/vm on /srv";
 

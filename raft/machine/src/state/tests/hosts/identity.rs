@@ -1,7 +1,10 @@
 //! Machine identity: a host's agent and its fencing devices must belong to the same machine.
 
+use crate::command::{AgentReport, Change};
+use crate::id::SystemUuid;
+use crate::reply::Rejected;
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{Change, Millis, Rejected, SystemUuid};
+use crate::time::Millis;
 
 #[test]
 fn one_device_belongs_to_one_host() {
@@ -14,7 +17,7 @@ fn one_device_belongs_to_one_host() {
 #[test]
 fn a_device_of_another_machine_is_refused() {
     let mut rig = Rig::disarmed();
-    let report = crate::AgentReport {
+    let report = AgentReport {
         boot: boot(1),
         system_uuid: Some(SystemUuid([1; 16])),
         memory_mib: 1024,
@@ -36,7 +39,7 @@ fn system_uuid_from_the_agent_identifies_a_host_until_it_is_fenced() {
     let mut rig = Rig::green();
     let machine = |rig: &Rig| rig.state.machine(rig.state.host(&host(1)).unwrap());
     assert_eq!(machine(&rig), None, "its agent could not read it");
-    let report = crate::AgentReport {
+    let report = AgentReport {
         boot: boot(1),
         system_uuid: Some(SystemUuid([1; 16])),
         memory_mib: 1024,
@@ -53,7 +56,7 @@ fn system_uuid_from_the_agent_identifies_a_host_until_it_is_fenced() {
 }
 
 fn report_of(machine: u8, boot_number: u8) -> Change {
-    let report = crate::AgentReport {
+    let report = AgentReport {
         boot: boot(boot_number),
         system_uuid: Some(SystemUuid([machine; 16])),
         memory_mib: 1024,

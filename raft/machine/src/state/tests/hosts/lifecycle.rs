@@ -1,11 +1,21 @@
 //! The host lifecycle: announced stops, paused and withdrawn fences, power jobs, quarantine and removal.
 
+use crate::added::Added;
+use crate::command::{Actor, AgentReport, Change, Evidence, Uncertainty, Verdict, Vote};
+use crate::id::ControllerId;
+use crate::lifecycle::{Announcement, ConditionKind, Hold, HostStep, StopKind};
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::outcome::{Doubt, Outcome, Power};
+use crate::policy::{View, decide};
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::segment::Segment;
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
-use crate::{
-    Actor, Added, Announcement, Change, ClusterTime, ConditionKind, ControllerId, Doubt, Evidence, Hold, Host,
-    HostState, HostStep, LogIndex, Millis, Outcome, PolicyChange, Power, Presence, Reason, Rejected, Reply, Segment,
-    SegmentPatch, Settings, StopKind, Token, Uncertainty, Verdict, Version, View, Vote, Work, decide,
-};
+use crate::state::{Host, HostState, Presence, Settings};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
+use crate::work::Work;
 
 fn rig() -> Rig {
     Rig::green().upgraded()
@@ -416,7 +426,7 @@ fn only_an_unannounced_reboot_is_an_incident() {
     for (stop, incidents) in [(Some(StopKind::Host), 0), (Some(StopKind::Agent), 0), (None, 1)] {
         let mut rig = rig().upgraded();
         announce(&mut rig, 1, stop);
-        let report = crate::AgentReport { as_of: Some(LogIndex(u64::MAX)), ..Rig::list(9, &[]) };
+        let report = AgentReport { as_of: Some(LogIndex(u64::MAX)), ..Rig::list(9, &[]) };
         rig.ok(Change::AgentReport { host: host(1), report });
         assert!(matches!(first(&rig).state, HostState::Lost { .. }));
         assert_eq!(rig.state.incidents().len(), incidents, "{stop:?}");

@@ -1,8 +1,14 @@
 //! New boots of a host: their order, whether a fence covers them, and their admission.
 
+use crate::command::{AgentReport, Change, Destination, Move, Parking, Verdict};
+use crate::event::Event;
+use crate::reason::Reason;
+use crate::reply::Rejected;
 use crate::state::tests::recovery::{plan, to};
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
-use crate::{AgentReport, Change, Event, HostState, LogIndex, Millis, Reason, Rejected, Settings, Verdict};
+use crate::state::{HostState, ProofClass, Settings};
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 fn boot_report(boot_number: u8, as_of: u64) -> Change {
     let report = AgentReport { as_of: Some(LogIndex(as_of)), ..Rig::list(boot_number, &[]) };
@@ -80,7 +86,7 @@ fn late_report_of_a_fenced_boot_is_refused() {
     assert_eq!(rig.refused(late.clone()), Rejected::WrongBoot(host(2)));
     rig.ok(Change::RecoveryPlan {
         token,
-        moves: vec![crate::Move { instance: instance(2), to: crate::Destination::Parked(crate::Parking::NoRoom) }],
+        moves: vec![Move { instance: instance(2), to: Destination::Parked(Parking::NoRoom) }],
     });
     rig.vote_all(2, Verdict::Alive { boot: boot(12) });
     rig.ok(Change::HostAdmit { host: host(2), boot: boot(12) });
@@ -91,7 +97,7 @@ fn late_report_of_a_fenced_boot_is_refused() {
 #[test]
 fn power_off_proof_covers_a_boot_reported_before_the_permit() {
     let mut rig = Rig::green();
-    let proofs = [crate::ProofClass::PowerOffVerified, crate::ProofClass::Human].into();
+    let proofs = [ProofClass::PowerOffVerified, ProofClass::Human].into();
     rig.ok(Change::SettingsSet { settings: Settings { proofs, ..Settings::default() } });
     let token = rig.decide(2);
     rig.report(2, 12, &[2]);
@@ -103,7 +109,7 @@ fn power_off_proof_covers_a_boot_reported_before_the_permit() {
 #[test]
 fn power_off_proof_does_not_cover_a_boot_reported_after_the_permit() {
     let mut rig = Rig::green();
-    let proofs = [crate::ProofClass::PowerOffVerified, crate::ProofClass::Human].into();
+    let proofs = [ProofClass::PowerOffVerified, ProofClass::Human].into();
     rig.ok(Change::SettingsSet { settings: Settings { proofs, ..Settings::default() } });
     let token = rig.decide(2);
     let permit = rig.permit(token);

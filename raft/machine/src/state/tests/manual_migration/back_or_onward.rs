@@ -1,8 +1,12 @@
 //! Guests that were migrating back to their owner, or on to a third host, when a host died.
 
 use super::{list, migration_with_source, owner, report, send_requested_inventories};
+use crate::command::{AgentReport, Change};
+use crate::event::Event;
+use crate::outcome::InstanceState;
+use crate::state::HostState;
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
-use crate::{AgentReport, Change, Event, HostState, InstanceState, LogIndex, Token};
+use crate::token::{LogIndex, Token};
 
 /// Returns what a list says that was made before the log was at `as_of`.
 fn as_of(as_of: LogIndex, list: AgentReport) -> AgentReport {

@@ -1,9 +1,12 @@
 //! Claims: the inventories and proofs that are needed to decide whether a guest died on a migration's target.
 
 use super::{list, migration_with_source, owner, report, send_requested_inventories};
-use crate::state::awaited_inventories;
+use crate::command::{Change, Uncertainty, Verdict};
+use crate::outcome::InstanceState;
+use crate::reply::Rejected;
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
-use crate::{Change, HostState, InstanceState, LogIndex, Rejected, Token, Uncertainty, Verdict};
+use crate::state::{HostState, ProofClass, Settings, awaited_inventories};
+use crate::token::{LogIndex, Token};
 
 fn is_recovered(rig: &Rig, number: u8) -> bool {
     rig.state.instance(&instance(number)).unwrap().recovery.is_some()
@@ -178,10 +181,7 @@ fn claim_does_not_wait_for_a_boot_that_is_proven_over() {
     for running in [&[][..], &[2]] {
         let mut rig = migration_with_source(InstanceState::Migrated);
         rig.ok(Change::SettingsSet {
-            settings: crate::Settings {
-                proofs: [crate::ProofClass::PowerOffVerified].into(),
-                ..crate::Settings::default()
-            },
+            settings: Settings { proofs: [ProofClass::PowerOffVerified].into(), ..Settings::default() },
         });
         rig.fence(3);
         report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));

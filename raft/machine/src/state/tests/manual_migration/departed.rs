@@ -1,10 +1,14 @@
 //! Guests that their owner reports as migrated away, and that no host has listed as running since.
 
 use super::{list, migration_with_source, owner, report, send_requested_inventories};
-use crate::state::awaited_inventories;
+use crate::command::{AgentReport, Change, Verdict};
+use crate::event::Event;
+use crate::outcome::InstanceState;
+use crate::reply::Rejected;
 use crate::state::tests::recovery::{plan, to};
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{AgentReport, Change, Event, HostState, InstanceState, LogIndex, Rejected, Token, Verdict};
+use crate::state::{HostState, awaited_inventories};
+use crate::token::{LogIndex, Token};
 
 /// Admits a fenced host again in its second boot. Returns the entry that reported it.
 fn readmit(rig: &mut Rig, number: u8) -> LogIndex {

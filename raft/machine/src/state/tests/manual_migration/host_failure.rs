@@ -1,11 +1,15 @@
 //! Migrations whose source or target fails before the guest's owner has changed in the log.
 
 use super::owner;
+use crate::command::{AgentReport, Change, Verdict};
+use crate::event::Event;
+use crate::outcome::InstanceState;
+use crate::reply::Rejected;
 use crate::state::tests::recovery::{plan, to};
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance, operator};
-use crate::{
-    AgentReport, Change, Event, HostState, InstanceState, LogIndex, Rejected, Settings, Stray, Token, Verdict, Work,
-};
+use crate::state::{HostState, ProofClass, Settings};
+use crate::token::{LogIndex, Token};
+use crate::work::{Stray, Work};
 
 /// Returns what host 3 says while instance 2 is moved there.
 fn coming(boot_number: u8) -> AgentReport {
@@ -240,7 +244,7 @@ fn copy_that_a_returned_host_starts_is_stopped_even_if_the_owners_copy_has_stopp
 
 #[test]
 fn target_becomes_the_owner_once_the_fenced_source_cannot_have_the_guest() {
-    let proofs = [crate::ProofClass::PowerOffVerified, crate::ProofClass::Human].into();
+    let proofs = [ProofClass::PowerOffVerified, ProofClass::Human].into();
     let mut rig = Rig::green();
     rig.ok(Change::SettingsSet { settings: Settings { proofs, ..Settings::default() } });
     rig.report(2, 2, &[]);

@@ -1,10 +1,14 @@
 //! Stale inventories: one that predates a change of owner, an order or a proof must not decide where a guest is.
 
 use super::{owner, report};
-use crate::state::awaited_inventories;
+use crate::command::{AgentReport, Change, Verdict};
+use crate::outcome::InstanceState;
+use crate::reply::Rejected;
 use crate::state::tests::recovery::{plan, to};
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
-use crate::{AgentReport, Change, HostState, InstanceState, LogIndex, Rejected, Token, Verdict, Version};
+use crate::state::{HostState, awaited_inventories};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 fn as_of(at: LogIndex, boot_number: u8, running: &[u8]) -> AgentReport {
     AgentReport { as_of: Some(at), ..Rig::list(boot_number, running) }

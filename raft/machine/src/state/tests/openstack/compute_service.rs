@@ -1,12 +1,22 @@
 //! Tests of segment rules and compute service updates.
 
 use super::evacuation::{cloud, enrol, planned, reasons, running};
+use crate::command::{Change, Verdict};
+use crate::event::Event;
+use crate::openstack::evacuation::{NovaInstance, NovaState, Stay};
+use crate::openstack::notification::{Finding, Notice, NoticeKind};
+use crate::openstack::rules::Rules;
+use crate::openstack::service::{Availability, DesiredService, ServiceState, ServiceStep};
+use crate::outcome::{Doubt, Outcome, Refusal};
+use crate::reason::Reason;
+use crate::reply::Rejected;
+use crate::segment::{Platform, RecoveryMethod, Segment};
+use crate::state::Evacuee;
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{
-    Change, ClusterTime, DesiredService, Doubt, Evacuee, Event, Finding, LogIndex, Millis, Notice, NoticeKind,
-    NovaInstance, NovaState, Outcome, Platform, Reason, RecoveryMethod, Refusal, Rejected, Rules, Segment,
-    ServiceState, ServiceStep, ServiceWork, Stay, Verdict, Version, WallMillis, Work,
-};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::version::Version;
+use crate::work::{ServiceWork, Work};
 
 const LIFE: Millis = Millis(20_000);
 pub(crate) const ENABLED: Outcome<ServiceState> = Outcome::Observed(ServiceState::Enabled);
@@ -142,7 +152,7 @@ fn forced_down_host_is_marked_up_after_its_probation_with_retries() {
         assert_eq!(reasons(&rig, 1), [Reason::WaitsForService { why: Outcome::Observed(state) }]);
     }
     assert_eq!(update(&mut rig, 1, ENABLED), ["host host1 has a compute service that is enabled"]);
-    assert_eq!(rig.state.host(&host(1)).unwrap().service, crate::Availability::default());
+    assert_eq!(rig.state.host(&host(1)).unwrap().service, Availability::default());
 }
 
 #[test]
@@ -197,7 +207,7 @@ fn nova_is_told_nothing_of_a_host_in_maintenance_or_outside_its_segments() {
     enrol(&mut rig, 2, "default").unwrap();
     rig.ok(Change::HostRelease { host: host(3) });
     assert_eq!(rig.state.work(), []);
-    let left = crate::Availability { quiet_from: ClusterTime(320_000), ..crate::Availability::default() };
+    let left = Availability { quiet_from: ClusterTime(320_000), ..Availability::default() };
     assert_eq!(rig.state.host(&host(3)).unwrap().service, left);
     assert_eq!(rig.refused(step(3, ServiceStep::Reserve)), Rejected::Held(Reason::NotEnrolled));
 }

@@ -1,10 +1,21 @@
 //! Evacuation tests: which Nova calls are permitted, and when.
 
+mod returning;
+
+use crate::command::{Change, Verdict};
+use crate::event::Event;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::evacuation::{Ending, NovaInstance, NovaState, Stay};
+use crate::outcome::{Doubt, Outcome, Refusal};
+use crate::policy::{View, decide};
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::segment::{Label, Platform, Segment};
+use crate::state::Settings;
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{
-    Change, Doubt, Ending, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, NovaState, Outcome, Platform,
-    Reason, Refusal, Rejected, Reply, Segment, Settings, Stay, Token, Verdict, View, Work, decide,
-};
+use crate::time::Millis;
+use crate::token::{LogIndex, Token};
+use crate::work::Work;
 
 const LIFE: Millis = Millis(20_000);
 
@@ -309,46 +320,6 @@ fn unanswered_survey_is_retried_with_backoff_and_reported() {
 }
 
 #[test]
-fn rebooted_host_keeps_unmoved_servers_and_waits_for_evacuations_in_flight() {
-    let mut rig = cloud(Platform::Nova);
-    let token = planned(&mut rig, 1, vec![running(1), running(2)]);
-    let intent = intend(&mut rig, token, 1).unwrap();
-    rig.report(1, 11, &[]);
-    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
-    assert_eq!(asked(&rig), [(instance(1), true)], "instance 2 may run there again");
-    assert_eq!(intend(&mut rig, token, 2), Err(Rejected::NoAssignment(instance(2))));
-    rig.clock += 60_000;
-    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
-    let admit = || Change::HostAdmit { host: host(1), boot: boot(11) };
-    assert_eq!(rig.refused(admit()), Rejected::Held(Reason::WaitsForInstances { left: 1 }));
-    result(&mut rig, token, 1, intent, Outcome::Observed(Ending::On(host(2))));
-    let events = rig.apply(admit()).events;
-    let admitted = Event::HostAdmitted { host: host(1), boot: boot(11) };
-    assert_eq!(events, [admitted, stays(2, host(1), token, Stay::HostIsBack)]);
-    assert_eq!((rig.state.evacuations().count(), asked(&rig)), (0, Vec::new()));
-}
-
-#[test]
-fn rebooted_host_is_surveyed_before_admission_without_being_forced_down() {
-    let mut rig = cloud(Platform::Nova);
-    let token = rig.fence(1);
-    rig.report(1, 11, &[]);
-    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
-    let surveys = rig.state.work();
-    assert!(matches!(surveys.as_slice(), [Work::Survey(work)] if !work.takes_down), "it lives: {surveys:?}");
-    let take_down = Change::EvacuationIntent { token, instance: None, life: LIFE };
-    assert_eq!(rig.refused(take_down), Rejected::NoParent(token.0));
-    rig.clock += 60_000;
-    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
-    let admit = || Change::HostAdmit { host: host(1), boot: boot(11) };
-    assert_eq!(rig.refused(admit()), Rejected::Held(Reason::WaitsForNova { why: Outcome::Observed(()) }));
-    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Observed(vec![running(1)]), settled: None });
-    assert_eq!(asked(&rig), []);
-    assert!(reasons(&rig, 1).contains(&Reason::InstancesStay { instances: 1, why: Stay::HostIsBack }));
-    assert!(rig.apply(admit()).events.contains(&stays(1, host(1), token, Stay::HostIsBack)));
-}
-
-#[test]
 fn hanging_evacuations_stop_counting_against_the_concurrency_limit() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, (1..=10).map(running).collect());
@@ -389,29 +360,6 @@ fn releasing_a_host_reports_an_unknown_evacuation_only_after_a_failed_survey() {
 }
 
 #[test]
-fn host_that_returns_before_nova_answers_is_admitted_with_an_unknown_evacuation() {
-    let mut rig = cloud(Platform::Nova);
-    let token = rig.fence(1);
-    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(Doubt::Timeout), settled: None });
-    rig.report(1, 11, &[]);
-    rig.clock += 60_000;
-    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
-    let events = rig.apply(Change::HostAdmit { host: host(1), boot: boot(11) }).events;
-    assert!(events.contains(&Event::EvacuationUnknown { host: host(1), token }), "{events:?}");
-}
-
-#[test]
-fn undisputed_alive_votes_hold_an_evacuation_back_however_old_they_are() {
-    let mut rig = cloud(Platform::Nova);
-    planned(&mut rig, 1, vec![running(1)]);
-    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
-    assert_eq!(asked(&rig), []);
-    rig.clock += 3_600_000;
-    rig.vote_all(2, Verdict::Alive { boot: boot(2) });
-    assert_eq!(asked(&rig), [], "nobody says it again while nobody doubts it");
-}
-
-#[test]
 fn server_is_parked_and_reported_after_three_unanswered_calls() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![running(1)]);
@@ -426,64 +374,12 @@ fn server_is_parked_and_reported_after_three_unanswered_calls() {
 }
 
 #[test]
-fn a_host_that_comes_back_and_is_found_off_again_is_evacuated() {
-    let mut rig = cloud(Platform::Nova);
-    planned(&mut rig, 1, vec![running(1)]);
-    rig.report(1, 11, &[]);
-    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
-    assert_eq!(asked(&rig), []);
-    rig.vote_all(1, Verdict::Unreachable);
-    assert_eq!(asked(&rig), [], "it may live");
-    let nobody_can_tell = Reason::NobodyCanTell { host: host(1) };
-    assert!(reasons(&rig, 1).contains(&nobody_can_tell));
-    rig.vote_all(1, Verdict::PoweredOff);
-    assert_eq!(asked(&rig), [(instance(1), false)]);
-    assert!(!reasons(&rig, 1).contains(&nobody_can_tell), "it is off");
-    rig.report(1, 12, &[]);
-    assert_eq!(asked(&rig), [], "it boots once more");
-}
-
-#[test]
-fn single_alive_vote_against_an_off_majority_holds_an_evacuation_for_30_seconds() {
-    let mut rig = cloud(Platform::Nova);
-    planned(&mut rig, 1, vec![running(1)]);
-    rig.report(1, 11, &[]);
-    for (controller, verdict) in
-        [(1, Verdict::PoweredOff), (2, Verdict::PoweredOff), (3, Verdict::Alive { boot: boot(11) })]
-    {
-        rig.vote(controller, 1, verdict);
-    }
-    for (later, moves) in [(0, vec![]), (30_000, vec![]), (1, vec![(instance(1), false)])] {
-        rig.clock += later;
-        rig.ok(Change::SettingsSet { settings: Settings::default() });
-        assert_eq!(asked(&rig), moves, "{later} ms later");
-    }
-}
-
-#[test]
-fn admission_waits_until_an_unanswered_force_down_can_no_longer_arrive() {
-    let mut rig = cloud(Platform::Nova);
-    let token = rig.fence(1);
-    rig.clock += 100_000;
-    rig.ok(Change::EvacuationIntent { token, instance: None, life: LIFE });
-    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(Doubt::Timeout), settled: None });
-    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Observed(vec![]), settled: None });
-    rig.report(1, 11, &[]);
-    rig.clock += QUIET - 1;
-    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
-    let admit = || Change::HostAdmit { host: host(1), boot: boot(11) };
-    assert_eq!(rig.refused(admit()), Rejected::Held(Reason::WaitsForPermits));
-    rig.clock += 1;
-    rig.ok(admit());
-}
-
-#[test]
 fn nothing_is_moved_where_evacuation_is_off() {
     let mut rig = cloud(Platform::Nova);
     let off = |on| Change::SegmentSet {
         segment: "cloud".parse().unwrap(),
         evacuation_enabled: Some(on),
-        label: crate::Label::default(),
+        label: Label::default(),
     };
     rig.ok(off(false));
     rig.fence(1);

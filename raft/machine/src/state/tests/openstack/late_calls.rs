@@ -2,10 +2,17 @@
 //! moved or was moved (promise S9).
 
 use super::evacuation::{cloud, planned, running};
+use crate::command::{Change, Verdict};
+use crate::openstack::evacuation::Ending;
+use crate::outcome::Outcome;
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::segment::Platform;
+use crate::state::EvacuationStage;
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{
-    Change, Ending, EvacuationStage, LogIndex, Millis, Outcome, Platform, Reason, Rejected, Reply, Token, Verdict, Work,
-};
+use crate::time::Millis;
+use crate::token::{LogIndex, Token};
+use crate::work::Work;
 
 /// How long a leader may act on its intent, and how much longer its call may be on its way.
 const LIFE: u64 = 20_000;

@@ -2,10 +2,15 @@
 
 use super::compute_service::{ENABLED, errand, fence_and_force_down, readmit, update};
 use super::evacuation::cloud;
+use crate::added::Added;
+use crate::command::{Change, Verdict};
+use crate::id::SegmentId;
+use crate::openstack::evacuation::NovaState;
+use crate::openstack::notification::{Finding, NoticeKind};
+use crate::openstack::service::Downtime;
+use crate::reply::Rejected;
+use crate::segment::{Alias, Label, Platform};
 use crate::state::tests::rig::{Rig, boot, host};
-use crate::{
-    Added, Alias, Change, Downtime, Finding, Label, NoticeKind, NovaState, Platform, Rejected, SegmentId, Verdict,
-};
 
 fn downtime(rig: &Rig) -> Downtime {
     *rig.state.host(&host(1)).unwrap().service.downtime

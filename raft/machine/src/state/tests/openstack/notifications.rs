@@ -2,11 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use crate::command::{Change, Destination, Move, Parking, Uncertainty, Verdict};
+use crate::event::Event;
+use crate::openstack::notification::{Finding, Notice, NoticeKind};
+use crate::outcome::{InstanceState, Outcome};
+use crate::policy::{View, decide};
+use crate::reply::{Rejected, Reply};
+use crate::segment::Segment;
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
-use crate::{
-    Change, Destination, Event, Finding, Millis, Move, Notice, NoticeKind, Outcome, Parking, Rejected, Reply, Segment,
-    Settings, State, Token, Uncertainty, Verdict, View, WallMillis, decide,
-};
+use crate::state::{Settings, State};
+use crate::time::{Millis, WallMillis};
+use crate::token::{LogIndex, Token};
 
 /// A host counts as alive after twice the silence that would get it voted dead.
 const ALIVE_AFTER: u64 = 6000;
@@ -22,9 +28,9 @@ pub(crate) fn stopped(number: u8) -> Notice {
     }
 }
 
-fn notify(rig: &mut Rig, notice: Notice) -> crate::LogIndex {
+fn notify(rig: &mut Rig, notice: Notice) -> LogIndex {
     rig.ok(Change::NotificationCreate { notice });
-    crate::LogIndex(rig.index)
+    LogIndex(rig.index)
 }
 
 /// What a leader settles at this moment.
@@ -75,7 +81,7 @@ fn a_dead_hosts_notification_ends_with_its_recovery() {
     rig.ok(Change::RecoveryPlan { token, moves: vec![Move { instance: instance(1), to }] });
     let start = rig.state.instance(&instance(1)).unwrap().assignment().unwrap().token;
     assert_eq!(due(&rig), []);
-    let outcome = Outcome::Observed(crate::InstanceState::Running);
+    let outcome = Outcome::Observed(InstanceState::Running);
     rig.ok(Change::RecoveryResult { instance: instance(1), token: start, outcome, reason: Default::default() });
     wait(&mut rig, 0);
     assert_eq!(findings(&rig.state), [Some(Finding::Recovered { started: 1 })]);
@@ -165,7 +171,7 @@ fn flood_of_process_notifications_evicts_neither_host_notifications_nor_events()
     }
     assert_eq!(rig.state.notifications().count(), 1001);
     let names: Vec<_> = rig.state.notifications().map(|row| row.at).collect();
-    assert_eq!(names[..2], [open, crate::LogIndex(open.0 + 2)]);
+    assert_eq!(names[..2], [open, LogIndex(open.0 + 2)]);
     let reported = Event::HostReported { host: host(1), kind: NoticeKind::HostStopped };
     assert_eq!(rig.last_event(), reported, "what nobody acts on pushes nothing out of the history");
     wait(&mut rig, ALIVE_AFTER);
@@ -180,7 +186,7 @@ fn dies_and_returns(rig: &mut Rig, boot_number: u8) -> Token {
         let to = Destination::Host { host: host(2), boot: boot(2) };
         rig.ok(Change::RecoveryPlan { token, moves: vec![Move { instance: instance(1), to }] });
         let start = rig.state.instance(&instance(1)).unwrap().assignment().unwrap().token;
-        let outcome = Outcome::Observed(crate::InstanceState::Running);
+        let outcome = Outcome::Observed(InstanceState::Running);
         rig.ok(Change::RecoveryResult { instance: instance(1), token: start, outcome, reason: Default::default() });
     }
     rig.report(1, boot_number, &[]);

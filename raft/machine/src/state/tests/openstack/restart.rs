@@ -3,11 +3,20 @@
 use super::compute_service::{NOTHING, messages, rule};
 use super::evacuation::cloud;
 use super::servers::{lists, problems};
+use crate::command::{Change, Verdict};
+use crate::guest::HostDetails;
+use crate::lifecycle::HostStep;
+use crate::monitor::{FaultKind, GuestFault};
+use crate::openstack::notification::{Finding, Notice, NoticeKind};
+use crate::openstack::restart::{Remedy, RestartEnding, RestartStep};
+use crate::openstack::rules::Rules;
+use crate::reason::Reason;
+use crate::reply::Rejected;
+use crate::segment::Platform;
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{
-    Change, ClusterTime, FaultKind, Finding, GuestFault, HostDetails, HostStep, LogIndex, Millis, Notice, NoticeKind,
-    Platform, Reason, Rejected, Remedy, RestartEnding, RestartStep, RestartWork, Rules, Verdict, WallMillis, Work,
-};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::work::{RestartWork, Work};
 
 const INTENT: RestartStep = RestartStep::Intent(Millis(20_000));
 

@@ -4,14 +4,24 @@ use std::sync::Arc;
 
 use super::compute_service::{errand, messages, step, update};
 use super::evacuation::{asked, cloud, intend, planned, running};
+use crate::added::Added;
+use crate::agent::Location;
+use crate::command::{Change, Verdict};
+use crate::guest::{GuestDetails, HostDetails};
+use crate::lifecycle::HostStep;
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::openstack::evacuation::{Ending, NovaInstance, NovaState, Stay, TargetAttempt};
+use crate::openstack::service::{DesiredService, ServiceState, ServiceStep};
+use crate::outcome::{Doubt, Outcome};
 use crate::policy::inventory::differs;
+use crate::reply::Rejected;
+use crate::segment::Platform;
 use crate::state::lifecycle::power::is_due_on;
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{
-    Added, CephPool, Change, ClusterTime, DesiredService, Ending, GuestDetails, HostDetails, HostStep, Location,
-    LogIndex, NetworkDisk, NovaInstance, NovaState, Outcome, Platform, PolicyChange, Rejected, SegmentPatch,
-    ServiceState, ServiceStep, Stay, StorageReport, Store, StoreReading, TargetAttempt, Token, Verdict, Work,
-};
+use crate::store::{CephPool, NetworkDisk, StorageReport, Store, StoreReading};
+use crate::time::ClusterTime;
+use crate::token::{LogIndex, Token};
+use crate::work::Work;
 
 /// Has a host list these servers as running, if that is news, and returns the events.
 pub(super) fn lists(rig: &mut Rig, number: u8, boot_number: u8, servers: &[u8]) -> Vec<String> {
@@ -234,7 +244,7 @@ fn servers_that_wait_for_nova_have_their_names_and_the_cause() {
 
     let mut rig = site();
     let token = rig.fence(1);
-    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(crate::Doubt::Timeout), settled: None });
+    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(Doubt::Timeout), settled: None });
     let mut inputs = Inputs::default();
     inputs.observations.cloud.names.insert(instance(1), "web".into());
     let present = health(&rig.state, &inputs, &Default::default(), &History::default()).present;

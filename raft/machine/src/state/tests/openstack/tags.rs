@@ -1,8 +1,16 @@
 //! Tests of Nova instances whose opt-in tags could not be read.
 
 use super::evacuation::{asked, cloud, intend, planned, running};
+use crate::command::Change;
+use crate::event::Event;
+use crate::openstack::evacuation::{NovaInstance, Stay};
+use crate::outcome::{Doubt, Outcome};
+use crate::reply::Rejected;
+use crate::segment::Platform;
 use crate::state::tests::rig::{Rig, host, instance};
-use crate::{Change, Doubt, Event, LogIndex, NovaInstance, Outcome, Platform, Rejected, Stay, Token, Version, Work};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
+use crate::work::Work;
 
 const UNREAD: Outcome<bool> = Outcome::Unknown(Doubt::Timeout);
 

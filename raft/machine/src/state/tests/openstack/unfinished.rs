@@ -2,12 +2,20 @@
 
 use super::evacuation::{asked, intend, planned, running};
 use super::servers::{admit_host_1, evacuate, lists, problems, site};
+use crate::added::Added;
+use crate::command::Change;
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::openstack::evacuation::{CutOffMove, Ending, EvacuationLimitsPatch, NovaInstance, NovaState, Stay};
+use crate::openstack::servers::{Aggregate, UnlikeHosts};
+use crate::openstack::service::{Reserve, ServiceStep};
+use crate::outcome::Outcome;
+use crate::reply::{Rejected, Reply};
+use crate::segment::RecoveryMethod;
+use crate::state::EvacuationStage;
 use crate::state::tests::rig::{Rig, host, instance};
-use crate::{
-    Added, Aggregate, Change, CutOffMove, Ending, EvacuationLimitsPatch, EvacuationStage, Millis, NovaInstance,
-    NovaState, Outcome, PolicyChange, RecoveryMethod, Rejected, Reply, Reserve, SegmentPatch, ServiceStep, Stay, Token,
-    UnlikeHosts, Work,
-};
+use crate::time::Millis;
+use crate::token::Token;
+use crate::work::Work;
 
 fn copy(rig: &Rig) -> Rig {
     Rig { state: rig.state.clone(), by: rig.by.clone(), ..*rig }

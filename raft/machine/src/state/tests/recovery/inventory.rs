@@ -3,8 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{RUNS, plan, result, to};
+use crate::command::{AgentReport, Change};
+use crate::event::Event;
+use crate::outcome::InstanceState;
+use crate::reply::Rejected;
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{AgentReport, Change, Event, InstanceState, LogIndex, Millis, Rejected, Token, Work, WorkId};
+use crate::time::Millis;
+use crate::token::{LogIndex, Token};
+use crate::work::{Work, WorkId};
 
 #[test]
 fn guest_missing_from_an_inventory_after_its_start_counts_as_stopped() {

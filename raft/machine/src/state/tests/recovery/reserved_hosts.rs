@@ -1,16 +1,24 @@
 //! Recovery methods: where instances go, and what becomes of reserved hosts.
 
-use crate::RecoveryMethod::{Auto, AutoPriority, ReservedHost, RhPriority};
+use crate::command::{Change, Destination, Parking, Verdict};
+use crate::id::HostId;
+use crate::openstack::evacuation::{Ending, NovaInstance, NovaState, Stay};
+use crate::openstack::rules::Rules;
+use crate::openstack::service::{DesiredService, ServiceState, ServiceStep};
+use crate::outcome::{InstanceState, Outcome, Refusal};
+use crate::policy::{View, decide};
+use crate::reason::Reason;
+use crate::reply::Rejected;
+use crate::segment::Platform;
+use crate::segment::RecoveryMethod::{self, Auto, AutoPriority, ReservedHost, RhPriority};
 use crate::state::tests::openstack::compute_service::{
     DISABLED, ENABLED, NOTHING, errand, messages, readmit, report, rule, step, update,
 };
 use crate::state::tests::openstack::evacuation::{asked, cloud, enrol, intend, planned, running};
 use crate::state::tests::rig::{Rig, boot, host, instance};
-use crate::{
-    Change, DesiredService, Destination, Ending, HostId, InstanceState, Millis, NovaInstance, NovaState, Outcome,
-    Parking, Platform, RecoveryMethod, Rejected, Rules, ServiceState, ServiceStep, Stay, Token, Verdict, View, Work,
-    decide,
-};
+use crate::time::Millis;
+use crate::token::Token;
+use crate::work::Work;
 
 /// Hosts 1 and 2 are ordinary, 3 and 4 reserved.
 fn site(mut rig: Rig, method: RecoveryMethod) -> Rig {
@@ -111,7 +119,7 @@ fn next_target_waits_for_a_call_whose_answer_was_lost() {
     rig.ok(Change::EvacuationResult { token, instance: instance(1), intent, outcome, is_settled: false });
     assert_eq!(lead(&mut rig), [stands_in(3, 1)]);
     update(&mut rig, 3, ENABLED);
-    assert_eq!(intend(&mut rig, token, 1), Err(Rejected::Held(crate::Reason::WaitsForPermits)));
+    assert_eq!(intend(&mut rig, token, 1), Err(Rejected::Held(Reason::WaitsForPermits)));
 }
 
 #[test]
@@ -260,7 +268,7 @@ fn a_host_of_libvirt_that_stood_in_and_started_nothing_is_reserved_again() {
     let mut rig = fenced(ReservedHost, &[64]);
     lead(&mut rig);
     let Some(Work::Start(start)) = rig.state.work().pop() else { panic!("it is to be started") };
-    let outcome = Outcome::Refused(crate::Refusal::Hypervisor);
+    let outcome = Outcome::Refused(Refusal::Hypervisor);
     rig.ok(Change::RecoveryResult {
         instance: start.instance,
         token: start.token,

@@ -3,10 +3,15 @@
 mod guards;
 
 use super::*;
-use crate::{
-    AgentReport, BlocklistGoal as Goal, BlocklistReading as Reading, BlocklistStage, BlocklistWork, CephUsage,
-    GuestClients, GuestDetails, NetworkDisk, Reason, Work,
+use crate::command::AgentReport;
+use crate::fallback::{
+    BlocklistGoal as Goal, BlocklistReading as Reading, BlocklistStage, BlocklistWork, Blocklisting, CephUsage,
+    GuestClients,
 };
+use crate::guest::GuestDetails;
+use crate::reason::Reason;
+use crate::store::NetworkDisk;
+use crate::work::Work;
 
 const PERMIT_LIFE: Millis = Millis(20_000);
 const WAITS: Rejected = Rejected::Held(Reason::WaitsForPermits);
@@ -48,7 +53,7 @@ fn site(version: Version, guests: &[(u8, GuestClients)]) -> Rig {
 }
 
 /// Returns the record of a host that is fenced by the blocklist alone.
-pub(super) fn proven_record() -> crate::Blocklisting {
+pub(super) fn proven_record() -> Blocklisting {
     let mut rig = decided();
     prove(&mut rig);
     first(&rig).blocklisting().unwrap().clone()

@@ -3,11 +3,11 @@
 mod guards;
 
 use super::*;
+use crate::command::{Evidence, Uncertainty, Verdict, Vote};
+use crate::fallback::{FallbackEvent, FeederReport, LeaseStage, LeaseStanding, WatchdogFencing, WatchdogNotes};
+use crate::lifecycle::{HostEvent, StopKind};
+use crate::state::HostState;
 use crate::state::tests::hosts::lifecycle::announce;
-use crate::{
-    Evidence, FallbackEvent, FeederReport, HostEvent, HostState, LeaseStage, LeaseStanding, StopKind, Uncertainty,
-    Verdict, Vote, WatchdogFencing, WatchdogNotes,
-};
 
 /// The default lease of 100 s, three timeouts, one percent and the margin.
 const WAIT: u64 = 134_300;

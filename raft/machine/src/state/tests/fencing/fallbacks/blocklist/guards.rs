@@ -1,7 +1,9 @@
 //! Each condition of Ceph fencing, failing alone.
 
 use super::*;
-use crate::{GuestFile, PoolImages, ServerList, StateKind};
+use crate::command::Verdict;
+use crate::guest::{GuestFile, StateKind};
+use crate::openstack::servers::{PoolImages, ServerList};
 
 #[test]
 fn a_guest_that_writes_anything_outside_the_cluster_is_not_cut_off() {
@@ -88,7 +90,7 @@ fn a_failure_is_reported_once_and_the_addresses_follow_the_reports_until_the_fir
 fn an_order_is_taken_back_when_its_fence_ends_otherwise() {
     let mut rig = decided();
     rig.ok(permit(&rig, Goal::Add));
-    rig.vote(3, 1, crate::Verdict::Unreachable);
+    rig.vote(3, 1, Verdict::Unreachable);
     rig.clock += 5000;
     rig.ok(Change::HostConfirmDead { host: host(1), reason: "seen".into(), boot: None });
     assert_eq!(goal(&rig), Some(Goal::Remove));

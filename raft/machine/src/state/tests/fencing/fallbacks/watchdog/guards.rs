@@ -2,8 +2,10 @@
 
 use super::super::blocklist::proven_record;
 use super::*;
+use crate::command::Actor;
+use crate::fallback::Blocklisting;
+use crate::openstack::servers::ServerList;
 use crate::state::fallback::{Transition, lease, next_transition};
-use crate::{Actor, Blocklisting, ServerList};
 
 fn also_blocklisted(rig: &Rig, boot_number: u8) -> Host {
     let mut host = first(rig).clone();
