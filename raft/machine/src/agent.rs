@@ -31,9 +31,11 @@ pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, O
 pub use self::guest_watch::{GuestWatch, Pulse};
 pub use self::message::{Action, Answer, Holder, Holding, Input, Order, Output, Refused};
 pub use self::peer_watch::{PeerReading, PeerWatch, STORAGE_INTERVAL, Stamp};
-use crate::{
-    Added, BootId, ControllerId, Doubt, HostId, InstanceId, InstanceState, LogIndex, Millis, Outcome, Refusal, Token,
-};
+use crate::added::Added;
+use crate::id::{BootId, ControllerId, HostId, InstanceId};
+use crate::outcome::{Doubt, InstanceState, Outcome, Refusal};
+use crate::time::Millis;
+use crate::token::{LogIndex, Token};
 
 /// Orders that may be open at once; more are answered with [`Doubt::Busy`].
 const OPEN_ORDERS_MAX: usize = 1024;

@@ -53,10 +53,12 @@ pub use watchlist::{Watched, Watchlist};
 pub use what_if::{Loss, what_if, what_if_without};
 
 use self::quorum::SurvivingVoters;
-use crate::RECONNECT_TIME;
+use crate::command::Change;
+use crate::lifecycle::HostStep;
 use crate::state::fence::limits::LimitCache;
 use crate::state::monitor::{self, StorageCensus};
-use crate::{Change, Host, HostStep, Millis, Settings, State};
+use crate::state::{Host, RECONNECT_TIME, Settings, State};
+use crate::time::Millis;
 
 /// Decides what the leader proposes, and reports why the rest is held back.
 ///

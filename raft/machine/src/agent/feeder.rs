@@ -8,7 +8,10 @@
 //!
 //! Invariant: every renewal counts from the moment that it was asked for, so no delay can lengthen a lease.
 
-use crate::{BootId, Grant, LeaseAnswer, LeaseStanding, LogIndex, Mailbox, Millis};
+use crate::fallback::{Grant, LeaseAnswer, LeaseStanding, Mailbox};
+use crate::id::BootId;
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 /// The lease of one boot, as its host knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -17,10 +17,15 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Added, BootId, FeederOrders, GuestCheckTiming, GuestDetails, GuestRequest, HostId, InstanceId, InstanceState,
-    LogIndex, SegmentStorage, StartConditions, StateDigest, StateFileId, StateRestore, Token,
-};
+use crate::added::Added;
+use crate::fallback::FeederOrders;
+use crate::guest::{GuestDetails, GuestRequest, StateDigest, StateFileId, StateRestore};
+use crate::id::{BootId, HostId, InstanceId};
+use crate::monitor::GuestCheckTiming;
+use crate::outcome::InstanceState;
+use crate::reaction::ReactionOrders;
+use crate::store::{SegmentStorage, StartConditions};
+use crate::token::{LogIndex, Token};
 
 /// How much an agent may change on its host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -68,7 +73,7 @@ pub struct Custody {
     /// The guests of other hosts that this one is to check, each with the fingerprint of its record.
     pub start_questions: BTreeMap<InstanceId, u64>,
     /// The agent's part in reactions to partial failures.
-    pub reactions: crate::ReactionOrders,
+    pub reactions: ReactionOrders,
 }
 
 /// Where a guest belongs, seen from one host.

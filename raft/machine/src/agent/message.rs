@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::Inventory;
-use crate::{
-    Added, BootId, ControllerId, GuestRecord, HostId, InstanceId, InstanceState, Millis, Outcome, Refusal, Stray, Token,
-};
+use super::{GuestRecord, Inventory};
+use crate::added::Added;
+use crate::id::{BootId, ControllerId, HostId, InstanceId};
+use crate::outcome::{InstanceState, Outcome, Refusal};
+use crate::time::Millis;
+use crate::token::Token;
+use crate::work::Stray;
 
 /// An order of the leader to one host's agent.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -5,7 +5,8 @@
 //!
 //! Invariant: a counter counts as stopped only for the time in which the witness's own storage worked.
 
-use crate::{BootId, HostId, Millis};
+use crate::id::{BootId, HostId};
+use crate::time::Millis;
 
 /// How often an agent writes its counter, and reads those that it is asked about.
 pub const STORAGE_INTERVAL: Millis = Millis(2000);

@@ -1,7 +1,7 @@
 //! Agent tests: orders that are early, late, duplicated or misaddressed.
 
 use super::*;
-use crate::Stray;
+use crate::work::Stray;
 const NOW: Millis = Millis(1000);
 const ME: BootId = BootId([1; 16]);
 const VM: InstanceId = InstanceId([5; 16]);

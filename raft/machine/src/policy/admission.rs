@@ -4,8 +4,12 @@
 //! adds what only it can see: the host's latest heartbeat, which may be newer than anything in the log.
 
 use super::report::Decision;
-use crate::state::{admission_waits_for, is_readmitted_in_place};
-use crate::{BootId, Change, ClusterTime, Host, HostState, Millis, Reason, State, View};
+use crate::command::Change;
+use crate::id::BootId;
+use crate::policy::View;
+use crate::reason::Reason;
+use crate::state::{Host, HostState, State, admission_waits_for, is_readmitted_in_place};
+use crate::time::{ClusterTime, Millis};
 
 /// How long the leader's last heartbeat from a host can delay its admission. A majority receives the host's heartbeats,
 /// so a longer silence means that the leader's own connection is broken.

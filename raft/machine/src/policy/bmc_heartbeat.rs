@@ -11,7 +11,10 @@
 //!
 //! Invariant: a timer says nothing about a silent host unless it was seen to work in the same boot.
 
-use crate::{BootId, HostId, HostObservation, Millis, Settings, View};
+use crate::id::{BootId, HostId};
+use crate::policy::{HostObservation, View};
+use crate::state::Settings;
+use crate::time::Millis;
 
 /// How often a host restarts the timer.
 pub const TIMER_INTERVAL: Millis = Millis(1000);

@@ -12,7 +12,10 @@ use std::fmt;
 
 use super::planner::{Goal, Layout, Planner, Request};
 use super::recovery::loss;
-use crate::{Host, HostId, HostState, Instance, Record, Segment, SegmentId, State, Version};
+use crate::id::{HostId, SegmentId};
+use crate::segment::Segment;
+use crate::state::{Host, HostState, Instance, Record, State};
+use crate::version::Version;
 
 /// More losses are not tried: the storm limit trips first.
 pub const LOSSES_MAX: usize = 8;

@@ -12,12 +12,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::added::Added;
+use crate::agent::{Custody, CustodyMode, GuestRecord, Location, Ownership};
+use crate::guest::{GuestAction, GuestDetails, GuestRequest};
+use crate::id::{BootId, HostId, InstanceId};
+use crate::monitor::GuestCheckTiming;
+use crate::outcome::InstanceState;
 use crate::state::guest::{boot_holds_guests, crash, is_in_service};
 use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery, vote};
-use crate::{
-    Added, BootId, Custody, CustodyMode, GuestAction, GuestCheckTiming, GuestDetails, GuestRecord, GuestRequest,
-    HostId, InstanceId, InstanceState, Location, Ownership, Token,
-};
+use crate::token::Token;
 
 impl State {
     /// Returns what a controller sends to an agent that lists these guests.

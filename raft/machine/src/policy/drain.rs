@@ -12,11 +12,14 @@
 use std::cmp::Reverse;
 
 use super::planner::{Goal, Layout, Planner, Request};
+use crate::id::HostId;
+use crate::outcome::InstanceState;
+use crate::reply::Rejected;
+use crate::segment::Segment;
 use crate::state::guest::migration::live::{copied_files, target_obstacle};
 use crate::state::guest::migration::offline::{offline_obstacle, offline_target_obstacle};
-use crate::state::may_run_on;
 use crate::state::placement::relocation::{drainable, restorable};
-use crate::{Host, HostId, Instance, InstanceState, Rejected, Segment, State};
+use crate::state::{Host, Instance, State, may_run_on};
 
 /// What a drain does with one guest.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,12 +2,14 @@
 
 use super::quorum::SurvivingVoters;
 use super::report::Decision;
-use crate::Reason;
+use crate::command::{Change, Uncertainty, Verdict};
+use crate::fallback::{FallbackStep, LeaseStage};
+use crate::lifecycle::{Hold, HostStep};
+use crate::policy::View;
+use crate::reason::Reason;
 use crate::state::fallback::{self, Transition, lease};
-use crate::{
-    Change, ClusterTime, FallbackStep, Hold, Host, HostState, HostStep, LeaseStage, Millis, State, Uncertainty,
-    Verdict, View,
-};
+use crate::state::{Host, HostState, State};
+use crate::time::{ClusterTime, Millis};
 
 pub(super) fn decide(
     state: &State,

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::planner::{Goal, Planner, Request};
 use super::recovery::loss;
-use crate::{InstanceId, PlacementRule, Rejected, RuleId, RuleKind, State};
+use crate::id::{InstanceId, RuleId};
+use crate::placement::{PlacementRule, RuleKind};
+use crate::reply::Rejected;
+use crate::state::State;
 
 /// Refuses a hard rule whose guests could not all run beside the other hard rules about them, even if every host of
 /// their segment were up and had nothing else to run.

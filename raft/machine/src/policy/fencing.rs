@@ -13,11 +13,13 @@
 
 use super::quorum::SurvivingVoters;
 use super::report::Decision;
-use crate::Reason;
+use crate::command::Change;
+use crate::lifecycle::Hold;
+use crate::reason::Reason;
 use crate::state::fence::access::VoteCount;
 use crate::state::fence::limits::{self, LimitCache};
-use crate::state::unclear_since;
-use crate::{Change, ClusterTime, Fence, Hold, Host, HostState, Proof, ProofClass, Stage, State};
+use crate::state::{Fence, Host, HostState, Proof, ProofClass, Stage, State, unclear_since};
+use crate::time::ClusterTime;
 
 pub(super) fn decide(
     state: &State,

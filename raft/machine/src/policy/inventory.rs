@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::command::{moving_guests, postdates, predates, present_guests};
-use crate::state::definedness_changes;
-use crate::{
-    AgentFacts, AgentReport, BootId, Host, HostId, HostState, Instance, InstanceId, InstanceReport, InstanceState,
-    LogIndex, Millis, State, SystemUuid, Version,
-};
+use crate::command::{AgentReport, InstanceReport, moving_guests, postdates, predates, present_guests};
+use crate::id::{BootId, HostId, InstanceId, SystemUuid};
+use crate::outcome::InstanceState;
+use crate::state::{AgentFacts, Host, HostState, Instance, State, definedness_changes};
+use crate::time::Millis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// Returns whether applying a host's report would change the state.
 pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {

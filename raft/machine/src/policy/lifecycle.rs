@@ -2,8 +2,13 @@
 
 use super::quorum::SurvivingVoters;
 use super::report::Decision;
+use crate::command::Change;
+use crate::drill::DrillPhase;
+use crate::lifecycle::HostStep;
 use crate::state::lifecycle::{drill, order, power, recovery_drill};
-use crate::{Change, ClusterTime, DrillPhase, Host, HostStep, LogIndex, State};
+use crate::state::{Host, State};
+use crate::time::ClusterTime;
+use crate::token::LogIndex;
 
 /// Proposes at most one step for a host: the first that is due.
 pub(super) fn decide(

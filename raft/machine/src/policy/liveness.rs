@@ -11,13 +11,16 @@
 use std::collections::BTreeSet;
 
 use super::verdict::{VerdictInput, fresh_heartbeat};
+use crate::command::{Evidence, Uncertainty, Verdict, Vote};
+use crate::id::{BootId, ControllerId, HostId};
+use crate::outcome::Power;
+use crate::policy::{Heartbeat, Outage, View, Watched};
 use crate::state::fence::access::{self, Access};
 use crate::state::silence::{BEATS_MISSED_MIN, silence_min};
-use crate::state::unclear_since;
-use crate::{
-    BootId, CastVote, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power,
-    RECONNECT_TIME, Settings, State, Uncertainty, VOTE_REFRESH, Verdict, View, Vote, Watched, failure_timeout,
+use crate::state::{
+    CastVote, Host, HostState, RECONNECT_TIME, Settings, State, VOTE_REFRESH, failure_timeout, unclear_since,
 };
+use crate::time::Millis;
 
 /// An outage does not excuse a host that was already silent for longer: its agent had three chances to reconnect.
 const EXCUSED_MAX: Millis = RECONNECT_TIME.times(3);

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::planner::{Goal, Layout, Planner};
 use super::recovery::loss;
+use crate::id::{HostId, SegmentId};
 use crate::state::monitor::StorageCensus;
-use crate::{Host, HostId, Instance, SegmentId, State};
+use crate::state::{Host, Instance, State};
 
 /// Steps that the searches of one segment may take, which is some seconds, beside one pass for each loss.
 const SEARCH_STEPS: u64 = 500_000_000;

@@ -1,8 +1,10 @@
 //! Nova policy: proposes reserved hosts, and reports what evacuations wait for. Calls to Nova come from `State::work`.
 
 use super::report::Decision;
-use crate::state::unclear_since;
-use crate::{Change, Reason, ServiceStep, State};
+use crate::command::Change;
+use crate::openstack::service::ServiceStep;
+use crate::reason::Reason;
+use crate::state::{State, unclear_since};
 
 pub(super) fn decide(state: &State, decision: &mut Decision) {
     for host in state.hosts_with_service_updates() {

@@ -21,9 +21,13 @@ use std::collections::BTreeMap;
 
 use self::constraint::Constraint;
 pub(crate) use self::plan::Goal;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::service::Reserve;
+use crate::placement::PlacementRule;
+use crate::segment::Segment;
 use crate::state::placement::eligibility::unavailable;
 use crate::state::placement::room::{Demand, Room};
-use crate::{Host, HostId, Instance, InstanceId, PlacementRule, Reserve, Segment, State};
+use crate::state::{Host, Instance, State};
 
 /// Returns why a host cannot run a guest, whatever room it has, as the rest of a sentence that begins with its name.
 pub(super) type Eligibility<'a> = Box<dyn Fn(&Instance, &Host) -> Option<String> + 'a>;

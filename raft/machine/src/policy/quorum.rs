@@ -7,10 +7,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::Reason;
+use crate::command::{Uncertainty, Verdict};
+use crate::drill::DrillPhase;
+use crate::fallback::LeaseStage;
+use crate::id::{BootId, ControllerId, HostId};
+use crate::policy::View;
+use crate::reason::Reason;
 use crate::state::fence::access::boot_of;
 use crate::state::fence::limits::{self, saturating_u32};
-use crate::{BootId, ControllerId, DrillPhase, Host, HostId, HostState, LeaseStage, State, Uncertainty, Verdict, View};
+use crate::state::{Host, HostState, State};
 
 /// The voters that answer the leader and survive the fences decided so far.
 #[derive(Debug)]

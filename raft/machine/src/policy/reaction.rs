@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 
 use super::report::Decision;
 use super::what_if::what_if_without;
+use crate::command::{Change, Destination};
+use crate::id::{HostId, InstanceId};
+use crate::lifecycle::HostStep;
+use crate::reaction::{PartialFailure, ReactionStep};
 use crate::state::reaction::{guests_to_recover, is_escalation_due, updated};
-use crate::{
-    Change, ClusterTime, Destination, Host, HostId, HostStep, InstanceId, PartialFailure, ReactionStep, State,
-};
+use crate::state::{Host, State};
+use crate::time::ClusterTime;
 
 pub(super) fn decide(state: &State, hypervisors_down: &BTreeSet<HostId>, clock: ClusterTime, decision: &mut Decision) {
     for host in state.hosts_with_partial_failures() {

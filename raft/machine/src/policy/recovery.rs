@@ -24,11 +24,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::report::Decision;
-use crate::state::{awaited_inventories, confirmed_host, may_run_on, waits_for_owner};
-use crate::{
-    Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Move, Parking, PlacementChange, Reason,
-    RecoveryStage, SegmentId, State, Token,
+use crate::command::{Change, Destination, Move, Parking};
+use crate::id::{HostId, InstanceId, SegmentId};
+use crate::placement::PlacementChange;
+use crate::reason::Reason;
+use crate::state::{
+    Host, Instance, RecoveryStage, State, awaited_inventories, confirmed_host, may_run_on, waits_for_owner,
 };
+use crate::time::ClusterTime;
+use crate::token::Token;
 
 /// The most moves that one log entry carries. Further guests follow in the next decision.
 const MOVES_MAX: usize = 256;

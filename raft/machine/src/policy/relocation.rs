@@ -17,12 +17,15 @@ use std::collections::BTreeSet;
 
 use super::drain::{DrainStep, plan_drain_without, plan_restore_without};
 use super::report::Decision;
+use crate::command::Change;
+use crate::id::HostId;
+use crate::openstack::service::Reserve;
+use crate::outcome::InstanceState;
+use crate::placement::{MoveState, PlacementChange, Relocation, RelocationEnd, RelocationKind, RelocationStep};
 use crate::state::placement::eligibility::unavailable;
 use crate::state::placement::relocation::restorable;
-use crate::{
-    Change, ClusterTime, Host, HostId, Instance, InstanceState, Millis, MoveState, PlacementChange, Relocation,
-    RelocationEnd, RelocationKind, RelocationStep, Reserve, State,
-};
+use crate::state::{Host, Instance, State};
+use crate::time::{ClusterTime, Millis};
 
 /// Guests that are named when a relocation ends without them.
 const NAMES_MAX: usize = 20;

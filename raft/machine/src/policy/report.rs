@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, HostId, Reason};
+use crate::command::Change;
+use crate::id::HostId;
+use crate::reason::Reason;
 
 /// The result of one pass of the leader's policy.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

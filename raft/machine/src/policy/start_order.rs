@@ -4,7 +4,10 @@
 //! gate are in `state/placement/start_order.rs`.
 
 use super::report::Decision;
-use crate::{Change, ClusterTime, Host, Millis, PlacementChange, State};
+use crate::command::Change;
+use crate::placement::PlacementChange;
+use crate::state::{Host, State};
+use crate::time::{ClusterTime, Millis};
 
 /// Cluster time goes on from the last entry when the leader changes. While a guest waits, an entry is made this often, so
 /// that changes of leader cannot put its timeout off for ever.

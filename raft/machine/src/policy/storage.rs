@@ -9,7 +9,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Host, HostId, HostState, Millis, PeerReading, STORAGE_INTERVAL, SegmentId, State, View, Watched};
+use crate::agent::{PeerReading, STORAGE_INTERVAL};
+use crate::id::{HostId, SegmentId};
+use crate::policy::{View, Watched};
+use crate::state::{Host, HostState, State};
+use crate::time::Millis;
 
 /// A host that is silent on every network and on its storage is voted dead after this long.
 pub const STORAGE_SILENCE: Millis = Millis(15_000);

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use crate::guest::{Need, Placement};
+use crate::openstack::service::Reserve;
+use crate::segment::Segment;
 use crate::state::placement::eligibility::{
     answer_obstacle, needed_copies, needed_files, outside_pool, restore_obstacle, storage_mismatch, unmet_need,
 };
-use crate::{Host, Instance, Need, Obstacle, Placement, Reserve, Segment, State, StoreNeed, pinned, store_needs};
+use crate::state::{Host, Instance, Obstacle, State, pinned, store_needs};
+use crate::store::StoreNeed;
 
 /// Returns why a recovery cannot start a guest on a host, whatever room that has.
 pub(crate) fn recovery_obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {

@@ -20,11 +20,16 @@ pub(crate) mod shortcuts;
 mod start_order;
 mod targets;
 
+use crate::command::{Change, Destination, Evidence, Move, Parking, Uncertainty, Verdict, Vote};
+use crate::id::{BootId, ControllerId, HostId, SegmentId};
+use crate::outcome::{InstanceState, Outcome, Power, Refusal};
+use crate::policy::{Outage, PowerReading, View, changed_votes, decide, judge, judge_changes, suspects};
+use crate::reason::Reason;
+use crate::segment::Segment;
+use crate::state::Settings;
 use crate::state::tests_rig::{Rig, boot, host, instance};
-use crate::{
-    Change, ControllerId, Destination, HostId, Millis, Move, Outage, Parking, Power, PowerReading, Reason, Segment,
-    SegmentId, Settings, Uncertainty, Verdict, View, Vote, changed_votes, decide, judge, judge_changes, suspects,
-};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 /// A view in which every host of the rig was heard at `ages[n]` before `NOW`.
 const NOW: Millis = Millis(1_000_000);
@@ -47,7 +52,7 @@ fn verdicts(rig: &Rig, view: &View) -> Vec<Verdict> {
 }
 
 const fn alive(number: u8) -> Verdict {
-    Verdict::Alive { boot: crate::BootId([number; 16]) }
+    Verdict::Alive { boot: BootId([number; 16]) }
 }
 
 #[test]
@@ -87,7 +92,7 @@ fn a_network_that_fails_between_heartbeats_condemns_nobody() {
 #[test]
 fn most_hosts_that_fall_silent_at_once_are_an_outage_before_any_of_them_is_condemned() {
     let rig = Rig::green();
-    let outage = |ages| crate::outage(&rig.state, &view(ages), NOW);
+    let outage = |ages| crate::policy::outage(&rig.state, &view(ages), NOW);
     let since = |ago| Some(Outage { since: NOW - Millis(ago), seen: NOW });
     assert_eq!(outage([1501, 2000, 0]), since(1501), "two are late, one is heard");
     assert_eq!(outage([1501, 1500, 0]), None);
@@ -97,10 +102,10 @@ fn most_hosts_that_fall_silent_at_once_are_an_outage_before_any_of_them_is_conde
     let slow = |slack: u64| {
         let mut view = view([5000, 9000, 0]);
         view.next_within(&host(2), Millis(1000 + slack));
-        crate::outage(&rig.state, &view, NOW)
+        crate::policy::outage(&rig.state, &view, NOW)
     };
     assert_eq!((slow(999), slow(1000)), (None, since(5000)), "its last heartbeat may have been that much older");
-    assert_eq!(crate::late_after(Millis(1000)), Millis(1500));
+    assert_eq!(crate::policy::late_after(Millis(1000)), Millis(1500));
 }
 
 #[test]
@@ -136,7 +141,7 @@ fn host_within_its_longer_heartbeat_interval_is_no_evidence_about_the_network() 
     let seen = |ages, unknowing: &[u8]| {
         let mut view = view(ages);
         unknowing.iter().for_each(|number| view.next_within(&host(*number), Millis(10_000)));
-        (verdicts(&rig, &view), crate::outage(&rig.state, &view, NOW).map(|outage| outage.since))
+        (verdicts(&rig, &view), crate::policy::outage(&rig.state, &view, NOW).map(|outage| outage.since))
     };
     let cut_off = Verdict::CannotTell(Uncertainty::CutOff);
     assert_eq!(seen([3001, 6000, 6000], &[2, 3]), (vec![cut_off, alive(2), alive(3)], Some(NOW - Millis(3001))));
@@ -287,11 +292,11 @@ fn a_guest_refused_too_often_is_parked_for_a_person() {
     rig.fence(2);
     rig.ok(decide(&rig.state, &view([0, 9000, 0]), NOW).changes[0].clone());
     let token = rig.state.instance(&instance(2)).unwrap().assignment().unwrap().token;
-    let outcome = crate::Outcome::Refused(crate::Refusal::Hypervisor);
+    let outcome = Outcome::Refused(Refusal::Hypervisor);
     rig.ok(Change::RecoveryResult { instance: instance(2), token, outcome, reason: Default::default() });
     let decision = decide(&rig.state, &view([0, 9000, 0]), NOW);
     let Change::RecoveryPlan { moves, .. } = &decision.changes[0] else { panic!("{:?}", decision.changes) };
-    assert_eq!(moves[0].to, Destination::Parked(Parking::Refused(crate::Refusal::Hypervisor)));
+    assert_eq!(moves[0].to, Destination::Parked(Parking::Refused(Refusal::Hypervisor)));
 }
 
 #[test]
@@ -318,16 +323,16 @@ fn a_segment_without_evacuation_keeps_its_guests_parked() {
 #[test]
 fn the_clusters_clock_goes_on_under_a_leader_and_never_back() {
     let mut view = View::default();
-    let applied = crate::ClusterTime(500);
+    let applied = ClusterTime(500);
     assert_eq!(view.cluster_time(applied, NOW), applied);
-    view.leading = Some((NOW - Millis(100), crate::ClusterTime(450)));
-    assert_eq!(view.cluster_time(applied, NOW), crate::ClusterTime(550));
-    view.leading = Some((NOW - Millis(10), crate::ClusterTime(450)));
+    view.leading = Some((NOW - Millis(100), ClusterTime(450)));
+    assert_eq!(view.cluster_time(applied, NOW), ClusterTime(550));
+    view.leading = Some((NOW - Millis(10), ClusterTime(450)));
     assert_eq!(view.cluster_time(applied, NOW), applied);
 }
 
 fn vote(number: u8, verdict: Verdict) -> Vote {
-    Vote { host: host(number), verdict, evidence: crate::Evidence::default() }
+    Vote { host: host(number), verdict, evidence: Evidence::default() }
 }
 
 #[test]
@@ -387,11 +392,11 @@ fn refused_starts_are_tried_again_after_a_pause_and_parked_ones_after_a_longer_o
     let settings = Settings { max_restart_attempts: 2, ..Settings::default() };
     rig.ok(Change::SettingsSet { settings });
     rig.fence(2);
-    let after = |millis| View { leading: Some((NOW - Millis(millis), crate::ClusterTime(0))), ..view([0, 9000, 0]) };
+    let after = |millis| View { leading: Some((NOW - Millis(millis), ClusterTime(0))), ..view([0, 9000, 0]) };
     let refuse = |rig: &mut Rig, plan: Change| {
         rig.ok(plan);
         let token = rig.state.instance(&instance(2)).unwrap().assignment().unwrap().token;
-        let outcome = crate::Outcome::Refused(crate::Refusal::Hypervisor);
+        let outcome = Outcome::Refused(Refusal::Hypervisor);
         rig.ok(Change::RecoveryResult { instance: instance(2), token, outcome, reason: Default::default() });
     };
     for first_pause in [0, 30_000] {
@@ -402,7 +407,7 @@ fn refused_starts_are_tried_again_after_a_pause_and_parked_ones_after_a_longer_o
         let second = decide(&rig.state, &after(first_pause + 1000), NOW).changes.remove(0);
         refuse(&mut rig, second);
         rig.ok(decide(&rig.state, &after(first_pause), NOW).changes.remove(0));
-        let why = Parking::Refused(crate::Refusal::Hypervisor);
+        let why = Parking::Refused(Refusal::Hypervisor);
         let waits = decide(&rig.state, &after(first_pause + 29_999), NOW);
         assert_eq!(waits.changes, []);
         let reason = Reason::Parked { instances: 1, why };
@@ -426,11 +431,11 @@ fn a_host_of_a_segment_without_evacuation_gets_its_guests_back_when_it_returns()
     rig.vote_all(2, alive(12));
     rig.clock += 30_000;
     rig.ok(Change::HostAdmit { host: host(2), boot: boot(12) });
-    let admitted = crate::Token(crate::LogIndex(rig.index));
+    let admitted = Token(LogIndex(rig.index));
     let row = rig.state.instance(&instance(2)).unwrap();
-    assert_eq!((row.holder(), row.state), (Some((&host(2), admitted, None)), crate::InstanceState::Stopped));
+    assert_eq!((row.holder(), row.state), (Some((&host(2), admitted, None)), InstanceState::Stopped));
     rig.report(2, 12, &[2]);
-    assert_eq!(rig.state.instance(&instance(2)).unwrap().state, crate::InstanceState::Running);
+    assert_eq!(rig.state.instance(&instance(2)).unwrap().state, InstanceState::Running);
 }
 
 #[test]

@@ -18,12 +18,17 @@
 //! (rule 72).
 
 use super::bmc_heartbeat::TimerVerdict;
+use crate::added::Added;
+use crate::command::{Evidence, Uncertainty, Verdict, Vote};
+use crate::lifecycle::StopKind;
+use crate::outcome::Power;
+use crate::policy::{Heartbeat, HostObservation, STORAGE_SILENCE, View};
+use crate::reaction::PartialFailure;
+use crate::segment::Segment;
 use crate::state::fence::access::boot_of;
 use crate::state::silence::{failure_timeout_under, silence_min};
-use crate::{
-    Added, Evidence, Heartbeat, Host, HostObservation, HostState, Millis, PartialFailure, Power, STORAGE_SILENCE,
-    Segment, Settings, State, StopKind, Uncertainty, Verdict, View, Vote,
-};
+use crate::state::{Host, HostState, Settings, State};
+use crate::time::Millis;
 
 /// A probe's answer shows for this long that the host is running. Several probes are sent in that time.
 pub const ANSWER_FRESH: Millis = Millis(10_000);

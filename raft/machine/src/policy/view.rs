@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
-    Announcement, BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, Host, HostId, Millis, Power, Settings,
-    State, StopKind, StorageEvidence, TimerEvidence,
-};
+use crate::id::{BootId, ControllerId, HostId};
+use crate::lifecycle::{Announcement, StopKind};
+use crate::outcome::Power;
+use crate::policy::{StorageEvidence, TimerEvidence};
+use crate::state::{HEARTBEAT_INTERVAL_MAX, Host, Settings, State};
+use crate::time::{ClusterTime, Millis};
 
 /// Everything that one controller has seen, on its own monotonic clock.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

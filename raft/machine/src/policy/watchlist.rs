@@ -7,7 +7,11 @@
 //! Invariant: each function of [`Watched`] gives the same result for the listed hosts as for all hosts.
 
 use super::liveness::{late_after, live_host_may_need_vote};
-use crate::{Agenda, ControllerId, Heartbeat, Host, HostId, HostObservation, Millis, Settings, State, Verdict, View};
+use crate::command::Verdict;
+use crate::id::{ControllerId, HostId};
+use crate::policy::{Heartbeat, HostObservation, View};
+use crate::state::{Agenda, Host, Settings, State};
+use crate::time::Millis;
 
 /// The hosts that are not settled.
 #[derive(Debug, Default)]

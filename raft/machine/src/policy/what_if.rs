@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::losses;
 use super::recovery::loss;
+use crate::command::Destination;
+use crate::id::{HostId, InstanceId};
+use crate::reason::Reason;
 use crate::state::fence::limits;
-use crate::{Destination, Host, HostId, Instance, InstanceId, Reason, State};
+use crate::state::{Host, Instance, State};
 
 /// What would follow the death of one host.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,9 +7,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::State;
+use crate::guest::CanStart;
 use crate::policy::planner::{Layout, Planner};
 use crate::policy::targets::Requirements;
+use crate::state::State;
 use crate::state::placement::room::{Demand, Room};
 
 /// Past this much work nothing is proven. It takes about half a second.
@@ -72,7 +73,7 @@ fn classes(state: &State, planner: &Planner<'_>, layout: &Layout) -> Option<Vec<
     }
     let mut declined = BTreeSet::new();
     for checks in planner.hosts.iter().filter_map(|host| host.row.start_checks()) {
-        let noes = checks.answers.iter().filter(|(_, answer)| matches!(answer.can_start, crate::CanStart::No(_)));
+        let noes = checks.answers.iter().filter(|(_, answer)| matches!(answer.can_start, CanStart::No(_)));
         declined.extend(noes.map(|(guest, _)| *guest));
     }
     let mut alike: BTreeMap<(Requirements<'_>, u64), Class> = BTreeMap::new();
@@ -86,7 +87,7 @@ fn classes(state: &State, planner: &Planner<'_>, layout: &Layout) -> Option<Vec<
             || declined.contains(&guest.id)
             || !guest.tracking.refusals.is_empty()
             || guest.recovery.is_some()
-            || crate::pinned(guest, placement).is_some();
+            || crate::state::pinned(guest, placement).is_some();
         if is_special {
             let class = Class::of_inseparable(planner, layout, index)?;
             // Every guest of a group yields the same class, so only the first one adds it.

@@ -1,12 +1,15 @@
 //! Inventory comparison: the reports that are proposed, and those that only repeat the log.
 
 use super::differs;
-use crate::InstanceState::{Running, Stopped};
+use crate::command::{AgentReport, Change, InstanceReport, Verdict};
+use crate::id::{ClusterId, InstanceId, SystemUuid};
+use crate::outcome::InstanceState::{self, Running, Stopped};
+use crate::segment::Segment;
+use crate::state::Settings;
 use crate::state::tests_rig::{Rig, boot, host};
-use crate::{
-    AgentReport, Change, ClusterId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, Segment, Settings,
-    SystemUuid, Verdict, Version,
-};
+use crate::time::Millis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// An armed cluster of one voter in which hosts 1 and 2 are enrolled and have reported nothing.
 fn cluster() -> Rig {

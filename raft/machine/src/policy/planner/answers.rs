@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{Layout, Planner};
-use crate::{CanStart, Host, Instance, InstanceId};
+use crate::guest::CanStart;
+use crate::id::InstanceId;
+use crate::state::{Host, Instance};
 
 /// In a large segment, so many hosts are asked about each guest besides the planner's choice.
 const SPARES: usize = 4;

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{Layout, Planner};
-use crate::{InstanceId, LabelText, PlacementRule, RuleId, RuleKind, State};
+use crate::id::{InstanceId, LabelText, RuleId};
+use crate::placement::{PlacementRule, RuleKind};
+use crate::state::State;
 
 /// A rule, or the fact that libvirt runs no two guests of one name on a host.
 pub(super) struct Constraint<'a> {

@@ -1,7 +1,7 @@
 //! Explanations for a guest that a plan leaves over: what each host lacks for it.
 
 use super::{Layout, Planner};
-use crate::Parking;
+use crate::command::Parking;
 use crate::state::placement::eligibility::outside_pool;
 
 /// So many hosts are examined for one guest, the most promising first.

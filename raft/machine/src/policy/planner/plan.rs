@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use super::answers::Prospect;
 use super::search::{Candidates, Search};
 use super::{Layout, Planner, Undo};
-use crate::InstanceId;
+use crate::id::InstanceId;
 
 /// Steps of all searches that decide which guests are left over. Higher priorities spend them first.
 const SELECTION_STEPS: u64 = 4_000_000;

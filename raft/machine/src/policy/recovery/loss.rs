@@ -12,12 +12,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::command::{Destination, Parking, Verdict};
+use crate::id::{HostId, InstanceId, SegmentId};
+use crate::lifecycle::ConditionKind;
+use crate::policy::LOSSES_MAX;
 use crate::policy::planner::{Eligibility, Excluded, Goal, Layout, Planner, Request};
 use crate::policy::targets::recovery_obstacle;
-use crate::{
-    ClusterTime, ConditionKind, Destination, Host, HostId, HostState, Instance, InstanceId, LOSSES_MAX, Parking,
-    RecoveryStage, Segment, SegmentId, Stage, State, Verdict, pinned,
-};
+use crate::segment::Segment;
+use crate::state::{Host, HostState, Instance, RecoveryStage, Stage, State, pinned};
+use crate::time::ClusterTime;
 
 /// The plan for one guest.
 #[derive(Debug)]

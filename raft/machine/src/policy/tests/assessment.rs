@@ -6,16 +6,21 @@ use std::collections::BTreeMap;
 
 use super::fleet::{FIRST, Fleet, Vm, machine, rule, set, vm};
 use super::start_order::after;
+use crate::added::Added;
+use crate::command::{Change, Destination, Uncertainty, Verdict};
 use crate::findings::FindingChange;
 use crate::health::assessment::{assess, assess_loss, plan_losses};
 use crate::health::protection::{
     Assessment, Code, ControllerObservation, HostFailure, LevelCheck, Observations, Outlook, ServerObservation,
 };
+use crate::id::{ControllerId, HostId};
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::outcome::InstanceState;
+use crate::placement::PlanningPatch;
+use crate::segment::{Platform, Segment};
+use crate::state::Settings;
 use crate::state::tests_rig::{boot, host, instance};
-use crate::{
-    Added, Change, ClusterTime, ControllerId, Destination, HostId, InstanceState, Millis, PlanningPatch, Platform,
-    PolicyChange, Segment, SegmentPatch, Settings, Uncertainty, Verdict, WallMillis,
-};
+use crate::time::{ClusterTime, Millis, WallMillis};
 
 const RECOVERED: [&str; 3] = ["ok", "ok", "no_outlets"];
 

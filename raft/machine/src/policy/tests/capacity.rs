@@ -1,7 +1,10 @@
 //! Failover capacity tests.
 
+use crate::command::Change;
+use crate::policy::{Capacity, Shortfall, capacity};
+use crate::segment::Segment;
 use crate::state::tests_rig::{Rig, host};
-use crate::{Capacity, Change, Host, Instance, Segment, Shortfall, capacity};
+use crate::state::{Host, Instance};
 
 /// The capacity of the rig's segment when each host's instances need so much memory of the 1024 MiB that it has.
 fn capacity_with(needs: [&[u64]; 3]) -> Capacity {

@@ -1,11 +1,15 @@
 //! Liveness tests: verdicts from evidence, and which of them are proposed.
 
 use super::{NOW, alive, verdicts, view, vote};
+use crate::command::{Change, Evidence, Uncertainty, Verdict, Vote};
+use crate::id::{ControllerId, HostId};
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::openstack::notification::{Notice, NoticeKind};
+use crate::outcome::Power;
+use crate::policy::{Heartbeat, HostObservation, PowerReading, View, changed_votes, judge, suspects};
+use crate::segment::Segment;
 use crate::state::tests_rig::{Rig, boot, host};
-use crate::{
-    Change, ControllerId, Evidence, Heartbeat, HostId, HostObservation, Millis, PolicyChange, Power, PowerReading,
-    Segment, SegmentPatch, Uncertainty, Verdict, View, Vote, changed_votes, judge, suspects,
-};
+use crate::time::{Millis, WallMillis};
 
 const NEVER_SEEN: Verdict = Verdict::CannotTell(Uncertainty::NeverSeen);
 const AGENT_SILENT: Verdict = Verdict::CannotTell(Uncertainty::AgentSilent);
@@ -277,10 +281,10 @@ fn heartbeats_are_steady_while_one_boot_sends_them_without_a_gap() {
 #[test]
 fn a_host_that_a_monitor_reports_dead_is_suspect_as_soon_as_a_heartbeat_is_missing() {
     let mut rig = Rig::green().upgraded();
-    let notice = crate::Notice {
+    let notice = Notice {
         host: host(2),
-        kind: crate::NoticeKind::HostStopped,
-        generated: crate::WallMillis(0),
+        kind: NoticeKind::HostStopped,
+        generated: WallMillis(0),
         details: std::collections::BTreeMap::new(),
     };
     rig.ok(Change::NotificationCreate { notice });

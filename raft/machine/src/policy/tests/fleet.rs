@@ -4,12 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::NOW;
+use crate::added::Added;
+use crate::command::{Change, Verdict};
+use crate::guest::{GuestDetails, HostDetails, Need, RequestResult, Resource};
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::outcome::{InstanceState, Outcome};
+use crate::placement::{HostLabel, PlacementChange, PlacementRule, PlanningPatch, RuleKind};
+use crate::policy::{Tolerance, View, decide, tolerances};
+use crate::segment::Segment;
 use crate::state::tests_rig::{Rig, boot, host, instance, operator};
-use crate::{
-    Change, ClusterTime, GuestDetails, HostDetails, HostLabel, Instance, InstanceState, Millis, Need, Outcome,
-    PlacementChange, PlacementRule, PlanningPatch, PolicyChange, RecoveryStage, RequestResult, Resource, RuleKind,
-    Segment, SegmentPatch, Settings, Tolerance, Verdict, View, decide, tolerances,
-};
+use crate::state::{Instance, RecoveryStage, Settings};
+use crate::time::{ClusterTime, Millis};
 
 /// A host, numbered by its place in the list from 1.
 #[derive(Debug, Clone, Default)]
@@ -121,7 +126,7 @@ impl Fleet {
     }
 
     pub(super) fn plan_with(&mut self, planning: PlanningPatch) {
-        let patch = SegmentPatch { planning: crate::Added(planning), ..SegmentPatch::default() };
+        let patch = SegmentPatch { planning: Added(planning), ..SegmentPatch::default() };
         self.rig.ok(Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch }));
     }
 

@@ -12,14 +12,18 @@ use std::sync::Arc;
 
 use super::assessment;
 use super::fleet::{FIRST, vm};
+use crate::command::{Uncertainty, Verdict};
+use crate::guest::{GuestDetails, HostDetails};
 use crate::health::assessment::plan_losses;
 use crate::health::protection::{Code, ControllerObservation};
 use crate::health::{ControllerChecks, Finding, Health, History, HostChecks, Inputs, health};
+use crate::id::{ControllerId, SystemUuid};
+use crate::lifecycle::{Announcement, StopKind};
+use crate::segment::Segment;
 use crate::state::tests_rig::{Rig, boot, host, instance};
-use crate::{
-    Announcement, ControllerId, GuestDetails, Host, HostDetails, Instance, LogIndex, Maintenance, Millis, Record,
-    State, StopKind, Uncertainty, Verdict,
-};
+use crate::state::{Cluster, Host, Instance, Maintenance, Record, State};
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 const NONE: [&str; 0] = [];
 
@@ -43,7 +47,7 @@ impl Site {
         };
         let mut site = Self { rig: fleet.rig, inputs, history: History::default() };
         for number in 1..=3 {
-            let machine = Some(crate::SystemUuid([100 + number; 16]));
+            let machine = Some(SystemUuid([100 + number; 16]));
             site.edit_host(number, |row| row.enrolment.as_mut().unwrap().levels[0].devices[0].identity = machine);
         }
         site
@@ -71,13 +75,13 @@ impl Site {
         self.put([Record::Instance(row)]);
     }
 
-    fn edit_cluster(&mut self, edit: impl FnOnce(&mut crate::Cluster)) {
+    fn edit_cluster(&mut self, edit: impl FnOnce(&mut Cluster)) {
         let mut row = self.rig.state.cluster().unwrap().clone();
         edit(&mut row);
         self.put([Record::Cluster(row)]);
     }
 
-    fn edit_segment(&mut self, edit: impl FnOnce(&mut crate::Segment)) {
+    fn edit_segment(&mut self, edit: impl FnOnce(&mut Segment)) {
         let mut row = self.rig.state.segments().next().unwrap().clone();
         edit(&mut row);
         self.put([Record::Segment(row)]);

@@ -1,12 +1,18 @@
 //! The records of incidents, and the start of an unprotected guest by hand.
 
 use super::fleet::{FIRST, Fleet, machine, vm};
+use crate::added::Added;
+use crate::agent::StartVerdict;
+use crate::command::{Change, Evidence, Verdict, Vote};
+use crate::guest::{GuestAction, GuestDetails};
+use crate::id::ControllerId;
 use crate::incident::{GuestOutcome, INCIDENTS_MAX, Incident, IncidentCause};
+use crate::lifecycle::HostStep;
+use crate::outcome::InstanceState;
 use crate::state::tests_rig::{Rig, boot, host, instance};
-use crate::{
-    Added, Change, ControllerId, Evidence, GuestAction, GuestDetails, InstanceState, Millis, Record, StartVerdict,
-    State, Verdict, Version, Vote, WallMillis,
-};
+use crate::state::{Instance, Record, State};
+use crate::time::{Millis, WallMillis};
+use crate::version::Version;
 
 const MAIL: u8 = FIRST + 1;
 
@@ -21,7 +27,7 @@ fn fleet(edit: impl FnOnce(&mut GuestDetails)) -> Fleet {
 }
 
 fn switch_protection_off(fleet: &mut Fleet) {
-    let row = crate::Instance { ha_enabled: false, ..fleet.row(MAIL).clone() };
+    let row = Instance { ha_enabled: false, ..fleet.row(MAIL).clone() };
     fleet.rig.state = State::from_records(fleet.rig.state.records().into_iter().chain([Record::Instance(row)]));
 }
 
@@ -158,7 +164,7 @@ fn it_is_refused_while_a_second_copy_cannot_be_ruled_out() {
     assert!(refusal(&mut given_up).contains("run 'quorumfence host remove host1'"));
     // The rig's own guest is not part of the fleet, and would keep its host in the cluster.
     given_up.rig.ok(Change::InstanceForget { instance: instance(1) });
-    given_up.rig.ok(Change::Host { host: host(1), step: crate::HostStep::Remove });
+    given_up.rig.ok(Change::Host { host: host(1), step: HostStep::Remove });
     booting.rig.vote_all(1, Verdict::Alive { boot: boot(9) });
     assert!(refusal(&mut booting).contains("has booted again"));
 }

@@ -1,11 +1,16 @@
 //! Boundary tests of the limits on fences and admissions.
 
 use super::{NOW, alive, view};
+use crate::command::{Change, Verdict};
+use crate::id::SegmentId;
+use crate::outcome::{Doubt, Outcome};
+use crate::policy::{Decision, View, decide};
+use crate::reason::Reason;
+use crate::segment::Segment;
 use crate::state::tests_rig::{Rig, boot, host};
-use crate::{
-    Change, ClusterTime, Decision, Doubt, Millis, Outcome, Reason, STORM_WINDOW_MAX, Segment, SegmentId, Settings,
-    Token, View, decide,
-};
+use crate::state::{STORM_WINDOW_MAX, Settings};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 fn set(rig: &mut Rig, settings: Settings) {
     rig.ok(Change::SettingsSet { settings });
@@ -133,11 +138,11 @@ fn a_reboot_needs_no_power_cut_and_is_held_by_disarm_only() {
     rig.decide(1);
     rig.ok(Change::HostMaintenance { host: host(2), reason: Some("disk".into()) });
     rig.report(2, 12, &[]);
-    let lost_at = crate::LogIndex(rig.index);
+    let lost_at = LogIndex(rig.index);
     let decide = Change::FenceDecide { host: host(2), lost_at };
     assert_eq!(decided(&rig), (vec![decide.clone()], vec![]));
     rig.ok(decide);
-    let token = Token(crate::LogIndex(rig.index));
+    let token = Token(LogIndex(rig.index));
     assert_eq!(decided(&rig), (vec![Change::FenceNewBoot { token, boot: boot(12) }], vec![]));
     let cluster = rig.state.cluster().unwrap();
     assert_eq!(cluster.decided.len(), 1, "the storm window counts power cuts");
@@ -193,8 +198,8 @@ fn leader_does_not_admit_a_host_whose_recent_heartbeat_is_late_or_of_another_boo
     }
     let deaf = decide(&rig.state, &leading(&rig), NOW).changes;
     assert_eq!(deaf, [admit], "its own line may be broken");
-    rig.vote(1, 2, crate::Verdict::Unreachable);
-    rig.vote(2, 2, crate::Verdict::Unreachable);
+    rig.vote(1, 2, Verdict::Unreachable);
+    rig.vote(2, 2, Verdict::Unreachable);
     let mut view = leading(&rig);
     view.heard(&host(2), boot(12), NOW, Millis(2500));
     let decision = decide(&rig.state, &view, NOW);

@@ -2,8 +2,10 @@
 
 use super::fleet::{Fleet, machine, rack, rule, set, vm};
 use super::start_order::after;
+use crate::command::Change;
+use crate::placement::{PlacementRule, RULE_GUESTS_MAX, RuleKind};
+use crate::policy::check_feasible;
 use crate::state::tests_rig::instance;
-use crate::{Change, PlacementRule, RULE_GUESTS_MAX, RuleKind, check_feasible};
 
 const APART: RuleKind = RuleKind::Apart(None);
 

@@ -1,8 +1,10 @@
 //! The planner on examples: sizes, eligibility, huge pages, vCPUs and the number of hosts that may be lost.
 
 use super::fleet::{Fleet, Machine, Vm, machine, vm};
+use crate::added::Added;
+use crate::placement::{GuestSize, Hardware, PlanningPatch};
+use crate::policy::{LOSSES_MAX, what_if};
 use crate::state::tests_rig::{host, instance};
-use crate::{Added, GuestSize, Hardware, PlanningPatch, what_if};
 
 fn recovered(mut fleet: Fleet, lost: &[u8]) -> Fleet {
     fleet.kill(lost);
@@ -94,8 +96,8 @@ fn vcpus_count_only_under_a_ratio() {
 fn a_fleet_with_too_many_combinations_gets_a_lower_bound() {
     let vms = (1..=60).flat_map(|host| [vm(host, 45), vm(host, 31), vm(host, 17)]).collect();
     let tolerance = Fleet::new(vec![machine(139); 60], vms).tolerance();
-    assert_eq!((tolerance.capacity.losses, tolerance.is_exact), (crate::LOSSES_MAX, false));
+    assert_eq!((tolerance.capacity.losses, tolerance.is_exact), (LOSSES_MAX, false));
     let vms = (1..=30).flat_map(|host| [vm(host, 45), vm(host, 31), vm(host, 17)]).collect();
     let tolerance = Fleet::new(vec![machine(139); 30], vms).tolerance();
-    assert!((2..crate::LOSSES_MAX).contains(&tolerance.capacity.losses) && !tolerance.is_exact, "{tolerance:?}");
+    assert!((2..LOSSES_MAX).contains(&tolerance.capacity.losses) && !tolerance.is_exact, "{tolerance:?}");
 }

@@ -4,7 +4,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::fleet::{FIRST, Fleet, Vm, machine, rack, rule, set, vm};
-use crate::{HostId, PlacementRule, Resource, RuleKind};
+use crate::guest::Resource;
+use crate::id::HostId;
+use crate::placement::{PlacementRule, RuleKind};
+use crate::policy::LOSSES_MAX;
 
 /// A host's free memory, rack and whether it has the network.
 type HostSpec = (u64, u8, bool);
@@ -195,7 +198,7 @@ proptest! {
     #[test]
     fn lower_bound_on_tolerated_losses_holds_for_random_deaths(
         spec in specs(16..=24, 30, 60),
-        deaths in vec((any::<u8>(), any::<bool>()), crate::LOSSES_MAX),
+        deaths in vec((any::<u8>(), any::<bool>()), LOSSES_MAX),
     ) {
         let mut fleet = spec.fleet(24);
         let losses = fleet.tolerance().capacity.losses;

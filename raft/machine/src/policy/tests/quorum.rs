@@ -3,8 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::{NOW, alive};
+use crate::command::{Change, Uncertainty, Verdict};
+use crate::id::ControllerId;
+use crate::policy::{View, decide, lost_host_of, successors};
+use crate::reason::Reason;
+use crate::state::Settings;
 use crate::state::tests_rig::{Rig, boot, host};
-use crate::{Change, ControllerId, Reason, Settings, Uncertainty, Verdict, View, decide, lost_host_of, successors};
+use crate::token::LogIndex;
 
 /// What a controller says of the host that it runs on, once its agent is silent.
 const RUNS_THERE: Verdict = Verdict::CannotTell(Uncertainty::RunsThere);
@@ -67,7 +72,7 @@ fn two_hosts_with_a_controller_each_are_not_fenced_at_once() {
     rig.vote(3, 1, Verdict::Unreachable);
     assert_eq!(decided(&rig, &[1, 2, 3]), (vec![1], vec![2]), "also before the first decision is in the log");
     assert_eq!(successors(&rig.state), BTreeSet::from([ControllerId(3)]));
-    let lost_at = crate::LogIndex(rig.index);
+    let lost_at = LogIndex(rig.index);
     rig.ok(Change::FenceDecide { host: host(1), lost_at });
     assert_eq!(decided(&rig, &[1, 2, 3]), (vec![], vec![2]), "controller 1 still answers and will not for long");
     assert_eq!(decided(&rig, &[2, 3]), (vec![], vec![2]));

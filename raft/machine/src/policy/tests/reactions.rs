@@ -2,13 +2,22 @@
 
 use super::fleet::{FIRST, Fleet, machine, vm};
 use super::{NOW, view};
-use crate::state::tests_rig::{boot, host, instance};
-use crate::{
-    Added, CanStart, Change, ClusterTime, FencingPatch, GuestFile, HostDetails, HostState, HostStep, InstanceState,
-    Millis, NetworkDisk, PolicyChange, ReactionPatch, ReactionStage, ReactionStep, RecordFacts, Resource, Segment,
-    SegmentPatch, Settings, StartAnswer, StartChecks, StateKind, StorageReport, Store, StoreReading, StoreStatus,
-    Uncertainty, Uplink, Verdict, View, decide, judge,
+use crate::added::Added;
+use crate::command::{Change, Uncertainty, Verdict};
+use crate::fallback::FencingPatch;
+use crate::guest::{
+    CanStart, GuestFile, HostDetails, RecordFacts, Resource, StartAnswer, StartChecks, StateKind, Uplink,
 };
+use crate::lifecycle::HostStep;
+use crate::location::{PolicyChange, SegmentPatch};
+use crate::outcome::InstanceState;
+use crate::policy::{View, decide, judge};
+use crate::reaction::{ReactionPatch, ReactionStage, ReactionStep};
+use crate::segment::Segment;
+use crate::state::tests_rig::{boot, host, instance};
+use crate::state::{HostState, Settings};
+use crate::store::{NetworkDisk, StorageReport, Store, StoreReading, StoreStatus};
+use crate::time::{ClusterTime, Millis};
 
 const BRIDGE: &str = "bridge br0";
 const MOUNT: &str = "nas:/vm on /srv";

@@ -1,11 +1,16 @@
 //! Placement tests: priority order, free memory, and the limit on concurrent starts.
 
 use super::{NOW, alive, view};
+use crate::command::{AgentReport, Change, Destination, InstanceReport, Move, Parking};
+use crate::id::{InstanceId, SegmentId};
+use crate::outcome::{InstanceState, Outcome, Refusal};
+use crate::policy::{View, decide, what_if};
+use crate::reason::Reason;
+use crate::segment::Segment;
+use crate::state::Settings;
 use crate::state::tests_rig::{OFF, Rig, boot, host, instance};
-use crate::{
-    AgentReport, Change, ClusterTime, Destination, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, Move,
-    Outcome, Parking, Reason, Refusal, Segment, SegmentId, Settings, Token, View, decide, what_if,
-};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 struct Vm {
     number: u8,

@@ -1,8 +1,10 @@
 //! Recovery drills: what is refused, and how one goes wrong. The scenarios play whole ones.
 
 use super::fleet::{FIRST, Fleet, machine, vm};
+use crate::command::Change;
+use crate::drill::RecoveryDrillPhase;
+use crate::lifecycle::HostStep;
 use crate::state::tests_rig::{host, instance};
-use crate::{Change, HostStep, RecoveryDrillPhase};
 
 fn step(step: HostStep) -> Change {
     Change::Host { host: host(1), step }

@@ -1,11 +1,14 @@
 //! Drains and restores that the leader drives.
 
 use super::fleet::{FIRST, Fleet, machine, rule, set, vm};
-use crate::state::tests_rig::{host, instance};
-use crate::{
-    Change, DrainStep, GuestAction, LiveOptions, Millis, MoveState, PlacementChange, PlanningPatch, Relocation,
-    RelocationEnd, RelocationKind, RuleKind, plan_restore,
+use crate::command::Change;
+use crate::guest::GuestAction;
+use crate::placement::{
+    LiveOptions, MoveState, PlacementChange, PlanningPatch, Relocation, RelocationEnd, RelocationKind, RuleKind,
 };
+use crate::policy::{DrainStep, plan_restore};
+use crate::state::tests_rig::{host, instance};
+use crate::time::Millis;
 
 fn fleet() -> Fleet {
     Fleet::new(vec![machine(16); 3], vec![vm(1, 8), vm(1, 4), vm(2, 2)])

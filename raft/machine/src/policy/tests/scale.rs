@@ -1,11 +1,14 @@
 //! Scale tests: ten thousand hosts, from the evidence of three controllers to the fencing limits.
 
 use super::NOW;
+use crate::command::{Actor, AgentReport, Change, Command, Joiner, Role};
+use crate::id::{ControllerId, HostId, JoinTokenId};
+use crate::policy::{View, decide, judge_changes};
+use crate::reason::Reason;
 use crate::state::tests_rig::{Rig, boot, operator};
-use crate::{
-    Actor, Change, ClusterTime, Command, ControllerId, HostId, HostState, Joiner, LogIndex, Millis, Reason, Role,
-    Settings, View, WallMillis, decide, judge_changes,
-};
+use crate::state::{HostState, Settings};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
 
 const HOSTS: usize = 10_000;
 
@@ -34,7 +37,7 @@ fn vote(rig: &mut Rig, silent: usize) -> View {
 
 fn site() -> Rig {
     let mut rig = Rig::green();
-    let (id, secret_hash) = ("site".parse::<crate::JoinTokenId>().unwrap(), [7; 32]);
+    let (id, secret_hash) = ("site".parse::<JoinTokenId>().unwrap(), [7; 32]);
     rig.ok(Change::JoinTokenCreate {
         id: id.clone(),
         secret_hash,
@@ -47,7 +50,7 @@ fn site() -> Rig {
         let Change::HostEnrol { mut enrolment, .. } = rig.enrolment(1, 1) else { unreachable!() };
         enrolment.levels[0].devices[0].address = format!("{host}:623");
         let join = Change::Join { id: id.clone(), secret_hash, joiner: Joiner::Agent { host: host.clone() } };
-        let report = crate::AgentReport { as_of: Some(LogIndex(rig.index)), ..Rig::list(9, &[]) };
+        let report = AgentReport { as_of: Some(LogIndex(rig.index)), ..Rig::list(9, &[]) };
         let changes = [
             (operator(), join),
             (operator(), Change::HostEnrol { host: host.clone(), enrolment }),

@@ -2,14 +2,13 @@
 //!
 //! The rig makes the comparison for each entry of every test, and `state/tests/property.rs` for arbitrary logs.
 
+use crate::id::{BootId, ControllerId, HostId};
+use crate::lifecycle::StopKind;
 use crate::policy::quorum::SurvivingVoters;
-use crate::policy::{admission, fencing, lifecycle};
+use crate::policy::{Decision, View, Watched, Watchlist, admission, fencing, lifecycle};
 use crate::state::fence::limits::LimitCache;
-use crate::state::{fallback, may_run_on};
-use crate::{
-    BootId, ControllerId, Decision, HostId, Millis, SegmentStorageIndex, State, StopKind, UnlistedHosts, View, Watched,
-    Watchlist,
-};
+use crate::state::{SegmentStorageIndex, State, UnlistedHosts, fallback, may_run_on};
+use crate::time::Millis;
 
 const ME: ControllerId = ControllerId(1);
 
@@ -57,7 +56,10 @@ impl Follower {
 
         let some = self.watchlist.update(state, &self.view, ME, self.now);
         let all = Watched::all(state, &self.view, self.now);
-        assert_eq!(some.changed_votes(ME), crate::changed_votes(state, ME, crate::judge(state, &self.view, self.now)));
+        assert_eq!(
+            some.changed_votes(ME),
+            crate::policy::changed_votes(state, ME, crate::policy::judge(state, &self.view, self.now))
+        );
         assert_eq!(some.outage(), all.outage());
         assert_eq!(some.suspects(), all.suspects());
         assert_eq!(some.storage_witnesses(), all.storage_witnesses());

@@ -1,8 +1,13 @@
 //! Start orders, in recoveries and after a boot.
 
 use super::fleet::{Fleet, Vm, machine, rule, set, vm};
+use crate::command::Change;
+use crate::event::Event;
+use crate::guest::{GuestAction, GuestEvent};
+use crate::outcome::InstanceState;
+use crate::placement::{RuleKind, StartOrder};
 use crate::state::tests_rig::{boot, host, instance};
-use crate::{Change, Event, GuestAction, GuestEvent, InstanceState, Millis, RuleKind, StartOrder};
+use crate::time::Millis;
 
 const DB: u8 = 11;
 const APP: u8 = 12;

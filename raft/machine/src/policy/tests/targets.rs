@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::fleet::{FIRST, Fleet, Vm, machine, vm};
+use crate::added::Added;
+use crate::command::{Change, Destination};
+use crate::guest::{CanStart, Correction, GuestAction, RecordFacts, RecordOrigin, StartAnswer, StartChecks};
 use crate::health::assessment::plan_losses;
+use crate::outcome::{InstanceState, Outcome, Refusal};
 use crate::state::tests_rig::{host, instance};
-use crate::{
-    Added, CanStart, Change, Correction, Destination, GuestAction, InstanceState, Outcome, RecordFacts, RecordOrigin,
-    Refusal, StartAnswer, StartChecks,
-};
 
 fn facts(vm: &mut Vm) -> &mut RecordFacts {
     vm.details.notes.record.get_or_insert_default()

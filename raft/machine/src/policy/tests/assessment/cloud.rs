@@ -7,7 +7,10 @@ use crate::health::protection::cloud::{
     CloudAnswers, CloudFailure, ComputeService, ComputeStatus, GroupPolicy, NovaServices, PortBinding, ServerException,
     ServerGroup, ServerKind, ServerNeeds,
 };
-use crate::{Aggregate, RecoveryMethod, ServiceStep};
+use crate::openstack::rules::Rules;
+use crate::openstack::servers::Aggregate;
+use crate::openstack::service::ServiceStep;
+use crate::segment::RecoveryMethod;
 
 /// Three compute hosts. The second and the third have 1000 MiB free.
 fn cloud() -> Site {
@@ -158,7 +161,7 @@ fn a_reserved_host_joins_a_zone_only_while_it_has_no_server() {
     let needs = site.add_server(40, 64).clone();
     site.compute(2).status = ComputeStatus::Down;
     site.fleet.rig.ok(Change::HostService { host: host(3), step: ServiceStep::Reserve });
-    let rules = Some(crate::Rules { add_reserved_host_to_aggregate: true, ..Default::default() });
+    let rules = Some(Rules { add_reserved_host_to_aggregate: true, ..Default::default() });
     let method = Some(RecoveryMethod::AutoPriority);
     site.fleet.rig.ok(Change::SegmentRecovery { segment: "cloud".parse().unwrap(), method, rules });
     site.seen.cloud.answers.aggregates =

@@ -1,11 +1,14 @@
 //! Checks of a site's setup.
 
 use super::*;
+use crate::command::Change;
+use crate::device::{Device, DrillRecord, Level, Trust, Wiring};
 use crate::health::{ProbeFailure, ServiceMismatch};
-use crate::{
-    Device, DrillRecord, HeartbeatSetting, Level, Settings, StorageReport, Store, StoreReading, SystemUuid, Trust,
-    Version, WallMillis, Wiring,
-};
+use crate::id::SystemUuid;
+use crate::state::Settings;
+use crate::store::{HeartbeatSetting, StorageReport, Store, StoreReading};
+use crate::time::WallMillis;
+use crate::version::Version;
 
 const DRILL: DrillRecord = DrillRecord { at: WallMillis(1), off_took: Millis(2), boot_took: Millis(3) };
 
@@ -256,7 +259,11 @@ fn two_hosts_need_a_witness_that_reaches_the_bmcs_and_serves_no_mailboxes() {
 
 #[test]
 fn old_drills_and_a_crash_kernel_are_named_and_need_nobody() {
-    use crate::{Added, DrillRecord, DrilledWatchdog, Fallbacks, FeederReport, Version, WallMillis, WatchdogNotes};
+    use crate::added::Added;
+    use crate::device::DrillRecord;
+    use crate::fallback::{DrilledWatchdog, Fallbacks, FeederReport, WatchdogNotes};
+    use crate::time::WallMillis;
+    use crate::version::Version;
     let mut site = Site::new();
     site.edit_host(1, |row| {
         let outlet = &mut row.enrolment.as_mut().unwrap().levels[0].devices[0];
@@ -273,7 +280,7 @@ fn old_drills_and_a_crash_kernel_are_named_and_need_nobody() {
     assert_eq!(site.texts(Code::DrillOutdated), NONE);
 
     site.edit_cluster(|cluster| cluster.version = Version(5));
-    site.rig.ok(crate::Change::ClusterUpgrade { to: Version::NEWEST });
+    site.rig.ok(Change::ClusterUpgrade { to: Version::NEWEST });
     let old = |what| format!("{what} of host host1 has passed only a drill of an earlier release");
     assert_eq!(site.texts(Code::DrillOutdated), [old("the watchdog"), old("level 1")]);
     assert_eq!(site.found(Code::DumpCutShort).len(), 1);

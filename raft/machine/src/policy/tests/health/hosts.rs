@@ -1,8 +1,11 @@
 //! Findings about the present state of hosts.
 
 use super::*;
-use crate::ClusterTime;
 use crate::health::ProbeFailure;
+use crate::segment::Segment;
+use crate::store::{StorageReport, Store, StoreReading};
+use crate::time::ClusterTime;
+use crate::version::Version;
 
 fn unclear(why: Uncertainty) -> Site {
     let mut site = Site::new();
@@ -73,18 +76,18 @@ fn the_advice_names_a_cancelled_fence() {
 #[test]
 fn a_host_without_a_device_is_unfenceable_only_if_it_has_no_fallback_either() {
     const FSID: &str = "0a1b2c3d-0000-4000-8000-00000000abcd";
-    let is_unfenceable = |version, opt_in: fn(&mut crate::Segment)| {
+    let is_unfenceable = |version, opt_in: fn(&mut Segment)| {
         let mut site = unclear(Uncertainty::Waiting);
-        site.edit_cluster(|cluster| cluster.version = crate::Version(version));
-        let mut reading = crate::StoreReading::identified(crate::ceph_identity(FSID));
+        site.edit_cluster(|cluster| cluster.version = Version(version));
+        let mut reading = StoreReading::identified(crate::fallback::ceph_identity(FSID));
         reading.client_address = "192.0.2.1".into();
-        let stores = [(crate::Store::Ceph(Default::default()), reading)].into();
-        site.edit_details(1, |details| *details.storage = Some(crate::StorageReport { stores, ..Default::default() }));
+        let stores = [(Store::Ceph(Default::default()), reading)].into();
+        site.edit_details(1, |details| *details.storage = Some(StorageReport { stores, ..Default::default() }));
         site.edit_segment(opt_in);
         site.edit_host(1, |row| row.enrolment.as_mut().unwrap().levels.clear());
         advice(site.wait(2), Code::Silent).starts_with("The cluster cannot fence it")
     };
-    let with_ceph = |segment: &mut crate::Segment| segment.policy.fencing.ceph = FSID.parse().unwrap();
+    let with_ceph = |segment: &mut Segment| segment.policy.fencing.ceph = FSID.parse().unwrap();
     assert!(!is_unfenceable(5, with_ceph));
     assert!(is_unfenceable(6, with_ceph), "it has no guest on Ceph");
     assert!(is_unfenceable(6, |segment| segment.policy.fencing.bmc_heartbeat = true));

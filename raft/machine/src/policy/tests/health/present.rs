@@ -1,8 +1,9 @@
 //! What every view says first.
 
 use super::*;
-use crate::Change;
+use crate::command::Change;
 use crate::health::present::{Party, paragraphs};
+use crate::outcome::InstanceState;
 
 /// Returns the headline, and each paragraph with the party that it waits for.
 fn words(site: &mut Site) -> (String, Vec<(Party, String)>) {
@@ -80,7 +81,8 @@ fn the_advice_to_arm_says_so_when_arming_alone_would_fence_nothing() {
 #[test]
 fn a_host_that_is_back_and_still_down_in_nova_says_what_it_needs() {
     use crate::health::protection::cloud::{ComputeService, ComputeStatus, NovaServices};
-    use crate::{Downtime, Errand, Outcome, ServiceState};
+    use crate::openstack::service::{Downtime, Errand, ServiceState};
+    use crate::outcome::Outcome;
 
     let advice = |status, trouble: Option<ServiceState>| {
         let mut site = Site::new();
@@ -131,6 +133,6 @@ fn a_host_in_maintenance_that_dies_with_its_guests_needs_a_person_at_once() {
 #[test]
 fn an_unprotected_guest_that_has_crashed_is_named() {
     let mut site = Site::new();
-    site.edit_guest(|guest, _| (guest.ha_enabled, guest.state) = (false, crate::InstanceState::Crashed));
+    site.edit_guest(|guest, _| (guest.ha_enabled, guest.state) = (false, InstanceState::Crashed));
     assert_eq!(words(&mut site).0, "No protected guest is down (1 running); CRASHED without protection: vm11");
 }

@@ -3,9 +3,11 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::command::Change;
 use crate::findings::FindingChange;
+use crate::guest::{Need, Resource};
 use crate::health::Subject;
-use crate::{Change, InstanceState, Need, Resource};
+use crate::outcome::InstanceState;
 
 /// Each gets the number of a host or a voter.
 const DEFECTS: [fn(&mut Site, u8); 22] = [

@@ -1,8 +1,8 @@
 //! The voters that a host's failure would leave.
 
 use super::*;
-use crate::WallMillis;
 use crate::health::protection::{LinkTest, QuorumTests};
+use crate::time::WallMillis;
 
 impl Site {
     /// Returns the tests of a controller, which all pass at first.

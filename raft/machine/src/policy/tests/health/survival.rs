@@ -1,8 +1,9 @@
 //! What the first arming says about a site.
 
 use super::*;
+use crate::fallback::ceph_identity;
 use crate::health::survival::{Survival, survival};
-use crate::{CephPool, StorageReport, Store, StoreReading, ceph_identity};
+use crate::store::{CephPool, StorageReport, Store, StoreReading};
 
 const FSID: &str = "0a1b2c3d-0000-4000-8000-00000000abcd";
 

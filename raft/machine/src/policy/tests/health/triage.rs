@@ -1,8 +1,11 @@
 //! Causes, deadlines, and the present state of guests.
 
 use super::*;
+use crate::command::Change;
+use crate::event::Event;
+use crate::guest::GuestEvent;
 use crate::health::GuestState;
-use crate::{Change, Event, GuestEvent, NetworkDisk, StorageReport, Store, StoreReading, StoreStatus};
+use crate::store::{NetworkDisk, StorageReport, Store, StoreReading, StoreStatus};
 
 #[test]
 fn a_dead_host_is_one_alarm_with_its_guest_its_controller_and_its_bmc_below_it() {
