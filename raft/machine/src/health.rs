@@ -43,9 +43,11 @@ pub use self::losses::{Losses, losses};
 pub use self::remedy::{Advice, AdvicePart, Operation, Remedy};
 pub use self::triage::History;
 use crate::health::assessment::LossPlans;
+use crate::health::problems::{GuestProblem, ProblemKind};
 use crate::health::protection::{Assessment, Code};
+use crate::id::InstanceId;
 pub use crate::names::{NAMES_SHOWN, named, named_of};
-use crate::{GuestProblem, InstanceId, ProblemKind, State};
+use crate::state::State;
 
 /// The result of [`health`].
 #[derive(Debug, Clone, Default)]

@@ -32,12 +32,15 @@ use self::fence::{FenceForecaster, Fences};
 use self::holds::Holds;
 pub use self::partial::{PartialOutlook, assess_partial_failure};
 pub use self::plans::{LossPlans, plan_losses};
+use crate::command::Destination;
 use crate::health::protection::{Assessment, Code, Forecast, GuestForecast, Observations, Outlook};
 use crate::health::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
+use crate::id::{HostId, InstanceId, SegmentId};
+use crate::outcome::InstanceState;
 use crate::policy::recovery::loss;
-use crate::{
-    Destination, Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, SegmentId, State, Store,
-};
+use crate::state::{Host, HostState, Instance, State};
+use crate::store::Store;
+use crate::time::Millis;
 
 /// A link that holds, and takes no time.
 const AT_ONCE: Outlook = Outlook::After(Millis::ZERO);

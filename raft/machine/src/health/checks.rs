@@ -9,7 +9,9 @@ mod storage;
 
 use super::{Finding, Findings, Inputs, Operation as Op, ServiceMismatch, Subject, UNKNOWN_GRACE, losses};
 use crate::health::protection::Code;
-use crate::{BrokenRule, Host, NotifyTarget, RelocationEnd, RelocationKind, State};
+use crate::integration::NotifyTarget;
+use crate::placement::{RelocationEnd, RelocationKind};
+use crate::state::{BrokenRule, Host, State};
 
 pub(super) fn run(state: &State, inputs: &Inputs, findings: &mut Findings) {
     controllers::check(state, inputs, findings);

@@ -1,10 +1,12 @@
 //! Host conditions for operators: what is the matter with a host, since when, and whether a person is needed (L4).
 
+use crate::lifecycle::{ConditionKind, Hold, HostCondition, StopKind};
+use crate::reason::Reason;
 use crate::state::fence::access::VoteCount;
 use crate::state::fence::limits::{self, LimitCache};
 use crate::state::lifecycle::QUARANTINE;
-use crate::state::{Host, HostState, Stage, State};
-use crate::{ClusterTime, ConditionKind, Hold, HostCondition, Millis, Reason, StopKind, failure_timeout};
+use crate::state::{Host, HostState, Stage, State, failure_timeout};
+use crate::time::{ClusterTime, Millis};
 
 /// Agents reconnect, and a new boot reports, well within this time.
 const SETTLE: Millis = Millis(30_000);

@@ -4,10 +4,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Advice, AdvicePart, Remedy};
+use super::{Advice, AdvicePart, Remedy, protection};
 use crate::findings::Acceptance;
-use crate::health::protection::{self, Code, Scope};
-use crate::{ControllerId, Host, HostId, Instance, InstanceId, IntegrationId, Millis, RuleId, Segment, SegmentId};
+use crate::health::protection::{Code, Scope};
+use crate::id::{ControllerId, HostId, InstanceId, IntegrationId, RuleId, SegmentId};
+use crate::segment::Segment;
+use crate::state::{Host, Instance};
+use crate::time::Millis;
 
 /// A restart of a service, as in a package upgrade, is over within this time.
 pub(crate) const RESTART_GRACE: Millis = Millis(30_000);

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
+use crate::command::Parking;
+use crate::event::Event;
+use crate::guest::{GuestAction, GuestEvent};
+use crate::health::problems::{GuestProblem, ProblemKind};
 use crate::health::protection::{Assessment, Code};
-use crate::{
-    Event, GuestAction, GuestEvent, GuestProblem, HostId, Instance, InstanceId, InstanceState, Parking, Presence,
-    ProblemKind, RecoveryStage, State,
-};
+use crate::id::{HostId, InstanceId};
+use crate::outcome::InstanceState;
+use crate::state::{Instance, Presence, RecoveryStage, State};
 
 /// The present state of a guest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GRACE, Remedy, Subject, Urgency};
+use crate::command::Verdict;
 use crate::health::protection::Code;
+use crate::id::HostId;
+use crate::lifecycle::{ConditionKind, HostCondition};
+use crate::reaction::PartialFailure;
+use crate::reason::Reason;
 use crate::state::fence::limits::{LimitCache, reason_to_hold_fence};
-use crate::{
-    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, PartialFailure, Reason, Stage, State,
-    Verdict, failure_timeout, span,
-};
+use crate::state::{Host, HostState, Stage, State, failure_timeout};
+use crate::time::{ClusterTime, Millis, span};
 
 /// Failed stores that a finding names. `doctor` has all.
 const STORES_NAMED: usize = 5;

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::health::protection::Observations;
+use crate::id::{ControllerId, HostId, InstanceId, SegmentId, SystemUuid};
+use crate::outcome::{Outcome, Refusal};
+use crate::policy::Tolerance;
 use crate::state::silence::silence_min;
-use crate::{
-    ControllerId, Host, HostId, InstanceId, Millis, Outcome, Refusal, SegmentId, Settings, SystemUuid, Tolerance,
-};
+use crate::state::{Host, Settings};
+use crate::time::Millis;
 
 /// What the judging controller knows at one moment.
 #[derive(Debug, Clone, Default)]

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Host, Segment, SegmentId, State, Tolerance};
+use crate::id::SegmentId;
+use crate::policy::Tolerance;
+use crate::segment::Segment;
+use crate::state::{Host, State};
 
 /// Returns the losses of each segment that has hosts. A libvirt segment is left out until it has a tolerance.
 pub fn losses<'a>(state: &'a State, tolerances: &BTreeMap<SegmentId, Tolerance>) -> Vec<(&'a Segment, Losses)> {

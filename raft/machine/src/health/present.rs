@@ -18,7 +18,10 @@ pub use self::summary::{Paragraph, down_line, paragraphs, recovered_lines};
 use super::{Finding, GuestState, Inputs, Operation as Op, Subject, Urgency, hosts};
 use crate::health::protection::Code;
 use crate::health::protection::cloud::ServerException;
-use crate::{Host, HostId, HostState, Instance, InstanceId, InstanceState, Millis, Presence, RecoveryStage, State};
+use crate::id::{HostId, InstanceId};
+use crate::outcome::InstanceState;
+use crate::state::{Host, HostState, Instance, Presence, RecoveryStage, State};
+use crate::time::Millis;
 
 /// A start that takes longer needs a person. The longest ordinary wait is 90 s, for a dead host's lock on NFS.
 const START_TIME_MAX: Millis = Millis(120_000);

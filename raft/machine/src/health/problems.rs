@@ -7,12 +7,15 @@ mod servers;
 
 use std::collections::BTreeMap;
 
+use crate::command::Parking;
+use crate::id::{HostId, InstanceId};
+use crate::monitor::FaultKind;
+use crate::outcome::InstanceState;
 use crate::policy::parked_reasons;
-use crate::state::{Host, Instance, RecoveryStage, State, recovery};
-use crate::{
-    FaultKind, HostId, InstanceId, InstanceState, Obstacle, Parking, Presence, StoreNeed, pinned, storage_obstacle,
-    store_needs,
+use crate::state::{
+    Host, Instance, Obstacle, Presence, RecoveryStage, State, pinned, recovery, storage_obstacle, store_needs,
 };
+use crate::store::StoreNeed;
 
 /// A guest that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]

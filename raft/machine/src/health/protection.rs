@@ -13,7 +13,8 @@ pub use self::code::{Code, Scope};
 pub use self::observations::{
     ControllerObservation, LevelCheck, LinkTest, Observations, QuorumTests, ServerObservation, describe_check,
 };
-use crate::{HostId, InstanceId, Millis};
+use crate::id::{HostId, InstanceId};
+use crate::time::Millis;
 
 /// A way in which a host fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,8 +2,11 @@
 
 use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, named};
 use crate::health::protection::{Assessment, Code};
+use crate::id::InstanceId;
+use crate::reaction::{PartialFailure, Reaction, ReactionStage};
 use crate::state::reaction::{affected_guests, needs_fence, time_until_reaction, updated};
-use crate::{Host, InstanceId, Millis, PartialFailure, Reaction, ReactionStage, State, span};
+use crate::state::{Host, State};
+use crate::time::{Millis, span};
 
 const MAY_BE_HUNG: &str = "Its guests may be hung.";
 

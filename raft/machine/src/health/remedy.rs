@@ -204,7 +204,7 @@ impl fmt::Display for Advice {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::InstanceId;
+    use crate::id::InstanceId;
 
     #[test]
     fn a_guest_is_named_by_its_uuid_if_a_shell_would_change_its_name() {

@@ -3,7 +3,10 @@
 use super::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::health::protection::cloud::{ComputeStatus, ServerException};
 use crate::health::protection::{Code, Observations};
-use crate::{Downtime, Millis, Outcome, ServiceState, State};
+use crate::openstack::service::{Downtime, ServiceState};
+use crate::outcome::Outcome;
+use crate::state::State;
+use crate::time::Millis;
 
 /// A server may have no process for this long while Nova reboots, suspends, shelves or snapshots it.
 const TASK_GRACE: Millis = Millis(900_000);

@@ -8,7 +8,10 @@ use std::collections::BTreeSet;
 
 use super::{Advice, Operation as Op, Subject, named};
 use crate::health::protection::{Assessment, Code, Forecast, HostFailure, Outlook};
-use crate::{Host, Millis, PartialFailure, Segment, State, span};
+use crate::reaction::PartialFailure;
+use crate::segment::Segment;
+use crate::state::{Host, State};
+use crate::time::{Millis, span};
 
 /// A hung host that is recovered within this time needs no faster means.
 const QUICK: Millis = Millis(45_000);

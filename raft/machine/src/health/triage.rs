@@ -14,7 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Advice, Finding, FindingKey, Findings, Inputs, RESTART_GRACE, Subject, UNKNOWN_GRACE, Urgency};
 use crate::health::protection::{Assessment, Code};
-use crate::{ControllerId, HostId, Millis, SegmentId, State};
+use crate::id::{ControllerId, HostId, SegmentId};
+use crate::state::State;
+use crate::time::Millis;
 
 /// A consequence can show this long before its cause: a voter is missed sooner than the host that it runs on.
 const LEAD: Millis = Millis(15_000);

@@ -5,10 +5,14 @@ use std::path::Path;
 
 use super::voters::Voter;
 use super::{Estimate, Gap, protected_guests};
+use crate::fallback::{BlocklistStage, CephAccess};
 use crate::health::protection::{Code, Observations};
 use crate::health::{Finding, Findings, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
+use crate::id::{ControllerId, HostId, InstanceId};
 use crate::names::named;
-use crate::{BlocklistStage, CephAccess, ControllerId, Host, HostId, Instance, InstanceId, Millis, State, Store};
+use crate::state::{Host, Instance, State};
+use crate::store::Store;
+use crate::time::Millis;
 
 /// From the permit until the entries are read back.
 const ORDER_TIME: Millis = Millis(3000);

@@ -2,9 +2,11 @@
 
 use super::voters::{Voter, Voters};
 use super::{Estimate, Gap};
+use crate::device::{Level, Trust};
 use crate::health::protection::{Code, HostFailure, LevelCheck};
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
-use crate::{Host, Level, Millis, Settings, State, Trust};
+use crate::state::{Host, Settings, State};
+use crate::time::Millis;
 
 /// From the order to the proof, for a level that no drill has timed.
 const USUAL_OFF_TIME: Millis = Millis(5000);

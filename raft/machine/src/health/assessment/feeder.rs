@@ -2,9 +2,11 @@
 
 use super::voters::Voter;
 use super::{Estimate, Gap};
+use crate::fallback::{FeederReport, Lease, LeaseStage};
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Operation as Op, UNKNOWN_GRACE};
-use crate::{FeederReport, Host, Lease, LeaseStage, Millis, State};
+use crate::state::{Host, State};
+use crate::time::Millis;
 
 /// From a revocation until a peer has reported the mailbox closed.
 const ORDER_TIME: Millis = Millis(3000);

@@ -17,13 +17,17 @@ use super::devices::{Levels, Retries};
 use super::feeder::FeederForecaster;
 use super::voters::{Voter, Voters};
 use super::{AT_ONCE, Estimate, Gap, protected_guests};
+use crate::command::Enrolment;
 use crate::health::protection::{Code, Forecast, HostFailure, Observations, Outlook};
 use crate::health::{Finding, Findings, Operation as Op, Subject};
+use crate::id::{HostId, InstanceId};
+use crate::lifecycle::ConditionKind;
 use crate::policy::TIMER_STOPPED_AFTER;
 use crate::policy::recovery::loss;
 use crate::policy::verdict::{wait_by_storage_heartbeat, wait_for_hung_host};
 use crate::state::fence::limits;
-use crate::{ConditionKind, Enrolment, Host, HostId, HostState, InstanceId, Millis, Settings, State, failure_timeout};
+use crate::state::{Host, HostState, Settings, State, failure_timeout};
+use crate::time::Millis;
 
 /// From a host's suspicion to the proof, if it reads Off.
 const CONFIRM_TIME: Millis = Millis(1000);

@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{AT_ONCE, Gap, protected_guests};
+use crate::event::Event;
 use crate::health::protection::{Code, Observations, Outlook};
 use crate::health::{Finding, Findings, Operation as Op, Subject, Urgency};
+use crate::id::{HostId, SegmentId};
+use crate::location::PolicyEvent;
+use crate::reason::Reason;
+use crate::segment::Segment;
 use crate::state::fence::limits;
-use crate::{
-    Cluster, Event, Host, HostId, HostState, Millis, PolicyEvent, ProofClass, Reason, Segment, SegmentId, State,
-    WallMillis,
-};
+use crate::state::{Cluster, Host, HostState, ProofClass, State};
+use crate::time::{Millis, WallMillis};
 
 /// What an operator has switched off counts as planned for this long. After that it may have been forgotten.
 const PLANNED_FOR: Millis = Millis(4 * 3_600_000);

@@ -17,7 +17,9 @@ use super::{AT_ONCE, Gap, Restart};
 use crate::health::protection::cloud::{CloudFailure, ServerException};
 use crate::health::protection::{Code, Observations, Outlook, ServerObservation};
 use crate::health::{Finding, Findings, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
-use crate::{Host, HostId, Millis, State};
+use crate::id::HostId;
+use crate::state::{Host, State};
+use crate::time::Millis;
 
 /// From the proof until Nova has rebuilt a server.
 const EVACUATION_TIME: Millis = Millis(30_000);

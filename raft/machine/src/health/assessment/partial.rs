@@ -3,9 +3,13 @@
 use std::collections::BTreeSet;
 
 use crate::health::protection::{Assessment, GuestForecast, HostFailure, Observations, Outlook};
+use crate::id::InstanceId;
+use crate::policy::TIMER_STOPPED_AFTER;
 use crate::policy::drain::{DrainStep, plan_drain};
+use crate::reaction::PartialFailure;
 use crate::state::reaction::{STOP_TIME_PER_GUEST, is_resting, needs_fence};
-use crate::{Host, InstanceId, Millis, PartialFailure, State, TIMER_STOPPED_AFTER};
+use crate::state::{Host, State};
+use crate::time::Millis;
 
 /// From a failure until the log has it and the witnesses agree. Most of it is Ceph's wait for a silent client.
 const NOTICE_TIME: Millis = Millis(30_000);

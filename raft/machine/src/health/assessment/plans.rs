@@ -6,18 +6,22 @@ use std::path::Path;
 
 use super::questions::{self, Questions};
 use super::{Estimate, Gap};
+use crate::command::{Destination, Parking};
+use crate::guest::{GuestFile, StateKind};
 use crate::health::protection::Code;
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
-use crate::policy::losses;
-use crate::policy::losses::Search;
+use crate::id::{HostId, InstanceId, SegmentId};
+use crate::placement::PlacementRule;
+use crate::policy::losses::{self, Search};
 use crate::policy::planner::{Layout, Planner};
 use crate::policy::recovery::loss;
 use crate::policy::targets::recovery_obstacle;
+use crate::segment::Segment;
 use crate::state::placement::eligibility::unavailable;
-use crate::{
-    Destination, GuestFile, Host, HostId, Instance, InstanceId, LogIndex, Millis, Obstacle, Parking, PlacementRule,
-    Segment, SegmentId, State, StateKind, Store, pinned, store_needs,
-};
+use crate::state::{Host, Instance, Obstacle, State, pinned, store_needs};
+use crate::store::Store;
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 /// From the order until a guest's process runs.
 const START_TIME: Millis = Millis(2000);

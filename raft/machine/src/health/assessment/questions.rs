@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Gap;
 use crate::health::protection::Code;
 use crate::health::{Finding, Operation as Op, UNKNOWN_GRACE};
+use crate::id::{HostId, InstanceId, SegmentId};
 use crate::policy::planner::{Layout, Planner};
-use crate::{Host, HostId, Instance, InstanceId, SegmentId, State};
+use crate::state::{Host, Instance, State};
 
 /// Up to this many hosts, each host of a segment is asked about each guest, also about the stopped ones.
 const SMALL_SEGMENT: usize = 8;

@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 use super::Gap;
 use crate::health::protection::{Code, LinkTest, Observations, QuorumTests};
 use crate::health::{Finding, Findings, RESTART_GRACE, UNKNOWN_GRACE, Urgency};
-use crate::{ControllerId, Millis, State, span};
+use crate::id::ControllerId;
+use crate::state::State;
+use crate::time::{Millis, span};
 
 /// A recovery is a chain of some ten entries, and each may wait for several syncs.
 const SYNC_TIME_MAX: Millis = Millis(500);

@@ -2,9 +2,12 @@
 
 use super::quorum::Defects;
 use super::{Estimate, Gap};
+use crate::command::{Uncertainty, Verdict};
 use crate::health::protection::{Code, ControllerObservation, LevelCheck, LinkTest, Observations};
 use crate::health::{Finding, Findings, Operation as Op, RESTART_GRACE, UNKNOWN_GRACE};
-use crate::{ControllerId, Host, Millis, State, Uncertainty, Verdict};
+use crate::id::ControllerId;
+use crate::state::{Host, State};
+use crate::time::Millis;
 
 /// A voter that answers the leader.
 #[derive(Debug)]

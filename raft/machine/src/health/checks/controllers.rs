@@ -4,7 +4,10 @@ use std::path::Path;
 
 use crate::health::protection::Code;
 use crate::health::{ControllerChecks, Finding, Findings, Inputs, Operation as Op, Subject, UNKNOWN_GRACE};
-use crate::{Cluster, Controller, ControllerId, Host, State, Store, Version};
+use crate::id::ControllerId;
+use crate::state::{Cluster, Controller, Host, State};
+use crate::store::Store;
+use crate::version::Version;
 
 pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
     let Some(cluster) = state.cluster() else { return };

@@ -3,9 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use crate::device::{Device, Driver, Level, Trust, Wiring};
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, Urgency};
-use crate::{Device, Driver, Host, Level, State, SystemUuid, Trust, Version, Wiring};
+use crate::id::SystemUuid;
+use crate::state::{Host, State};
+use crate::version::Version;
 
 /// Returns the UUIDs that identify no machine: vendors' placeholders, and those that several hosts report.
 pub(super) fn ambiguous_uuids(state: &State, inputs: &Inputs) -> BTreeSet<SystemUuid> {

@@ -1,9 +1,10 @@
 //! Checks of guests' definitions, and of the hosts' means to start each guest once and only once.
 
+use crate::guest::{HostDetails, StateKind, Uplink};
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject};
 use crate::names::named;
-use crate::{Host, HostDetails, State, StateKind, Uplink};
+use crate::state::{Host, State};
 
 pub(super) fn check(state: &State, findings: &mut Findings) {
     if let Some(first) = state.instances().next()

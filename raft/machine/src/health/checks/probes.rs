@@ -3,9 +3,10 @@
 use core::net::IpAddr;
 use std::collections::BTreeSet;
 
+use crate::command::Enrolment;
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, ProbeFailure};
-use crate::{Enrolment, Host};
+use crate::state::Host;
 
 pub(super) fn check_host(inputs: &Inputs, host: &Host, findings: &mut Findings) {
     let Some(enrolment) = &host.enrolment else { return };

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, Subject};
-use crate::{Host, Millis, Segment, Settings, State};
+use crate::segment::Segment;
+use crate::state::{Host, Settings, State};
+use crate::time::Millis;
 
 /// A switch that reboots, or spanning tree converging, silences healthy hosts for at least this long.
 const SILENCE_MIN: Millis = Millis(30_000);

@@ -6,9 +6,10 @@ use crate::health::losses::hosts_by_segment;
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Operation as Op};
 use crate::names::named;
-use crate::{
-    HeartbeatSetting, Host, Segment, State, Store, StoreNeed, StoreReading, StoreStatus, Version, pinned, store_needs,
-};
+use crate::segment::Segment;
+use crate::state::{Host, State, pinned, store_needs};
+use crate::store::{HeartbeatSetting, Store, StoreNeed, StoreReading, StoreStatus};
+use crate::version::Version;
 
 pub(super) fn check(state: &State, findings: &mut Findings) {
     for (segment, hosts) in hosts_by_segment(state) {

@@ -8,7 +8,7 @@ use crate::health::protection::Code;
 use crate::health::{Advice, AdvicePart, Health};
 use crate::incident::{GuestOutcome, Incident};
 use crate::names::named;
-use crate::{Millis, span};
+use crate::time::{Millis, span};
 
 /// Guests that a headline names.
 const GUESTS_NAMED: usize = 20;

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::guest::GuestFile;
+use crate::id::InstanceId;
+use crate::outcome::InstanceState;
 use crate::state::guest::disks::{Scope, name_on_host};
-use crate::{GuestFile, Instance, InstanceId, InstanceState, Presence, State};
+use crate::state::{Instance, Presence, State};
 
 impl State {
     /// Says which running guest writes a disk that only this guest's persistent definition names.

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{GuestProblem, ProblemKind};
+use crate::id::{HostId, InstanceId};
+use crate::openstack::evacuation::Stay;
+use crate::openstack::servers::DownServer;
 use crate::state::{EvacuationStage, Host, State};
-use crate::{DownServer, HostId, InstanceId, Stay};
 
 impl State {
     /// Returns the problems of Nova's servers, in no order.

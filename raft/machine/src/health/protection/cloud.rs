@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::{Aggregate, HostId, InstanceId};
+use crate::id::{HostId, InstanceId};
+use crate::openstack::servers::Aggregate;
 
 /// The cloud's answers, and what the servers ask of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::ConditionKind;
+use crate::lifecycle::ConditionKind;
 
 /// What the subject of a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

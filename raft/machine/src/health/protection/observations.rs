@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cloud::CloudObservation;
+use crate::command::Verdict;
 use crate::health::RESTART_GRACE;
-use crate::{
-    BootId, ClusterTime, ControllerId, Host, HostId, InstanceId, Millis, Outcome, Power, State, Verdict, WallMillis,
-};
+use crate::id::{BootId, ControllerId, HostId, InstanceId};
+use crate::outcome::{Outcome, Power};
+use crate::state::{Host, State};
+use crate::time::{ClusterTime, Millis, WallMillis};
 
 /// What the controllers observe at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,8 +1,12 @@
 //! The commands that would close a segment's gaps, with the pools, folders and devices that its agents have found.
 
 use super::SegmentHosts;
+use crate::device::Driver;
+use crate::fallback::ceph_identity;
 use crate::health::{Advice, Operation as Op, Remedy, Subject};
-use crate::{Driver, HeartbeatSetting, Host, PartialFailure, Store, ceph_identity};
+use crate::reaction::PartialFailure;
+use crate::state::Host;
+use crate::store::{HeartbeatSetting, Store};
 
 impl SegmentHosts<'_> {
     fn offer(&self, pattern: &'static str, remedy: Remedy) -> Advice {

@@ -2,10 +2,11 @@
 
 use std::fmt;
 
-use crate::{
-    AuthorityStage, AuthorityStep, CertificatesEnd, Change, Joiner, KeyStep, Outcome, ServiceStep, Uncertainty,
-    Verdict, Vote,
-};
+use crate::command::{AuthorityStage, AuthorityStep, CertificatesEnd, Change, Joiner, Uncertainty, Verdict, Vote};
+use crate::guest::Placement;
+use crate::key_rotation::KeyStep;
+use crate::openstack::service::ServiceStep;
+use crate::outcome::Outcome;
 
 impl fmt::Display for Change {
     #[expect(clippy::too_many_lines, reason = "one arm per change reads best in one table")]
@@ -27,7 +28,7 @@ impl fmt::Display for Change {
                 write!(
                     f,
                     "change segment {segment}: {}",
-                    crate::Placement::describe(*overcommit_percent, shared_storage.as_ref())
+                    Placement::describe(*overcommit_percent, shared_storage.as_ref())
                 )
             }
             Self::Host { host, step } => write!(f, "act on host {host}: {step}"),

@@ -2,7 +2,11 @@
 
 use std::fmt;
 
-use crate::{Destination, Event, EventRecord, KeyId, KeyStage, Outcome, Placement};
+use crate::command::Destination;
+use crate::event::{Event, EventRecord};
+use crate::guest::Placement;
+use crate::key_rotation::{KeyId, KeyStage};
+use crate::outcome::Outcome;
 
 impl EventRecord {
     /// Returns the event as a sentence, with the guest's name in front of its UUID.

@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-use crate::{
-    Doubt, DrillFailure, FallbackEvent, FallbackStep, HostId, Power, RecoveryDrill, RecoveryDrillPhase, Refusal, Tour,
-    TourStep, Trust, span,
-};
+use crate::device::Trust;
+use crate::drill::{DrillFailure, RecoveryDrill, RecoveryDrillPhase, Tour, TourStep};
+use crate::fallback::{FallbackEvent, FallbackStep};
+use crate::id::HostId;
+use crate::outcome::{Doubt, Power, Refusal};
+use crate::time::span;
 
 impl fmt::Display for Trust {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

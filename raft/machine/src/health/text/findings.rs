@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::findings::{FindingChange, FindingEvent};
 use crate::names::named;
-use crate::span;
+use crate::time::span;
 
 fn title(code: &str, subject: &str) -> String {
     if subject.is_empty() { format!("finding {code}") } else { format!("finding {code} of {subject}") }

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use crate::{CanStart, GuestEvent, Host, IncidentCause, Instance, START_QUESTIONS_MAX, State, StateKind};
+use crate::guest::{CanStart, GuestEvent, START_QUESTIONS_MAX, StateKind};
+use crate::incident::IncidentCause;
+use crate::state::{Host, Instance, State};
 
 impl fmt::Display for GuestEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

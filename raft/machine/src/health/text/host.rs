@@ -3,10 +3,10 @@
 use std::fmt;
 
 use super::event::describe_failure;
-use crate::{
-    Failure, FaultKind, HostEvent, HostLabel, HostStep, MonitorEvent, PartialFailure, ReactionEvent, ReactionStep,
-    Relocation, RelocationKind, StopKind,
-};
+use crate::lifecycle::{HostEvent, HostStep, StopKind};
+use crate::monitor::{Failure, FaultKind, MonitorEvent};
+use crate::placement::{HostLabel, Relocation, RelocationKind};
+use crate::reaction::{PartialFailure, ReactionEvent, ReactionStep};
 
 impl fmt::Display for HostStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use crate::{Finding, NoticeKind, Remedy, Reserve, RestartEnding, ServiceChange};
+use crate::openstack::notification::{Finding, NoticeKind};
+use crate::openstack::restart::{Remedy, RestartEnding};
+use crate::openstack::service::{Reserve, ServiceChange};
 
 impl fmt::Display for NoticeKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,7 +1,12 @@
 //! The events of an outage in plain words. Tokens and UUIDs stay in [`EventRecord::message`], which programs and the
 //! audit trail get.
 
-use crate::{Destination, Event, EventRecord, GuestEvent, HostId, Outcome, Proof, Uncertainty, Verdict};
+use crate::command::{Destination, Uncertainty, Verdict};
+use crate::event::{Event, EventRecord};
+use crate::guest::GuestEvent;
+use crate::id::HostId;
+use crate::outcome::Outcome;
+use crate::state::Proof;
 
 impl EventRecord {
     /// Returns the event as a sentence for people.

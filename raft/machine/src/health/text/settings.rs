@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::{
-    FencingOptions, IntegrationChange, IntegrationEvent, LocationPolicy, Millis, Placement, PlacementChange, Planning,
-    PolicyChange, PolicyEvent, Rules,
-};
+use crate::fallback::FencingOptions;
+use crate::guest::Placement;
+use crate::integration::{IntegrationChange, IntegrationEvent};
+use crate::location::{LocationPolicy, PolicyChange, PolicyEvent};
+use crate::openstack::rules::Rules;
+use crate::placement::{PlacementChange, Planning};
+use crate::time::Millis;
 
 impl fmt::Display for PolicyChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -6,7 +6,11 @@ use super::room::is_sure_of_room;
 use super::targets::{self, Loss, NAMED_MAX, Obstacle, Shortlist, Target};
 use crate::health::protection::Observations;
 use crate::health::protection::cloud::{CloudObservation, ServerGroup, ServerNeeds};
-use crate::{Host, HostId, InstanceId, Reserve, Segment, State, UnlikeHosts};
+use crate::id::{HostId, InstanceId};
+use crate::openstack::servers::UnlikeHosts;
+use crate::openstack::service::Reserve;
+use crate::segment::Segment;
+use crate::state::{Host, State};
 
 /// Whether a server would find a place.
 pub(super) enum Place {

@@ -6,9 +6,13 @@ use crate::health::protection::Observations;
 use crate::health::protection::cloud::{
     Candidates, CloudObservation, ComputeStatus, GroupPolicy, NovaServices, ServerGroup, ServerNeeds,
 };
+use crate::id::HostId;
+use crate::openstack::servers::UnlikeHosts;
+use crate::openstack::service::Reserve;
 use crate::policy::recovery::loss;
+use crate::segment::Segment;
 use crate::state::placement::eligibility::unavailable;
-use crate::{Host, HostId, Reserve, Segment, State, UnlikeHosts};
+use crate::state::{Host, State};
 
 /// Hosts that a finding names with their reasons.
 pub(super) const NAMED_MAX: usize = 3;
