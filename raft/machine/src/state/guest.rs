@@ -48,10 +48,13 @@ pub(crate) use self::outage::waits_for_owner;
 pub use self::presence::Presence;
 pub(super) use self::request::{forget, request, request_by_operator};
 use super::{Host, HostState, Instance, State};
-use crate::{
-    AgentReport, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceReport, InstanceState,
-    LogIndex, Version,
-};
+use crate::command::{AgentReport, InstanceReport};
+use crate::event::Event;
+use crate::guest::{GuestAction, GuestEvent, GuestRequest};
+use crate::id::{HostId, InstanceId};
+use crate::outcome::InstanceState;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 impl State {
     /// Returns whether the cluster version in force has the start guard, guests' details and requests.

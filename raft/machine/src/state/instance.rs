@@ -17,11 +17,13 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::report::{apply_inventory, reconcile_migrations, transfer, transfer_to_confirmed_hosts};
 use super::indexed::Grouped;
 use super::{AgentFacts, Host, HostState};
-use crate::command::{postdates, predates};
-use crate::{
-    Added, AgentReport, BootId, ClusterTime, GuestDetails, HostId, InstanceId, InstanceState, LogIndex, Parking,
-    Refusal, Token, Tracking,
-};
+use crate::added::Added;
+use crate::command::{AgentReport, Parking, postdates, predates};
+use crate::guest::{GuestDetails, Tracking};
+use crate::id::{BootId, HostId, InstanceId};
+use crate::outcome::{InstanceState, Refusal};
+use crate::time::ClusterTime;
+use crate::token::{LogIndex, Token};
 
 /// A guest and who may run it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -9,7 +9,12 @@ mod start_order;
 
 use super::apply::Effect;
 use super::{Instance, State};
-use crate::{HostEvent, HostId, InstanceId, LABELS_MAX, Labels, LogIndex, PlacementChange, Rejected, Reply, Version};
+use crate::id::{HostId, InstanceId};
+use crate::lifecycle::HostEvent;
+use crate::placement::{LABELS_MAX, Labels, PlacementChange};
+use crate::reply::{Rejected, Reply};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 impl State {
     /// Returns whether the cluster version in force has rules, homes, drains and restores.

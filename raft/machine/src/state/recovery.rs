@@ -36,10 +36,15 @@ pub(super) use self::orders::work;
 use super::apply::Effect;
 use super::openstack::evacuation;
 use super::{Assignment, Fence, HostState, Instance, Recovery, RecoveryStage, Stage, State, guest, instance, reserve};
-use crate::{
-    Added, ClusterTime, Destination, Event, Finding, HostId, InstanceId, InstanceState, LogIndex, Move, Outcome,
-    Parking, Refusal, Rejected, Reply, Token,
-};
+use crate::added::Added;
+use crate::command::{Destination, Move, Parking};
+use crate::event::Event;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::notification::Finding;
+use crate::outcome::{InstanceState, Outcome, Refusal};
+use crate::reply::{Rejected, Reply};
+use crate::time::ClusterTime;
+use crate::token::{LogIndex, Token};
 
 /// The pause after a refused start doubles at most this many times.
 const PAUSE_DOUBLINGS_MAX: u32 = 10;

@@ -12,10 +12,14 @@
 
 use std::sync::Arc;
 
+use crate::event::Event;
+use crate::guest::GuestAction;
+use crate::id::{BootId, HostId, InstanceId};
+use crate::outcome::{InstanceState, Refusal};
 use crate::state::fence::limits::needs_power;
 use crate::state::openstack::evacuation;
-use crate::state::{Cluster, Host, State, recovery};
-use crate::{BootId, Event, GuestAction, HostId, HostState, InstanceId, InstanceState, LogIndex, Refusal};
+use crate::state::{Cluster, Host, HostState, State, recovery};
+use crate::token::LogIndex;
 
 /// Returns whether a host that rebooted is admitted without a fence and keeps its guests: it announced the reboot, or
 /// no fence may be decided.

@@ -11,8 +11,11 @@
 //!
 //! Invariant: from cluster version 4 on, the only working copy of a guest is never ordered to stop (S10).
 
+use crate::event::Event;
+use crate::guest::GuestEvent;
+use crate::id::{BootId, HostId, InstanceId};
+use crate::outcome::InstanceState;
 use crate::state::{Host, Instance, State, may_run_on, recovery};
-use crate::{BootId, Event, GuestEvent, HostId, InstanceId, InstanceState};
 
 /// Returns whether the copy of a guest on a returning host must be stopped.
 pub(in crate::state) fn is_second_copy(state: &State, guest: &Instance, host: &Host) -> bool {

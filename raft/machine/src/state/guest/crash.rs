@@ -13,11 +13,15 @@
 //!
 //! Invariant: no host is fenced here, so a recovery opens only after the owner has confirmed the eviction (S2).
 
-use crate::state::{Host, Instance, State, may_run_on, monitor, recovery};
-use crate::{
-    ClusterTime, Crashes, Event, Failure, FaultKind, GuestAction, GuestEvent, InstanceId, InstanceState, LogIndex,
-    Millis, RequestResult, Reserve, Token, obstacle, pinned,
-};
+use crate::event::Event;
+use crate::guest::{Crashes, GuestAction, GuestEvent, RequestResult};
+use crate::id::InstanceId;
+use crate::monitor::{Failure, FaultKind};
+use crate::openstack::service::Reserve;
+use crate::outcome::InstanceState;
+use crate::state::{Host, Instance, State, may_run_on, monitor, obstacle, pinned, recovery};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 /// Restarts are counted for this long from the first.
 pub(in crate::state) const RESTART_WINDOW: Millis = Millis(3_600_000);

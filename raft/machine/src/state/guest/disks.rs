@@ -2,8 +2,11 @@
 //!
 //! The cluster does not start the second writer of such an *exclusive* disk. If both run already, `health` reports them.
 
-use crate::state::{Instance, State};
-use crate::{GuestFile, HostId, InstanceId, InstanceState, Presence, SegmentId, Token};
+use crate::guest::GuestFile;
+use crate::id::{HostId, InstanceId, SegmentId};
+use crate::outcome::InstanceState;
+use crate::state::{Instance, Presence, State};
+use crate::token::Token;
 
 /// The hosts on which a path names the same disk: one host for a local disk, and a whole segment for a shared one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

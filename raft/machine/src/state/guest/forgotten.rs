@@ -2,8 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::command::InstanceReport;
+use crate::id::InstanceId;
+use crate::outcome::InstanceState;
 use crate::state::State;
-use crate::{InstanceId, InstanceReport, InstanceState, LogIndex};
+use crate::token::LogIndex;
 
 /// The state remembers at most this many forgotten guests. Past that, it drops the one that was forgotten first.
 pub const FORGOTTEN_MAX: usize = 10_000;

@@ -9,8 +9,12 @@
 //!
 //! Invariant: from cluster version 6 on, a guest whose protection nobody has switched off is protected, or is marked.
 
+use crate::added::Added;
+use crate::command::InstanceReport;
+use crate::event::Event;
+use crate::guest::{GuestAction, GuestEvent, TagChange};
 use crate::state::{Cluster, Instance, State};
-use crate::{Added, Event, GuestAction, GuestEvent, InstanceReport, LogIndex, TagChange};
+use crate::token::LogIndex;
 
 /// Reports or repairs a loss of protection or of autostart, unless an open request explains the change.
 ///

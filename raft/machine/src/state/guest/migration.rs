@@ -16,9 +16,17 @@ pub(crate) mod offline;
 
 use self::live::{copied_files, target_obstacle};
 use self::offline::{offline_obstacle, offline_target_obstacle};
+use crate::added::Added;
+use crate::event::Event;
+use crate::guest::{GuestRequest, Migration};
+use crate::id::HostId;
+use crate::outcome::InstanceState;
+use crate::reply::Rejected;
+use crate::segment::Segment;
 use crate::state::instance::Group;
 use crate::state::{Host, Instance, State};
-use crate::{Added, Event, GuestRequest, HostId, InstanceState, LogIndex, Migration, Millis, Rejected, Segment, Token};
+use crate::time::Millis;
+use crate::token::{LogIndex, Token};
 
 impl Instance {
     /// Returns the migration that an open request asks for.

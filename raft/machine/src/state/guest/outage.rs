@@ -3,7 +3,7 @@
 //! Otherwise the first host to be admitted after a power cut would get the guests of all.
 
 use crate::state::{Host, Instance, RecoveryStage, State};
-use crate::{ClusterTime, Millis};
+use crate::time::{ClusterTime, Millis};
 
 /// Losses within this time count as one. Servers that get power together finish booting minutes apart.
 const SAME_OUTAGE: Millis = Millis(300_000);

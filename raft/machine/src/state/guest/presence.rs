@@ -1,8 +1,10 @@
 //! Presence: whether a guest really runs, which the last report of its owner cannot say once that host is silent.
 
 use super::is_in_service;
-use crate::state::recovery;
-use crate::{Host, Instance, InstanceState, State, StopKind, Verdict};
+use crate::command::Verdict;
+use crate::lifecycle::StopKind;
+use crate::outcome::InstanceState;
+use crate::state::{Host, Instance, State, recovery};
 
 /// How far the stored state of a guest, which is its owner's last report, still holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,8 +4,13 @@
 //! that has no tag yet, as `instance set` would. So an opt-out holds, and a guest stays protected when it leaves the
 //! segment or the option is switched off.
 
+use crate::command::Change;
+use crate::event::Event;
+use crate::guest::{GuestAction, TagChange};
+use crate::id::{HostId, InstanceId};
+use crate::location::PolicyChange;
 use crate::state::{Instance, State};
-use crate::{Change, Event, GuestAction, HostId, InstanceId, LogIndex, PolicyChange, TagChange};
+use crate::token::LogIndex;
 
 impl State {
     /// Returns whether a guest's segment protects all guests, and this one is neither protected nor opted out.

@@ -11,11 +11,14 @@
 
 use std::sync::Arc;
 
+use crate::command::InstanceReport;
+use crate::guest::{Correction, GuestAction, GuestDetails, RecordFacts, RecordOrigin, Resource};
+use crate::id::HostId;
+use crate::outcome::InstanceState;
+use crate::reply::Rejected;
 use crate::state::{Instance, State};
-use crate::{
-    Correction, GuestAction, GuestDetails, HostId, InstanceReport, InstanceState, LogIndex, RecordFacts, RecordOrigin,
-    Rejected, Resource, Version,
-};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 impl Instance {
     /// Returns the facts about its record, if its agent reports them.

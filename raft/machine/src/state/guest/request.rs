@@ -17,13 +17,18 @@
 use std::sync::Arc;
 
 use super::{ForgottenGuest, is_in_service, migration, restored, targets, unprotected};
+use crate::event::Event;
+use crate::guest::{
+    Correction, Crashes, GuestAction, GuestEvent, GuestRequest, PRIORITY_MAX, RESTARTS_MAX, RequestResult, TagChange,
+};
+use crate::id::{HostId, InstanceId};
+use crate::outcome::InstanceState;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::openstack::servers;
 use crate::state::{Host, HostState, Instance, State, may_run_on, placement, recovery};
-use crate::{
-    Correction, Crashes, Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex,
-    PRIORITY_MAX, RESTARTS_MAX, Rejected, Reply, RequestResult, TagChange, Token, Version,
-};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 impl Instance {
     /// Opens a request in place of the open one of the same kind. Two changes of the tag are merged.

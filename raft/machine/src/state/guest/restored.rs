@@ -16,13 +16,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::request;
+use crate::added::Added;
+use crate::guest::{GuestAction, GuestEvent, Tracking, Unconfirmed};
+use crate::id::{HostId, InstanceId};
+use crate::lifecycle::HostLife;
 use crate::names::named;
+use crate::outcome::InstanceState;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
-use crate::state::{AgentFacts, Host, HostState, Instance, State};
-use crate::{
-    Added, GuestAction, GuestEvent, HostId, HostLife, InstanceId, InstanceState, LogIndex, Millis, Record, Rejected,
-    Reply, Tracking, Unconfirmed,
-};
+use crate::state::{AgentFacts, Host, HostState, Instance, Record, State};
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 impl State {
     /// Returns the hosts and the guests with which a cluster begins that is restored from this state at an entry.

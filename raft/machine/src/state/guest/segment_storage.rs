@@ -2,8 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::guest::Placement;
+use crate::id::{HostId, SegmentId};
+use crate::segment::Segment;
 use crate::state::{Host, State};
-use crate::{HostId, LogIndex, Placement, STORES_MAX, Segment, SegmentId, SegmentStorage, Store};
+use crate::store::{STORES_MAX, SegmentStorage, Store};
+use crate::token::LogIndex;
 
 impl State {
     /// Returns what the agents of each segment check and write. It looks at every guest.

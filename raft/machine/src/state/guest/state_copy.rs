@@ -15,12 +15,17 @@
 use std::collections::BTreeMap;
 
 use super::boot_holds_guests;
+use crate::guest::{
+    CopySummary, Placement, STATE_COPY_BYTES_MAX, StateCopy, StateDigest, StateFileId, StateKind, StateRestore,
+    StateUpload,
+};
+use crate::id::{BootId, HostId, InstanceId};
+use crate::outcome::InstanceState;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::{Host, Instance, State};
-use crate::{
-    BootId, CopySummary, HostId, InstanceId, InstanceState, LogIndex, Placement, Rejected, Reply, STATE_COPY_BYTES_MAX,
-    StateCopy, StateDigest, StateFileId, StateKind, StateRestore, StateUpload, WallMillis,
-};
+use crate::time::WallMillis;
+use crate::token::LogIndex;
 
 /// Room for the nonce and the tag of a sealed copy.
 const SEAL_BYTES_MAX: usize = 64;

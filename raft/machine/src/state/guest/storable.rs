@@ -6,8 +6,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use crate::added::Added;
+use crate::command::AgentReport;
+use crate::guest::GuestDetails;
 use crate::state::State;
-use crate::{Added, AgentReport, GuestDetails, Version};
+use crate::version::Version;
 
 impl State {
     /// Returns the part of a report that the cluster version in force stores.

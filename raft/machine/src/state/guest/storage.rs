@@ -8,11 +8,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::state::{AgentFacts, Host, Instance, State, recovery};
-use crate::{
-    Event, GuestDetails, HostEvent, HostId, InstanceReport, InstanceState, MonitorEvent, Placement, StartConditions,
-    StorageReport, Store, StoreIdentities, StoreStatus, Version, store_needs,
-};
+use crate::command::InstanceReport;
+use crate::event::Event;
+use crate::guest::{GuestDetails, Placement};
+use crate::id::HostId;
+use crate::lifecycle::HostEvent;
+use crate::monitor::MonitorEvent;
+use crate::outcome::InstanceState;
+use crate::state::{AgentFacts, Host, Instance, State, recovery, store_needs};
+use crate::store::{StartConditions, StorageReport, Store, StoreIdentities, StoreStatus};
+use crate::version::Version;
 
 impl AgentFacts {
     pub(in crate::state) fn storage(&self) -> Option<&StorageReport> {

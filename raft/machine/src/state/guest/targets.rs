@@ -14,12 +14,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::command::InstanceReport;
+use crate::guest::{CanStart, GuestAction, GuestDetails, RequestResult, START_QUESTIONS_MAX, StartChecks};
+use crate::id::{HostId, InstanceId};
 use crate::state::instance::Group;
-use crate::state::{AgentFacts, Host, Instance, State};
-use crate::{
-    CanStart, GuestAction, GuestDetails, HostId, InstanceId, InstanceReport, Obstacle, RequestResult,
-    START_QUESTIONS_MAX, StartChecks,
-};
+use crate::state::{AgentFacts, Host, Instance, Obstacle, State};
 
 impl AgentFacts {
     fn start_checks(&self) -> Option<&StartChecks> {

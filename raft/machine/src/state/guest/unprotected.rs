@@ -6,8 +6,10 @@
 //! That host's own table still has it as unprotected until its agent reaches a quorum. libvirt's autostart comes
 //! earlier than that, so a guest that has it is not moved.
 
-use crate::state::{Host, Instance, State, vote};
-use crate::{GuestAction, Rejected, TagChange, Version, pinned};
+use crate::guest::{GuestAction, TagChange};
+use crate::reply::Rejected;
+use crate::state::{Host, Instance, State, pinned, vote};
+use crate::version::Version;
 
 /// Decides about a request. For a start, it returns the change of the tag that must go with it.
 pub(super) fn check(state: &State, guest: &Instance, action: &GuestAction) -> Result<Option<TagChange>, Rejected> {

@@ -19,11 +19,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::added::Added;
+use crate::command::{AgentReport, InstanceReport};
+use crate::event::Event;
+use crate::guest::{GuestEvent, Tracking};
+use crate::id::{HostId, InstanceId};
+use crate::monitor::FaultKind;
+use crate::outcome::InstanceState;
 use crate::state::{AgentFacts, Host, HostState, Instance, State, guest, may_run_on, monitor, recovery};
-use crate::{
-    Added, AgentReport, Event, FaultKind, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState, LogIndex,
-    Token, Tracking, Version,
-};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 /// The host whose report is being applied.
 struct Sender<'a> {

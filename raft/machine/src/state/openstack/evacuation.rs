@@ -44,12 +44,17 @@ pub use self::stranded::TargetFailures;
 pub(in crate::state) use self::stranded::retry_stranded;
 pub(in crate::state) use self::tags::tags_read;
 use super::servers;
+use crate::event::Event;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::evacuation::{EvacuationLimits, NovaInstance, Stay};
+use crate::outcome::Outcome;
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::segment::{Platform, RecoveryMethod};
 use crate::state::apply::Effect;
 use crate::state::{Host, HostState, State, recovery, vote};
-use crate::{
-    ClusterTime, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, Outcome, Platform, Reason, RecoveryMethod,
-    Rejected, Reply, Stay, Token,
-};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 /// The most doublings of a backoff.
 const DOUBLINGS_MAX: u32 = 4;
@@ -113,10 +118,10 @@ impl State {
         Some(ClusterTime(last_moment_to_call).after(self.evacuation_limits(&row.host).timeout()))
     }
 
-    fn evacuation_limits(&self, host: &HostId) -> crate::EvacuationLimits {
+    fn evacuation_limits(&self, host: &HostId) -> EvacuationLimits {
         match self.segment_of(host) {
             Some(segment) => *segment.policy.evacuations,
-            None => crate::EvacuationLimits::default(),
+            None => EvacuationLimits::default(),
         }
     }
 

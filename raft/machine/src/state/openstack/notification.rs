@@ -8,14 +8,19 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::{restart, service};
+use crate::command::Verdict;
+use crate::event::Event;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::notification::{Finding, Notice, NoticeKind};
+use crate::openstack::restart::Restart;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::indexed::Grouped;
 use crate::state::silence::silence_min;
-use crate::state::{Digest, Fence, Host, HostState, Stage, State, digest, monitor, recovery};
-use crate::{
-    ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart,
-    Token, Verdict, Version, WallMillis, failure_timeout,
-};
+use crate::state::{Digest, Fence, Host, HostState, Stage, State, digest, failure_timeout, monitor, recovery};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 /// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those
 /// about hosts, those with a restart and the others are counted apart: monitors send many of the last.

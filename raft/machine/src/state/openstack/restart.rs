@@ -11,12 +11,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::evacuation::{self, LATE_CALL};
 use super::{notification, servers};
+use crate::added::Added;
+use crate::event::Event;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::notification::{Finding, Notice, NoticeKind};
+use crate::openstack::restart::{Remedy, Restart, RestartEnding, RestartStep};
+use crate::openstack::rules::Rules;
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::{Host, Notification, State};
-use crate::{
-    Added, ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Reason, Rejected,
-    Remedy, Reply, Restart, RestartEnding, RestartStep, RestartWork, Rules, WallMillis, Work,
-};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::work::{RestartWork, Work};
 
 /// The `event` and `vir_domain_event` with which masakari-monitors report a crash. They also report every shutdown.
 const CRASHES: [(&str, &str); 3] =

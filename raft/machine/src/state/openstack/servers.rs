@@ -9,11 +9,19 @@ mod locks;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use crate::added::Added;
+use crate::command::{AgentReport, Verdict};
+use crate::event::Event;
+use crate::guest::GuestEvent;
+use crate::id::{HostId, InstanceId};
+use crate::monitor::{Failure, FaultKind};
+use crate::openstack::evacuation::Stay;
+use crate::openstack::restart::RestartEnding;
+use crate::openstack::servers::{AgentsWord, ServerList};
 use crate::state::{AgentFacts, Host, HostState, State, monitor};
-use crate::{
-    Added, AgentReport, AgentsWord, Event, Failure, FaultKind, GuestEvent, HostId, InstanceId, LogIndex, Millis,
-    RestartEnding, ServerList, Stay, Verdict, Version,
-};
+use crate::time::Millis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// A `nova-compute` that takes orders has carried out those of its queue within this time.
 const QUEUE_TIME: Millis = Millis(300_000);

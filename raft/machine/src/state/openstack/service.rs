@@ -9,13 +9,21 @@
 
 use super::evacuation::{self, LATE_CALL};
 use super::servers::drain;
+use crate::event::Event;
+use crate::id::HostId;
+use crate::openstack::evacuation::Stay;
+use crate::openstack::notification::{Notice, NoticeKind};
+use crate::openstack::service::{DesiredService, Downtime, Errand, Reserve, ServiceChange, ServiceState, ServiceStep};
+use crate::outcome::Outcome;
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::segment::Segment;
 use crate::state::apply::Effect;
 use crate::state::{Host, State, reserve};
-use crate::{
-    ClusterTime, DesiredService, Downtime, Errand, Event, HostId, LogIndex, Millis, Notice, NoticeKind, Outcome,
-    Reason, Rejected, Reply, Reserve, Segment, ServiceChange, ServiceState, ServiceStep, ServiceWork, Stay, Version,
-    Work,
-};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
+use crate::version::Version;
+use crate::work::{ServiceWork, Work};
 
 /// A readmitted host must stay up this long before it returns to Nova: a fault often recurs at once.
 const PROBATION: Millis = Millis(60_000);

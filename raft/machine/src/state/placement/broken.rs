@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::id::{HostId, InstanceId, RuleId};
+use crate::placement::{PlacementRule, RuleKind};
 use crate::state::{Host, Instance, Presence, State};
-use crate::{HostId, InstanceId, PlacementRule, RuleId, RuleKind};
 
 /// A rule that running guests do not keep.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,9 +13,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::room::{Demand, Room};
-use crate::{
-    GuestFile, Host, Instance, Need, Placement, Reserve, Resource, Segment, State, StateKind, Store, StoreNeed,
-};
+use crate::guest::{GuestFile, Need, Placement, Resource, StateKind};
+use crate::openstack::service::Reserve;
+use crate::segment::Segment;
+use crate::state::{Host, Instance, State};
+use crate::store::{Store, StoreNeed};
 
 /// Why a guest cannot be recovered on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -15,14 +15,23 @@
 //! Invariant: a relocation follows one migration at a time and tries each guest once. A drain begins maintenance only
 //! if no protected guest runs on the host or is on its way there.
 
+use crate::event::Event;
+use crate::guest::GuestAction;
+use crate::id::{HostId, InstanceId};
+use crate::lifecycle::HostEvent;
+use crate::outcome::InstanceState;
+use crate::placement::{
+    LiveOptions, MoveState, RelocatedGuest, Relocation, RelocationEnd, RelocationKind, RelocationStep,
+};
+use crate::reply::Rejected;
+use crate::segment::Segment;
 use crate::state::guest::migration::live::copied_files;
 use crate::state::host::set_maintenance;
 use crate::state::instance::Group;
 use crate::state::{Host, Instance, State, guest, reaction};
-use crate::{
-    ClusterTime, Event, GuestAction, HostEvent, HostId, InstanceId, InstanceState, LiveOptions, LogIndex, Millis,
-    MoveState, Rejected, RelocatedGuest, Relocation, RelocationEnd, RelocationKind, RelocationStep, Segment, Version,
-};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// A migration fails if an agent's report is this late. The target's check, and the report of a migration's end, each
 /// take a second or two.

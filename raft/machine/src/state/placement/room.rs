@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::eligibility::Obstacle;
-use crate::{Host, Instance, InstanceId, Segment, State};
+use crate::id::InstanceId;
+use crate::segment::Segment;
+use crate::state::{Host, Instance, State};
 
 /// The vCPUs of a host that has no limit. The number is small enough that adding to it cannot overflow.
 const UNLIMITED: u64 = u64::MAX / 4;

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::start_order;
+use crate::event::Event;
+use crate::id::{InstanceId, RuleId};
+use crate::location::PolicyEvent;
+use crate::placement::{HostLabel, PlacementRule, RULE_GUESTS_MAX, RULES_MAX, RuleKind, RuleRecord, START_WAIT_MAX};
+use crate::reply::Rejected;
 use crate::state::State;
 use crate::state::indexed::Grouped;
-use crate::{
-    Event, HostLabel, InstanceId, Millis, PlacementRule, PolicyEvent, RULE_GUESTS_MAX, RULES_MAX, Rejected, RuleId,
-    RuleKind, RuleRecord, START_WAIT_MAX,
-};
+use crate::time::Millis;
 
 /// Secondary index keys of rules.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,11 +13,13 @@
 //! deploy/docs/safety.md).
 
 use super::rules::Group;
+use crate::event::Event;
+use crate::guest::{GuestAction, GuestEvent};
+use crate::id::{InstanceId, RuleId};
+use crate::outcome::InstanceState;
+use crate::placement::{PlacementRule, RuleRecord, StartGate, StartOrder};
 use crate::state::{Instance, State};
-use crate::{
-    ClusterTime, Event, GuestAction, GuestEvent, InstanceId, InstanceState, Millis, PlacementRule, RuleId, RuleRecord,
-    StartGate, StartOrder,
-};
+use crate::time::{ClusterTime, Millis};
 
 /// A host that is back has asked for the starts that libvirt-guests deferred within this time.
 const DEFERRED_STARTS: Millis = Millis(10_000);

@@ -17,8 +17,10 @@ pub(super) mod resolution;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::id::{BootId, HostId, InstanceId};
+use crate::outcome::InstanceState;
 use crate::state::{AgentFacts, Death, Host, HostState, Instance, Stage, State, host, instance};
-use crate::{BootId, HostId, InstanceId, InstanceState, LogIndex, Token};
+use crate::token::{LogIndex, Token};
 
 /// Stands in for the fence of a boot that ended without one, as when a host reboots while the cluster is disarmed.
 const NO_FENCE: Token = Token(LogIndex(0));

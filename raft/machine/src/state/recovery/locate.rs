@@ -13,9 +13,10 @@
 //! by then, and before the entry `list_at`, which committed it. So one inventory is provably later than another if its
 //! `as_of` has reached the other's `list_at`. Where the order is unknown, [`stale_inventory`] asks for a new one.
 
-use crate::command::predates;
+use crate::command::{AgentReport, predates};
+use crate::id::{BootId, HostId, InstanceId};
 use crate::state::{AgentFacts, Host, HostState, Instance, State};
-use crate::{AgentReport, BootId, HostId, InstanceId, LogIndex};
+use crate::token::LogIndex;
 
 /// Returns the hosts on which a guest may still run. A start anywhere else could make a second copy.
 pub(crate) fn may_run_on(state: &State, id: InstanceId) -> impl Iterator<Item = &Host> {

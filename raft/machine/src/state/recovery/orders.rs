@@ -4,8 +4,10 @@
 //! not stored. They follow from the state, so every leader sends the same ones until their results are committed.
 
 use super::locate::may_run_elsewhere;
+use crate::id::{BootId, InstanceId};
 use crate::state::{Host, Instance, State, guest};
-use crate::{BootId, InstanceId, StartWork, StopWork, Stray, Token, Work};
+use crate::token::Token;
+use crate::work::{StartWork, StopWork, Stray, Work};
 
 /// Returns the orders that are due.
 pub(in crate::state) fn work(state: &State) -> Vec<Work> {

@@ -2,8 +2,11 @@
 //!
 //! The planner uses these checks to choose a target. `apply` repeats them when the migration is requested.
 
+use crate::guest::{GuestDetails, GuestFile, Resource, StateKind};
+use crate::id::HostId;
+use crate::segment::Segment;
 use crate::state::placement::eligibility::obstacle_for_files;
-use crate::{GuestDetails, GuestFile, Host, HostId, Instance, Obstacle, Resource, Segment, State, StateKind};
+use crate::state::{Host, Instance, Obstacle, State};
 
 /// Returns a guest's details, unless its owner has a definition that has not reached the log.
 pub(super) fn current_details(guest: &Instance) -> Option<&GuestDetails> {

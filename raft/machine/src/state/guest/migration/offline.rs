@@ -2,8 +2,10 @@
 //! TPM state and UEFI variables go with it.
 
 use super::live::{current_details, target_obstacle};
+use crate::guest::{GuestDetails, GuestFile, StateKind};
+use crate::segment::Segment;
 use crate::state::placement::eligibility::CANNOT_RESTORE;
-use crate::{Cluster, GuestDetails, GuestFile, Host, Instance, Obstacle, Segment, State, StateKind};
+use crate::state::{Cluster, Host, Instance, Obstacle, State};
 
 /// Returns why a stopped guest cannot move to any host.
 pub(crate) fn offline_obstacle(state: &State, segment: &Segment, guest: &Instance) -> Option<String> {

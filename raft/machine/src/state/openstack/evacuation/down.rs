@@ -1,9 +1,13 @@
 //! Keeps a host's list of servers that are down in step with its evacuation.
 
 use super::{EvacuationStage, Evacuee};
+use crate::id::{HostId, InstanceId};
+use crate::openstack::evacuation::{NovaInstance, NovaState, Stay};
+use crate::openstack::servers::DownServer;
 use crate::state::openstack::servers;
 use crate::state::{Host, State};
-use crate::{DownServer, HostId, InstanceId, NovaInstance, NovaState, Stay, Token, Version};
+use crate::token::Token;
+use crate::version::Version;
 
 /// Lists the protected servers that ran when their host failed.
 pub(super) fn planned(state: &mut State, token: Token) {

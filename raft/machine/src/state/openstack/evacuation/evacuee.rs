@@ -5,8 +5,13 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::{LATE_CALL, Route, TargetFailures, doubled};
+use crate::added::Added;
+use crate::id::HostId;
+use crate::openstack::evacuation::{NovaInstance, NovaState, Stay};
+use crate::segment::Platform;
 use crate::state::Settings;
-use crate::{Added, ClusterTime, HostId, LogIndex, Millis, NovaInstance, NovaState, Platform, Stay};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
 
 /// An evacuation that takes longer is stuck and not counted as in flight: eight of them would block all others.
 const SLOW_AFTER: Millis = Millis(120_000);

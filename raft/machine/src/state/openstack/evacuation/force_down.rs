@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::LogIndex;
+use crate::token::LogIndex;
 
 /// The only force-down intent whose call may still arrive; `None` if there are several, or none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,6 +1,9 @@
 //! The life of an intent: how long its proposer may send calls to Nova.
 
-use crate::{Millis, Rejected, State, Version};
+use crate::reply::Rejected;
+use crate::state::State;
+use crate::time::Millis;
+use crate::version::Version;
 
 /// The most that a slow Nova adds to `permit_life`. An intent covers the readings before its call too.
 const SLOW_NOVA: Millis = Millis(180_000);

@@ -14,12 +14,17 @@
 //! Invariant (S9): a server is due again only when its last order is known to be over.
 
 use super::{Candidates, DOUBLINGS_MAX, EvacuationStage, Evacuee, and_finished, doubled, down, stranded};
+use crate::event::Event;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::evacuation::{Ending, NovaState, Stay};
+use crate::outcome::Outcome;
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
 use crate::state::State;
 use crate::state::apply::Effect;
-use crate::{
-    ClusterTime, Ending, Event, HostId, InstanceId, LogIndex, NovaState, Outcome, Reason, Rejected, Reply, Stay, Token,
-    Version,
-};
+use crate::time::ClusterTime;
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 /// The result of one intent.
 pub(in crate::state) struct CallResult<'a> {

@@ -9,10 +9,17 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::{Evacuation, EvacuationStage, Evacuee, may_begin};
+use crate::event::Event;
+use crate::id::HostId;
+use crate::openstack::evacuation::Stay;
+use crate::openstack::servers::UnlikeHosts;
+use crate::openstack::service::Reserve;
+use crate::outcome::Refusal;
+use crate::reply::Reply;
 use crate::segment::Pool;
 use crate::state::apply::Effect;
-use crate::state::{recovery, reserve};
-use crate::{Event, Host, HostId, LogIndex, Refusal, Reply, Reserve, State, Stay, UnlikeHosts};
+use crate::state::{Host, State, recovery, reserve};
+use crate::token::LogIndex;
 
 /// A reserved host is skipped after this many failed attempts to enable it, until one succeeds.
 pub(in crate::state) const ENABLE_FAILURES_MAX: u32 = 3;

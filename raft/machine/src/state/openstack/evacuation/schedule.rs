@@ -4,7 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::{Candidates, Evacuation, Evacuee, has_reserve, may_begin, may_list, tags};
-use crate::{ClusterTime, EvacuateWork, Millis, NovaState, Rules, State, Stay, SurveyWork, Version, Work};
+use crate::openstack::evacuation::{NovaState, Stay};
+use crate::openstack::rules::Rules;
+use crate::state::State;
+use crate::time::{ClusterTime, Millis};
+use crate::version::Version;
+use crate::work::{EvacuateWork, SurveyWork, Work};
 
 /// No machine boots and starts its guests within this time. After a longer wait for a reserved host or for tags, the
 /// executor first checks that the host is still dead.

@@ -7,12 +7,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::{EvacuationStage, Evacuee, and_finished, down};
+use crate::command::AgentReport;
+use crate::event::Event;
+use crate::guest::GuestEvent;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::evacuation::{CutOffMove, NovaInstance, Stay, TargetAttempt};
 use crate::state::openstack::servers;
 use crate::state::{HostState, State, vote};
-use crate::{
-    AgentReport, CutOffMove, Event, GuestEvent, HostId, InstanceId, LogIndex, NovaInstance, Stay, TargetAttempt, Token,
-    Version,
-};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 /// A server is left to an operator after this many failures on targets. With the backoff they take about 15 minutes.
 const FAILURES_MAX: u32 = 5;

@@ -6,11 +6,17 @@
 use std::cmp::Reverse;
 
 use super::{EvacuationStage, Evacuee, and_finished, down, may_begin};
+use crate::event::Event;
+use crate::id::InstanceId;
+use crate::openstack::evacuation::{NovaInstance, Stay};
+use crate::outcome::Outcome;
+use crate::reply::{Rejected, Reply};
+use crate::segment::Platform;
+use crate::state::State;
 use crate::state::apply::Effect;
-use crate::{
-    ClusterTime, Event, InstanceId, NovaInstance, Outcome, Platform, Rejected, Reply, State, Stay, TagsWork, Token,
-    Work,
-};
+use crate::time::ClusterTime;
+use crate::token::Token;
+use crate::work::{TagsWork, Work};
 
 /// Instances whose tags are read at once, over all hosts: a Glance that is slow is not helped by more.
 const READS_MAX: usize = 8;

@@ -1,9 +1,13 @@
 //! Drains of compute hosts. Nova migrates the servers; the log records who asked, and keeps the service disabled.
 
+use crate::event::Event;
+use crate::guest::GuestEvent;
+use crate::id::{HostId, InstanceId};
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::openstack::service;
 use crate::state::{Host, State};
-use crate::{Event, GuestEvent, HostId, InstanceId, LogIndex, Rejected, Reply};
+use crate::token::LogIndex;
 
 fn compute_host<'a>(state: &'a State, name: &HostId) -> Result<&'a Host, Rejected> {
     let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;

@@ -6,9 +6,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::added::Added;
+use crate::guest::GuestDetails;
+use crate::id::InstanceId;
+use crate::openstack::servers::ServerList;
 use crate::state::openstack::evacuation;
 use crate::state::{Host, State};
-use crate::{Added, GuestDetails, InstanceId, ServerList, StartConditions};
+use crate::store::StartConditions;
 
 impl State {
     /// Returns the hosts that are proven dead and are being evacuated, each with the servers that died there.

@@ -18,12 +18,15 @@
 //! reported since the proof or is fenced, and no living host may list the guest. No timeout resolves a claim.
 
 use super::{Arrival, Claim, DeadBoot, NO_FENCE, drop_claims, open_claims};
-use crate::command::{postdates, predates};
+use crate::command::{AgentReport, postdates, predates};
+use crate::event::Event;
+use crate::id::{BootId, HostId, InstanceId};
+use crate::outcome::InstanceState;
 use crate::state::instance::transfer;
 use crate::state::recovery::locate::{confirmed_host, is_boot_over, may_run_on};
 use crate::state::recovery::wait_for_target;
 use crate::state::{Death, Host, HostState, State, guest};
-use crate::{AgentReport, BootId, Event, HostId, InstanceId, InstanceState, LogIndex};
+use crate::token::LogIndex;
 
 /// The fate of a guest that had a claim on it.
 enum Resolution {
