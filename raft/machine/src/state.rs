@@ -73,14 +73,24 @@ pub use unlisted::UnlistedHosts;
 
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
+use crate::command::{Actor, Command};
+use crate::event::{Event, EventRecord};
 use crate::findings::FindingRecord;
-use crate::incident::Incident;
-use crate::login::EndedLogins;
-use crate::{
-    Actor, ApiToken, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, IntegrationId,
-    JoinTokenId, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId,
-    StateCopy, StateFileId, Token, Version, Work,
+use crate::guest::{StateCopy, StateFileId};
+use crate::id::{
+    BootId, ControllerId, HostId, InstanceId, IntegrationId, JoinTokenId, LocationId, RequestId, RuleId, SegmentId,
 };
+use crate::incident::Incident;
+use crate::integration::{ApiToken, NotifyTarget};
+use crate::key_rotation::KeyRotation;
+use crate::location::LocationPolicy;
+use crate::login::EndedLogins;
+use crate::placement::RuleRecord;
+use crate::reply::Applied;
+use crate::segment::Segment;
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
+use crate::work::Work;
 
 /// The state keeps this many of the newest events. The audit trail, which is stored outside it, keeps them all.
 pub const EVENTS_MAX: u64 = 10_000;
@@ -111,7 +121,7 @@ pub struct State {
     rules: Indexed<RuleId, RuleRecord, placement::rules::Group>,
     findings: Table<String, FindingRecord>,
     ended_logins: Table<Actor, EndedLogins>,
-    key_rotation: Table<(), crate::KeyRotation>,
+    key_rotation: Table<(), KeyRotation>,
     incidents: Indexed<u64, Incident, incidents::Group>,
     journal: journal::Journal,
 }

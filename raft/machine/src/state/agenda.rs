@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::State;
-use crate::{HostId, LogIndex, Millis};
+use crate::id::HostId;
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 /// A set of hosts that are due, and a queue of those that will be. A host may be due without need, but never the reverse.
 #[derive(Debug, Clone, Default)]

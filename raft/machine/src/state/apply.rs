@@ -13,10 +13,14 @@ use super::{
     EVENTS_MAX, JoinToken, REQUESTS_MAX, State, StoredReply, authority, certificates, cluster, fence, findings, guest,
     host, incidents, integration, key_rotation, lifecycle, location, placement, recovery, segment, vote,
 };
-use crate::{
-    Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected,
-    Reply, WallMillis,
-};
+use crate::added::Added;
+use crate::command::{Actor, Change, Command};
+use crate::event::{Event, EventRecord};
+use crate::id::ControllerId;
+use crate::reason::Reason;
+use crate::reply::{Applied, Rejected, Reply};
+use crate::time::{ClusterTime, WallMillis};
+use crate::token::LogIndex;
 
 /// The result of a handler: the reply and the events of an accepted change, or the reason for its rejection.
 pub(super) type Effect = Result<(Reply, Vec<Event>), Rejected>;

@@ -15,9 +15,11 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
 use super::{Certificates, State};
-use crate::{
-    Actor, AuthorityStage, AuthorityStep, Event, HostId, JoinTokenId, LogIndex, Rejected, Reply, SealedAuthority,
-};
+use crate::command::{Actor, AuthorityStage, AuthorityStep, SealedAuthority};
+use crate::event::Event;
+use crate::id::{HostId, JoinTokenId};
+use crate::reply::{Rejected, Reply};
+use crate::token::LogIndex;
 
 /// A rejection names at most this many members, because its text is stored in the state.
 const NAMED_MAX: usize = 8;

@@ -10,7 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
 use super::{HostState, State};
-use crate::{Actor, CertificatesEnd, Event, HostId, LogIndex, PersonId, Rejected, Reply};
+use crate::command::{Actor, CertificatesEnd};
+use crate::event::Event;
+use crate::id::{HostId, PersonId};
+use crate::reply::{Rejected, Reply};
+use crate::token::LogIndex;
 
 /// The status of the certificates of one member (a controller, an agent or a user). Most members have no such record.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -7,13 +7,21 @@ use super::{
     AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, ForgottenGuest, Host, Instance, JoinToken,
     Notification, State, StoredReply, journal,
 };
+use crate::command::Actor;
+use crate::event::EventRecord;
 use crate::findings::FindingRecord;
-use crate::incident::Incident;
-use crate::{
-    Actor, ApiToken, ControllerId, EndedLogins, EventRecord, HostId, InstanceId, IntegrationId, JoinTokenId,
-    KeyRotation, LocationId, LocationPolicy, LogIndex, NotifyTarget, RequestId, RuleId, RuleRecord, Segment, SegmentId,
-    StateCopy, StateFileId, Token,
+use crate::guest::{StateCopy, StateFileId};
+use crate::id::{
+    ControllerId, HostId, InstanceId, IntegrationId, JoinTokenId, LocationId, RequestId, RuleId, SegmentId,
 };
+use crate::incident::Incident;
+use crate::integration::{ApiToken, NotifyTarget};
+use crate::key_rotation::KeyRotation;
+use crate::location::LocationPolicy;
+use crate::login::EndedLogins;
+use crate::placement::RuleRecord;
+use crate::segment::Segment;
+use crate::token::{LogIndex, Token};
 
 /// One row of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{Evacuation, Fence, Host, HostState, Instance, Recovery, RecoveryStage, Stage, State};
-use crate::{ControllerId, HostId, InstanceId, Token};
+use crate::id::{ControllerId, HostId, InstanceId};
+use crate::token::Token;
 
 /// A violated invariant of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -18,10 +18,14 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
 use super::{Settings, State, certificates, fallback};
-use crate::{
-    Actor, Added, ClusterId, ClusterTime, ControllerId, Event, HostId, JoinTokenId, Joiner, LogIndex, Millis, Rejected,
-    Reply, RequestId, Role, Version,
-};
+use crate::added::Added;
+use crate::command::{Actor, Joiner, Role};
+use crate::event::Event;
+use crate::id::{ClusterId, ControllerId, HostId, JoinTokenId, RequestId};
+use crate::reply::{Rejected, Reply};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// The `armed_reason` of a cluster that was never armed or disarmed.
 pub const NEVER_ARMED: &str = "a new cluster observes until it is armed";

@@ -9,8 +9,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{moving_guests, predates, present_guests};
-use crate::{Added, AgentReport, BootId, HostDetails, InstanceId, LogIndex, Millis, SystemUuid};
+use crate::added::Added;
+use crate::command::{AgentReport, moving_guests, predates, present_guests};
+use crate::guest::HostDetails;
+use crate::id::{BootId, InstanceId, SystemUuid};
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 /// The number of ended boots that are remembered. No report is delayed for as long as this many reboots take.
 const EARLIER_BOOTS_MAX: usize = 16;

@@ -20,11 +20,15 @@ pub(crate) mod watchdog_drill;
 
 use super::apply::Effect;
 use super::{AgentFacts, Fence, Host, HostState, Stage, State};
+use crate::command::{Actor, Command};
+use crate::event::Event;
+use crate::fallback::{Blocklisting, FallbackEvent, FallbackEvidence, FallbackStep, Fallbacks, FencingOptions};
+use crate::id::HostId;
+use crate::lifecycle::HostEvent;
+use crate::reply::{Rejected, Reply};
 use crate::state::fence::access;
-use crate::{
-    Actor, Blocklisting, ClusterTime, Command, Event, FallbackEvent, FallbackEvidence, FallbackStep, Fallbacks,
-    FencingOptions, HostEvent, HostId, LogIndex, Rejected, Reply,
-};
+use crate::time::ClusterTime;
+use crate::token::LogIndex;
 
 impl Host {
     /// Returns the state of its fallbacks, if it has any.

@@ -33,11 +33,19 @@ pub(super) use self::permit::{Request, grant};
 pub use self::record::{Fence, Proof, ProofClass, Stage};
 use super::apply::Effect;
 use super::lifecycle::wiring;
-use super::{Host, HostState, State, recovery, vote};
-use crate::{
-    Added, BootId, ClusterTime, Device, Event, FenceWork, HostEvent, HostId, Level, LogIndex, Millis, OffSeen, Outcome,
-    Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Trust, Version, Wiring, Work,
-};
+use super::{Host, HostState, STORM_WINDOW_MAX, Settings, State, recovery, vote};
+use crate::added::Added;
+use crate::command::OffSeen;
+use crate::device::{Device, Level, Trust, Wiring};
+use crate::event::Event;
+use crate::id::{BootId, HostId};
+use crate::lifecycle::{HostEvent, StopKind};
+use crate::outcome::{Outcome, Refusal};
+use crate::reply::{Rejected, Reply};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
+use crate::work::{FenceWork, Work};
 
 /// A host whose heartbeats show another boot gets this long to report it, which proves the old boot over without
 /// cutting power.

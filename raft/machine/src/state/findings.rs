@@ -8,8 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use super::apply::Effect;
+use crate::command::Command;
+use crate::event::Event;
 use crate::findings::{Acceptance, FindingChange, FindingEvent, FindingRecord};
-use crate::{ClusterTime, Command, Event, Millis, Rejected, Reply, WallMillis};
+use crate::reply::{Rejected, Reply};
+use crate::time::{ClusterTime, Millis, WallMillis};
 
 /// An acceptance with this subject covers every finding of its code.
 const ALL_SUBJECTS: &str = "";

@@ -32,10 +32,16 @@ use super::{
     AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, fallback, guest, instance, lifecycle,
     monitor, recovery, vote,
 };
-use crate::{
-    AgentReport, BootId, ClusterTime, Event, Hold, HostId, InstanceId, LogIndex, Power, Reason, Rejected, Reply, Stay,
-    Verdict,
-};
+use crate::command::{AgentReport, Verdict};
+use crate::event::Event;
+use crate::id::{BootId, HostId, InstanceId};
+use crate::lifecycle::Hold;
+use crate::openstack::evacuation::Stay;
+use crate::outcome::Power;
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::time::ClusterTime;
+use crate::token::LogIndex;
 
 /// Starts a host's maintenance for a reason, or ends it if there is none.
 pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, reason: Option<&str>) -> Effect {

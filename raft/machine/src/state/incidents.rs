@@ -12,12 +12,18 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::indexed::Grouped;
-use super::{Host, Instance, State, vote};
+use super::{Host, Instance, Proof, State, vote};
+use crate::command::{AgentReport, Verdict};
+use crate::event::{Event, EventRecord};
+use crate::guest::{GuestAction, GuestEvent};
+use crate::id::{HostId, InstanceId};
 use crate::incident::{GuestOutcome, INCIDENTS_MAX, Incident, IncidentCause, IncidentNews, IncidentPhase};
-use crate::{
-    AgentReport, Event, EventRecord, FaultKind, GuestAction, GuestEvent, HostEvent, HostId, InstanceId, Millis,
-    PartialFailure, Power, Proof, StopKind, Verdict, Version, WallMillis,
-};
+use crate::lifecycle::{HostEvent, StopKind};
+use crate::monitor::FaultKind;
+use crate::outcome::Power;
+use crate::reaction::PartialFailure;
+use crate::time::{Millis, WallMillis};
+use crate::version::Version;
 
 /// Secondary index keys of incidents.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,10 +7,13 @@ use std::collections::BTreeMap;
 
 use super::State;
 use super::apply::Effect;
-use crate::{
-    Added, ApiToken, EndedLogins, Event, IntegrationChange, IntegrationEvent, IntegrationId, LoginEnd, NotifyTarget,
-    RecipientProgress, Rejected, Reply, WallMillis,
-};
+use crate::added::Added;
+use crate::event::Event;
+use crate::id::IntegrationId;
+use crate::integration::{ApiToken, IntegrationChange, IntegrationEvent, NotifyTarget, RecipientProgress};
+use crate::login::{EndedLogins, LoginEnd};
+use crate::reply::{Rejected, Reply};
+use crate::time::WallMillis;
 
 /// At most this many API tokens exist, expired ones included.
 const TOKENS_MAX: usize = 256;

@@ -6,7 +6,8 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{State, instance};
-use crate::{HostId, LogIndex};
+use crate::id::HostId;
+use crate::token::LogIndex;
 
 /// Readers come several times a second. One that has missed more than this looks at every host, which costs about as
 /// much.

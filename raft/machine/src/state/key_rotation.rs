@@ -14,9 +14,11 @@ use std::collections::BTreeSet;
 
 use super::State;
 use super::apply::Effect;
-use crate::{
-    ControllerId, Event, KeyId, KeyRotation, KeyStage, KeyStep, Rejected, Reply, Resealed, SealedPlace, StateData,
-};
+use crate::event::Event;
+use crate::guest::StateData;
+use crate::id::ControllerId;
+use crate::key_rotation::{KeyId, KeyRotation, KeyStage, KeyStep, Resealed, SealedPlace};
+use crate::reply::{Rejected, Reply};
 
 impl State {
     /// Returns the last rotation of the cluster key.

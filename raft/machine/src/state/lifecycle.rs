@@ -22,11 +22,20 @@ pub(super) mod wiring;
 use self::power::RequestedBy;
 use super::apply::Effect;
 use super::{Certificates, Host, HostState, State, fallback, monitor, reaction, recovery, segment};
-use crate::{
-    Actor, Announcement, BootId, CertificatesEnd, ClusterTime, Command, DrillPhase, Event, GuestEvent, HostEvent,
-    HostId, HostStep, InstanceState, LogIndex, Millis, PartialFailure, Power, ReactionStep, Rejected, Reply,
-    SegmentPolicy, StopKind, Trust, Version,
-};
+use crate::command::{Actor, CertificatesEnd, Command};
+use crate::device::Trust;
+use crate::drill::{DrillPhase, Tour};
+use crate::event::Event;
+use crate::guest::GuestEvent;
+use crate::id::{BootId, HostId};
+use crate::lifecycle::{Announcement, HostEvent, HostStep, StopKind};
+use crate::location::SegmentPolicy;
+use crate::outcome::{InstanceState, Power};
+use crate::reaction::{PartialFailure, ReactionStep};
+use crate::reply::{Rejected, Reply};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// A host that is lost this often within [`FLAP_WINDOW`] is quarantined.
 const FLAPS_MAX: usize = 3;
@@ -180,7 +189,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &Ho
         HostStep::DrillAdvance { after } => drill::advance(state, at, command.wall, host, *after),
         HostStep::RecoveryDrill { guest } => recovery_drill::start(state, at, command.wall, host, *guest, None)?,
         HostStep::RecoveryTour { guest } => {
-            recovery_drill::start(state, at, command.wall, host, *guest, Some(crate::Tour::default()))?
+            recovery_drill::start(state, at, command.wall, host, *guest, Some(Tour::default()))?
         }
         HostStep::RecoveryDrillAdvance => recovery_drill::advance(state, at, host),
         HostStep::DeviceRead { device, power, as_of } => record_device_reading(state, at, host, device, *power, *as_of),

@@ -2,10 +2,11 @@
 
 use super::apply::Effect;
 use super::{State, segment};
-use crate::{
-    Event, LocationId, LocationPolicy, PolicyChange, PolicyEvent, PolicyField, Rejected, Reply, Segment, SegmentId,
-    SegmentPatch,
-};
+use crate::event::Event;
+use crate::id::{LocationId, SegmentId};
+use crate::location::{LocationPolicy, PolicyChange, PolicyEvent, PolicyField, SegmentPatch};
+use crate::reply::{Rejected, Reply};
+use crate::segment::Segment;
 
 impl State {
     /// Returns the locations, by name.

@@ -21,10 +21,15 @@ use std::collections::BTreeMap;
 
 use super::openstack::{restart, service};
 use super::{AgentFacts, Host, State, guest};
-use crate::{
-    AgentReport, ClusterTime, Event, Failure, FaultKind, GuestFault, HostEvent, HostId, InstanceId, InstanceState,
-    LogIndex, Millis, MonitorEvent, MonitorReport, SegmentId, UnitFault, UnitRestarts, Version, WallMillis,
-};
+use crate::command::AgentReport;
+use crate::event::Event;
+use crate::id::{HostId, InstanceId, SegmentId};
+use crate::lifecycle::HostEvent;
+use crate::monitor::{Failure, FaultKind, GuestFault, MonitorEvent, MonitorReport, UnitFault, UnitRestarts};
+use crate::outcome::InstanceState;
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// A host becomes degraded, or recovers, once its report has not changed for this long. That outlasts the restarts of a
 /// unit, a restart of the agent, and the time in which all hosts notice a common storage failure.

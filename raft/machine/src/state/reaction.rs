@@ -32,10 +32,16 @@ pub(crate) use self::readiness::{STOP_TIME_PER_GUEST, guests_to_recover, is_esca
 pub(crate) use self::record::updated;
 use super::placement::relocation;
 use super::{Host, HostState, State, guest, lifecycle, vote};
-use crate::{
-    ClusterTime, Event, HostEvent, HostId, InstanceId, LogIndex, Millis, PartialFailure, PastReaction, Reaction,
-    ReactionEvent, ReactionOrders, ReactionStage, ReactionStep, Rejected, RelocationKind,
+use crate::event::Event;
+use crate::id::{HostId, InstanceId};
+use crate::lifecycle::HostEvent;
+use crate::placement::RelocationKind;
+use crate::reaction::{
+    PartialFailure, PastReaction, Reaction, ReactionEvent, ReactionOrders, ReactionStage, ReactionStep,
 };
+use crate::reply::Rejected;
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
 
 /// A guest that one reaction has moved is not moved by another for this long.
 const REST: Millis = Millis(3_600_000);

@@ -13,7 +13,12 @@ use super::apply::Effect;
 use super::host::Group;
 use super::openstack::service;
 use super::{EvacuationStage, State};
-use crate::{Event, HostId, LogIndex, Reason, Rejected, Reply, Reserve, ServiceChange};
+use crate::event::Event;
+use crate::id::HostId;
+use crate::openstack::service::{Reserve, ServiceChange};
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
+use crate::token::LogIndex;
 
 /// Applies an operator's choice to reserve a host or to make it ordinary. Repeating the choice updates Nova again.
 pub(super) fn set(state: &mut State, at: LogIndex, name: &HostId, reserve: Reserve) -> Effect {

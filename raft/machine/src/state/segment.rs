@@ -10,7 +10,14 @@ use self::limits::{check_label, invalid_placement};
 pub(super) use self::membership::{change_platform, is_needed, place, release};
 use super::apply::Effect;
 use super::{State, location};
-use crate::{Event, Label, Placement, PolicyField, RecoveryMethod, Rejected, Reply, Rules, Segment, SegmentId};
+use crate::event::Event;
+use crate::guest::Placement;
+use crate::id::SegmentId;
+use crate::location::PolicyField;
+use crate::openstack::rules::Rules;
+use crate::reply::{Rejected, Reply};
+use crate::segment::{Label, RecoveryMethod, Segment};
+use crate::time::WallMillis;
 
 pub(super) fn create(state: &mut State, segment: &Segment) -> Effect {
     if state.segments.contains(&segment.id) {
@@ -52,7 +59,7 @@ fn check_api_name(state: &State, id: &SegmentId, label: &Label) -> Result<(), Re
 }
 
 /// Switches a segment's evacuation on or off, and notes the time of the change in its label.
-pub(super) fn switch(state: &mut State, wall: crate::WallMillis, id: &SegmentId, evacuation_enabled: bool) -> Effect {
+pub(super) fn switch(state: &mut State, wall: WallMillis, id: &SegmentId, evacuation_enabled: bool) -> Effect {
     let segment = state.segments.get(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
     let label = Label { changed: Some(wall), ..segment.label.clone() };
     change(state, id, Some(evacuation_enabled), &label)

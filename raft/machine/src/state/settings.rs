@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::ProofClass;
-use crate::{Millis, Rejected};
+use crate::reply::Rejected;
+use crate::time::Millis;
 
 /// The hint that follows a rejection of settings.
 pub const SETTINGS_FORMAT_HELP: &str = "'quorumfence status -o json' shows the settings in force";

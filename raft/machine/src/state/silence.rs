@@ -1,7 +1,9 @@
 //! Silence: how long a host may be unheard before it is voted dead. Controllers vote by these times, and `apply` checks
 //! votes, limits and drills against them.
 
-use crate::{Host, Millis, Segment, Settings, State};
+use crate::segment::Segment;
+use crate::state::{Host, Settings, State};
+use crate::time::Millis;
 
 /// The longest that an agent needs to reconnect once its controllers are reachable: one backoff, one failed attempt and
 /// one that succeeds.

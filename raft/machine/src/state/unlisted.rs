@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{Agenda, Host, State, recovery};
-use crate::{HostId, InstanceState, LogIndex};
+use crate::id::HostId;
+use crate::outcome::InstanceState;
+use crate::token::LogIndex;
 
 impl State {
     /// Returns the hosts from which the cluster needs a new inventory, each with the entry that it must postdate.

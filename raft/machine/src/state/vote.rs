@@ -12,10 +12,14 @@
 //! its way (rules 21 and 42 in deploy/docs/safety.md).
 
 use super::apply::Effect;
-use super::{CastVote, Host, HostState, State, certificates, fallback, instance, lifecycle};
-use crate::{
-    BootId, ControllerId, Event, HostId, LogIndex, Millis, PartialFailure, Rejected, Reply, VOTE_REFRESH, Verdict, Vote,
-};
+use super::{CastVote, Host, HostState, State, VOTE_REFRESH, certificates, fallback, instance, lifecycle};
+use crate::command::{Verdict, Vote};
+use crate::event::Event;
+use crate::id::{BootId, ControllerId, HostId};
+use crate::reaction::PartialFailure;
+use crate::reply::{Rejected, Reply};
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 /// How long a dead vote counts: three refresh intervals.
 pub(in crate::state) const VOTE_TTL: Millis = Millis(3 * VOTE_REFRESH.0);

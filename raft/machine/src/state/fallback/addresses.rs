@@ -8,8 +8,10 @@
 use std::collections::BTreeSet;
 
 use super::update;
+use crate::fallback::{CephAccess, CephClient, CephUsage, Fallbacks, ceph_identity};
+use crate::id::HostId;
 use crate::state::{AgentFacts, Host, State};
-use crate::{CephAccess, CephClient, CephUsage, Fallbacks, HostId, Version, ceph_identity};
+use crate::version::Version;
 
 /// Pools and addresses that are remembered for one boot. A host with more is not blocklisted.
 const CLIENTS_MAX: usize = 128;

@@ -16,14 +16,19 @@
 use std::collections::BTreeSet;
 
 use super::{coverage, event, may_act, open_fence, update};
+use crate::event::Event;
+use crate::fallback::{BlocklistGoal, BlocklistReading, BlocklistStage, BlocklistWork, Blocklisting, FallbackEvent};
+use crate::id::HostId;
+use crate::outcome::Power;
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::lifecycle::power::{self, RequestedBy};
 use crate::state::openstack::evacuation;
 use crate::state::{AgentFacts, Host, Proof, State, fence};
-use crate::{
-    BlocklistGoal, BlocklistReading, BlocklistStage, BlocklistWork, Blocklisting, ClusterTime, Event, FallbackEvent,
-    HostId, LogIndex, Millis, Power, Reason, Rejected, Reply, Work,
-};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
+use crate::work::Work;
 
 impl Host {
     /// Returns its entries in Ceph's blocklist.

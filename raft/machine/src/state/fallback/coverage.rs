@@ -7,8 +7,12 @@
 
 use std::collections::BTreeSet;
 
+use crate::fallback::{BlocklistStage, ceph_identity};
+use crate::guest::{Placement, StateKind};
+use crate::id::InstanceId;
+use crate::outcome::InstanceState;
 use crate::state::{Host, Instance, State};
-use crate::{BlocklistStage, InstanceId, InstanceState, Placement, StateKind, Store, ceph_identity};
+use crate::store::Store;
 
 impl Host {
     /// Returns whether all of these pools, and at least one, have only ever been in this cluster for it.

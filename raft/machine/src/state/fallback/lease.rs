@@ -16,12 +16,20 @@
 use std::collections::BTreeSet;
 
 use super::{event, may_act, open_fence, update};
-use crate::state::lifecycle::power;
-use crate::state::{Host, HostState, Proof, State, fence};
-use crate::{
-    BootId, ClusterTime, DrilledWatchdog, Event, FallbackEvent, FeederOrders, FeederReport, Grant, HostId, Lease,
-    LeaseStage, LeaseStanding, LogIndex, Mailbox, Millis, Rejected, StopKind, Verdict, Version, WATCHDOG_TIMEOUTS,
+use crate::command::Verdict;
+use crate::event::Event;
+use crate::fallback::{
+    DrilledWatchdog, FallbackEvent, FeederOrders, FeederReport, Grant, Lease, LeaseStage, LeaseStanding, Mailbox,
+    WATCHDOG_TIMEOUTS,
 };
+use crate::id::{BootId, HostId};
+use crate::lifecycle::StopKind;
+use crate::reply::Rejected;
+use crate::state::lifecycle::power;
+use crate::state::{Cluster, Host, HostState, Proof, State, fence};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// Peers that are asked to overwrite one mailbox.
 const REVOKERS: usize = 3;
@@ -108,7 +116,7 @@ impl State {
 
     /// Returns the hosts that can overwrite a host's mailbox: those that are heard, and see the same directory.
     pub(crate) fn mailbox_peers<'a>(&'a self, host: &'a Host, directory_id: &'a str) -> impl Iterator<Item = &'a Host> {
-        let majority = self.cluster().map_or(1, crate::Cluster::majority);
+        let majority = self.cluster().map_or(1, Cluster::majority);
         self.hosts_around(&host.id).filter(move |peer| {
             let hearing = peer.votes.values().filter(|vote| matches!(vote.verdict, Verdict::Alive { .. })).count();
             let sees_it = peer.feeder().is_some_and(|feeder| feeder.directory_id == directory_id);

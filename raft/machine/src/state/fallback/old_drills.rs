@@ -6,8 +6,12 @@
 use std::collections::BTreeSet;
 
 use super::{event, update};
+use crate::device::Level;
+use crate::event::Event;
+use crate::fallback::{FallbackEvent, FeederReport};
+use crate::id::HostId;
 use crate::state::{Host, State};
-use crate::{Event, FallbackEvent, FeederReport, HostId, Level, WallMillis};
+use crate::time::WallMillis;
 
 /// Linux's `hpwdt` has a pretimeout by default. A feeder of 0.3.0 reports only this name.
 const HPE_DRIVER: &str = "HPE iLO";

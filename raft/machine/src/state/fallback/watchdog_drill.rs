@@ -9,13 +9,18 @@
 //! Invariant (rule 17 in deploy/docs/safety.md): from cluster version 6 on, a reboot at another time passes no drill.
 
 use super::{event, lease, update};
+use crate::command::{Uncertainty, Verdict};
+use crate::event::Event;
+use crate::fallback::{DrilledWatchdog, FallbackEvent, Lease, LeaseStage, RENEWAL_INTERVAL, WatchdogDrill};
+use crate::id::HostId;
+use crate::lifecycle::ORDER_LIFE;
+use crate::reply::Rejected;
 use crate::state::fence::access::{self, VoteCount};
 use crate::state::lifecycle::drill;
 use crate::state::{CastVote, Host, State};
-use crate::{
-    ClusterTime, DrilledWatchdog, Event, FallbackEvent, HostId, Lease, LeaseStage, LogIndex, Millis, ORDER_LIFE,
-    RENEWAL_INTERVAL, Rejected, Uncertainty, Verdict, Version, WallMillis, WatchdogDrill,
-};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// The last renewal is at most this much older than the entry that closes the mailbox, with time for the peer's report.
 const LAST_RENEWAL_AGE_MAX: Millis = Millis(RENEWAL_INTERVAL.0 + 3000);

@@ -11,10 +11,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    BootId, CastVote, ClusterTime, Fence, Hold, Host, HostState, ORDER_LIFE, PartialFailure, ProofClass, Reason, Stage,
-    State, Token, Uncertainty, Verdict, Version,
-};
+use crate::command::{Uncertainty, Verdict};
+use crate::id::BootId;
+use crate::lifecycle::{Hold, ORDER_LIFE};
+use crate::reaction::PartialFailure;
+use crate::reason::Reason;
+use crate::state::{CastVote, Fence, Host, HostState, ProofClass, Stage, State};
+use crate::time::ClusterTime;
+use crate::token::Token;
+use crate::version::Version;
 
 /// The attempts that a read-only fence gets against a majority of silence. The first is the leader's, which may not reach
 /// the device, and the second goes to a voter that has read Off.

@@ -18,8 +18,14 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::{Fence, Permit, Stage, saturating_u8};
+use crate::command::{OffSeen, Verdict};
+use crate::device::Level;
+use crate::event::Event;
+use crate::id::ControllerId;
+use crate::lifecycle::PasswordRetry;
+use crate::outcome::{Doubt, Outcome, Refusal};
 use crate::state::{Cluster, Host, State};
-use crate::{ControllerId, Doubt, Event, Level, OffSeen, Outcome, PasswordRetry, Refusal, Verdict, Version};
+use crate::version::Version;
 
 /// The facts about an attempt that choose the next one, if it has failed.
 pub(super) struct Attempt {

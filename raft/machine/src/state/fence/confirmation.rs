@@ -14,11 +14,14 @@
 use super::super::apply::Effect;
 use super::super::vote::{VOTE_TTL, is_fresh};
 use super::{open, prove};
-use crate::state::{CastVote, Host, HostState, State, lifecycle};
-use crate::{
-    Actor, BootId, ClusterTime, ControllerId, Event, HostId, LogIndex, Millis, Proof, ProofClass, Rejected, Reply,
-    Token, Uncertainty, Verdict, Version,
-};
+use crate::command::{Actor, Uncertainty, Verdict};
+use crate::event::Event;
+use crate::id::{BootId, ControllerId, HostId};
+use crate::reply::{Rejected, Reply};
+use crate::state::{CastVote, Host, HostState, Proof, ProofClass, State, lifecycle};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 /// A controller that sees a lost host alive repeats its vote within this time: it votes several times a second, and
 /// retries a proposal after two seconds.

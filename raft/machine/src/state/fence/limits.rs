@@ -15,11 +15,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{self, Access};
-use crate::state::is_readmitted_in_place;
-use crate::{
-    ClusterTime, Hold, Host, HostId, HostState, Level, LogIndex, ProofClass, RECONNECT_TIME, Reason, SegmentId, Stage,
-    State, failure_timeout,
+use crate::device::Level;
+use crate::id::{HostId, SegmentId};
+use crate::lifecycle::Hold;
+use crate::reason::Reason;
+use crate::state::{
+    Host, HostState, ProofClass, RECONNECT_TIME, Stage, State, failure_timeout, is_readmitted_in_place,
 };
+use crate::time::ClusterTime;
+use crate::token::LogIndex;
 
 /// Per-segment cache of the limits. They count hosts and fences, and one decision may check thousands of lost hosts.
 /// MUST NOT outlive the state that it was computed from.

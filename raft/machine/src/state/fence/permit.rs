@@ -14,9 +14,15 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{self, Access};
 use super::{Fence, level_devices, unproven_fence_mut};
-use crate::state::State;
+use crate::added::Added;
+use crate::device::Device;
+use crate::event::Event;
+use crate::id::ControllerId;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
-use crate::{Added, ClusterTime, ControllerId, Device, Event, LogIndex, Millis, Rejected, Reply, Settings, Token};
+use crate::state::{Settings, State};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 /// A fence remembers this many permits, and drops the oldest first.
 const PERMITS_MAX: usize = 64;

@@ -6,7 +6,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Permit;
-use crate::{Added, BootId, ClusterTime, ControllerId, FenceControl, FenceDevices, HostId, LogIndex, Millis, Token};
+use crate::added::Added;
+use crate::id::{BootId, ControllerId, HostId};
+use crate::lifecycle::{FenceControl, FenceDevices};
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 /// One fence, named by the log index of its decision.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

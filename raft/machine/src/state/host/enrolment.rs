@@ -1,9 +1,14 @@
 //! Enrolment: a host's segment, probes and fencing devices.
 
 use super::{Host, HostState, host_mut};
+use crate::command::{Enrolment, PROBES_MAX};
+use crate::device::{Device, LEVELS_MAX, Level};
+use crate::event::Event;
+use crate::id::{HostId, SystemUuid};
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::{State, lifecycle, segment};
-use crate::{Device, Enrolment, Event, HostId, LEVELS_MAX, Level, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid};
+use crate::token::LogIndex;
 
 /// Enrols a host, or replaces its enrolment.
 pub(in crate::state) fn enrol(state: &mut State, at: LogIndex, name: &HostId, enrolment: &Enrolment) -> Effect {

@@ -1,9 +1,12 @@
 //! Secondary index of hosts: the leader decides ten times a second, about a few of ten thousand hosts.
 
 use super::{Host, HostState};
+use crate::command::Verdict;
+use crate::fallback::LeaseStage;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::service::Reserve;
 use crate::state::State;
 use crate::state::indexed::Grouped;
-use crate::{HostId, InstanceId, LeaseStage, Reserve, Verdict};
 
 /// A set of hosts that can be listed without a scan. A host may be in several.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::added::Added;
+use crate::command::{Enrolment, Evidence, Verdict};
+use crate::id::{BootId, ControllerId, HostId, SegmentId};
+use crate::lifecycle::HostLife;
+use crate::openstack::service::Availability;
+use crate::segment::Label;
 use crate::state::AgentFacts;
-use crate::{
-    Added, Availability, BootId, ClusterTime, ControllerId, Enrolment, Evidence, HostId, HostLife, Label, LogIndex,
-    SegmentId, Token, Verdict,
-};
+use crate::time::ClusterTime;
+use crate::token::{LogIndex, Token};
 
 /// A hypervisor host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

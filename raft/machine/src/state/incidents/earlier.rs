@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use super::{guests, host_failure};
+use crate::event::{Event, EventRecord};
+use crate::id::{HostId, InstanceId};
 use crate::incident::{AffectedGuest, GuestOutcome, Incident, IncidentCause};
 use crate::state::State;
-use crate::{Event, EventRecord, HostId, InstanceId, WallMillis};
+use crate::time::WallMillis;
 
 #[derive(Default)]
 struct Replay {

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::id::{HostId, InstanceId};
 use crate::incident::{AffectedGuest, GuestOutcome, Incident};
+use crate::openstack::evacuation::Stay;
+use crate::outcome::InstanceState;
 use crate::state::guest::is_in_service;
 use crate::state::{Evacuee, Host, Instance, State};
-use crate::{HostId, InstanceId, InstanceState, Stay, WallMillis};
+use crate::time::WallMillis;
 
 pub(super) fn affected(guest: &Instance) -> AffectedGuest {
     AffectedGuest { name: guest.name.clone(), is_protected: guest.ha_enabled, end: None }

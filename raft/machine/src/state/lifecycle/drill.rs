@@ -16,15 +16,25 @@ mod verdict;
 
 use self::verdict::{judge, refute};
 use super::{power, store_with_event, store_without_event};
+use crate::command::{Change, Verdict};
+use crate::device::{DrillRecord, Trust, Wiring};
+use crate::drill::{Drill, DrillFailure, DrillPhase};
+use crate::event::Event;
+use crate::fallback::FallbackStep;
+use crate::id::{BootId, ControllerId};
+use crate::lifecycle::{HostEvent, HostStep, ORDER_LIFE};
+use crate::outcome::{Outcome, Power, Refusal};
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
+use crate::state::fence;
 use crate::state::fence::access::{self, VoteCount};
 use crate::state::silence::silence_min;
-use crate::state::{Host, State, fence};
-use crate::{
-    BootId, Change, ClusterTime, ControllerId, Drill, DrillFailure, DrillPhase, DrillRecord, Event, HostEvent,
-    HostStep, LogIndex, Millis, ORDER_LIFE, Outcome, Power, PowerWork, Reason, Refusal, Rejected, Reply, Trust,
-    Verdict, Version, WallMillis, Wiring,
-};
+use crate::state::{Host, State};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::version::Version;
+use crate::work::PowerWork;
 
 /// Pause before each power-on through the BMC, which has to boot after its outlets came back.
 const BMC_BOOT_PAUSE: Millis = Millis(30_000);
@@ -45,7 +55,7 @@ pub(in crate::state) fn check_undisturbed(state: &State, change: &Change) -> Res
             | HostStep::PowerOn
             | HostStep::Remove
             | HostStep::Drill { .. }
-            | HostStep::Fallback(crate::FallbackStep::Drill),
+            | HostStep::Fallback(FallbackStep::Drill),
     }) = change
     else {
         return Ok(());

@@ -14,12 +14,17 @@
 
 use super::power::{self, RequestedBy};
 use super::{drill, store_with_event};
+use crate::drill::DrillFailure;
+use crate::event::Event;
+use crate::id::BootId;
+use crate::lifecycle::{FenceOrder, HostEvent, ORDER_LIFE, PowerJob};
+use crate::outcome::Power;
+use crate::reply::Rejected;
 use crate::state::fence::access::{self, VoteCount};
 use crate::state::{Fence, Host, HostState, State, fallback, vote};
-use crate::{
-    BootId, ClusterTime, DrillFailure, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, PowerJob, Rejected,
-    Version,
-};
+use crate::time::ClusterTime;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// Makes a host lost by an operator's order. The leader then decides its fence like any other.
 ///

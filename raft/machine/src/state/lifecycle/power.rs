@@ -16,12 +16,19 @@ mod attempt;
 
 pub(super) use self::attempt::{grant, result};
 use super::{drill, store_with_event, wiring};
+use crate::added::Added;
+use crate::command::Verdict;
+use crate::event::Event;
+use crate::id::HostId;
+use crate::lifecycle::{HostEvent, IN_TRANSIT_MAX, PowerJob, PowerPhase, StopKind};
+use crate::outcome::Power;
+use crate::reason::Reason;
+use crate::reply::Rejected;
 use crate::state::openstack::evacuation;
 use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, fallback, recovery, vote};
-use crate::{
-    Added, ClusterTime, Event, HostEvent, HostId, IN_TRANSIT_MAX, LogIndex, Power, PowerJob, PowerPhase, PowerWork,
-    Reason, Rejected, StopKind, Verdict, Work,
-};
+use crate::time::ClusterTime;
+use crate::token::LogIndex;
+use crate::work::{PowerWork, Work};
 
 /// The origin of a power job, which decides what may hold the job back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -18,12 +18,18 @@ use std::collections::BTreeSet;
 
 use super::order;
 use super::power::{self, RequestedBy};
+use crate::added::Added;
+use crate::command::Change;
+use crate::drill::{RecoveryDrill, RecoveryDrillPhase as Phase, Tour};
+use crate::event::Event;
+use crate::id::{HostId, InstanceId};
+use crate::lifecycle::{HostEvent, HostStep};
+use crate::reply::Rejected;
 use crate::state::fence::access::VoteCount;
 use crate::state::{EvacuationStage, Fence, Host, HostState, RecoveryStage, Stage, State, recovery};
-use crate::{
-    Added, Change, ClusterTime, Event, HostEvent, HostId, HostStep, InstanceId, LogIndex, Millis, RecoveryDrill,
-    RecoveryDrillPhase as Phase, Rejected, Tour, Version, WallMillis, span,
-};
+use crate::time::{ClusterTime, Millis, WallMillis, span};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// Time for each phase. The host's return has its segment's stop grace besides.
 const PHASE_TIMEOUT: Millis = Millis(600_000);

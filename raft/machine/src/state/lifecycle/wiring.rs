@@ -15,9 +15,15 @@
 use std::collections::BTreeSet;
 
 use super::store_with_event;
+use crate::device::{Device, Level, Trust, Wiring};
+use crate::event::Event;
+use crate::id::HostId;
+use crate::lifecycle::HostEvent;
+use crate::reply::Rejected;
 use crate::state::host::restart_on_levels;
 use crate::state::{Host, State};
-use crate::{Device, Event, HostEvent, HostId, Level, LogIndex, Rejected, Trust, Version, Wiring};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 impl State {
     /// Returns whether the cluster version in force has rule 50.

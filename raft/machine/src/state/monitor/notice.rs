@@ -5,12 +5,17 @@
 
 use std::collections::BTreeMap;
 
+use crate::event::Event;
+use crate::id::HostId;
+use crate::monitor::{Failure, FaultKind};
+use crate::openstack::notification::{Finding, Notice, NoticeKind};
+use crate::openstack::restart::RestartEnding;
+use crate::outcome::InstanceState;
 use crate::state::openstack::notification;
 use crate::state::{Host, Instance, RecoveryStage, State, guest};
-use crate::{
-    Event, Failure, FaultKind, Finding, HostId, InstanceState, LogIndex, Notice, NoticeKind, RestartEnding, Version,
-    WallMillis,
-};
+use crate::time::WallMillis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// The detail that marks a notification whose failure the cluster already handles.
 const SOURCE_KEY: &str = "source";

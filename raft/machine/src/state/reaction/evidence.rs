@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 
 use super::REST;
+use crate::command::{Uncertainty, Verdict};
+use crate::guest::{CanStart, StateKind, Uplink};
+use crate::id::{HostId, InstanceId};
+use crate::openstack::service::Reserve;
+use crate::outcome::InstanceState;
+use crate::reaction::{FailureSigns, PartialFailure, Reaction};
 use crate::state::fence::access::VoteCount;
-use crate::state::{Host, Instance, State, vote};
-use crate::{
-    CanStart, ClusterTime, FailureSigns, HostId, InstanceId, InstanceState, PartialFailure, Reaction, Reserve,
-    StateKind, Store, StoreStatus, Uncertainty, Uplink, Verdict, obstacle, pinned, store_needs,
-};
+use crate::state::{Host, Instance, State, obstacle, pinned, store_needs, vote};
+use crate::store::{Store, StoreStatus};
+use crate::time::ClusterTime;
 
 /// What the witnesses and its own host say about a guest's disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 
 use super::evidence::{self, DiskUse, needs_fence};
 use super::record;
+use crate::id::InstanceId;
+use crate::placement::RelocationEnd;
+use crate::reaction::{GuestWait, PartialFailure, Reaction, ReactionStage};
 use crate::state::fence::limits;
-use crate::state::{Host, State};
-use crate::{
-    ClusterTime, GuestWait, InstanceId, Millis, PartialFailure, Reaction, ReactionStage, RelocationEnd, pinned,
-};
+use crate::state::{Host, State, pinned};
+use crate::time::{ClusterTime, Millis};
 
 /// libvirt kills a QEMU 10 s after it has asked it to end. One that outlasts this time hangs in the kernel.
 const STOP_TIME: Millis = Millis(25_000);

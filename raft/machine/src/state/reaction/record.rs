@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence::{self, DiskUse};
 use super::readiness;
+use crate::id::{HostId, InstanceId};
+use crate::outcome::InstanceState;
+use crate::placement::{MoveState, Relocation, RelocationEnd};
+use crate::reaction::{GuestWait, PartialFailure, Reaction, ReactionStage};
 use crate::state::{Host, Instance, State};
-use crate::{
-    ClusterTime, GuestWait, HostId, InstanceId, InstanceState, LogIndex, MoveState, PartialFailure, Reaction,
-    ReactionStage, Relocation, RelocationEnd,
-};
+use crate::time::ClusterTime;
+use crate::token::LogIndex;
 
 /// Most hosts that watch the disks of one host's guests.
 const WITNESSES: usize = 3;

@@ -5,7 +5,12 @@
 
 use std::ops::RangeInclusive;
 
-use crate::{HeartbeatSetting, LOSSES_MAX, Label, Millis, Rejected, Rules, Segment};
+use crate::openstack::rules::Rules;
+use crate::policy::LOSSES_MAX;
+use crate::reply::Rejected;
+use crate::segment::{Label, Segment};
+use crate::store::HeartbeatSetting;
+use crate::time::Millis;
 
 /// A page of text fits. Anything longer was probably given by mistake.
 const LABEL_BYTES_MAX: usize = 4096;

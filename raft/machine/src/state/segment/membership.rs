@@ -4,11 +4,18 @@
 //! recovery depends on it.
 
 use super::limits::check_label;
+use crate::added::Added;
+use crate::command::Enrolment;
+use crate::event::Event;
+use crate::id::{HostId, InstanceId, SegmentId};
+use crate::openstack::evacuation::Stay;
+use crate::reply::{Rejected, Reply};
+use crate::segment::Label;
 use crate::state::apply::Effect;
 use crate::state::fallback::blocklist;
 use crate::state::openstack::evacuation;
 use crate::state::{Host, HostState, Instance, State, awaited_inventories, certificates, reserve};
-use crate::{Added, Enrolment, Event, HostId, InstanceId, Label, LogIndex, Rejected, Reply, SegmentId, Stay};
+use crate::token::LogIndex;
 
 impl State {
     /// Refuses a compute service that is another host's: fencing the one would evacuate the other.

@@ -11,11 +11,17 @@
 //! A drill that distrusts its level fails. Other hosts count only from cluster version 5 on.
 
 use super::has_rebooted;
+use crate::device::Trust;
+use crate::drill::{Drill, DrillFailure};
+use crate::event::Event;
+use crate::id::HostId;
+use crate::lifecycle::HostEvent;
 use crate::state::fence::access::VoteCount;
 use crate::state::lifecycle::wiring;
 use crate::state::silence::silence_min;
 use crate::state::{Host, State};
-use crate::{Drill, DrillFailure, Event, HostEvent, HostId, LogIndex, Trust, Version};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// Finds out which hosts the power-off has stopped, before the power returns. The caller stores `host` and `drill`.
 pub(super) fn judge(state: &mut State, at: LogIndex, host: &mut Host, drill: &mut Drill) -> Vec<Event> {

@@ -13,14 +13,20 @@
 //! Invariant: only the result under a job's latest permit counts.
 
 use super::{bmc_level, record_off_again};
+use crate::added::Added;
+use crate::event::Event;
+use crate::id::ControllerId;
+use crate::lifecycle::{HostEvent, PasswordRetry, PowerJob, PowerPhase};
+use crate::outcome::{Doubt, Outcome, Power, Refusal};
+use crate::reason::Reason;
+use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::fence::access::VoteCount;
 use crate::state::lifecycle::{drill, store_with_event, store_without_event};
 use crate::state::{Host, State, fence};
-use crate::{
-    Added, ControllerId, Doubt, Event, HostEvent, LogIndex, Millis, Outcome, PasswordRetry, Power, PowerJob,
-    PowerPhase, Reason, Refusal, Rejected, Reply, Version,
-};
+use crate::time::Millis;
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// A BMC has to boot after its outlets came back. It is tried this often and at this interval, which is more than it needs.
 const BMC_TRIES: u32 = 40;

@@ -10,11 +10,14 @@
 //! These are an operator's ordinary requests, with all their checks. A target that fails is named, and the tour goes on.
 
 use super::{PHASE_TIMEOUT, has_written};
+use crate::drill::{RecoveryDrill, RecoveryDrillPhase as Phase, TourStep};
+use crate::event::Event;
+use crate::guest::{GuestAction, Migration};
+use crate::id::HostId;
+use crate::outcome::InstanceState;
 use crate::state::{Host, Instance, State, guest};
-use crate::{
-    ClusterTime, Event, GuestAction, HostId, InstanceState, LogIndex, Migration, RecoveryDrill,
-    RecoveryDrillPhase as Phase, TourStep, span,
-};
+use crate::time::{ClusterTime, span};
+use crate::token::LogIndex;
 
 /// Returns a drill whose host is back: on its tour if it has one, and otherwise ended.
 pub(super) fn begin_or_end(state: &State, drilled: &Host, mut drill: RecoveryDrill) -> RecoveryDrill {
