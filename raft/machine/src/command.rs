@@ -17,13 +17,27 @@ pub use self::probes::{MoreProbes, PROBES_MAX};
 pub use self::report::{AgentReport, InstanceReport};
 pub(crate) use self::report::{moving_guests, postdates, predates, present_guests};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
+use crate::added::Added;
+use crate::device::Level;
 use crate::findings::FindingChange;
-use crate::{
-    Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, HostStep, InstanceId,
-    InstanceState, IntegrationChange, JoinTokenId, Label, Level, LogIndex, Millis, Notice, NovaInstance, Outcome,
-    PlacementChange, PolicyChange, RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment, SegmentId,
-    ServiceStep, Settings, StateUpload, Token, Version, WallMillis,
-};
+use crate::guest::{GuestAction, StateUpload};
+use crate::id::{BootId, ClusterId, ControllerId, HostId, InstanceId, JoinTokenId, RequestId, SegmentId};
+use crate::integration::IntegrationChange;
+use crate::key_rotation::KeyStep;
+use crate::lifecycle::HostStep;
+use crate::location::PolicyChange;
+use crate::openstack::evacuation::{Ending, NovaInstance};
+use crate::openstack::notification::Notice;
+use crate::openstack::restart::RestartStep;
+use crate::openstack::rules::Rules;
+use crate::openstack::service::ServiceStep;
+use crate::outcome::{InstanceState, Outcome, Refusal};
+use crate::placement::PlacementChange;
+use crate::segment::{Label, RecoveryMethod, Segment};
+use crate::state::Settings;
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 /// A request to change the replicated state, with who asked and when.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -368,7 +382,7 @@ pub enum Change {
     /// Accepts or announces findings.
     Finding(FindingChange),
     /// Takes a step in the rotation of the cluster key.
-    Key(crate::KeyStep),
+    Key(KeyStep),
 }
 
 /// Where a host belongs, how to probe it and how to fence it.

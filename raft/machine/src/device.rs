@@ -5,7 +5,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Enrolment, LogIndex, Millis, Power, Rejected, Settings, SystemUuid, Version, WallMillis};
+use crate::added::Added;
+use crate::command::Enrolment;
+use crate::id::SystemUuid;
+use crate::outcome::Power;
+use crate::reply::Rejected;
+use crate::state::Settings;
+use crate::time::{Millis, WallMillis};
+use crate::token::LogIndex;
+use crate::version::Version;
 
 /// A host has at most this many fencing levels, and a level at most this many devices.
 pub const LEVELS_MAX: usize = 8;

@@ -11,7 +11,9 @@ mod recovery;
 use serde::{Deserialize, Serialize};
 
 pub use self::recovery::{RecoveryDrill, RecoveryDrillPhase, Tour, TourStep};
-use crate::{BootId, ClusterTime, LogIndex, Millis};
+use crate::id::BootId;
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
 
 /// A drill that is under way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

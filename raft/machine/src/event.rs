@@ -2,13 +2,26 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::added::Added;
+use crate::command::{Actor, AuthorityStage, CertificatesEnd, Destination, Verdict};
+use crate::device::Driver;
 use crate::findings::FindingEvent;
-use crate::{
-    Actor, Added, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding,
-    GuestEvent, HostEvent, HostId, InstanceId, IntegrationEvent, JoinTokenId, KeyId, KeyStage, LogIndex, Millis,
-    NoticeKind, Outcome, Placement, PolicyEvent, Proof, RecoveryMethod, Refusal, Rules, SegmentId, ServiceChange,
-    Settings, Stay, Token, Verdict, Version, WallMillis,
-};
+use crate::guest::{GuestEvent, Placement};
+use crate::id::{BootId, ControllerId, HostId, InstanceId, JoinTokenId, SegmentId};
+use crate::integration::IntegrationEvent;
+use crate::key_rotation::{KeyId, KeyStage};
+use crate::lifecycle::HostEvent;
+use crate::location::PolicyEvent;
+use crate::openstack::evacuation::Stay;
+use crate::openstack::notification::{Finding, NoticeKind};
+use crate::openstack::rules::Rules;
+use crate::openstack::service::ServiceChange;
+use crate::outcome::{Outcome, Refusal};
+use crate::segment::RecoveryMethod;
+use crate::state::{Proof, Settings};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 /// One event with its place in the history.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -21,7 +21,10 @@ pub use self::lease::{
     RENEWAL_INTERVAL, WATCHDOG_TIMEOUTS, WatchdogDrill, WatchdogNotes,
 };
 pub use self::options::{CephAccess, CephFencing, FencingOptions, FencingPatch, WatchdogFencing};
-use crate::{Added, ClusterTime, ControllerId, InstanceId, LogIndex, Millis, WallMillis};
+use crate::added::Added;
+use crate::id::{ControllerId, InstanceId};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
 
 /// The part of a host's record that is about its fallbacks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

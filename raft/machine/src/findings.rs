@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::command::Actor;
 use crate::incident::IncidentNews;
-use crate::{Actor, Millis, WallMillis};
+use crate::time::{Millis, WallMillis};
 
 /// The record of one code.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

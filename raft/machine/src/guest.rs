@@ -22,10 +22,16 @@ pub use self::start_check::{CanStart, START_QUESTIONS_MAX, StartAnswer, StartChe
 pub use self::state_copy::{
     CopySummary, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateDigest, StateFileId, StateRestore, StateUpload,
 };
-use crate::{
-    Added, ClusterTime, FailureSigns, FeederReport, GuestSize, Hardware, HostId, InstanceId, MonitorReport,
-    NetworkDisk, ServerList, StorageReport, StoreIdentities, Token,
-};
+use crate::added::Added;
+use crate::fallback::FeederReport;
+use crate::id::{HostId, InstanceId};
+use crate::monitor::MonitorReport;
+use crate::openstack::servers::ServerList;
+use crate::placement::{GuestSize, Hardware};
+use crate::reaction::FailureSigns;
+use crate::store::{NetworkDisk, StorageReport, StoreIdentities};
+use crate::time::ClusterTime;
+use crate::token::Token;
 
 /// The highest recovery priority.
 pub const PRIORITY_MAX: u16 = 1000;

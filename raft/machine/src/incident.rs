@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{HostId, InstanceId, Millis, WallMillis};
+use crate::id::{HostId, InstanceId};
+use crate::time::{Millis, WallMillis};
 
 /// The state keeps this many incidents, and more while they have not ended.
 pub const INCIDENTS_MAX: usize = 2000;

@@ -4,7 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Actor, Added, IntegrationId, LoginEnd, Millis, WallMillis};
+use crate::added::Added;
+use crate::command::Actor;
+use crate::id::IntegrationId;
+use crate::login::LoginEnd;
+use crate::time::{Millis, WallMillis};
 
 /// A bearer token for the REST API.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -8,7 +8,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ControllerId, Digest, HostId, InstanceId, IntegrationId, StateFileId};
+use crate::guest::StateFileId;
+use crate::id::{ControllerId, HostId, InstanceId, IntegrationId};
+use crate::state::Digest;
 
 /// The fingerprint of a cluster key. It is no secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

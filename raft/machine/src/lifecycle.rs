@@ -6,11 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Added, BootId, ClusterTime, ControllerId, Drill, DrillFailure, FallbackEvent, FallbackStep, Fallbacks, HostId,
-    InstanceId, Labels, LogIndex, Millis, MonitorEvent, MonitorState, Outcome, PartialFailure, PastReaction, Power,
-    Reaction, ReactionEvent, ReactionStep, Reason, RecoveryDrill, Relocation, RelocationEnd, RelocationKind, Token,
-};
+use crate::added::Added;
+use crate::drill::{Drill, DrillFailure, RecoveryDrill};
+use crate::fallback::{FallbackEvent, FallbackStep, Fallbacks};
+use crate::id::{BootId, ControllerId, HostId, InstanceId};
+use crate::monitor::{MonitorEvent, MonitorState};
+use crate::outcome::{Outcome, Power};
+use crate::placement::{Labels, Relocation, RelocationEnd, RelocationKind};
+use crate::reaction::{PartialFailure, PastReaction, Reaction, ReactionEvent, ReactionStep};
+use crate::reason::Reason;
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
 pub const ORDER_LIFE: Millis = Millis(120_000);

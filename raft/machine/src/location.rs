@@ -4,11 +4,16 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Added, EvacuationLimits, EvacuationLimitsPatch, FencingOptions, FencingPatch, GuestCheckTiming, HeartbeatSetting,
-    LocationId, Millis, PlacementRule, Planning, PlanningPatch, Platform, ReactionOptions, ReactionPatch, RuleId,
-    Segment, SegmentId,
-};
+use crate::added::Added;
+use crate::fallback::{FencingOptions, FencingPatch};
+use crate::id::{LocationId, RuleId, SegmentId};
+use crate::monitor::GuestCheckTiming;
+use crate::openstack::evacuation::{EvacuationLimits, EvacuationLimitsPatch};
+use crate::placement::{PlacementRule, Planning, PlanningPatch};
+use crate::reaction::{ReactionOptions, ReactionPatch};
+use crate::segment::{Platform, Segment};
+use crate::store::HeartbeatSetting;
+use crate::time::Millis;
 
 /// A value that a segment can inherit from its location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

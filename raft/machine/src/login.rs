@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Actor, WallMillis};
+use crate::command::Actor;
+use crate::time::WallMillis;
 
 /// At most this many ended tickets are remembered for one user.
 const TICKETS_MAX: usize = 128;

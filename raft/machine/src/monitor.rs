@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterTime, InstanceId, Millis};
+use crate::id::InstanceId;
+use crate::time::{ClusterTime, Millis};
 
 /// What an agent's monitors have found.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -15,7 +15,9 @@ pub use self::relocation::{
 pub use self::rule::{
     PlacementRule, RULE_GUESTS_MAX, RULES_MAX, RuleKind, RuleRecord, START_WAIT_MAX, StartGate, StartOrder,
 };
-use crate::{HostId, InstanceId, LabelText, LogIndex, Millis, RuleId};
+use crate::id::{HostId, InstanceId, LabelText, RuleId};
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 /// Most labels of one host.
 pub const LABELS_MAX: usize = 32;

@@ -9,7 +9,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, ClusterTime, HostId, InstanceId, LogIndex, Millis};
+use crate::id::{BootId, HostId, InstanceId};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
 
 /// It outlasts the failover of a storage server, and the reboot of a switch.
 const WAIT: Millis = Millis(300_000);

@@ -4,7 +4,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Hold, HostId, Outcome, Parking, Proof, Refusal, ServiceState, Stay, Token};
+use crate::command::Parking;
+use crate::id::HostId;
+use crate::lifecycle::Hold;
+use crate::openstack::evacuation::Stay;
+use crate::openstack::service::ServiceState;
+use crate::outcome::{Outcome, Refusal};
+use crate::state::Proof;
+use crate::token::Token;
 
 /// Why a host is not fenced, not recovered or not admitted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

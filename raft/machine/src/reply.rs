@@ -2,7 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ControllerId, Event, HostId, InstanceId, JoinTokenId, LogIndex, Reason, SegmentId, Token, Version};
+use crate::event::Event;
+use crate::id::{ControllerId, HostId, InstanceId, JoinTokenId, SegmentId};
+use crate::reason::Reason;
+use crate::token::{LogIndex, Token};
+use crate::version::Version;
 
 /// The result of applying one command.
 #[derive(Debug, Clone, PartialEq, Eq)]

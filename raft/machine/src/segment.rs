@@ -9,10 +9,13 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::method::Pool;
-use crate::{
-    Added, Change, Inheritable, Millis, Placement, PolicyChange, RequestId, Rules, SegmentId, SegmentPatch,
-    SegmentPolicy, WallMillis,
-};
+use crate::added::Added;
+use crate::command::Change;
+use crate::guest::Placement;
+use crate::id::{RequestId, SegmentId};
+use crate::location::{Inheritable, PolicyChange, SegmentPatch, SegmentPolicy};
+use crate::openstack::rules::Rules;
+use crate::time::{Millis, WallMillis};
 
 /// A group of hosts that share one recovery policy.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -11,7 +11,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use self::heartbeat::{HeartbeatSetting, HeartbeatStore};
-use crate::{Added, CephUsage, GuestDetails, GuestFile, InstanceId};
+use crate::added::Added;
+use crate::fallback::CephUsage;
+use crate::guest::{GuestDetails, GuestFile};
+use crate::id::InstanceId;
 
 /// Most stores that one host checks in the background. Their readings must fit into its report.
 pub const STORES_MAX: usize = 1024;

@@ -56,10 +56,16 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Change, Destination, Driver, Event, Finding, GuestAction, GuestEvent, HostEvent, MonitorEvent, Parking,
-    PolicyEvent, Proof, Stay,
-};
+use crate::command::{Change, Destination, Parking};
+use crate::device::Driver;
+use crate::event::Event;
+use crate::guest::{GuestAction, GuestEvent};
+use crate::lifecycle::HostEvent;
+use crate::location::PolicyEvent;
+use crate::monitor::MonitorEvent;
+use crate::openstack::evacuation::Stay;
+use crate::openstack::notification::Finding;
+use crate::state::Proof;
 
 /// A cluster version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -2,10 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    BlocklistGoal, BlocklistWork, BootId, ClusterTime, ControllerId, DesiredService, Device, HostId, InstanceId,
-    LogIndex, Power, Restart, Restore, Rules, SystemUuid, Token, WallMillis,
-};
+use crate::device::Device;
+use crate::fallback::{BlocklistGoal, BlocklistWork};
+use crate::id::{BootId, ControllerId, HostId, InstanceId, SystemUuid};
+use crate::openstack::evacuation::Restore;
+use crate::openstack::restart::Restart;
+use crate::openstack::rules::Rules;
+use crate::openstack::service::DesiredService;
+use crate::outcome::Power;
+use crate::time::{ClusterTime, WallMillis};
+use crate::token::{LogIndex, Token};
 
 /// One thing to do. Carrying it out twice does no harm; its identity is [`Work::id`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

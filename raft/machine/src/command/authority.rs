@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Actor, LogIndex};
+use crate::command::Actor;
+use crate::token::LogIndex;
 
 /// A certificate authority as stored in the log. It is opaque to the state machine.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -5,7 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, BootId, GuestDetails, HostDetails, InstanceId, InstanceState, LogIndex, Millis, SystemUuid};
+use crate::added::Added;
+use crate::guest::{GuestDetails, HostDetails};
+use crate::id::{BootId, InstanceId, SystemUuid};
+use crate::outcome::InstanceState;
+use crate::time::Millis;
+use crate::token::LogIndex;
 
 /// An agent's report about its host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Actor, Parking};
+use crate::command::{Actor, Parking};
 
 impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

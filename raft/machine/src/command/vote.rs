@@ -2,7 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Announcement, BootId, HostId, Millis, Power};
+use crate::added::Added;
+use crate::id::{BootId, HostId};
+use crate::lifecycle::Announcement;
+use crate::outcome::Power;
+use crate::time::Millis;
 
 /// One controller's verdict on one host, with the evidence in short.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -8,7 +8,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, HostId, InstanceId, Millis, WallMillis};
+use crate::added::Added;
+use crate::id::{HostId, InstanceId};
+use crate::time::{ClusterTime, Millis, WallMillis};
 
 /// A host's last recovery drill. Its times count from its start.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -8,7 +8,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, CephAccess, ClusterTime, HostId, LogIndex, Store};
+use crate::fallback::CephAccess;
+use crate::id::{BootId, HostId};
+use crate::store::Store;
+use crate::time::ClusterTime;
+use crate::token::LogIndex;
 
 /// Returns the identity of the pools of a Ceph cluster.
 pub fn ceph_identity(fsid: &str) -> String {

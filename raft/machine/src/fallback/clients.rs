@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, InstanceId};
+use crate::added::Added;
+use crate::id::InstanceId;
 
 /// What an agent reports about its host's use of Ceph.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

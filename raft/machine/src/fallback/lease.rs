@@ -11,7 +11,10 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, BootId, ClusterTime, HostId, LogIndex, Millis, WallMillis};
+use crate::added::Added;
+use crate::id::{BootId, HostId};
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
 
 /// How often a host renews its lease, on each channel.
 pub const RENEWAL_INTERVAL: Millis = Millis(5000);

@@ -6,7 +6,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{HeartbeatSetting, InstanceId, Millis};
+use crate::id::InstanceId;
+use crate::store::HeartbeatSetting;
+use crate::time::Millis;
 
 /// It outlasts the 90 s that the reboot of a switch is given.
 const LEASE: Millis = Millis(100_000);

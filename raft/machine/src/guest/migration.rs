@@ -6,7 +6,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, HostId, Millis};
+use crate::added::Added;
+use crate::id::HostId;
+use crate::time::{ClusterTime, Millis};
 
 /// Room for a user, a DNS name and a port.
 const URI_BYTES_MAX: usize = 400;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{GuestDetails, GuestFile};
+use crate::guest::{GuestDetails, GuestFile};
 
 /// The facts about one record. Passwords are in none of its digests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -5,7 +5,12 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Correction, FaultKind, InstanceId, Migration, Millis, RuleId, StateKind, Token};
+use crate::added::Added;
+use crate::guest::{Correction, Migration, StateKind};
+use crate::id::{InstanceId, RuleId};
+use crate::monitor::FaultKind;
+use crate::time::Millis;
+use crate::token::Token;
 
 /// A request that the agent of a guest's owner has yet to carry out.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::InstanceId;
+use crate::id::InstanceId;
 
 /// The most guests that one host is asked about. Their answers must fit into its report.
 pub const START_QUESTIONS_MAX: usize = 4000;

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, InstanceId, LogIndex, StateKind, WallMillis};
+use crate::guest::StateKind;
+use crate::id::{BootId, InstanceId};
+use crate::time::WallMillis;
+use crate::token::LogIndex;
 
 /// Largest copy after compression. OVMF's largest variable store fits, even if its content does not compress.
 pub const STATE_COPY_BYTES_MAX: usize = 576 << 10;

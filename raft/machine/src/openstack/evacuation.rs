@@ -6,7 +6,9 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{HostId, InstanceId, Millis, Refusal};
+use crate::id::{HostId, InstanceId};
+use crate::outcome::Refusal;
+use crate::time::Millis;
 
 /// One instance as Nova lists it on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{HostId, InstanceId, RestartEnding, WallMillis};
+use crate::id::{HostId, InstanceId};
+use crate::openstack::restart::RestartEnding;
+use crate::time::WallMillis;
 
 /// What a monitor reports about a host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -3,7 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, InstanceId, LogIndex, Millis, WallMillis};
+use crate::added::Added;
+use crate::id::InstanceId;
+use crate::time::{ClusterTime, Millis, WallMillis};
+use crate::token::LogIndex;
 
 /// The progress of an instance's restart.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

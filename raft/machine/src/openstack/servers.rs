@@ -4,10 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Added, ClusterTime, Host, HostId, InstanceId, InstanceReport, InstanceState, NetworkDisk, RestartEnding, Stay,
-    Store,
-};
+use crate::added::Added;
+use crate::command::InstanceReport;
+use crate::guest::StateKind;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::evacuation::Stay;
+use crate::openstack::restart::RestartEnding;
+use crate::outcome::InstanceState;
+use crate::state::Host;
+use crate::store::{NetworkDisk, Store};
+use crate::time::ClusterTime;
 
 /// The servers that have a process on a compute host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -139,7 +145,7 @@ impl DownServer {
 
 fn writes_outside_ceph(row: &InstanceReport) -> bool {
     row.details.as_ref().is_none_or(|details| {
-        details.files.iter().any(|file| matches!(file.kind, crate::StateKind::Disk | crate::StateKind::Device))
+        details.files.iter().any(|file| matches!(file.kind, StateKind::Disk | StateKind::Device))
             || details.network_disks.iter().any(|disk| disk.is_written && !matches!(disk.store, Store::Ceph(_)))
     })
 }

@@ -5,7 +5,12 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, ClusterTime, HostId, HostServers, InstanceId, LogIndex, Millis, Outcome, UnlikeHosts};
+use crate::added::Added;
+use crate::id::{HostId, InstanceId};
+use crate::openstack::servers::{HostServers, UnlikeHosts};
+use crate::outcome::Outcome;
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
 
 /// Whether a host takes instances, and the pending update of its compute service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

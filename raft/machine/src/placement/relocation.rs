@@ -5,7 +5,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, BootId, ClusterTime, HostId, InstanceId, LogIndex, Migration, Millis};
+use crate::added::Added;
+use crate::guest::Migration;
+use crate::id::{BootId, HostId, InstanceId};
+use crate::time::{ClusterTime, Millis};
+use crate::token::LogIndex;
 
 /// Stands for the target's name in the migration URI.
 const PLACEHOLDER: &str = "{host}";

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterTime, HostLabel, InstanceId, LabelText, Millis, RuleId};
+use crate::id::{InstanceId, LabelText, RuleId};
+use crate::placement::HostLabel;
+use crate::time::{ClusterTime, Millis};
 
 /// Most rules of a cluster. The leader looks at every start order ten times a second.
 pub const RULES_MAX: usize = 1000;

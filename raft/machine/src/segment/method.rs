@@ -1,6 +1,8 @@
 //! Recovery methods: the order in which a segment uses its ordinary and its reserved hosts as targets.
 
-use crate::{HostId, RecoveryMethod, Reserve};
+use crate::id::HostId;
+use crate::openstack::service::Reserve;
+use crate::segment::RecoveryMethod;
 
 /// A class of targets. A reserved host that already stands in for a dead host is in both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

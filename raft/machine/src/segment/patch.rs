@@ -1,6 +1,8 @@
 //! The effect of a patch on a segment. The state machine stores the result, and clients check it before they ask.
 
-use crate::{Inheritable, PolicyField, Rejected, Segment, SegmentPatch};
+use crate::location::{Inheritable, PolicyField, SegmentPatch};
+use crate::reply::Rejected;
+use crate::segment::Segment;
 
 impl Segment {
     /// Returns the segment with the values that a patch gives. All other values stay.

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use crate::{
-    Actor, BootId, CertificatesEnd, Change, ClusterTime, ControllerId, Device, Doubt, Driver, Enrolment, Evidence,
-    HostId, InstanceId, Joiner, Level, LogIndex, Millis, NAME_BYTES_MAX, OffSeen, Outcome, Parking, ParseError, Power,
-    Proof, Refusal, Token, Uncertainty, Verdict, Vote,
+use crate::command::{
+    Actor, CertificatesEnd, Change, Enrolment, Evidence, Joiner, OffSeen, Parking, Uncertainty, Verdict, Vote,
 };
+use crate::device::{Device, Driver, Level};
+use crate::id::{BootId, ControllerId, HostId, InstanceId, NAME_BYTES_MAX, ParseError};
+use crate::outcome::{Doubt, Outcome, Power, Refusal};
+use crate::state::Proof;
+use crate::time::{ClusterTime, Millis};
+use crate::token::{LogIndex, Token};
 
 fn boot(number: u8) -> BootId {
     BootId([number; 16])

@@ -7,12 +7,15 @@
 //! a version here. `field: _` says that the field, with all that it holds, is as old as the value around it. Whoever
 //! extends the type of such a field must take it apart here too.
 
-use super::{guest, host, if_set, newest, segment};
+use super::{Version, guest, host, if_set, newest, segment};
+use crate::command::{Change, Joiner, Role};
 use crate::findings::FindingChange;
-use crate::{
-    Change, IntegrationChange, Joiner, KeyStep, NotifyTarget, Outcome, PlacementChange, Role, Settings, StateUpload,
-    TargetKind, Version,
-};
+use crate::guest::StateUpload;
+use crate::integration::{IntegrationChange, NotifyTarget, TargetKind};
+use crate::key_rotation::KeyStep;
+use crate::outcome::Outcome;
+use crate::placement::PlacementChange;
+use crate::state::Settings;
 
 impl Change {
     /// Returns the version from which on a log may hold this change.

@@ -1,10 +1,9 @@
 //! The cluster versions that guests' reports, requests and recoveries need.
 
-use super::{if_set, newest};
-use crate::{
-    Destination, Ending, GuestAction, GuestDetails, InstanceReport, Migration, Move, NovaInstance, Parking, TagChange,
-    Version,
-};
+use super::{Version, if_set, newest};
+use crate::command::{Destination, InstanceReport, Move, Parking};
+use crate::guest::{GuestAction, GuestDetails, Migration, TagChange};
+use crate::openstack::evacuation::{Ending, NovaInstance};
 
 pub(super) fn of_report(report: &InstanceReport) -> Version {
     let InstanceReport { id: _, name: _, state: _, ha_enabled: _, priority: _, memory_mib: _, definition: _, details } =

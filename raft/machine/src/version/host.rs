@@ -1,10 +1,14 @@
 //! The cluster versions that hosts' enrolments, steps, reports and votes need.
 
-use super::{guest, if_set, newest};
-use crate::{
-    AgentReport, Device, DeviceDetails, DeviceStatus, Driver, Enrolment, Evidence, FallbackStep, HostDetails, HostStep,
-    Level, MonitorReport, OffSeen, Outcome, ServiceStep, Uncertainty, Verdict, Version, Vote,
-};
+use super::{Version, guest, if_set, newest};
+use crate::command::{AgentReport, Enrolment, Evidence, OffSeen, Uncertainty, Verdict, Vote};
+use crate::device::{Device, DeviceDetails, DeviceStatus, Driver, Level};
+use crate::fallback::FallbackStep;
+use crate::guest::HostDetails;
+use crate::lifecycle::HostStep;
+use crate::monitor::MonitorReport;
+use crate::openstack::service::ServiceStep;
+use crate::outcome::Outcome;
 
 pub(super) fn of_enrolment(enrolment: &Enrolment) -> Version {
     let Enrolment { segment: _, ping: _, health: _, levels, more_probes } = enrolment;

@@ -1,10 +1,13 @@
 //! The cluster versions that the values of segments and locations need.
 
-use super::{if_changed, if_set, newest};
-use crate::{
-    FencingOptions, FencingPatch, GuestCheckTiming, Inheritable, Label, LocationPolicy, Placement, Planning,
-    PlanningPatch, PolicyChange, RecoveryMethod, Rules, Segment, SegmentPatch, SegmentPolicy, Version,
-};
+use super::{Version, if_changed, if_set, newest};
+use crate::fallback::{FencingOptions, FencingPatch};
+use crate::guest::Placement;
+use crate::location::{Inheritable, LocationPolicy, PolicyChange, SegmentPatch, SegmentPolicy};
+use crate::monitor::GuestCheckTiming;
+use crate::openstack::rules::Rules;
+use crate::placement::{Planning, PlanningPatch};
+use crate::segment::{Label, RecoveryMethod, Segment};
 
 pub(super) fn of_segment(segment: &Segment) -> Version {
     let Segment {
