@@ -154,6 +154,7 @@ if runs gate; then
     step format cargo fmt --all --check
     step "script linters" ./deploy/lint.sh
     step clippy ./deploy/cargo.sh clippy --locked --workspace --all-targets -- -D warnings
+    step "layers of the state machine" ./deploy/check-layers.sh
     # shellcheck disable=SC2086
     step "test programs and their lanes" ./deploy/check-lanes.sh gate $lanes
 fi

@@ -17,7 +17,6 @@
 
 pub(crate) mod assessment;
 mod checks;
-mod condition;
 mod finding;
 mod guests;
 mod hosts;

@@ -38,6 +38,18 @@
 //!
 //! In an OpenStack segment, Nova's evacuation (`state/openstack/`) takes the place of the two recovery steps.
 //!
+//! # Layers
+//!
+//! | layer | modules | holds | an edit needs |
+//! | --- | --- | --- | --- |
+//! | state | `state`, and the modules of its data types | `apply`, and every check and text that it uses | a cluster version, if it changes what an entry does |
+//! | policy | `policy`, `agent` | votes, decisions, the planner's search | nothing |
+//! | health | `health` | the verdict, the forecast, the words for people | nothing |
+//!
+//! Each layer uses only those above it in this table. `deploy/check-layers.sh` shows that, by compiling the crate
+//! without the later ones. They are not crates, because each layer has released methods of [`State`].
+//! `tests/journal/pinned.rs` fails if an edit changes what an entry does under a released cluster version.
+//!
 //! # Reading order
 //!
 //! 1. `state.rs`, `command.rs` and `state/apply.rs`: the data, the log's entries, and the handler of each entry.
@@ -49,17 +61,15 @@
 //!
 //! The tests in `state/tests/fencing/` and `state/tests/recovery.rs` play these steps one command at a time.
 
+// The state layer.
 mod added;
-mod agent;
 mod command;
 mod device;
 mod drill;
 mod event;
-mod exports;
 mod fallback;
 mod findings;
 mod guest;
-pub mod health;
 mod id;
 pub mod incident;
 mod integration;
@@ -72,18 +82,31 @@ mod names;
 mod openstack;
 mod outcome;
 mod placement;
-mod policy;
 mod reaction;
 mod reason;
 mod reply;
 mod segment;
 mod state;
 mod store;
-#[cfg(test)]
-mod tests;
 mod time;
 mod token;
 mod version;
 mod work;
 
+// The policy layer.
+#[cfg(not(without = "policy"))]
+mod agent;
+#[cfg(not(without = "policy"))]
+mod policy;
+
+// The health layer.
+#[cfg(not(without = "health"))]
+pub mod health;
+
+#[cfg(not(without = "exports"))]
+mod exports;
+#[cfg(not(without = "exports"))]
 pub use exports::*;
+
+#[cfg(test)]
+mod tests;

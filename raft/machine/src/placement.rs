@@ -19,6 +19,9 @@ use crate::id::{HostId, InstanceId, LabelText, RuleId};
 use crate::time::Millis;
 use crate::token::LogIndex;
 
+/// The most hosts that a segment can be planned to lose. With more, the storm limit trips first.
+pub const LOSSES_MAX: usize = 8;
+
 /// Most labels of one host.
 pub const LABELS_MAX: usize = 32;
 

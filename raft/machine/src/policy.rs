@@ -12,6 +12,7 @@
 mod admission;
 mod bmc_heartbeat;
 mod capacity;
+mod condition;
 mod custody;
 pub(crate) mod drain;
 mod fallback;
@@ -39,7 +40,7 @@ mod watchlist;
 mod what_if;
 
 pub use bmc_heartbeat::{TIMER_INTERVAL, TIMER_STOPPED_AFTER, TimerEvidence};
-pub use capacity::{Capacity, LOSSES_MAX, Limit, Shortfall, Tolerance, capacity, tolerances};
+pub use capacity::{Capacity, Limit, Shortfall, Tolerance, capacity, tolerances};
 pub use drain::{DrainStep, plan_drain, plan_move, plan_restore};
 pub use feasibility::check_feasible;
 pub use liveness::{changed_votes, judge, judge_changes, late_after, outage, suspects};

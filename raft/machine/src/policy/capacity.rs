@@ -13,12 +13,10 @@ use std::fmt;
 use super::planner::{Goal, Layout, Planner, Request};
 use super::recovery::loss;
 use crate::id::{HostId, SegmentId};
+use crate::placement::LOSSES_MAX;
 use crate::segment::Segment;
 use crate::state::{Host, HostState, Instance, Record, State};
 use crate::version::Version;
-
-/// More losses are not tried: the storm limit trips first.
-pub const LOSSES_MAX: usize = 8;
 
 /// Steps for playing the losses of two or more hosts, which take some tenths of a second. Single losses are always
 /// played to the end.

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::command::{Destination, Parking, Verdict};
 use crate::id::{HostId, InstanceId, SegmentId};
 use crate::lifecycle::ConditionKind;
-use crate::policy::LOSSES_MAX;
+use crate::placement::LOSSES_MAX;
 use crate::policy::planner::{Eligibility, Excluded, Goal, Layout, Planner, Request};
 use crate::policy::targets::recovery_obstacle;
 use crate::segment::Segment;

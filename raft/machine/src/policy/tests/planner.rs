@@ -2,8 +2,8 @@
 
 use super::fleet::{Fleet, Machine, Vm, machine, vm};
 use crate::added::Added;
-use crate::placement::{GuestSize, Hardware, PlanningPatch};
-use crate::policy::{LOSSES_MAX, what_if};
+use crate::placement::{GuestSize, Hardware, LOSSES_MAX, PlanningPatch};
+use crate::policy::what_if;
 use crate::state::tests_rig::{host, instance};
 
 fn recovered(mut fleet: Fleet, lost: &[u8]) -> Fleet {

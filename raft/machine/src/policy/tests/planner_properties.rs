@@ -6,8 +6,7 @@ use proptest::prelude::*;
 use super::fleet::{FIRST, Fleet, Vm, machine, rack, rule, set, vm};
 use crate::guest::Resource;
 use crate::id::HostId;
-use crate::placement::{PlacementRule, RuleKind};
-use crate::policy::LOSSES_MAX;
+use crate::placement::{LOSSES_MAX, PlacementRule, RuleKind};
 
 /// A host's free memory, rack and whether it has the network.
 type HostSpec = (u64, u8, bool);

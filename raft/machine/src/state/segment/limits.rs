@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 
 use crate::openstack::rules::Rules;
-use crate::policy::LOSSES_MAX;
+use crate::placement::LOSSES_MAX;
 use crate::reply::Rejected;
 use crate::segment::{Label, Segment};
 use crate::store::HeartbeatSetting;

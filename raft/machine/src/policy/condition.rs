@@ -1,4 +1,5 @@
-//! Host conditions for operators: what is the matter with a host, since when, and whether a person is needed (L4).
+//! Host conditions: what is the matter with a host, since when, and whether a person is needed (L4). The plans of losses
+//! pass such a host over, and `health` puts its condition into words.
 
 use crate::lifecycle::{ConditionKind, Hold, HostCondition, StopKind};
 use crate::reason::Reason;
