@@ -1,14 +1,17 @@
 //! Journals: logs of real runs, applied entry by entry. A new version gives the same answers to an old log and changes
-//! the same rows (promise S8, rule 48 in deploy/docs/safety.md). Digests are pinned once, by the store that 0.1.0 wrote
-//! (`node/tests/cli/released.rs`).
+//! the same rows (promise S8, rule 48 in deploy/docs/safety.md). `pinned.rs` compares the contents of the rows, by their
+//! digest. The journals of this file are for people, and also show the leader's decisions.
 //!
 //! `NAME.log` is the log of a run, written by `quorumfence-chaos run --journal` or by hand. It never changes.
 //! `NAME.expect` is the expected result: the answer to each entry, its events, the rows that changed, the work that is
 //! due, and what a leader would then decide. `QUORUMFENCE_BLESS=1` regenerates it; review the difference.
 #![expect(clippy::disallowed_methods, reason = "the journals are files, and only the machine itself may read none")]
 
+mod digests;
 mod entry;
 mod kinds;
+mod literals;
+mod pinned;
 mod play;
 
 use std::fs;
@@ -22,10 +25,8 @@ const BLESS: &str = "QUORUMFENCE_BLESS";
 
 fn journals() -> Vec<PathBuf> {
     let place = std::env::current_dir().expect("tests run in their package").join("tests/journal/logs");
-    let entries = fs::read_dir(&place).expect("the journals lie beside this file");
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("a folder can be listed").path()).collect();
+    let mut paths = digests::list(&place);
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
-    paths.sort();
     paths
 }
 
