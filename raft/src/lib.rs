@@ -36,7 +36,7 @@ pub use error::{CallError, HandleError, InitializeError, MembershipError, OpenEr
 pub use membership::VoteChange;
 pub use network::{
     Credentials, CredentialsError, Grpc, Lane, Receiver, Request, Resolver, Response, SNAPSHOT_BYTES_MAX, Sent,
-    SnapshotTransfer, Transport, controller_in_certificate, raft_service,
+    SnapshotTransfer, Transport, controller_in_certificate, digest_service, raft_service,
 };
 pub use openraft_rt::AsyncRuntime as Runtime;
 pub use openraft_rt_tokio::TokioRuntime;
@@ -45,8 +45,8 @@ pub use quorumfence_storage::{
     Expect, Fatal, Folder, Identity, Kv, OpenError as StoreError, Rocks, SNAPSHOTS_KEPT_MIN, SnapshotFiles,
 };
 pub use replica::{
-    AppliedEntry, ApplyObserver, Backup, BackupError, EntryContent, Follower, Leadership, Members, Replica, Setup,
-    Status, TakeError,
+    AppliedEntry, ApplyObserver, Backup, BackupError, DigestAnswer, DigestRound, EntryContent, Follower, Leadership,
+    Members, Replica, Setup, Status, TakeError,
 };
 pub use trail::{Audited, Link, ParseLinkError};
 pub use types::{Peer, Term};

@@ -19,7 +19,7 @@ use quorumfence_proto::pb;
 pub use client::{Credentials, CredentialsError, Grpc};
 pub(crate) use connection::Connections;
 pub use name::controller_in_certificate;
-pub use server::{Receiver, raft_service};
+pub use server::{Receiver, digest_service, raft_service};
 pub use tcp::Resolver;
 
 use crate::{CallError, Peer};
@@ -55,6 +55,18 @@ pub trait Transport: Clone + Send + Sync + 'static {
         deadline: Duration,
     ) -> impl Future<Output = Result<Option<pb::LinkTestReply>, CallError>> + Send {
         async move { self.call(peer, Lane::Log, Request::Speaks(pb::SpeaksRequest {}), deadline).await.map(|_| None) }
+    }
+
+    /// Asks a peer for the digest of its state. MUST return within the deadline, and MUST NOT delay any lane.
+    ///
+    /// `None` means that the peer or this transport does not know the question.
+    fn ask_digest(
+        &self,
+        _peer: &Peer,
+        _request: pb::DigestRequest,
+        _deadline: Duration,
+    ) -> impl Future<Output = Result<Option<pb::DigestReply>, CallError>> + Send {
+        async { Ok(None) }
     }
 
     /// Returns the progress of a snapshot in flight to a peer. For display only, and optional.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorumfence_machine::{ControllerId, Version};
+use quorumfence_proto::pb::digests_client::DigestsClient;
 use quorumfence_proto::pb::raft_client::RaftClient;
 use quorumfence_proto::status::{self, Detail};
 use quorumfence_proto::{RAFT_MESSAGE_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, pb};
@@ -143,11 +144,14 @@ impl Grpc {
 
     /// Returns a client with a connection of its own, which it opens at its first call.
     fn new_client(&self, peer: &Peer, tls: &ClientTlsConfig) -> Result<RaftClient<Channel>, CallError> {
-        let _inside = self.runtime.enter();
-        let channel = dial(peer, tls, self.resolver).map_err(|error| CallError::Unreachable(chain(&error)))?;
-        Ok(RaftClient::new(channel)
+        Ok(RaftClient::new(self.new_channel(peer, tls)?)
             .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX))
+    }
+
+    fn new_channel(&self, peer: &Peer, tls: &ClientTlsConfig) -> Result<Channel, CallError> {
+        let _inside = self.runtime.enter();
+        dial(peer, tls, self.resolver).map_err(|error| CallError::Unreachable(chain(&error)))
     }
 
     async fn send(
@@ -214,16 +218,35 @@ impl Transport for Grpc {
     ) -> Result<Option<pb::LinkTestReply>, CallError> {
         let tls = self.pool().tls.clone();
         let mut client = self.new_client(peer, &tls)?;
-        match tokio::time::timeout(deadline, client.check_link(test)).await {
-            Ok(Ok(reply)) => Ok(Some(reply.into_inner())),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
-            Ok(Err(status)) => Err(call_error(&status)),
-            Err(_) => Err(CallError::TimedOut),
-        }
+        unless_unknown(deadline, client.check_link(test)).await
+    }
+
+    async fn ask_digest(
+        &self,
+        peer: &Peer,
+        request: pb::DigestRequest,
+        deadline: Duration,
+    ) -> Result<Option<pb::DigestReply>, CallError> {
+        let tls = self.pool().tls.clone();
+        let mut client = DigestsClient::new(self.new_channel(peer, &tls)?);
+        unless_unknown(deadline, client.digest(request)).await
     }
 
     fn snapshot_sent(&self, to: ControllerId) -> Option<Sent> {
         self.snapshots().get(&to).filter(|sent| sent.has_changed().is_ok()).map(|sent| *sent.borrow())
+    }
+}
+
+/// Makes a call that an older release does not know, and returns `None` for such a peer.
+async fn unless_unknown<T>(
+    deadline: Duration,
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<Option<T>, CallError> {
+    match tokio::time::timeout(deadline, call).await {
+        Ok(Ok(reply)) => Ok(Some(reply.into_inner())),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
+        Ok(Err(status)) => Err(call_error(&status)),
+        Err(_) => Err(CallError::TimedOut),
     }
 }
 

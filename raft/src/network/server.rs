@@ -5,6 +5,7 @@ use std::fmt;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::ControllerId;
+use quorumfence_proto::pb::digests_server::{Digests, DigestsServer};
 use quorumfence_proto::pb::raft_server::{Raft, RaftServer};
 use quorumfence_proto::{RAFT_MESSAGE_BYTES_MAX, pb};
 use tokio::sync::watch;
@@ -23,6 +24,23 @@ pub fn raft_service<E: Environment>(replica: Replica<E>, closed: watch::Receiver
     RaftServer::new(Receiver { replica, closed })
         .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX)
+}
+
+/// Returns the service that tells other controllers the replica's digest. It needs the same TLS as [`raft_service`].
+pub fn digest_service<E: Environment>(replica: Replica<E>) -> DigestsServer<Replica<E>> {
+    DigestsServer::new(replica)
+}
+
+#[tonic::async_trait]
+impl<E: Environment> Digests for Replica<E> {
+    async fn digest(
+        &self,
+        request: tonic::Request<pb::DigestRequest>,
+    ) -> Result<tonic::Response<pb::DigestReply>, Status> {
+        let from = sender(&request)?;
+        let reply = self.answer_digest(from, request.into_inner()).await;
+        reply.map(tonic::Response::new).map_err(|error| status(&error))
+    }
 }
 
 /// Takes requests off the wire. Made by [`raft_service`].

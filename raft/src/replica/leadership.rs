@@ -12,7 +12,7 @@ use openraft::{Instant, RaftMetrics, ServerState};
 use quorumfence_machine::{ClusterTime, ControllerId, Millis};
 use tokio::sync::watch;
 
-use super::state_machine::Shared;
+use super::shared::Shared;
 use crate::types::TypeConfig;
 use crate::{Clock, Options, Peer, Runtime, Term};
 

@@ -2,29 +2,27 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, RwLock};
-use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, LogState, RaftStateMachine};
 use openraft::{EntryPayload, Instant, OptionalSend};
 use prost::Message;
-use quorumfence_machine::{Applied, ControllerId, LogIndex, Reply, State, Version};
+use quorumfence_machine::{Applied, ControllerId, LogIndex, Record, Reply, State, Version};
 use quorumfence_proto::pb;
 use quorumfence_storage::{Change, Committed, Error, Loaded, Records, Snapshots};
 use sync_wrapper::SyncWrapper;
-use tokio::sync::watch;
 
 use super::Members;
 use super::builder::{SnapshotBuilder, SnapshotView};
-use super::jobs::{Job, Jobs};
+use super::jobs::Job;
+use super::shared::Shared;
 use crate::codec::{anchor, log_id_to_pb, row_from_value, row_to_stored, snapshot, stored_membership_to_pb};
 use crate::trail::Trail;
 use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::{
-    AppliedEntry, ApplyObserver, Audited, CodecError, EntryContent, Environment, Failpoint, Link, OpenError, Runtime,
-    Term, TooOld,
+    AppliedEntry, ApplyObserver, CodecError, EntryContent, Environment, Failpoint, OpenError, Runtime, Term, TooOld,
 };
 
 /// Entries in one synced batch: after a long absence the memory must not hold all answers at once.
@@ -47,94 +45,6 @@ impl<E: Environment> Default for Unsynced<E> {
     fn default() -> Self {
         Self { entries: 0, members_changed: false, answers: Vec::new(), until: 0 }
     }
-}
-
-/// The state and its audit trail, always of the same entry.
-#[derive(Debug)]
-struct AppliedState {
-    state: State,
-    trail: Trail,
-}
-
-/// What readers share with the state machine.
-#[derive(Debug)]
-pub(crate) struct Shared {
-    held: RwLock<AppliedState>,
-    applied: watch::Sender<LogIndex>,
-    events: watch::Sender<u64>,
-    members: watch::Sender<Members>,
-    jobs: Jobs,
-    /// How long the last snapshot took that was made here.
-    pub(super) snapshot_time: watch::Sender<Option<Duration>>,
-}
-
-impl Shared {
-    pub(super) fn new(state: State, trail: Trail, applied: LogIndex, members: Members) -> Self {
-        let newest = newest_event(&state, 0);
-        Self {
-            held: RwLock::new(AppliedState { state, trail }),
-            applied: watch::Sender::new(applied),
-            events: watch::Sender::new(newest),
-            members: watch::Sender::new(members),
-            jobs: Jobs::new(),
-            snapshot_time: watch::Sender::new(None),
-        }
-    }
-
-    pub(super) fn jobs(&self) -> &Jobs {
-        &self.jobs
-    }
-
-    pub(crate) fn read<T>(&self, reader: impl FnOnce(&State) -> T) -> T {
-        reader(&self.held.read().expect("a panic while applying ends the replica").state)
-    }
-
-    /// Returns at most `most` events of the audit trail from number `first` on.
-    pub(super) fn audited(&self, first: u64, most: usize) -> Vec<Audited> {
-        let held = self.held.read().expect("a panic while applying ends the replica");
-        held.trail.events(&held.state, first).take(most).collect()
-    }
-
-    fn anchor(&self) -> (u64, Link) {
-        self.held.read().expect("a panic while applying ends the replica").trail.anchor()
-    }
-
-    pub(crate) fn applied(&self) -> watch::Receiver<LogIndex> {
-        self.applied.subscribe()
-    }
-
-    pub(crate) fn events(&self) -> watch::Receiver<u64> {
-        self.events.subscribe()
-    }
-
-    pub(crate) fn members(&self) -> Members {
-        self.members.borrow().clone()
-    }
-
-    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut held = self.held.write().expect("a panic while applying ends the replica");
-        let AppliedState { state, trail } = &mut *held;
-        let changed = change(state);
-        trail.follow(state);
-        changed
-    }
-
-    fn replace(&self, state: State, trail: Trail) {
-        *self.held.write().expect("a panic while applying ends the replica") = AppliedState { state, trail };
-    }
-
-    fn publish(&self, applied: LogIndex) {
-        let known = *self.events.borrow();
-        let newest = self.read(|state| newest_event(state, known));
-        self.applied.send_replace(applied);
-        if newest > known {
-            self.events.send_replace(newest);
-        }
-    }
-}
-
-fn newest_event(state: &State, known: u64) -> u64 {
-    state.events_from(known).last().map_or(known, |event| event.sequence)
 }
 
 /// The state machine that openraft drives.
@@ -220,7 +130,7 @@ impl<E: Environment> StateMachine<E> {
         reader: impl FnOnce(&Records<E::Kv>, Job) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, io::Error> {
         self.flush().await?;
-        let job = self.shared.jobs.begin().ok_or_else(|| io::Error::other("this replica was shut down"))?;
+        let job = self.shared.jobs().begin().ok_or_else(|| io::Error::other("this replica was shut down"))?;
         let records = self.records.clone();
         let reader = move || {
             let seen = reader(&records, job.clone());
@@ -240,12 +150,12 @@ impl<E: Environment> StateMachine<E> {
         self.applied = Some(entry.log_id);
         let mut voters = BTreeSet::new();
         let Applied { reply, events } = match &entry.payload {
-            EntryPayload::Blank => Applied { reply: Ok(Reply::Done), events: Vec::new() },
-            EntryPayload::Normal(proposal) => self.shared.change(|state| state.apply(at, &proposal.command)),
+            EntryPayload::Blank => self.shared.apply(at, |_| Applied { reply: Ok(Reply::Done), events: Vec::new() }),
+            EntryPayload::Normal(proposal) => self.shared.apply(at, |state| state.apply(at, &proposal.command)),
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
                 voters = membership.voter_ids().map(ControllerId).collect();
-                let events = self.shared.change(|state| {
+                let events = self.shared.apply(at, |state| {
                     for (id, node) in membership.nodes() {
                         state.apply_address(ControllerId(*id), &node.addr);
                     }
@@ -293,7 +203,7 @@ impl<E: Environment> StateMachine<E> {
             membership: members_changed.then(|| stored_membership_to_pb(&self.membership).encode_to_vec()),
         };
         let anchor = self.shared.anchor();
-        for (key, row) in self.shared.change(State::take_changes) {
+        for (key, row) in self.shared.take_changes() {
             match row {
                 Some(row) => change.puts.push(row_to_stored(&row, anchor)),
                 None => change.deletes.push(quorumfence_proto::convert::record_key_bytes(&key)),
@@ -372,7 +282,7 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         E::pass(Failpoint::InstallBeforeRecords).await;
         install(&self.records, meta, &rows, &trail).await?;
         E::pass(Failpoint::InstallBeforeState).await;
-        self.shared.replace(state, trail);
+        self.shared.replace(state, trail, index(meta.last_log_id.as_ref()));
         if let Some(apply_observer) = &self.apply_observer {
             self.shared.read(|state| apply_observer.installed(index(meta.last_log_id.as_ref()), state));
         }
@@ -418,7 +328,7 @@ fn snapshot_of(view: &Loaded) -> Result<Snapshot, CodecError> {
 async fn install<K: quorumfence_storage::Kv>(
     records: &Records<K>,
     meta: &SnapshotMeta,
-    rows: &[quorumfence_machine::Record],
+    rows: &[Record],
     trail: &Trail,
 ) -> Result<(), Error> {
     let applied = meta.last_log_id.as_ref().map(|id| log_id_to_pb(id).encode_to_vec());

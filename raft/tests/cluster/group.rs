@@ -12,9 +12,10 @@ use std::time::Duration;
 use quorumfence_machine::{
     Actor, Change, ClusterId, ControllerId, Digest, LogIndex, RequestId, Segment, SegmentId, Settings, Version,
 };
+use quorumfence_proto::pb;
 use quorumfence_raft::{
     ApplyObserver, CallError, Credentials, Environment, Expect, Fatal, Folder, Grpc, Identity, Lane, Options, Peer,
-    Replica, Request, Response, Rocks, Setup, SystemClock, TokioRuntime, Transport, raft_service,
+    Replica, Request, Response, Rocks, Setup, SystemClock, TokioRuntime, Transport, digest_service, raft_service,
 };
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -101,6 +102,15 @@ impl Transport for Lossy {
         }
         Ok(response)
     }
+
+    async fn ask_digest(
+        &self,
+        peer: &Peer,
+        request: pb::DigestRequest,
+        deadline: Duration,
+    ) -> Result<Option<pb::DigestReply>, CallError> {
+        self.inner.ask_digest(peer, request, deadline).await
+    }
 }
 
 /// What a node's port knows of streams of appends.
@@ -145,6 +155,8 @@ pub(crate) struct Group {
     pub(crate) options: Options,
     /// Whether nodes start with an apply observer, which reads the whole state after each entry.
     pub(crate) is_observed: bool,
+    /// Whether nodes start with the service that tells their digests, which older releases lack.
+    pub(crate) serves_digests: bool,
     folder: TempDir,
     addresses: BTreeMap<u64, SocketAddr>,
     pub(crate) running: BTreeMap<u64, Running>,
@@ -183,7 +195,15 @@ impl Group {
     pub(crate) fn empty(options: Options) -> Self {
         let folder = TempDir::new().unwrap();
         let (addresses, running) = (BTreeMap::new(), BTreeMap::new());
-        Self { authority: Authority::new(), options, is_observed: true, folder, addresses, running }
+        Self {
+            authority: Authority::new(),
+            options,
+            is_observed: true,
+            serves_digests: true,
+            folder,
+            addresses,
+            running,
+        }
     }
 
     /// Starts a node and makes it a voter.
@@ -223,7 +243,11 @@ impl Group {
         .await
         .unwrap();
         let ((stop, mut stopped), streams) = (watch::channel(false), Arc::new(Streams::default()));
-        let (port, routes) = (Arc::clone(&streams), Routes::new(raft_service(replica.clone(), stopped.clone())));
+        let port = Arc::clone(&streams);
+        let mut routes = Routes::new(raft_service(replica.clone(), stopped.clone()));
+        if self.serves_digests {
+            routes = routes.add_service(digest_service(replica.clone()));
+        }
         let answer = service_fn(move |request| {
             let (port, routes) = (Arc::clone(&port), routes.clone());
             async move { routes.oneshot(port.pass(request).await).await }

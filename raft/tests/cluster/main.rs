@@ -6,6 +6,7 @@
 
 mod backup;
 mod certificates;
+mod digests;
 mod disk;
 mod election;
 mod group;
