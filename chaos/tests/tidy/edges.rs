@@ -102,8 +102,9 @@ const WALLS: [Wall; 16] = [
     },
 ];
 
-/// Edges for tests alone: the client's use the core's sample data, and the node's the harness's disk.
-const TEST_EDGES: [(&str, &str); 2] = [(CLIENT, CORE), (NODE, DISK)];
+/// Edges for tests alone: the client's use the core's sample data, and the node's use the harness's disk and
+/// damage a store.
+const TEST_EDGES: [(&str, &str); 3] = [(CLIENT, CORE), (NODE, DISK), (NODE, STORAGE)];
 
 /// Folders whose files may not name these crates: the judge knows only public facts.
 const JUDGE: [&str; 4] =

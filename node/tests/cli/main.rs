@@ -10,6 +10,7 @@ mod certificates;
 mod cluster_key;
 mod conditions;
 mod devices;
+mod digests;
 mod doctoring;
 mod drilling;
 mod enrolling;

@@ -5,13 +5,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use serde_json::{Value, json};
 
 use super::bmc::Bmc;
+use super::digests::assert_controllers_agree;
 use super::enrolling::MACHINE;
 use super::lab::{BINARY, Lab, failed, free_address, write};
 
@@ -74,6 +75,8 @@ pub(crate) fn replace_controller(lab: &mut Lab, processes: &mut [u32; 3], nth: u
 /// Clients that create one segment after the other.
 pub(crate) struct Load {
     goes_on: Arc<AtomicBool>,
+    /// The clients wait while somebody else holds it.
+    pause: Arc<Mutex<()>>,
     clients: JoinHandle<Vec<String>>,
 }
 
@@ -82,12 +85,15 @@ impl Load {
         let program = program.to_path_buf();
         let goes_on = Arc::new(AtomicBool::new(true));
         let asked = Arc::clone(&goes_on);
+        let pause = Arc::new(Mutex::new(()));
+        let paused = Arc::clone(&pause);
         let clients = std::thread::spawn(move || {
             let mut acknowledged = Vec::new();
             for name in (1..).map(|number| format!("load-{number}")) {
                 if !asked.load(Ordering::SeqCst) {
                     break;
                 }
+                drop(paused.lock());
                 let mut client = Command::new(&program);
                 client.args(["segment", "create", &name]).env("QUORUMFENCE_CONTEXT", &context);
                 let ended = client.stdin(Stdio::null()).output().expect("the program runs");
@@ -97,10 +103,16 @@ impl Load {
             }
             acknowledged
         });
-        Self { goes_on, clients }
+        Self { goes_on, pause, clients }
     }
 
-    /// Ends the load, and fails unless the cluster has every segment that it acknowledged.
+    /// Pauses the load, and fails unless all controllers then have the same state.
+    pub(crate) fn compare_digests(&self, lab: &Lab) {
+        let _paused = self.pause.lock();
+        assert_controllers_agree(lab);
+    }
+
+    /// Ends the load, and fails unless all controllers have one state, with every segment that was acknowledged.
     pub(crate) fn check(self, lab: &Lab) {
         self.goes_on.store(false, Ordering::SeqCst);
         let acknowledged = self.clients.join().expect("no client panics");
@@ -110,6 +122,7 @@ impl Load {
         assert!(acknowledged.len() > 10, "{acknowledged:?}");
         let lost: Vec<&String> = acknowledged.iter().filter(|name| !names.contains(&name.as_str())).collect();
         assert_eq!(lost, Vec::<&String>::new(), "of {}", acknowledged.len());
+        assert_controllers_agree(lab);
     }
 }
 
@@ -164,6 +177,7 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     let upgrade = ["cluster", "upgrade", "--yes"];
     install(&mut lab, &mut processes, 0, Release::Newest);
     install(&mut lab, &mut processes, 1, Release::Newest);
+    load.compare_digests(&lab);
     lab.must(&["leader", "transfer", "1"]);
     let held = "error: an older release runs on controller-3, which speaks cluster version 1 at most, so nothing was changed; \
                 install the newest one there first, one controller after the other\n";

@@ -8,7 +8,7 @@
 //! | 1 | `hosts` | What is the matter with each host right now? |
 //! | 2 | `assessment` | What would follow if each host failed now? |
 //! | 3 | `guests`, `reactions`, `servers` | What is the matter with each guest right now, and what will be done? |
-//! | 4 | `checks` | Is anything set up in a way that would do harm, or weaken a fence? |
+//! | 4 | `checks`, `digests` | Is anything set up in a way that would do harm, or weaken a fence? Do the controllers agree? |
 //! | 5 | `triage` | Which findings follow from another, and which need a person by now? |
 //! | 6 | `present` | Which guests are down, why, and who takes the next step? |
 //!
@@ -17,6 +17,7 @@
 
 pub(crate) mod assessment;
 mod checks;
+mod digests;
 mod finding;
 mod guests;
 mod hosts;
@@ -34,6 +35,7 @@ mod triage;
 
 use std::collections::BTreeMap;
 
+pub use self::digests::DigestComparison;
 pub use self::finding::{Finding, FindingKey, Subject, Urgency};
 pub(crate) use self::finding::{Findings, RESTART_GRACE, UNKNOWN_GRACE};
 pub use self::guests::GuestState;
@@ -74,6 +76,17 @@ impl Health {
 
 /// Judges the cluster. The plans may be a little older than the state, and `history` is that of the last result.
 pub fn health(state: &State, inputs: &Inputs, plans: &LossPlans, history: &History) -> Health {
+    health_with_digests(state, inputs, &DigestComparison::default(), plans, history)
+}
+
+/// Like [`health`], for a controller that has compared the members' digests.
+pub fn health_with_digests(
+    state: &State,
+    inputs: &Inputs,
+    digests: &DigestComparison,
+    plans: &LossPlans,
+    history: &History,
+) -> Health {
     let mut findings = Findings::default();
     // Of two findings with one code and subject the first is kept, so the more exact ones come first: a host's own
     // trouble before its effect on the forecast, and the planner's reason before a guest's general one.
@@ -85,6 +98,7 @@ pub fn health(state: &State, inputs: &Inputs, plans: &LossPlans, history: &Histo
     servers::check(&inputs.observations, &mut findings);
     servers::check_returns(state, &inputs.observations, &mut findings);
     checks::run(state, inputs, &mut findings);
+    digests::check(state, inputs, digests, &mut findings);
 
     let (findings, history) = triage::triage(state, inputs, &assessment, findings, history);
     let guests = guests::states(state, inputs, &guest_problems);

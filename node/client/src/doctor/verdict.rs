@@ -64,7 +64,7 @@ fn point_to_obstacles(cluster: &ClusterView, checks: &mut [Check]) {
 fn row_of(code: Code) -> &'static str {
     match code {
         Code::VoterMissing | Code::SecretsUnreadable | Code::LinkBroken => "controllers",
-        Code::ClusterSetup | Code::ControllerSetup | Code::ControllerDisk => "controllers",
+        Code::ClusterSetup | Code::ControllerSetup | Code::ControllerDisk | Code::StateDiffers => "controllers",
         Code::ClocksApart => "clocks",
         Code::NoHosts | Code::SegmentOff => "hosts",
         Code::NoFencingDevice | Code::Unfenceable | Code::DevicesUnread => "fencing",

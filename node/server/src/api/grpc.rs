@@ -27,7 +27,7 @@ use quorumfence_proto::pb::join_server::JoinServer;
 use quorumfence_proto::pb::renewal_server::RenewalServer;
 use quorumfence_proto::pb::timing_server::TimingServer;
 use quorumfence_proto::{CLUSTER_REPLY_BYTES_MAX, CONTROL_MESSAGE_BYTES_MAX, JOIN_MESSAGE_BYTES_MAX};
-use quorumfence_raft::raft_service;
+use quorumfence_raft::{digest_service, raft_service};
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -68,6 +68,7 @@ impl GrpcServices {
             .expect("the build made these descriptions");
         let handlers = vec![
             handler(InterceptedService::new(raft, with_certificates)),
+            handler(InterceptedService::new(digest_service(node.controller.replica().clone()), with_certificates)),
             handler(cluster),
             handler(join),
             handler(RenewalServer::new(renewal::RenewalService { node: Arc::clone(node) })),
@@ -116,7 +117,7 @@ fn respond_stream<T: 'static>(result: Result<BoxStream<'static, T>, Error>) -> R
     Ok(Response::new(result?.map(Ok).boxed()))
 }
 
-/// The Raft service reads the certificate itself, from where tonic's own TLS would have put it.
+/// The services of Raft read the certificate themselves, from where tonic's own TLS would have put it.
 fn with_certificates(mut request: Request<()>) -> Result<Request<()>, Status> {
     let tls = request.extensions().get::<PeerCredentials>().map(|presented| presented.tls().clone());
     request.extensions_mut().insert(tls.ok_or_else(|| Status::unauthenticated("this port speaks TLS only"))?);

@@ -2,6 +2,7 @@
 //!
 //! An assessment works on a copy of the state and off the runtime's threads, so it delays no entry and no fence.
 
+pub(super) mod digests;
 mod findings;
 pub(crate) mod observe;
 mod plans;
@@ -11,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join4;
+use futures_util::future::join5;
 use futures_util::stream::{self, BoxStream};
-use quorumfence_machine::health::{self, Health, History, Inputs};
+use quorumfence_machine::health::{self, DigestComparison, Health, History, Inputs};
 use quorumfence_machine::protection::{Code, Finding, FindingChange, HostFailure, LossPlans, Observations, Scope};
 use quorumfence_machine::{Change, HostId, InstanceId, IntegrationId, LogIndex, Millis, State};
 use quorumfence_node_client::view::finding::grouped;
@@ -69,6 +70,7 @@ pub struct Assessor {
     /// Held during an assessment.
     turn: Mutex<()>,
     plans: plans::Planner,
+    digests: digests::Comparison,
     pub(crate) observer: observe::Observer,
     /// When the failures of each target in [`Node::delivery_failures`] began. Only lasting ones become a finding.
     pub(crate) deliveries_failing_since: watch::Sender<BTreeMap<IntegrationId, Millis>>,
@@ -122,6 +124,7 @@ impl Protection {
             inputs.observations.leader = None;
         }
         let listing = Listing::of(node);
+        let digests = assessor.digests.get();
         let (replica, planner) = (node.controller.replica().clone(), assessor.plans.clone());
         let made = tokio::task::spawn_blocking(move || {
             let state = replica.read(|state| {
@@ -134,7 +137,8 @@ impl Protection {
             observe::add_servers(&mut inputs.observations, &state, &listing);
             add_device_facts(&mut inputs, &state);
             let plans = planner.plans(&state, inputs.observations.unusable_targets(&state));
-            Arc::new(Self { began: Some(began), listing, ..Self::of(state, inputs, &plans, &earlier.health.history) })
+            let judged = Self::of(state, inputs, &digests, &plans, &earlier.health.history);
+            Arc::new(Self { began: Some(began), listing, ..judged })
         });
         let protection = made.await.map_err(|error| Error::Internal(format!("the assessment failed: {error}")))?;
         node.controller.ask_targets(assessor.plans.last());
@@ -142,8 +146,14 @@ impl Protection {
         Ok(protection)
     }
 
-    pub(crate) fn of(state: Arc<State>, inputs: Inputs, plans: &LossPlans, history: &History) -> Self {
-        let health = health::health(&state, &inputs, plans, history);
+    pub(crate) fn of(
+        state: Arc<State>,
+        inputs: Inputs,
+        digests: &DigestComparison,
+        plans: &LossPlans,
+        history: &History,
+    ) -> Self {
+        let health = health::health_with_digests(&state, &inputs, digests, plans, history);
         Self {
             unusable_targets: inputs.observations.unusable_targets(&state),
             state,
@@ -207,7 +217,8 @@ pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>) {
             sleep(INTERVAL.max(began.elapsed() * DUTY).min(plans::PAUSE_MAX)).await;
         }
     };
-    join4(assessing, observe::follow(&node), plans::follow(&node), secrets::follow(&node)).await;
+    join5(assessing, observe::follow(&node), plans::follow(&node), secrets::follow(&node), digests::follow(&node))
+        .await;
 }
 
 pub(super) async fn read<E: Environment>(

@@ -1,11 +1,14 @@
-//! Cluster upgrade: raises the cluster version once every controller supports it.
+//! Cluster upgrade: raises the cluster version once every controller supports it, and all have the same state.
 
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{Change, Version};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
+use quorumfence_raft::DigestAnswer;
 
 use super::idempotency::IdempotencyRecord;
 use super::mutation::propose;
+use super::protection::{Protection, digests};
 use super::{Caller, Error, Node};
 
 /// Activates the newest cluster version that every member supports.
@@ -43,11 +46,37 @@ pub(super) fn consequences<E: Environment>(node: &Node<E>, to: Version) -> Vec<S
     node.controller.hosts_drilled_with_pretimeout().into_iter().map(voided).collect()
 }
 
-/// Returns the version to activate, or `None` if no member supports a newer one.
+/// Returns the version to activate, or `None` if no member supports a newer one. Refuses while the members' states
+/// differ: an upgrade cannot be undone, and each member would build on its own state.
+pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Error> {
+    let to = newest_supported(node).await?;
+    let round = digests::compare(node).await;
+    let verdict = Protection::current(node).await?;
+    if let Some(finding) = verdict.health.findings.iter().find(|finding| finding.code == Code::StateDiffers) {
+        return Err(Error::FailedPrecondition(format!("{}, so nothing was changed. {}", finding.text, finding.advice)));
+    }
+    if to.is_none() {
+        return Ok(None);
+    }
+    for (id, answer) in &round.answers {
+        let why = match answer {
+            DigestAnswer::Digest(_) | DigestAnswer::Unsupported => continue,
+            DigestAnswer::Applied(applied) => format!("it was at log {applied}, and not at {}", round.at),
+            DigestAnswer::Failed(why) => why.clone(),
+        };
+        return Err(Error::Aborted(format!(
+            "the state of {id} could not be compared with the others', so nothing was changed; repeat the command once \
+             'quorumfence member list' shows that it answers and has caught up ({why})"
+        )));
+    }
+    Ok(to)
+}
+
+/// Returns the newest version that all members support, or `None` if that is in force.
 ///
 /// Every member must answer: an unreachable one may run an older release, and would stop at the first entry that it
 /// does not understand.
-pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Error> {
+async fn newest_supported<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Error> {
     let replica = node.controller.replica();
     let mut versions = Vec::new();
     for (id, answer) in replica.ask_versions().await {

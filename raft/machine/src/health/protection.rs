@@ -175,7 +175,7 @@ pub struct Tally {
     pub unknown: u32,
 }
 
-/// The result of [`assess`].
+/// The result of [`super::assessment::assess`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assessment {
     /// Whether each host would be proven off. Hosts that are fenced are left out.

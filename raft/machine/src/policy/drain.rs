@@ -1,4 +1,4 @@
-//! Plans of migrations: where each guest goes, and which of its files are copied.
+//! Plans of migrations: where each guest goes.
 //!
 //! | plan | guests | targets |
 //! | --- | --- | --- |
@@ -7,7 +7,7 @@
 //! | *move* | one guest, running or stopped | the other hosts of its segment |
 //!
 //! A plan changes nothing. When a migration is requested, the log checks its files and its target again with the same
-//! functions.
+//! functions, which are in `state/guest/migration`.
 
 use std::cmp::Reverse;
 

@@ -8,7 +8,7 @@
 //!
 //! The controller's executor, and not this module, switches the power and reports that proof.
 //!
-//! Invariant: the leader opens a fence only if the limits allow it ([`guard`]) and a quorum of controllers survives it
+//! Invariant: the leader opens a fence only if the limits allow it ([`limits`]) and a quorum of controllers survives it
 //! ([`SurvivingVoters`]).
 
 use super::quorum::SurvivingVoters;

@@ -10,6 +10,7 @@
 //! | `Working`, `NeedsHuman` | the fence is paused, and `lifecycle::order` withdraws it | none |
 //!
 //! An executor is the controller that talks to the devices. A fence's token is the log index of its decision.
+//! [`limits`] says what holds a decision back, and [`access`] what the evidence allows an executor to do.
 //!
 //! Invariant: no guest is recovered under a fence before [`prove`], and neither a timeout nor an accepted order is a
 //! proof (S2 and rules 1 to 4 in deploy/docs/safety.md).

@@ -67,6 +67,8 @@ codes! {
         "If it still runs, its guests write to the same disks as their recovered copies.";
     NoQuorum = "no_quorum", Cluster, "",
         "Nothing is fenced or recovered until a majority of the controllers is back.";
+    StateDiffers = "state_differs", Controller, "controllers have a state that differs from the majority's",
+        "A controller with a wrong state may leave a guest down, or let it start twice.";
     Down = "down", Guest, "guests are down",
         "It is protected, and its owner did not stop it.";
     Silent = "silent", Host, "",
@@ -308,9 +310,10 @@ impl Code {
         })
     }
 
-    /// Returns whether an operator may accept it. No reason makes a second copy or a lost quorum harmless.
+    /// Returns whether an operator may accept it. No reason makes a second copy, a lost quorum or a wrong state harmless.
     pub fn can_be_accepted(self) -> bool {
-        ![Self::RunsTwice, Self::FencedButAlive, Self::BlocklistVanished, Self::NoQuorum].contains(&self)
+        ![Self::RunsTwice, Self::FencedButAlive, Self::BlocklistVanished, Self::NoQuorum, Self::StateDiffers]
+            .contains(&self)
     }
 }
 

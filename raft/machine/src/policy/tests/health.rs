@@ -1,6 +1,7 @@
 //! The verdict, on a site whose records and observations a test changes at will.
 
 mod checks;
+mod digests;
 mod hosts;
 mod present;
 mod properties;
@@ -16,7 +17,9 @@ use crate::command::{Uncertainty, Verdict};
 use crate::guest::{GuestDetails, HostDetails};
 use crate::health::assessment::plan_losses;
 use crate::health::protection::{Code, ControllerObservation};
-use crate::health::{ControllerChecks, Finding, Health, History, HostChecks, Inputs, health};
+use crate::health::{
+    ControllerChecks, DigestComparison, Finding, Health, History, HostChecks, Inputs, health_with_digests,
+};
 use crate::id::{ControllerId, SystemUuid};
 use crate::lifecycle::{Announcement, StopKind};
 use crate::segment::Segment;
@@ -31,6 +34,7 @@ const NONE: [&str; 0] = [];
 struct Site {
     rig: Rig,
     inputs: Inputs,
+    digests: DigestComparison,
     history: History,
 }
 
@@ -45,7 +49,8 @@ impl Site {
             agent_lease: Millis(10_000),
             ..Inputs::default()
         };
-        let mut site = Self { rig: fleet.rig, inputs, history: History::default() };
+        let mut site =
+            Self { rig: fleet.rig, inputs, digests: DigestComparison::default(), history: History::default() };
         for number in 1..=3 {
             let machine = Some(SystemUuid([100 + number; 16]));
             site.edit_host(number, |row| row.enrolment.as_mut().unwrap().levels[0].devices[0].identity = machine);
@@ -121,7 +126,7 @@ impl Site {
         self.inputs.observations.clock.0 = self.rig.clock;
         self.inputs.observations.wall.0 = self.rig.clock;
         let plans = plan_losses(&self.rig.state, &self.inputs.observations.unusable_targets(&self.rig.state));
-        let health = health(&self.rig.state, &self.inputs, &plans, &self.history);
+        let health = health_with_digests(&self.rig.state, &self.inputs, &self.digests, &plans, &self.history);
         self.history = health.history.clone();
         health
     }
