@@ -11,3 +11,4 @@ macro_rules! exist {
 mod release_0_1_0;
 mod release_0_2_0;
 mod release_0_3_0;
+mod release_0_4_0;

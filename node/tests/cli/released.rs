@@ -25,7 +25,7 @@ const OUTPUTS: &str = "outputs.json";
 /// The release's commands, flags and arguments.
 const COMMANDS: &str = "commands.json";
 
-const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 
 fn baseline(release: &str) -> PathBuf {
     std::path::absolute("tests/cli/released").expect("tests run in their package").join(release)

@@ -1,4 +1,4 @@
-//! The public items of release 0.3.0 keep their paths: otherwise this does not compile.
+//! The public items of releases 0.3.0 and 0.4.0 keep their paths: otherwise this does not compile.
 
 #![expect(unused_imports, reason = "importing them is the test")]
 

@@ -35,6 +35,12 @@ fn release_0_3_0_matches_its_recorded_files() {
 
 #[test]
 #[ignore = "needs the programs of earlier releases"]
+fn release_0_4_0_matches_its_recorded_files() {
+    check_recording("0.4.0");
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases"]
 fn controllers_of_0_1_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
     rolling_upgrade("0.1.0");
 }
@@ -49,6 +55,12 @@ fn controllers_of_0_2_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in
 #[ignore = "needs the programs of earlier releases"]
 fn controllers_of_0_3_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
     rolling_upgrade("0.3.0");
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases"]
+fn controllers_of_0_4_0_are_upgraded_one_by_one_under_old_agents_with_a_fence_in_flight() {
+    rolling_upgrade("0.4.0");
 }
 
 fn write_json(path: &Path, value: &Value) {
@@ -109,6 +121,7 @@ fn rolling_upgrade(release: &str) {
         }
         let host2 = &lab.items(&words("host show host2"))[0];
         assert_eq!((&host2["state"], &host2["fence"]), (&json!("fencing"), &token));
+        load.compare_digests(&lab);
     }
     // This succeeds without a change if the release already has the newest cluster version.
     lab.eventually(&words("cluster upgrade --yes"), |ran| ran.code == 0);
