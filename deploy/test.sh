@@ -88,7 +88,9 @@ build_releases() {
     QUORUMFENCE_TEST_RELEASE_0_1_0=$(./deploy/released.sh 0.1.0 "$1") &&
         QUORUMFENCE_TEST_RELEASE_0_2_0=$(./deploy/released.sh 0.2.0 "$1") &&
         QUORUMFENCE_TEST_RELEASE_0_3_0=$(./deploy/released.sh 0.3.0 "$1") &&
-        export QUORUMFENCE_TEST_RELEASE_0_1_0 QUORUMFENCE_TEST_RELEASE_0_2_0 QUORUMFENCE_TEST_RELEASE_0_3_0
+        QUORUMFENCE_TEST_RELEASE_0_4_0=$(./deploy/released.sh 0.4.0 "$1") &&
+        export QUORUMFENCE_TEST_RELEASE_0_1_0 QUORUMFENCE_TEST_RELEASE_0_2_0 QUORUMFENCE_TEST_RELEASE_0_3_0 \
+            QUORUMFENCE_TEST_RELEASE_0_4_0
 }
 
 # As README says it, so it installs the last commit and not what is uncommitted.
@@ -163,6 +165,11 @@ if runs soak; then
     step "properties and disk faults with a fresh seed" with_a_fresh_seed
     step fuzzing ./deploy/fuzz.sh 15 "$cache/fuzz"
     step mutants ./deploy/cargo.sh run --quiet --locked --bin quorumfence-chaos -- mutants
+fi
+
+if runs release upgrade; then
+    step "released Rust signatures" ./deploy/check-signatures.sh
+    step "pinned digests against the released machines" ./deploy/pin-journals.sh
 fi
 
 # These come last: with an empty cache their optimised builds take most of an hour, which no other result should wait for.

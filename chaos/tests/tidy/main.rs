@@ -8,6 +8,7 @@ mod length;
 mod manual;
 mod names;
 mod scripts;
+mod signatures;
 mod source;
 mod words;
 
