@@ -50,7 +50,7 @@ mount --rbind -o ro / "$directory/files"
 for _ in $(seq 100); do
     [ -S "$directory/socket" ] || sleep 0.1
 done
-timeout --foreground 1100 qemu-system-x86_64 -nodefaults -display none -no-reboot -serial stdio -smp 2 -m 3G \
+timeout --foreground 3500 qemu-system-x86_64 -nodefaults -display none -no-reboot -serial stdio -smp 2 -m 3G \
     -object memory-backend-memfd,id=memory,size=3G,share=on -machine memory-backend=memory \
     -chardev "socket,id=files,path=$directory/socket" -device vhost-user-fs-pci,chardev=files,tag=files \
     -kernel "$kernel" -initrd "$directory/initrd.cpio" -append 'console=ttyS0 quiet panic=-1 mitigations=off' "$@"

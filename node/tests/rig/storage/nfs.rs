@@ -2,15 +2,25 @@
 
 use std::time::Duration;
 
+use super::partial::lose_file_system;
 use super::servers::{IMAGES, emulate_this_test, is_emulated};
 use crate::site::{Site, until_within};
 use crate::writer::{file_disk, sh};
+
+/// Runs the calling test in the emulated machine, on a clock that advances by a nanosecond with each instruction.
+///
+/// Even at rest, a site of the tests' build needs most of what QEMU can emulate on two cores. On the real clock, any other
+/// load makes its elections and calls time out. On this clock, a slow or busy machine only makes the test last longer.
+/// The emulated machine then has one CPU, because it does not finish booting with two.
+fn emulate_on_its_own_clock() {
+    emulate_this_test(&["-icount", "shift=0", "-smp", "1"].map(String::from));
+}
 
 #[test]
 #[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_guest_says_that_it_waits_for_a_dead_hosts_nfs_lock_and_starts_when_that_ends() {
     if !is_emulated() {
-        return emulate_this_test(&[]);
+        return emulate_on_its_own_clock();
     }
     let site = Site::armed();
     site.nfs("4.2");
@@ -31,4 +41,16 @@ fn a_guest_says_that_it_waits_for_a_dead_hosts_nfs_lock_and_starts_when_that_end
     site.doctor_says(&format!("On host3, storage heartbeat directory {IMAGES}/beats: permission denied"));
     site.block(3, "2049", false);
     site.doctor_says(&format!("host3 cannot use the folder {IMAGES}: it does not answer"));
+}
+
+#[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
+fn a_host_whose_qemu_hangs_in_nfs_is_fenced_after_its_working_guest_has_migrated() {
+    if !is_emulated() {
+        return emulate_on_its_own_clock();
+    }
+    let site = Site::armed();
+    (1..=3).for_each(|host| site.listen_for_migrations(host));
+    site.nfs("4.2");
+    lose_file_system(&site, "2049");
 }

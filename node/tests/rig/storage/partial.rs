@@ -8,7 +8,7 @@ use quorumfence_machine::Power;
 use super::counting_bmc::CountingBmc;
 use super::emulated_host::{EmulatedHost, LONG};
 use super::reacting_site::BridgedGuest;
-use super::servers::{CEPH_PORTS, IMAGES, emulate_this_test, is_emulated};
+use super::servers::{CEPH_PORTS, IMAGES};
 use crate::site::{Site, has, until, until_within};
 use crate::writer::{file_disk, writer};
 
@@ -113,7 +113,7 @@ fn a_guest_leaves_a_host_that_alone_has_lost_ceph_and_stays_when_all_have() {
 }
 
 /// Runs a guest on a file and one on a LUN, and cuts their host off from the file.
-fn lose_file_system(site: &Site, ports: &str) {
+pub(super) fn lose_file_system(site: &Site, ports: &str) {
     let (_target, lun) = site.iscsi();
     site.start_writer("db", &file_disk(&format!("{IMAGES}/vms/db")));
     site.start_writer("web", &lun);
@@ -134,18 +134,6 @@ fn a_host_that_has_lost_cephfs_is_fenced_after_its_working_guest_has_migrated() 
     (1..=3).for_each(|host| site.listen_for_migrations(host));
     let _ceph = site.cephfs();
     lose_file_system(&site, CEPH_PORTS);
-}
-
-#[test]
-#[ignore = "needs root, libvirt, QEMU and storage servers"]
-fn a_host_whose_qemu_hangs_in_nfs_is_fenced_after_its_working_guest_has_migrated() {
-    if !is_emulated() {
-        return emulate_this_test(&[]);
-    }
-    let site = Site::armed();
-    (1..=3).for_each(|host| site.listen_for_migrations(host));
-    site.nfs("4.2");
-    lose_file_system(&site, "2049");
 }
 
 #[test]
