@@ -43,11 +43,11 @@ pub(crate) fn assert_controllers_agree(lab: &Lab) {
 
 mod slow {
     use quorumfence_storage::{Batch, Column, Kv, Range, Rocks};
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::assert_controllers_agree;
-    use crate::lab::{Lab, failed};
-    use crate::members::{join, three};
+    use crate::lab::{Lab, Ran, failed};
+    use crate::members::{enter, join};
 
     /// Takes a segment out of a stopped controller's store, as a bug in one release might.
     fn lose_segment(lab: &Lab, data_dir: &str, segment: &str) {
@@ -65,34 +65,52 @@ mod slow {
         rows.map(|row| row["subject"].as_str().expect("a subject").into()).collect()
     }
 
+    fn leader(ran: &Ran) -> Option<String> {
+        let list: Value = serde_json::from_str(&ran.out).ok()?;
+        let row = list["items"].as_array()?.iter().find(|row| row["leader"] == true)?;
+        Some(row["name"].as_str()?.into())
+    }
+
     #[test]
-    fn a_controller_whose_state_differs_is_named_and_blocks_an_upgrade_until_it_is_replaced() {
-        let (mut lab, known, [_, third]) = three();
+    fn a_controller_whose_state_differs_is_named_and_spreads_it_nowhere_until_it_is_replaced() {
+        let mut lab = Lab::empty();
+        let known = lab.found();
+        let first = lab.start_controller("c1");
+        lab.eventually(&["status"], |ran| ran.code == 0);
+        for number in ["2", "3"] {
+            join(&mut lab, &known, number);
+        }
         lab.must(&["segment", "create", "rack-7"]);
         assert_controllers_agree(&lab);
         lab.eventually(&["cluster", "upgrade", "--yes"], |ran| ran.code == 0);
         assert_eq!(differing(&lab), [""; 0]);
 
-        lab.stop(third);
-        lose_segment(&lab, "c3", "rack-7");
-        lab.start_controller("c3");
-        // The controller that differs finds that out by itself, and does so as the leader too.
-        lab.eventually(&["leader", "transfer", "3"], |ran| ran.code == 0);
+        // The command line asks the first controller first.
+        lab.stop(first);
+        lose_segment(&lab, "c1", "rack-7");
+        lab.start_controller("c1");
         lab.eventually(&["finding", "list"], |ran| ran.out.contains("state_differs"));
-        assert_eq!(differing(&lab), ["controller-3"]);
-        let alarm = "controller-3 has applied the same log as the others (controller-1, controller-2), but its state \
+        assert_eq!(differing(&lab), ["controller-1"]);
+        let alarm = "controller-1 has applied the same log as the others (controller-2, controller-3), but its state \
                      differs from theirs";
         assert_eq!(lab.items(&["status"])[0]["needsPerson"], json!([alarm]));
+
+        lab.eventually(&["leader", "transfer", "1"], |ran| ran.code == 0);
+        lab.eventually(&["-o", "json", "member", "list"], |ran| leader(ran).is_some_and(|name| name != "controller-1"));
+        let backup = lab.must(&["cluster", "backup", "cluster.backup"]);
+        assert!(backup.contains("1 segment") && !backup.contains("by controller-1"), "{backup}");
+
         let refusal = format!(
-            "error: {alarm}, so nothing was changed. Remove it with 'quorumfence member remove controller-3 --reason TEXT \
+            "error: {alarm}, so nothing was changed. Remove it with 'quorumfence member remove controller-1 --reason TEXT \
              --demote'. Then stop it, move its data directory away, and join it again with a token from 'quorumfence \
              token create --role controller'. Keep the old directory for a bug report.\n"
         );
         assert_eq!(lab.run(&["cluster", "upgrade", "--yes"]), failed(4, &refusal));
-        lab.must(&["segment", "create", "it-still-leads"]);
+        enter(&mut lab, &known, "4");
+        assert_eq!(lab.run(&["member", "add", "4"]), failed(4, &refusal));
 
-        lab.must(&["member", "remove", "controller-3", "--reason", "differs", "--demote", "--yes"]);
-        join(&mut lab, &known, "4");
+        lab.must(&["member", "remove", "controller-1", "--reason", "differs", "--demote", "--yes"]);
+        lab.must(&["member", "add", "4", "--promote", "--wait"]);
         lab.eventually(&["cluster", "upgrade", "--yes"], |ran| ran.code == 0);
         assert_eq!(differing(&lab), [""; 0]);
         assert_controllers_agree(&lab);

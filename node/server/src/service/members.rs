@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::dry_run::evaluate;
 use super::idempotency::IdempotencyRecord;
 use super::mutation::{propose, record_reason};
+use super::protection::digests;
 use super::{Caller, Error, Node};
 
 /// How long a new leader waits for the first answers of the voters: time for a connection and a heartbeat.
@@ -166,9 +167,13 @@ async fn joined<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer
 async fn compatible_peer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Error> {
     let replica = node.controller.replica();
     let peer = joined(node, id).await?;
-    let (leads, in_force) = (replica.status().leads, replica.version());
+    let (status, in_force) = (replica.status(), replica.version());
+    // A new member may copy a wrong state from the leader, and would then make it that of the majority.
+    if !status.voters.iter().chain(&status.learners).any(|member| member.id == id) {
+        digests::require_agreement(node).await?;
+    }
     // A controller that does not answer learns the version from the log, and stops there if it does not support it.
-    if leads
+    if status.leads
         && let Ok(supported) = replica.ask_version(&peer).await
         && supported < in_force
     {

@@ -1,6 +1,5 @@
 //! Cluster upgrade: raises the cluster version once every controller supports it, and all have the same state.
 
-use quorumfence_machine::protection::Code;
 use quorumfence_machine::{Change, Version};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
@@ -8,7 +7,7 @@ use quorumfence_raft::DigestAnswer;
 
 use super::idempotency::IdempotencyRecord;
 use super::mutation::propose;
-use super::protection::{Protection, digests};
+use super::protection::digests;
 use super::{Caller, Error, Node};
 
 /// Activates the newest cluster version that every member supports.
@@ -51,10 +50,7 @@ pub(super) fn consequences<E: Environment>(node: &Node<E>, to: Version) -> Vec<S
 pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Error> {
     let to = newest_supported(node).await?;
     let round = digests::compare(node).await;
-    let verdict = Protection::current(node).await?;
-    if let Some(finding) = verdict.health.findings.iter().find(|finding| finding.code == Code::StateDiffers) {
-        return Err(Error::FailedPrecondition(format!("{}, so nothing was changed. {}", finding.text, finding.advice)));
-    }
+    digests::require_agreement(node).await?;
     if to.is_none() {
         return Ok(None);
     }

@@ -1,8 +1,8 @@
 //! Disagreement between controllers: their states have different digests at one log index (S8 in
 //! deploy/docs/safety.md).
 //!
-//! The state of a majority of the voters counts as right. Learners do not count, since they may have copied a wrong
-//! state from the leader.
+//! The state of a majority of the voters counts as right. A wrong leader can pass its state on in a snapshot, so
+//! two kinds of member do not count towards that majority: learners, and voters that were outvoted before.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +16,14 @@ use crate::state::{Cluster, Digest, State};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DigestComparison {
     digests: BTreeMap<ControllerId, Digest>,
+    /// Those that earlier comparisons have found wrong, since all last agreed.
+    outvoted_before: BTreeSet<ControllerId>,
 }
 
 impl DigestComparison {
     /// Returns the comparison of these digests, which must all be of the same entry.
     pub fn new(digests: BTreeMap<ControllerId, Digest>) -> Self {
-        Self { digests }
+        Self { digests, outvoted_before: BTreeSet::new() }
     }
 
     /// Returns whether two of the digests differ.
@@ -34,21 +36,46 @@ impl DigestComparison {
     /// A difference stands until all who took part have been compared again, or have left. Otherwise the alarm would
     /// end when somebody merely stops the controller that differs (rule 57).
     #[must_use]
-    pub fn followed_by(&self, newer: Self, members: &BTreeSet<ControllerId>) -> Self {
+    pub fn followed_by(&self, newer: Self, cluster: &Cluster, members: &BTreeSet<ControllerId>) -> Self {
         let known = self.among(members);
-        let is_repeated = known.digests.keys().all(|id| newer.digests.contains_key(id));
-        if known.shows_difference() && !is_repeated { known } else { newer }
+        if !known.shows_difference() {
+            return newer;
+        }
+        if !known.digests.keys().all(|id| newer.digests.contains_key(id)) {
+            return known;
+        }
+        if !newer.shows_difference() {
+            return newer;
+        }
+        Self { outvoted_before: known.outvoted(cluster), ..newer }
+    }
+
+    /// Returns the members that a majority has contradicted, in this comparison or since all last agreed.
+    pub fn outvoted(&self, cluster: &Cluster) -> BTreeSet<ControllerId> {
+        let mut outvoted = self.outvoted_before.clone();
+        if let Some(right) = self.digest_of_majority(cluster) {
+            outvoted.extend(self.digests.iter().filter(|(_, digest)| **digest != right).map(|(id, _)| *id));
+        }
+        outvoted
+    }
+
+    /// Returns the voters that were compared, and were never outvoted.
+    pub fn trusted_voters(&self, cluster: &Cluster) -> Vec<ControllerId> {
+        let outvoted = self.outvoted(cluster);
+        cluster.voters.difference(&outvoted).copied().filter(|id| self.digests.contains_key(id)).collect()
     }
 
     fn among(&self, members: &BTreeSet<ControllerId>) -> Self {
         let mut comparison = self.clone();
         comparison.digests.retain(|id, _| members.contains(id));
+        comparison.outvoted_before.retain(|id| members.contains(id));
         comparison
     }
 
     /// Returns the digest that a majority of all voters has.
     fn digest_of_majority(&self, cluster: &Cluster) -> Option<Digest> {
-        let of_voters = Vec::from_iter(cluster.voters.iter().filter_map(|id| self.digests.get(id).copied()));
+        let counted = cluster.voters.difference(&self.outvoted_before);
+        let of_voters = Vec::from_iter(counted.filter_map(|id| self.digests.get(id).copied()));
         let voters_with = |digest: &Digest| of_voters.iter().filter(|other| *other == digest).count();
         of_voters.iter().copied().find(|digest| voters_with(digest) >= cluster.majority())
     }
@@ -66,7 +93,7 @@ pub(super) fn check(state: &State, inputs: &Inputs, comparison: &DigestCompariso
         return;
     }
     let Some(right) = comparison.digest_of_majority(cluster) else {
-        findings.add(without_majority(&comparison));
+        findings.add(without_majority(cluster, &comparison));
         return;
     };
     for (id, digest) in &comparison.digests {
@@ -76,7 +103,7 @@ pub(super) fn check(state: &State, inputs: &Inputs, comparison: &DigestCompariso
     }
 }
 
-/// The removal comes first: a member that joins copies the leader's state, and this controller may be the leader.
+/// The removal comes first: no member is added while states differ.
 fn outvoted(id: ControllerId, others: &str) -> Finding {
     let text = format!("{id} has applied the same log as the others ({others}), but its state differs from theirs");
     let advice = "Remove it with {}. Then stop it, move its data directory away, and join it again with a token from {}. \
@@ -85,13 +112,17 @@ fn outvoted(id: ControllerId, others: &str) -> Finding {
     Finding::new(Code::StateDiffers, id, text).advise(advice, remedies).blocking_arming()
 }
 
-fn without_majority(comparison: &DigestComparison) -> Finding {
+fn without_majority(cluster: &Cluster, comparison: &DigestComparison) -> Finding {
     let members = named(&Vec::from_iter(comparison.digests.keys().map(ControllerId::to_string)));
-    let text = format!(
-        "the states of these controllers differ after the same log, and no majority shows which is right: {members}"
-    );
-    let advice = "Start every voter that is down, and install this release on all, so that a majority can be compared. \
-                  If this finding stays, compare each controller's hosts and guests with the real ones, as \
-                  /usr/share/doc/quorumfence/deploy/docs/findings.md#state_differs describes, and remove those that are wrong.";
-    Finding::new(Code::StateDiffers, Subject::Cluster, text).advise(advice, []).blocking_arming()
+    let text = format!("the states of some controllers ({members}) differ, and no majority shows which is right");
+    let mut finding = Finding::new(Code::StateDiffers, Subject::Cluster, text).blocking_arming();
+    for id in cluster.voters.iter().filter(|id| !comparison.digests.contains_key(id)) {
+        finding = finding.detail(&format!("{id} was not compared, and could decide: start it, or upgrade it."));
+    }
+    for id in &comparison.outvoted_before {
+        finding = finding.detail(&format!("{id} was found wrong earlier, and another may have copied its state."));
+    }
+    finding.detail(
+        "To decide by hand, disarm the cluster and follow /usr/share/doc/quorumfence/deploy/docs/findings.md#state_differs.",
+    )
 }

@@ -57,11 +57,28 @@ fn a_difference_needs_a_person_until_the_member_has_left() {
 
 #[test]
 fn a_difference_stands_until_all_who_took_part_are_compared_again_or_have_left() {
-    let all = BTreeSet::from([1, 2, 3].map(ControllerId));
+    let cluster = Site::new().rig.state.cluster().unwrap().clone();
+    let then = |known: &DigestComparison, digests| known.followed_by(compared(digests), &cluster, &cluster.voters);
     let known = compared("aab");
-    assert_eq!(known.followed_by(compared("cc-"), &all), known, "the one that differs is only stopped");
-    assert_eq!(known.followed_by(compared("c-d"), &all), known, "the majority is not forgotten");
-    assert_eq!(known.followed_by(compared("ccc"), &all), compared("ccc"));
-    assert_eq!(known.followed_by(compared("cc-"), &[1, 2].map(ControllerId).into()), compared("cc-"));
-    assert_eq!(compared("aaa").followed_by(compared("c-d"), &all), compared("c-d"));
+    assert_eq!(then(&known, "cc-"), known, "the one that differs is only stopped");
+    assert_eq!(then(&known, "c-d"), known, "the majority is not forgotten");
+    assert_eq!(then(&known, "ccc"), compared("ccc"));
+    assert_eq!(then(&compared("aaa"), "c-d"), compared("c-d"));
+    let without_the_third = BTreeSet::from([1, 2].map(ControllerId));
+    assert_eq!(known.followed_by(compared("cc-"), &cluster, &without_the_third), compared("cc-"));
+}
+
+#[test]
+fn a_wrong_state_that_has_spread_does_not_outvote_the_right_one() {
+    let mut site = Site::new();
+    let cluster = site.rig.state.cluster().unwrap().clone();
+    site.digests = compared("baa");
+    // The third has installed a snapshot of the first.
+    for digests in ["cdc", "efe"] {
+        site.digests = site.digests.followed_by(compared(digests), &cluster, &cluster.voters);
+        let finding = site.found(Code::StateDiffers).remove(0);
+        assert_eq!(finding.subject, Subject::Cluster);
+        assert!(finding.advice.to_string().starts_with("controller-1 was found wrong earlier"), "{}", finding.advice);
+        assert_eq!(site.digests.outvoted(&cluster), [ControllerId(1)].into());
+    }
 }
