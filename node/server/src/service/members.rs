@@ -167,7 +167,8 @@ async fn joined<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer
 async fn compatible_peer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Error> {
     let replica = node.controller.replica();
     let peer = joined(node, id).await?;
-    let (status, in_force) = (replica.status(), replica.version());
+    let status = replica.status();
+    let in_force = replica.version();
     // A new member may copy a wrong state from the leader, and would then make it that of the majority.
     if !status.voters.iter().chain(&status.learners).any(|member| member.id == id) {
         digests::require_agreement(node).await?;
