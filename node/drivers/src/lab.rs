@@ -4,6 +4,7 @@
 //! Simulated drivers can be made only from a [`Laboratory`], so no production path can fake a fence.
 
 mod bmc;
+mod defect;
 mod fact;
 mod fallbacks;
 mod mode;
@@ -22,6 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use bmc::LaboratoryBmc;
+pub use defect::{Defect, SHARED_MOUNT};
 pub use fact::{Cause, Fact, FactKind, GuestChange, Versions};
 pub use fallbacks::{CEPH_FSID, CephHabits, CephSource, LaboratoryCeph, LaboratoryFeeder};
 pub use mode::{BmcMode, Feed, GuestMode, HypervisorMode, ServiceMode};

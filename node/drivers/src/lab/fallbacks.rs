@@ -278,7 +278,9 @@ impl LaboratoryCeph {
 #[async_trait]
 impl StorageAccess for LaboratoryCeph {
     async fn check(&self, store: &Store) -> StoreReading {
-        if !matches!(store, Store::Ceph(_)) {
+        if matches!(store, Store::Folder { .. }) && self.laboratory.defect(&self.host) == Some(super::Defect::NoMount) {
+            StoreReading::with_problem(StoreStatus::Failed, "it does not answer")
+        } else if !matches!(store, Store::Ceph(_)) {
             StoreReading::identified(store.to_string())
         } else if self.is_cut_off() {
             StoreReading::with_problem(StoreStatus::Failed, CEPH_IS_SILENT)

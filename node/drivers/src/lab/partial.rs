@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use quorumfence_machine::{CanStart, GuestDetails, HostId, RecordFacts, Store, Uplink};
 
-use super::Laboratory;
+use super::{Defect, Laboratory};
 use crate::order::{Domain, StartChecker};
 
 /// The one network of all simulated guests.
@@ -89,6 +89,9 @@ impl StartChecker for LaboratoryStartChecker {
         if self.laboratory.world().hardware(&self.host).has_lost_uplink {
             return CanStart::No(format!("the {BRIDGE} has no carrier"));
         }
-        CanStart::Yes
+        match self.laboratory.defect(&self.host) {
+            Some(defect @ (Defect::NoMount | Defect::NoBridge)) => CanStart::No(defect.reason().into()),
+            Some(Defect::FullDisk) | None => CanStart::Yes,
+        }
     }
 }

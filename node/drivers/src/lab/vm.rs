@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use quorumfence_machine::{
     Added, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport, Outcome,
-    Refusal,
+    Refusal, StartChecks,
 };
 use tokio::time::{sleep, timeout};
 
 use super::partial::{BRIDGE, add_record_facts};
-use super::{HypervisorMode, Laboratory, millis};
+use super::{Defect, HypervisorMode, Laboratory, millis};
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::needs::HostView;
 use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder};
@@ -63,6 +63,7 @@ impl Hypervisor for LaboratoryHypervisor {
         let (after, is_answered) = match self.mode() {
             None | Some(HypervisorMode::Hangs) => return self.silence(deadline).await,
             Some(HypervisorMode::Fails) if self.runs(instance) => return Outcome::Observed(InstanceState::Running),
+            Some(_) if self.defect().is_some() && !self.runs(instance) => return Outcome::Refused(Refusal::Hypervisor),
             // As libvirt says that a domain is being started already.
             Some(HypervisorMode::Fails) if self.laboratory.world().is_being_started(instance, &self.host) => {
                 return Outcome::Unknown(Doubt::Ambiguous);
@@ -168,6 +169,10 @@ impl LaboratoryHypervisor {
         Outcome::Refused(Refusal::Hypervisor)
     }
 
+    fn defect(&self) -> Option<Defect> {
+        self.laboratory.defect(&self.host)
+    }
+
     fn runs(&self, instance: InstanceId) -> bool {
         self.laboratory.runs_on(instance).contains(&self.host)
     }
@@ -193,8 +198,10 @@ impl GuestControl for LaboratoryHypervisor {
         if world.hardware(&self.host).has_lost_uplink {
             signs.lost_uplinks.insert(BRIDGE.into());
         }
+        let libvirt_run = world.hardware(&self.host).libvirt_restarts;
         HostDetails {
             failure_signs: Added(signs),
+            start_checks: Added(Some(StartChecks { libvirt_run, ..StartChecks::default() })),
             guard_missing: world.lacks_guard(&self.host),
             monitors,
             restores_state: Added(true),
@@ -208,6 +215,16 @@ impl GuestControl for LaboratoryHypervisor {
         };
         if let Operation::Migrate(plan) = &operation {
             return self.migrate(instance, &plan.migration.to).await;
+        }
+        if let Some(defect) = self.defect()
+            && !self.runs(instance)
+            && matches!(operation, Operation::Start { .. } | Operation::Define { .. })
+        {
+            // The agent checks a guest's storage before libvirt hears of the start.
+            if defect != Defect::NoMount && matches!(operation, Operation::Start { .. }) {
+                self.laboratory.world().fail_start(&self.host, instance);
+            }
+            return Outcome::Refused(Refusal::Hypervisor);
         }
         let (mut world, host) = (self.laboratory.world(), &self.host);
         let is_stuck = world.is_stuck(host, instance);
@@ -242,6 +259,9 @@ impl GuestControl for LaboratoryHypervisor {
     }
 
     fn failure(&self, _instance: InstanceId) -> Option<String> {
+        if let Some(defect) = self.defect() {
+            return Some(defect.reason().into());
+        }
         (self.mode() == Some(HypervisorMode::Fails)).then(|| "the simulated hypervisor is set to fail".into())
     }
 
@@ -250,6 +270,9 @@ impl GuestControl for LaboratoryHypervisor {
     }
 
     async fn store_guard_table(&self, table: GuardTable) -> bool {
+        if self.defect() == Some(Defect::FullDisk) {
+            return false;
+        }
         self.laboratory.world().store_guard_table(&self.host, table);
         true
     }

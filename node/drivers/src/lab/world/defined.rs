@@ -14,7 +14,7 @@ use crate::hypervisor::definition::TAG_NAMESPACE;
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::metadata::{self, AUTOSTART_NAMESPACE, Protection, autostart_note};
 use crate::hypervisor::needs::HostView;
-use crate::lab::{FactKind, GuestChange};
+use crate::lab::{FactKind, GuestChange, SHARED_MOUNT};
 use crate::order::{Domain, StartPlan};
 
 /// What a host keeps on its own disk.
@@ -35,6 +35,10 @@ impl Machine {
     pub(super) fn has_unseen_arrival(&self, instance: InstanceId) -> bool {
         let has_migrated = self.running.get(&instance).is_some_and(|domain| !domain.details.booted);
         has_migrated && !self.disk.table.arrivals.contains_key(&instance)
+    }
+
+    pub(super) fn definition(&self, instance: InstanceId) -> Option<Domain> {
+        self.disk.definitions.get(&instance).cloned()
     }
 
     /// Adds the defined guests that a list lacks.
@@ -108,7 +112,7 @@ impl World {
         }
         self.connect_to_ceph(host, domain.instance, "");
         // QEMU does not start without its disks.
-        if !self.is_refused_disks(host, &domain) {
+        if !self.is_refused_disks(host, &domain) && self.hardware(host).defect.is_none() {
             self.boot_guest(host, domain, None);
         }
     }
@@ -137,7 +141,8 @@ impl World {
         token: Option<Token>,
     ) {
         let Some(domain) = self.define_planned(host, domain, plan) else { return };
-        if domain.details.files.iter().any(|file| file.kind == StateKind::Disk) {
+        if domain.details.files.iter().any(|file| file.kind == StateKind::Disk && !file.path.starts_with(SHARED_MOUNT))
+        {
             self.changed(host, domain.instance, GuestChange::StartedOnLocalDisk);
         }
         let suffix = self.hardware(host).ceph.source.suffix();

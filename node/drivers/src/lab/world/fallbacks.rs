@@ -24,6 +24,9 @@ pub(in crate::lab) struct Hardware {
     pub(in crate::lab) are_stalled_guests_stuck: bool,
     /// Its agent answers as a target.
     pub(in crate::lab) checks_starts: bool,
+    pub(in crate::lab) defect: Option<crate::lab::Defect>,
+    /// How often its libvirt was restarted.
+    pub(in crate::lab) libvirt_restarts: u64,
     pub(in crate::lab) is_armed: bool,
     /// Its watchdog never fires.
     pub(in crate::lab) has_broken_watchdog: bool,

@@ -48,6 +48,26 @@ impl World {
         }
     }
 
+    /// libvirt lists a defined guest whose QEMU has failed to start like one that has crashed.
+    pub(in crate::lab) fn fail_start(&mut self, host: &HostId, instance: InstanceId) {
+        let Some(machine) = self.hosts.get_mut(host) else { return };
+        if let Some(defined) = machine.definition(instance) {
+            machine.health.crashed.insert(instance, defined);
+            machine.changes.send_modify(|changes| *changes += 1);
+        }
+    }
+
+    pub(in crate::lab) fn restart_libvirt(&mut self, host: &HostId) {
+        let Some(machine) = self.hosts.get_mut(host) else { return };
+        machine.health.crashed.clear();
+        machine.fallbacks.libvirt_restarts += 1;
+        machine.changes.send_modify(|changes| *changes += 1);
+    }
+
+    pub(in crate::lab) fn running_on(&self, host: &HostId) -> Vec<InstanceId> {
+        self.hosts.get(host).into_iter().flat_map(|machine| machine.running.keys().copied()).collect()
+    }
+
     pub(in crate::lab) fn set_guest(&mut self, instance: InstanceId, mode: GuestMode) {
         for host in self.runs_on(instance) {
             let before = self.health(&host).and_then(|health| health.guests.insert(instance, mode));
