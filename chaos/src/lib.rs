@@ -8,7 +8,8 @@ pub mod report;
 pub mod world;
 
 pub use quorumfence_sim::{
-    canary, fault, history, invariants, journal, liveness, nemesis, observation, rng, scenario, script, swarm, verdict,
+    canary, fault, history, invariants, journal, lasting, liveness, nemesis, observation, rng, scenario, script, swarm,
+    verdict,
 };
 
 #[doc(hidden)]

@@ -9,6 +9,7 @@ pub mod fault;
 pub mod history;
 pub mod invariants;
 pub mod journal;
+pub mod lasting;
 pub mod liveness;
 pub mod nemesis;
 pub mod observation;

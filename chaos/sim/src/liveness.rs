@@ -1,4 +1,4 @@
-//! The promises L1 to L5: what must have happened by the end of a run, once every fault is healed.
+//! The promises L1 to L6: what must have happened by the end of a run, once every fault is healed.
 //!
 //! | id | promise | judge |
 //! | --- | --- | --- |
@@ -7,12 +7,14 @@
 //! | L3 | After that nothing more happens. | [`Quiet`] |
 //! | L4 | A guest that runs twice or is down is shown. | [`Visible`] |
 //! | L5 | A guest that is shown as protected runs again. | [`TrueForecast`] |
+//! | L6 | A guest that should run is never forgotten, and one that somebody stopped stays so. | [`NeverForgotten`] |
 //!
 //! L1 to L3 are judged at `Closed`, and only after a `Healed`: a world closes the run when the bound of L1 and L2 has passed
 //! since then. Only a host that a voter could fence and does not, and a plan that no host has room for, are breaches at once.
 
 mod elsewhere;
 mod forecast;
+mod never_forgotten;
 mod quiet;
 mod reach;
 mod recovered;
@@ -28,6 +30,7 @@ use quorumfence_machine::{BootId, Event, HostId, Millis, Outcome, Refusal};
 
 use self::elsewhere::LATE;
 pub use self::forecast::{SETTLE, TrueForecast, forecast_tally};
+pub use self::never_forgotten::{NeverForgotten, known_failures};
 pub use self::quiet::Quiet;
 use self::reach::Reach;
 pub use self::recovered::Recovered;
@@ -49,7 +52,7 @@ const TIMEOUT: Millis = Millis(120_000);
 /// A controller that has run for this long has seen every host that lives.
 const SEEN: Millis = Millis(10_000);
 
-/// Returns the judges of L1 to L5, one row a promise, at the beginning of a run.
+/// Returns the judges of L1 to L6, one row a promise, at the beginning of a run.
 pub fn promises(fenced: Fenced) -> Vec<Box<dyn Promise>> {
     vec![
         Box::new(fenced),
@@ -57,6 +60,7 @@ pub fn promises(fenced: Fenced) -> Vec<Box<dyn Promise>> {
         Box::new(Quiet::default()),
         Box::new(Visible::default()),
         Box::new(TrueForecast::default()),
+        Box::new(NeverForgotten::default()),
     ]
 }
 

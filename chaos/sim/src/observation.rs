@@ -94,6 +94,10 @@ pub enum Seen {
     Fault { what: String },
     /// A host loses its power with a guest that was started there by hand, and that the log still has as stopped.
     RunNotReported { instance: InstanceId },
+    /// The log has heard that a guest is stopped, which somebody had shut down by hand.
+    StopReported { instance: InstanceId },
+    /// `status --check` was run. These are the guests that it names as down, if it fails.
+    StatusChecked { named: Vec<InstanceId> },
     /// Every fault is healed; liveness counts from here.
     Healed,
     /// The run ends.
@@ -280,6 +284,8 @@ impl fmt::Display for Seen {
             Self::Answered { call, answer: Answer::Unknown(why) } => write!(f, "call {call}: unknown, {why}"),
             Self::Fault { what } => write!(f, "fault: {what}"),
             Self::RunNotReported { instance } => write!(f, "the log never hears that {instance} was started"),
+            Self::StopReported { instance } => write!(f, "the log hears that {instance} was shut down"),
+            Self::StatusChecked { named } => write!(f, "status --check names {} guest(s) as down", named.len()),
             Self::Healed => f.write_str("everything is healed"),
             Self::Closed => f.write_str("the run ends"),
             Self::Convicted { promise, why } => write!(f, "{promise} is broken: {why}"),

@@ -150,7 +150,7 @@ mod tests {
         let ids: Vec<&str> = judged.keys().copied().collect();
         assert_eq!(
             ids,
-            ["L1", "L2", "L3", "L4", "L5", "S1", "S10", "S11", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9"]
+            ["L1", "L2", "L3", "L4", "L5", "L6", "S1", "S10", "S11", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9"]
         );
         assert_eq!((judged["S1"], judged["S8"]), (1, 0));
     }

@@ -43,7 +43,12 @@ pub(crate) fn run(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
         None => None,
     };
     let chaos = args.chaos();
-    let what = Run { seed, chaos, script, program: args.program.clone() };
+    let program = args.program.clone();
+    let what = if args.making.lasting {
+        Run::with_lasting_faults(seed, program)
+    } else {
+        Run { seed, chaos, script, program }
+    };
     if !args.json {
         let plan = what.plan();
         let profile = plan.shape.profile;

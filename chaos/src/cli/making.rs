@@ -31,6 +31,9 @@ pub(crate) struct Making {
     /// Switches on the reactions to a lost uplink, lost storage and a frozen host, and adds those. Simulator only.
     #[arg(long, conflicts_with_all = ["nova", "defined", "forecast", "fallbacks", "around"])]
     pub(crate) partial: bool,
+    /// Leaves faults in place, such as a missing mount, and judges L6 by status. Also with --nova, and for --world hosts.
+    #[arg(long, conflicts_with_all = ["defined", "monitors", "forecast", "fallbacks", "partial", "around", "seconds"])]
+    pub(crate) lasting: bool,
     /// Runs variations of the cases in this directory; may be repeated. Simulator only.
     #[arg(long, value_name = "DIR", conflicts_with = "nova")]
     pub(crate) around: Vec<PathBuf>,
@@ -43,6 +46,7 @@ impl Making {
     /// Returns the run of a seed.
     pub(crate) fn run_of(&self, seed: u64) -> anyhow::Result<Run> {
         let run = match self.around.as_slice() {
+            [] if self.lasting => Run::with_lasting_faults(seed, self.nova),
             [] if self.forecast && self.nova => Run::with_forecast_on_nova(seed),
             [] if self.forecast => Run::with_forecast(seed),
             [] if self.nova => Run::on_nova(seed),
@@ -77,6 +81,7 @@ impl Making {
         arguments.extend(self.forecast.then(|| "--forecast".into()));
         arguments.extend(self.fallbacks.then(|| "--fallbacks".into()));
         arguments.extend(self.partial.then(|| "--partial".into()));
+        arguments.extend(self.lasting.then(|| "--lasting".into()));
         for place in &self.around {
             arguments.extend(["--around".into(), readable(place)?.into()]);
         }
@@ -105,7 +110,7 @@ impl Making {
 
     /// Whether something is asked for that only the simulation has.
     pub(crate) fn needs_the_simulation(&self) -> bool {
-        self.nova || self.has_defined_guests() || self.forecast || !self.around.is_empty()
+        self.nova || self.has_defined_guests() || self.forecast || self.lasting || !self.around.is_empty()
     }
 }
 

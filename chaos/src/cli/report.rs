@@ -72,6 +72,8 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::Changed { .. }
         | Seen::Shown { .. }
         | Seen::RunNotReported { .. }
+        | Seen::StopReported { .. }
+        | Seen::StatusChecked { .. }
         | Seen::Forecast { .. }
         | Seen::NeedlessAlarm { .. }
         | Seen::Host { .. }

@@ -30,7 +30,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     pub(crate) script: Option<PathBuf>,
     #[command(flatten)]
-    making: Making,
+    pub(crate) making: Making,
     /// The quorumfence program under test [default: the one beside this program].
     #[arg(long, value_name = "FILE")]
     pub(crate) program: Option<PathBuf>,
@@ -65,7 +65,9 @@ impl Args {
         let program = self.program.as_ref().map(|path| format!(" --program {}", path.display()));
         let lie = self.lie.as_ref().map(|host| format!(" --lie {host}"));
         let more: String = [script, program, lie].into_iter().flatten().collect();
-        format!("again: quorumfence-chaos run --world {world} --seed {seed} --seconds {}{more}", self.chaos().0 / 1000)
+        let length =
+            if self.making.lasting { "--lasting".into() } else { format!("--seconds {}", self.chaos().0 / 1000) };
+        format!("again: quorumfence-chaos run --world {world} --seed {seed} {length}{more}")
     }
 }
 
@@ -86,6 +88,11 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         let has_more = args.making.nova || args.script.is_some() || args.lie.is_some() || args.history.is_some();
         ensure!(!has_more, "--forecast on real hosts takes none of --nova, --script, --lie and --history");
         return hosts::forecast(args, seed);
+    }
+    if let (Some(World::Hosts), true, Some(seed)) = (world_of_seed, args.making.lasting, args.seed) {
+        let has_more = args.making.nova || args.script.is_some() || args.lie.is_some();
+        ensure!(!has_more, "--lasting on real hosts takes none of --nova, --script and --lie");
+        return hosts::run(args, seed);
     }
     let is_simulated_seed = world_of_seed == Some(World::Sim);
     ensure!(is_simulated_seed || !args.making.needs_the_simulation(), "--nova and --around are for simulated seeds");
@@ -160,6 +167,9 @@ pub(crate) fn tell(ended: &Ended, report: &Report, trace: bool) -> anyhow::Resul
     say(&format!("faults: {}\n", counts(&report.faults)))?;
     say(&format!("events: {}\n", counts(&report.events)))?;
     say(&format!("judged: {}\n", counts(&report.judged)))?;
+    for known in &report.known {
+        say(&format!("a known failure of L6: {known}\n"))?;
+    }
     if !report.forecasts.is_empty() {
         say(&format!("forecasts: {}\n", counts(&report.forecasts)))?;
     }

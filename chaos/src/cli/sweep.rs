@@ -79,6 +79,9 @@ struct Tally {
     making: String,
     has_defined_guests: bool,
     tests_forecasts: bool,
+    has_lasting_faults: bool,
+    /// The seeds with a known failure of L6.
+    known: Vec<u64>,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
@@ -116,6 +119,7 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
         making: making.clone(),
         has_defined_guests: args.making.has_defined_guests(),
         tests_forecasts: args.making.forecast,
+        has_lasting_faults: args.making.lasting,
         ..Tally::default()
     });
     let began = case::clock();
@@ -211,6 +215,9 @@ impl Tally {
                 *sum.entry(name.clone()).or_default() += count;
             }
         }
+        if !report.known.is_empty() {
+            self.known.push(report.seed);
+        }
         if self.seeds.is_multiple_of(50) {
             say(&format!("{} seeds, {:.0} a minute, {} broken\n", self.seeds, self.pace(began), self.broken.len()))?;
         }
@@ -233,8 +240,9 @@ impl Tally {
     fn exercises(&self, promise: &str) -> bool {
         match promise {
             "L5" => self.tests_forecasts,
+            "L6" => self.has_lasting_faults,
             // Nothing is healed in such a run, and it has no clients.
-            _ if self.tests_forecasts => false,
+            _ if self.tests_forecasts || self.has_lasting_faults => false,
             // The start guard leaves no second copy to stop. `scenarios/guests` covers it.
             "S10" => false,
             "S11" | "L4" => self.has_defined_guests,
@@ -269,6 +277,9 @@ impl Tally {
         say(&format!("failpoints never hit: {}\n", never.collect::<Vec<_>>().join(", ")))?;
         say(&format!("events\n{}", lines(&self.events)))?;
         say(&format!("checks per promise\n{}", lines(&self.judged)))?;
+        if !self.known.is_empty() {
+            say(&format!("seeds in which a dead host is never fenced, which is known: {:?}\n", self.known))?;
+        }
         if self.tests_forecasts {
             let sum = |start: &str| {
                 self.forecasts.iter().filter(|(name, _)| name.starts_with(start)).map(|(_, count)| count).sum::<u64>()

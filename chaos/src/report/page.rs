@@ -113,6 +113,8 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::Changed { .. }
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
+            | Seen::StopReported { .. }
+            | Seen::StatusChecked { .. }
             | Seen::Forecast { .. }
             | Seen::NeedlessAlarm { .. }
             | Seen::Host { .. }

@@ -273,6 +273,8 @@ impl Desk {
             | Seen::Closed
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
+            | Seen::StopReported { .. }
+            | Seen::StatusChecked { .. }
             | Seen::Forecast { .. }
             | Seen::NeedlessAlarm { .. }
             | Seen::Convicted { .. } => {}

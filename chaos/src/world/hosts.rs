@@ -15,6 +15,7 @@ mod facts;
 pub mod forecast;
 mod inflict;
 mod lacks;
+mod lasting;
 pub mod log;
 mod scenario;
 mod witness;
@@ -109,6 +110,11 @@ pub struct Ended {
 }
 
 impl Run {
+    fn lacks(&self, fault: &Fault) -> Option<&'static str> {
+        let is_lasting = self.script.as_ref().is_some_and(crate::lasting::checks_status);
+        if is_lasting && lacks::can_leave_in_place(fault) { None } else { lacks(fault) }
+    }
+
     /// Returns what the seed makes of a run here.
     #[must_use]
     pub fn plan(&self) -> Plan {
@@ -132,7 +138,7 @@ impl Run {
 /// The script has a fault that this world cannot do, the machine lacks something, or the rig could not be built.
 pub fn play(what: &Run) -> anyhow::Result<Ended> {
     for action in what.script.iter().flat_map(|script| &script.actions) {
-        if let Some(why) = lacks(&action.fault) {
+        if let Some(why) = what.lacks(&action.fault) {
             return Err(anyhow!("the world of hosts cannot do '{}': {why}", action.fault));
         }
     }
@@ -239,6 +245,11 @@ impl World {
     fn play(&mut self, what: &Run) -> anyhow::Result<Ended> {
         self.clients = Some(Clients::open(&self.cluster.context(), what.seed, what.chaos)?);
         let (script, left_out) = self.chaos(what)?;
+        if crate::lasting::checks_status(&script) {
+            // The checker knows which QEMUs run. Only their logs show that the guests work.
+            let doubt = self.silent_guest(|guest| self.facts.has_process(guest));
+            return Ok(Ended { script, left_out, ..self.conclude(wall(), doubt)? });
+        }
         let (closed, doubt) = match self.converge() {
             Ok(closed) => (closed, None),
             Err(doubt) => (wall(), Some(doubt)),
@@ -267,7 +278,7 @@ impl World {
                 None => nemesis.due(now, &self.sight()?).into_iter().map(lacks::without_firewall).collect(),
             };
             for fault in due {
-                if lacks(&fault).is_some() {
+                if what.lacks(&fault).is_some() {
                     *left_out.entry(fault.kind()).or_default() += 1;
                     continue;
                 }

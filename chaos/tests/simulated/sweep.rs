@@ -180,8 +180,7 @@ fn a_task_stands_at_every_stall_point() {
 fn what_was_broken_once_stays_mended() {
     let cases = fs::read_dir(std::env::current_dir().expect("tests run in their package").join("seeds")).unwrap();
     let mut played = 0;
-    for case in cases {
-        let path = case.unwrap().path();
+    for path in cases.map(|case| case.unwrap().path()).filter(|path| path.is_file()) {
         let (held, said) = chaos(&["replay", path.to_str().unwrap()]);
         assert!(held, "{}: {said}", path.display());
         played += 1;

@@ -87,6 +87,18 @@ pub enum HostAction {
     DaemonsStop,
     /// The stopped processes run again.
     ProcessesResume,
+    /// The mount of the guests' disks fails, also in later boots.
+    LosesMount,
+    /// The bridge of its guests is gone, also in later boots.
+    LosesBridge,
+    /// Its root file system is full, also in later boots.
+    DiskFills,
+    /// Somebody repairs one of those three.
+    Repaired,
+    /// Its agent announces a shutdown, its guests and libvirt end, and the services start again in the same boot.
+    SoftReboot,
+    /// Its libvirt restarts, and forgets why guests have ended.
+    RestartLibvirt,
 }
 
 impl HostAction {
@@ -131,6 +143,12 @@ impl HostAction {
             ["processes-stop"] => Some(Self::ProcessesStop),
             ["daemons-stop"] => Some(Self::DaemonsStop),
             ["processes-resume"] => Some(Self::ProcessesResume),
+            ["loses-mount"] => Some(Self::LosesMount),
+            ["loses-bridge"] => Some(Self::LosesBridge),
+            ["disk-fills"] => Some(Self::DiskFills),
+            ["repaired"] => Some(Self::Repaired),
+            ["soft-reboot"] => Some(Self::SoftReboot),
+            ["restart-libvirt"] => Some(Self::RestartLibvirt),
             _ => None,
         }
     }
@@ -178,6 +196,12 @@ impl fmt::Display for HostAction {
             Self::ProcessesStop => f.write_str("processes-stop"),
             Self::DaemonsStop => f.write_str("daemons-stop"),
             Self::ProcessesResume => f.write_str("processes-resume"),
+            Self::LosesMount => f.write_str("loses-mount"),
+            Self::LosesBridge => f.write_str("loses-bridge"),
+            Self::DiskFills => f.write_str("disk-fills"),
+            Self::Repaired => f.write_str("repaired"),
+            Self::SoftReboot => f.write_str("soft-reboot"),
+            Self::RestartLibvirt => f.write_str("restart-libvirt"),
         }
     }
 }

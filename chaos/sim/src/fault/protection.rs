@@ -12,6 +12,10 @@ pub enum ProtectionDeed {
     Forecast(HostId, HostFailure),
     /// `fence drill --recover`, with a guest of the script.
     RecoveryDrill(HostId, String),
+    /// An operator reads `status`, and runs the first command that each alarm about a guest advises.
+    FollowAdvice,
+    /// `status --check` is run, and L6 is judged by it. A seed with this step is not healed.
+    CheckStatus,
 }
 
 fn word(failure: HostFailure) -> String {
@@ -26,6 +30,8 @@ impl ProtectionDeed {
                 HostFailure::ALL.into_iter().find(|failure| word(*failure) == *how)?,
             )),
             ["recovery-drill", host, guest] => Some(Self::RecoveryDrill(host.parse().ok()?, (*guest).into())),
+            ["follow-advice"] => Some(Self::FollowAdvice),
+            ["check-status"] => Some(Self::CheckStatus),
             _ => None,
         }
     }
@@ -36,6 +42,8 @@ impl fmt::Display for ProtectionDeed {
         match self {
             Self::Forecast(host, failure) => write!(f, "forecast {host} {}", word(*failure)),
             Self::RecoveryDrill(host, guest) => write!(f, "recovery-drill {host} {guest}"),
+            Self::FollowAdvice => f.write_str("follow-advice"),
+            Self::CheckStatus => f.write_str("check-status"),
         }
     }
 }

@@ -37,7 +37,10 @@ impl Fault {
                     _,
                     HostAction::StartAgent | HostAction::StorageUp | HostAction::ServiceWorks | HostAction::MountWorks
                 )
-                | Self::Lifecycle(_, HostAction::UplinkUp | HostAction::RegainCeph | HostAction::ProcessesResume)
+                | Self::Lifecycle(
+                    _,
+                    HostAction::UplinkUp | HostAction::RegainCeph | HostAction::ProcessesResume | HostAction::Repaired
+                )
                 | Self::Instance(_, OperatorAction::Defined(GuestStep::Recover))
                 | Self::Probes { sendable: true, .. }
                 | Self::Operator(Deed::Policy(PolicyDeed::SegmentOn | PolicyDeed::LocationOn))

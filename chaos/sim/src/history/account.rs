@@ -60,6 +60,8 @@ fn rank(seen: &Seen) -> u8 {
         | Seen::Changed { .. }
         | Seen::Shown { .. }
         | Seen::RunNotReported { .. }
+        | Seen::StopReported { .. }
+        | Seen::StatusChecked { .. }
         | Seen::Forecast { .. }
         | Seen::NeedlessAlarm { .. }
         | Seen::Host { .. }

@@ -124,6 +124,8 @@ impl Hearing {
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::RunNotReported { .. }
+            | Seen::StopReported { .. }
+            | Seen::StatusChecked { .. }
             | Seen::Forecast { .. }
             | Seen::NeedlessAlarm { .. }
             | Seen::EvacuationTaken { .. }

@@ -129,6 +129,8 @@ impl Reach {
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::RunNotReported { .. }
+            | Seen::StopReported { .. }
+            | Seen::StatusChecked { .. }
             | Seen::Forecast { .. }
             | Seen::NeedlessAlarm { .. }
             | Seen::EvacuationTaken { .. }

@@ -65,6 +65,8 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             | Seen::Changed { .. }
             | Seen::Shown { .. }
             | Seen::RunNotReported { .. }
+            | Seen::StopReported { .. }
+            | Seen::StatusChecked { .. }
             | Seen::Forecast { .. }
             | Seen::NeedlessAlarm { .. }
             | Seen::Host { .. }

@@ -16,6 +16,7 @@ mod forecast;
 mod guilt;
 mod hosts;
 mod inflict;
+mod lasting;
 mod lifecycle;
 mod members;
 mod monitors;
@@ -55,6 +56,7 @@ use hosts::{HostNode, stands};
 #[doc(hidden)]
 pub use hosts::{described, first_boot, next_boot};
 pub use hosts::{host, instance};
+
 #[doc(hidden)]
 pub use inflict::{bmc as bmc_mode, hypervisor as hypervisor_mode};
 use network::{NetworkEvent, Place, SimNetwork, wait_until};
@@ -63,7 +65,7 @@ use nova::Nova;
 pub use operator_actions::{COPY, MOVE_MAX, act_as_operator, homes};
 #[doc(hidden)]
 pub use play::due;
-pub use play::{Ended, Run, play, play_guilty};
+pub use play::{Ended, Run, play, play_guilty, play_under};
 use record::Record;
 #[doc(hidden)]
 pub use record::told;
@@ -85,6 +87,10 @@ pub struct Sim {
     record: Record,
     /// Set for as long as every alarm is needless.
     alarms: Option<forecast::Alarms>,
+    /// The cluster version that an upgrade puts in force.
+    version: Version,
+    /// Whether the script leaves faults in place, and has L6 judged.
+    has_lasting_faults: bool,
     check_faults: faulty_checks::CheckFaults,
     nodes: BTreeMap<ControllerId, ControllerNode>,
     hosts: BTreeMap<HostId, HostNode>,
@@ -205,6 +211,8 @@ impl Sim {
             moves: operator_actions::Moves::new(),
             nova: None,
             alarms: None,
+            version: Version::NEWEST,
+            has_lasting_faults: false,
             check_faults: Default::default(),
             asides: Asides::default(),
             stood: BTreeMap::new(),
@@ -324,11 +332,11 @@ impl Sim {
     /// every controller has said that it speaks it.
     async fn create_segment(&self, segment: Segment) -> anyhow::Result<()> {
         if self.upgraded || self.nova.is_some() || self.guests != Guests::Transient {
-            let upgrade = || async { self.propose(Change::ClusterUpgrade { to: Version::NEWEST }).await.is_ok() };
+            let upgrade = || async { self.propose(Change::ClusterUpgrade { to: self.version }).await.is_ok() };
             ensure!(wait_until(TIMEOUT, upgrade).await, "the cluster is not upgraded");
         }
         self.propose(Change::SegmentCreate { segment }).await?;
-        Ok(())
+        self.declare_shared_mount().await
     }
 
     /// Whether a state knows all instances that the cluster begins with. It keeps none of Nova's.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorumfence_machine::{HostId, Millis, WallMillis};
+use quorumfence_machine::{HostId, InstanceId, Millis, WallMillis};
 
 use super::{World, pause, wall};
 use crate::fault::{Deed, Fault, HostBlow};
@@ -113,12 +113,18 @@ impl World {
         if let Some(instance) = self.ledger.open.keys().next() {
             return Ok(Some(format!("{instance} waits to be started")));
         }
+        Ok(self.silent_guest(|_| true))
+    }
+
+    /// Says which of the guests that are meant to run has not written to its log lately.
+    pub(super) fn silent_guest(&self, is_meant_to_run: impl Fn(InstanceId) -> bool) -> Option<String> {
         let rig = self.cluster.rig();
         let writes = |instance| {
             let last = rig.guests().lines(instance).last().map(|line| line.at.elapsed());
             last.is_some_and(|age| age < FRESH)
         };
-        let silent = self.cluster.guests().iter().find(|guest| !writes(guest.instance));
-        Ok(silent.map(|guest| format!("{} writes nothing", guest.name)))
+        let silent =
+            self.cluster.guests().iter().find(|guest| is_meant_to_run(guest.instance) && !writes(guest.instance));
+        silent.map(|guest| format!("{} writes nothing", guest.name))
     }
 }

@@ -50,6 +50,11 @@ struct Cut {
 }
 
 impl Facts {
+    /// Returns whether a QEMU ran for a guest at the last look.
+    pub(super) fn has_process(&self, guest: InstanceId) -> bool {
+        self.running.iter().any(|((_, instance), qemu)| *instance == guest && !qemu.is_over)
+    }
+
     /// Looks for QEMU processes that began and ended since the last look.
     pub(super) fn look(&mut self, cluster: &Cluster, now: WallMillis) {
         for host in cluster.rig().hosts() {

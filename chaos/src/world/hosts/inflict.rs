@@ -7,7 +7,7 @@ use quorumfence_machine::{ControllerId, HostId, Millis, Power, WallMillis};
 use quorumfence_node_demo::hosts::Host;
 
 use super::{World, told, wall};
-use crate::fault::{Blow, BmcTrouble, Deed, Fault, HostBlow, HypervisorTrouble, Place, Which};
+use crate::fault::{Blow, BmcTrouble, Deed, Fault, HostBlow, HypervisorTrouble, Place, ProtectionDeed, Which};
 use crate::observation::Seen;
 use crate::world::sim::asides::Aside;
 
@@ -80,6 +80,10 @@ impl World {
             }
             Fault::Hypervisor(host, HypervisorTrouble::Hangs) => Ok(self.powered(host)?.freeze_libvirt()?),
             Fault::Hypervisor(host, HypervisorTrouble::Works) => Ok(self.powered(host)?.thaw_libvirt()?),
+            Fault::Lifecycle(host, action) => self.act_on_host(host, *action),
+            Fault::Instance(name, action) => self.act_on_guest(name, action),
+            Fault::Operator(Deed::Protection(ProtectionDeed::FollowAdvice)) => self.follow_advice(),
+            Fault::Operator(Deed::Protection(ProtectionDeed::CheckStatus)) => self.check_status(),
             Fault::Operator(deed) => self.act(deed),
             Fault::Explain(host) => {
                 self.explain(host);
@@ -100,11 +104,9 @@ impl World {
             | Fault::Reject(_)
             | Fault::Weather(_)
             | Fault::Nova(_)
-            | Fault::Lifecycle(..)
             | Fault::SwitchReboot(..)
             | Fault::Probes { .. }
             | Fault::LateListener(_)
-            | Fault::Instance(_, _)
             | Fault::Member(_) => Err(anyhow!("this world cannot do it")),
         }
     }

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::HostId;
 
-use crate::fault::{Blow, BmcTrouble, Deed, Fault, Gear, HostBlow, HypervisorTrouble, Levels, Place};
+use crate::fault::{
+    Blow, BmcTrouble, Deed, Fault, Gear, GuestStep, HostAction, HostBlow, HypervisorTrouble, Levels, OperatorAction,
+    Place, ProtectionDeed,
+};
 use crate::nemesis::vocabulary;
 use crate::scenario::{MEMORY_MIB, Machine, SNAPSHOT_AFTER, Scenario, Scene, Vm};
 use crate::script::Action;
@@ -76,6 +79,19 @@ pub fn never(happened: &BTreeMap<String, u64>) -> Vec<String> {
 /// Returns a fault as it is, but for a firewall: the cable is pulled instead.
 pub(super) fn without_firewall(fault: Fault) -> Fault {
     if let Fault::Reject(place) = fault { Fault::Isolate(place) } else { fault }
+}
+
+/// Returns whether this world can do a fault in a run that is not healed, and only there.
+pub(super) fn can_leave_in_place(fault: &Fault) -> bool {
+    matches!(
+        fault,
+        Fault::Lifecycle(_, HostAction::LosesMount | HostAction::DiskFills | HostAction::PlannedReboot)
+            | Fault::Instance(
+                _,
+                OperatorAction::End | OperatorAction::Defined(GuestStep::RequestStart | GuestStep::RequestMove)
+            )
+            | Fault::Operator(Deed::Protection(ProtectionDeed::FollowAdvice | ProtectionDeed::CheckStatus))
+    )
 }
 
 /// Returns why this world cannot do a fault; `None` when it can.

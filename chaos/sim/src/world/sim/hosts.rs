@@ -85,7 +85,7 @@ impl Sim {
             let plain = Domain { autostart: autostart(which), ..domain(number, which) };
             let domain =
                 if self.versions { with_versions(plain, (number / 2 + which).is_multiple_of(2)) } else { plain };
-            self.with_ceph_disk(domain, (number + which).is_multiple_of(4))
+            self.with_shared_disk(self.with_ceph_disk(domain, (number + which).is_multiple_of(4)))
         };
         let domains = (0..instances).map(guest).collect();
         let levels = Levels(vec![vec![Gear::Bmc]]);
@@ -107,7 +107,7 @@ impl Sim {
         for vm in &machine.instances {
             let id = InstanceId([INSTANCES + u8::try_from(self.domains.len() + domains.len())?; 16]);
             let domain = if self.guests == Guests::Transient { described(id, vm) } else { defined(id, vm) };
-            domains.push(self.with_ceph_disk(domain, vm.outside_ceph));
+            domains.push(self.with_shared_disk(self.with_ceph_disk(domain, vm.outside_ceph)));
         }
         self.add_host_node(machine, domains).await
     }
@@ -199,7 +199,7 @@ impl Sim {
     fn tend_servers(&self) {
         self.nova.iter().for_each(Nova::tend);
         let Some((nova, leader)) = self.nova.as_ref().zip(self.leader()) else { return };
-        nova.start_what_is_off(|host| {
+        nova.start_what_is_off(!self.has_lasting_faults, |host| {
             let admitted = self.read(leader, |state| state.host(host).and_then(Host::up_boot)).flatten();
             admitted.is_some() && admitted == self.laboratory().boot(host)
         });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorumfence_drivers::lab::{BmcMode, HypervisorMode};
 use quorumfence_machine::{
     Actor, AuthorityStep, BootId, CertificatesEnd, Change, ControllerId, HostId, HostStep, Joiner, Label, Millis,
-    Notice, NoticeKind, PersonId, Platform, Role, SealedAuthority, Segment, Settings, State, Version, WallMillis,
+    Notice, NoticeKind, PersonId, Platform, Role, SealedAuthority, Segment, Settings, State, WallMillis,
 };
 use quorumfence_raft::{Expect, Failpoint};
 use quorumfence_storage::Column;
@@ -213,7 +213,7 @@ impl Sim {
                 overcommit_percent: Some(*percent),
                 shared_storage: None,
             },
-            Deed::Upgrade => Change::ClusterUpgrade { to: Version::NEWEST },
+            Deed::Upgrade => Change::ClusterUpgrade { to: self.version },
             Deed::Retire(id) => Change::ControllerRetire { controller: *id },
             Deed::LetIn(name) => return self.ask(by, admission(name)),
             Deed::Host(host, deed) => Change::Host { host: host.clone(), step: self.host_step(host, *deed, reason) },
@@ -227,6 +227,8 @@ impl Sim {
                 Ok(guest) => Change::Host { host: host.clone(), step: HostStep::RecoveryDrill { guest } },
                 Err(why) => return self.tell(Aside::Refused(why)),
             },
+            Deed::Protection(ProtectionDeed::FollowAdvice) => return self.follow_advice(),
+            Deed::Protection(ProtectionDeed::CheckStatus) => return self.check_status(),
             Deed::Rotate => return self.ask(by, rotation()),
             Deed::ShowOut(name) => return self.ask(by, dismissal(name)),
             Deed::Report(host) => {

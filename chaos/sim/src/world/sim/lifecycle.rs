@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorumfence_drivers::lab::{CephSource, ServiceMode};
+use quorumfence_drivers::lab::{CephSource, Defect, ServiceMode};
 use quorumfence_machine::health::{Health, Subject};
 use quorumfence_machine::protection::Code;
 use quorumfence_machine::{
@@ -43,6 +43,7 @@ enum AfterStop {
     Stay,
     StartAgent,
     Reboot,
+    SoftReboot,
     PowerOff,
 }
 
@@ -110,6 +111,12 @@ impl Sim {
                 self.tend();
             }
             HostAction::ProcessesResume => self.laboratory().thaw(host),
+            HostAction::LosesMount => self.laboratory().set_defect(host, Some(Defect::NoMount)),
+            HostAction::LosesBridge => self.laboratory().set_defect(host, Some(Defect::NoBridge)),
+            HostAction::DiskFills => self.laboratory().set_defect(host, Some(Defect::FullDisk)),
+            HostAction::Repaired => self.laboratory().set_defect(host, None),
+            HostAction::SoftReboot => self.begin_stop(host, StopKind::Host, AfterStop::SoftReboot),
+            HostAction::RestartLibvirt => self.laboratory().restart_libvirt(host),
         }
     }
 
@@ -133,6 +140,13 @@ impl Sim {
             AfterStop::Stay => self.kill_agent(host),
             AfterStop::StartAgent => self.restart_agent(host),
             AfterStop::PowerOff => self.cut_power(host),
+            AfterStop::SoftReboot => {
+                for guest in self.laboratory().running_on(host) {
+                    self.laboratory().end_instance(guest);
+                }
+                self.laboratory().restart_libvirt(host);
+                self.restart_agent(host);
+            }
             AfterStop::Reboot => {
                 self.cut_power(host);
                 self.restore_power(host);
@@ -197,6 +211,7 @@ impl Sim {
             self.finish_stop(&host, &stop);
         }
         for host in self.hosts.keys().cloned().collect::<Vec<_>>() {
+            self.laboratory().set_defect(&host, None);
             self.laboratory().set_boot_time(&host, Duration::ZERO);
             self.laboratory().finish_boot(&host);
             self.ensure_agent(&host);

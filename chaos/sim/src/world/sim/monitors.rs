@@ -15,11 +15,9 @@ impl Sim {
     pub(super) fn monitors_of(&self, host: &HostId) -> Monitors {
         let drivers = Arc::new(self.check_faults.around(host, self.laboratory().monitors(host)));
         let state = self.versions.then(|| drivers.clone() as _);
-        let storage = self
-            .means
-            .has_ceph_disks()
+        let storage = (self.means.has_ceph_disks() || self.has_lasting_faults)
             .then(|| Arc::new(self.check_faults.around(host, self.laboratory().ceph(host))) as _);
-        let asks_targets = self.means.recover_after.is_some() && self.nova.is_none();
+        let asks_targets = (self.means.recover_after.is_some() && self.nova.is_none()) || self.has_lasting_faults;
         let starts = asks_targets.then(|| Arc::new(self.laboratory().start_checker(host)) as _);
         let always = Monitors { state, storage, starts, feeder: self.feeder_link(host), ..Monitors::default() };
         if !self.monitors {

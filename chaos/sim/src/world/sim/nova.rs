@@ -81,6 +81,8 @@ struct Server {
     remedies: u32,
     /// Whether its guest crashed, and people leave it to the product until everything is healed.
     has_crashed: bool,
+    /// Whether its user has stopped it.
+    is_stopped: bool,
 }
 
 /// An evacuation.
@@ -125,9 +127,10 @@ impl Nova {
     }
 
     pub(super) fn add_server(&self, host: HostId, domain: Domain, has_local_disk: bool) {
-        self.database()
-            .servers
-            .insert(domain.instance, Server { domain, host, has_local_disk, remedies: 0, has_crashed: false });
+        self.database().servers.insert(
+            domain.instance,
+            Server { domain, host, has_local_disk, remedies: 0, has_crashed: false, is_stopped: false },
+        );
     }
 
     pub(super) fn set_trouble(&self, trouble: NovaTrouble) {
@@ -170,8 +173,9 @@ impl Nova {
         }
     }
 
-    /// People take hosts that are up back into service, and start the guests that are off there, as far as Nova does not move them.
-    pub(super) fn start_what_is_off(&self, is_up: impl Fn(&HostId) -> bool) {
+    /// People take hosts that are up back into service. If `starts_servers`, they also start the guests that are off
+    /// there, as far as Nova does not move them.
+    pub(super) fn start_what_is_off(&self, starts_servers: bool, is_up: impl Fn(&HostId) -> bool) {
         let off: Vec<(HostId, Domain)> = {
             let mut database = self.database();
             let back = database
@@ -180,7 +184,9 @@ impl Nova {
                 .filter(|(host, row)| self.returns_by_hand && row.is_forced_down && is_up(host));
             back.for_each(|(_, row)| row.is_forced_down = false);
             let is_off = |(id, server): &(&InstanceId, &Server)| {
-                !server.has_crashed
+                starts_servers
+                    && !server.has_crashed
+                    && !server.is_stopped
                     && !database.tenants.is_busy_with(**id)
                     && !database.is_moving(**id)
                     && self.laboratory.runs_on(**id).is_empty()
@@ -395,9 +401,9 @@ impl Nova {
             if let (Status::Done, Some(to)) = (status, &to) {
                 server.host = to.clone();
             }
-            server.domain.clone()
+            Some(server.domain.clone()).filter(|_| !server.is_stopped)
         };
-        if let (Status::Done | Status::Broken, Some(to)) = (status, &to) {
+        if let (Status::Done | Status::Broken, Some(to), Some(domain)) = (status, &to, domain) {
             self.laboratory.seed_instance(to, domain);
         }
         self.record.see(Seen::EvacuationEnded { instance, to: to.filter(|_| status == Status::Done) });
@@ -415,7 +421,10 @@ impl Nova {
         let need = database.servers.get(&instance).map_or(0, |server| server.domain.memory_mib);
         // It would choose a host that died a moment ago, too, and wait for it.
         let has_room = |(host, row): &(&HostId, &ComputeHost)| {
-            self.laboratory.is_up(host) && !row.is_forced_down && database.taken(host) + need <= row.memory_mib
+            self.laboratory.is_up(host)
+                && self.laboratory.defect(host).is_none()
+                && !row.is_forced_down
+                && database.taken(host) + need <= row.memory_mib
         };
         let asked = database.migrations_of(instance).last().and_then(|(_, row)| row.to.as_ref());
         let may_be =

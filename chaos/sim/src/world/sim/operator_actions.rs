@@ -37,7 +37,11 @@ impl Sim {
                 self.laboratory().start_by_hand(host, domain)
             }
             OperatorAction::End if self.nova.is_some() => self.crash_guest(domain.instance),
-            OperatorAction::End | OperatorAction::Start(_) | OperatorAction::Migrate(_) => {
+            OperatorAction::End => {
+                self.record.expect_stop_report(domain.instance);
+                self.laboratory().end_instance(domain.instance);
+            }
+            OperatorAction::Start(_) | OperatorAction::Migrate(_) => {
                 act_as_operator(self.laboratory(), &domain, operator_action)
             }
         }
@@ -102,6 +106,11 @@ impl Sim {
     }
 
     fn take_step(&self, instance: InstanceId, step: GuestStep) {
+        if let Some(nova) = &self.nova
+            && matches!(step, GuestStep::RequestStart | GuestStep::RequestStop)
+        {
+            return nova.obey_user(instance, step == GuestStep::RequestStart);
+        }
         let change = match step {
             GuestStep::Save => return self.laboratory().save_instance(instance),
             GuestStep::OptIn | GuestStep::OptOut => {

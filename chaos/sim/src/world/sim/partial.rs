@@ -29,7 +29,8 @@ impl Sim {
     /// Tells the controllers which hosts to ask about each guest, as their servers do after each assessment.
     pub(super) fn ask_targets(&mut self) {
         let now = self.laboratory().now();
-        if self.means.recover_after.is_none() || now < self.next_plans {
+        let has_targets = self.means.recover_after.is_some() || self.has_lasting_faults;
+        if !has_targets || now < self.next_plans {
             return;
         }
         self.next_plans = now + PLAN_INTERVAL;

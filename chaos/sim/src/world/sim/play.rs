@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorumfence_machine::{
     CastVote, ControllerId, Evacuation, EvacuationStage, Evacuee, Host, HostId, HostState, Instance, Millis, Parking,
-    RecoveryStage, State, Verdict,
+    RecoveryStage, State, Verdict, Version,
 };
 use quorumfence_raft::{Expect, Failpoint, Options};
 use serde::{Deserialize, Serialize};
@@ -125,7 +125,16 @@ impl Run {
 ///
 /// The cluster could not even be founded.
 pub fn play(what: &Run) -> anyhow::Result<Ended> {
-    stage(what, None)
+    stage(what, None, Version::NEWEST)
+}
+
+/// The same under an older cluster version, to show what a release did.
+///
+/// # Errors
+///
+/// The cluster could not even be founded.
+pub fn play_under(what: &Run, version: Version) -> anyhow::Result<Ended> {
+    stage(what, None, version)
 }
 
 /// The same in a world that breaks its own rules: for canaries.
@@ -134,13 +143,15 @@ pub fn play(what: &Run) -> anyhow::Result<Ended> {
 ///
 /// The cluster could not even be founded.
 pub fn play_guilty(what: &Run, guilt: Guilt) -> anyhow::Result<Ended> {
-    stage(what, Some(guilt))
+    stage(what, Some(guilt), Version::NEWEST)
 }
 
-fn stage(what: &Run, guilt: Option<Guilt>) -> anyhow::Result<Ended> {
+fn stage(what: &Run, guilt: Option<Guilt>, version: Version) -> anyhow::Result<Ended> {
     let what = what.clone();
     run(what.seed, |mut sim| async move {
         sim.equip(&what.shape);
+        sim.version = version;
+        sim.has_lasting_faults = what.script.as_ref().is_some_and(crate::lasting::checks_status);
         let Shape { controllers, hosts, instances_per_host, .. } = what.shape;
         sim.found(controllers, hosts, instances_per_host, what.shape.policy()).await?;
         sleep(Duration::from_secs(2)).await;
@@ -151,7 +162,7 @@ fn stage(what: &Run, guilt: Option<Guilt>) -> anyhow::Result<Ended> {
         let (script, declined) = sim.chaos(&what).await;
         clients.send_home();
         sim.usual = Some(what.shape.policy().0);
-        if sim.record.broken().is_none() && !what.shape.forecast {
+        if sim.record.broken().is_none() && !what.shape.forecast && !sim.has_lasting_faults {
             sim.converge(&clients, what.shape.outage, what.shape.last()).await;
         }
         let simulated = sim.laboratory().now();

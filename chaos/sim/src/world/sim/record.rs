@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorumfence_drivers::lab::{self, FactKind, GuestChange, Laboratory, Versions};
+use quorumfence_machine::BootId;
 use quorumfence_machine::{
     ClusterTime, ControllerId, HostId, InstanceId, InstanceState, InvariantViolation, LogIndex, Millis, State,
     StateKind,
@@ -45,6 +46,8 @@ struct Inner {
     stopped: BTreeSet<InstanceId>,
     /// Those of them that have been started, each with its host.
     unreported: BTreeMap<InstanceId, HostId>,
+    /// The guests that were shut down by hand and that the log does not have as stopped yet, each with its host's boot.
+    shut_down: BTreeMap<InstanceId, (HostId, BootId)>,
     journal: Journal,
     durable_stores: DurableStores,
 }
@@ -107,8 +110,10 @@ impl Record {
 
     /// Notes which guests the log has as stopped, the first time that an entry is applied.
     fn read_stopped(&self, at: LogIndex, state: &State) {
+        let now = self.laboratory.now();
         let inner = &mut *self.lock();
         if at > inner.clock.0 {
+            inner.follow_shutdowns(now, state);
             let stopped = state.instances().filter(|guest| guest.state == InstanceState::Stopped);
             inner.stopped = stopped.map(|guest| guest.id).collect();
             inner.unreported.retain(|id, _| inner.stopped.contains(id));
@@ -161,6 +166,15 @@ impl Record {
         self.lock().journal.clone()
     }
 
+    /// Notes that a guest is about to be shut down by hand.
+    pub(super) fn expect_stop_report(&self, instance: InstanceId) {
+        for host in self.laboratory.runs_on(instance) {
+            if let Some(boot) = self.laboratory.boot(&host) {
+                self.lock().shut_down.insert(instance, (host, boot));
+            }
+        }
+    }
+
     /// Returns the witness of one controller, which has this disk.
     pub(super) fn clerk(&self, controller: ControllerId, disk: SimDisk) -> Arc<dyn ApplyObserver> {
         self.lock().durable_stores.disks.insert(controller, disk);
@@ -182,6 +196,22 @@ impl Inner {
             let lost: Vec<_> = self.unreported.extract_if(.., |_, runs_on| runs_on == host).collect();
             for (instance, _) in lost {
                 self.take(Observation { at, seen: Seen::RunNotReported { instance } });
+            }
+        }
+    }
+
+    /// A shutdown binds the cluster once the guest's owner has reported it. That goes by the reported state alone, and
+    /// not by what the log concludes from it.
+    fn follow_shutdowns(&mut self, at: Millis, state: &State) {
+        for (instance, (host, boot)) in std::mem::take(&mut self.shut_down) {
+            let Some((guest, row)) = state.instance(&instance).zip(state.host(&host)) else { continue };
+            if row.up_boot() != Some(boot) || row.announced_stop().is_some() || guest.owner != host {
+                continue;
+            }
+            if guest.state != InstanceState::Stopped {
+                self.shut_down.insert(instance, (host, boot));
+            } else if !self.stopped.contains(&instance) {
+                self.take(Observation { at, seen: Seen::StopReported { instance } });
             }
         }
     }

@@ -53,6 +53,7 @@ pub fn tell(scene: &Scene, script: &Script, ending: Ending) -> anyhow::Result<To
 
 async fn play(mut sim: Sim, scene: &Scene, script: &Script, ending: Ending) -> anyhow::Result<Told> {
     sim.operator = Person { name: "operator", reason: "by hand" };
+    sim.has_lasting_faults = crate::lasting::checks_status(script);
     sim.set(scene).await.context("the scenario's cluster cannot be created")?;
     sleep(Duration::from_secs(2)).await;
     let over = Millis(sim.laboratory().now().0 % ROUND.0);

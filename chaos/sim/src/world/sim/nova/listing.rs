@@ -5,6 +5,8 @@ use std::sync::Arc;
 use quorumfence_drivers::hypervisor::nova::inventory::{
     Inventory, ListedServer, ServerDetail, ServerDetails, ServerStatus,
 };
+use quorumfence_drivers::lab::{Fact, FactKind};
+use quorumfence_machine::Millis;
 use quorumfence_machine::protection::Observations;
 use quorumfence_machine::protection::cloud::{
     Candidates, CloudAnswers, ComputeService, ComputeStatus, GroupPolicy, NovaServices, ServerGroup, ServerKind,
@@ -14,8 +16,11 @@ use quorumfence_machine::{HostId, InstanceId, NovaInstance, NovaState, Outcome, 
 use quorumfence_node_core::controller::listed_servers;
 
 use super::tenants::Activity;
-use super::{Nova, Server};
+use super::{Database, Nova, Server};
 use crate::fault::NovaTrouble;
+
+/// How long nova-compute takes to mark a server without a process as stopped.
+const POWER_SYNC: Millis = Millis(20_000);
 
 /// A controller's copy of the list of all servers.
 pub(super) type List = (Inventory, ServerDetails);
@@ -39,6 +44,8 @@ impl Nova {
             name: server.domain.name.clone(),
             state: if database.is_broken(*id) {
                 NovaState::Other
+            } else if server.is_stopped {
+                NovaState::Stopped
             } else if tags_unread || rules.evacuate_all_instances || server.domain.ha_enabled {
                 NovaState::Running
             } else {
@@ -92,6 +99,8 @@ impl Nova {
         let (status, state) = match database.tenants.activity(instance.id) {
             _ if database.is_broken(instance.id) => (ServerStatus::Error, instance.state),
             _ if database.is_moving(instance.id) => (ServerStatus::Moving, instance.state),
+            _ if database.servers[&instance.id].is_stopped => (ServerStatus::Stopped, NovaState::Stopped),
+            _ if self.is_found_off(&database, instance.id) => (ServerStatus::Stopped, NovaState::Stopped),
             Some(Activity::Stopped) => (ServerStatus::Stopped, NovaState::Stopped),
             Some(Activity::SetAside) => (ServerStatus::Paused, NovaState::Paused),
             Some(Activity::Building) => (ServerStatus::Moving, NovaState::Other),
@@ -108,6 +117,21 @@ impl Nova {
             fault: String::new(),
             instance: NovaInstance { state, ..instance },
         }
+    }
+
+    /// Returns whether nova-compute has found that a server has no process, and has marked it as stopped.
+    fn is_found_off(&self, database: &Database, id: InstanceId) -> bool {
+        let host = &database.servers[&id].host;
+        if database.tenants.is_busy_with(id) || !self.laboratory.is_up(host) || !self.laboratory.runs_on(id).is_empty()
+        {
+            return false;
+        }
+        let ended = |fact: &Fact| matches!(fact.what, FactKind::Ended { instance, .. } if instance == id);
+        self.laboratory
+            .facts()
+            .into_iter()
+            .rfind(ended)
+            .is_some_and(|fact| self.laboratory.now() - fact.at > POWER_SYNC)
     }
 
     /// Returns what Nova and Placement would tell the forecast. This cloud has no ports, and one zone.

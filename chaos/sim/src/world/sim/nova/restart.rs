@@ -24,6 +24,7 @@ impl Nova {
         Outcome::Observed(match work.restart.remedy {
             _ if !is_asked_for => Condition::Ended(RestartEnding::NotOptedIn),
             _ if database.is_moving(instance) => Condition::Busy,
+            _ if server.is_stopped => Condition::Ended(RestartEnding::LeftAlone),
             _ if database.is_broken(instance) => Condition::Ended(RestartEnding::LeftAlone),
             Remedy::Reboot if server.host != work.host => Condition::Ended(RestartEnding::Gone),
             Remedy::Migrate if server.host != work.host => Condition::Ended(RestartEnding::Moved),
@@ -40,7 +41,8 @@ impl Nova {
         let Some(server) = database.servers.get(&instance).filter(|_| !database.is_moving(instance)) else {
             return Outcome::Refused(Refusal::Hypervisor);
         };
-        let works = |host| self.laboratory.is_up(host) && self.is_up(&database, host);
+        let works =
+            |host| self.laboratory.is_up(host) && self.is_up(&database, host) && self.laboratory.defect(host).is_none();
         let to = match work.restart.remedy {
             _ if !works(&server.host) || database.trouble == NovaTrouble::Fails => None,
             Remedy::Reboot => Some(server.host.clone()),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::observation::Seen;
 use quorumfence_machine::{InstanceId, Millis};
 
 use super::listing::List;
@@ -47,6 +48,24 @@ impl Tenants {
 }
 
 impl Nova {
+    /// Starts or stops a server for its user. Nova refuses both while the server's host is away.
+    pub(in crate::world::sim) fn obey_user(&self, id: InstanceId, is_to_run: bool) {
+        let mut database = self.database();
+        let Some(host) = database.servers.get(&id).map(|server| server.host.clone()) else { return };
+        if database.is_moving(id) || !self.laboratory.is_up(&host) || !self.is_up(&database, &host) {
+            return;
+        }
+        let server = database.servers.get_mut(&id).expect("it was found above");
+        if !is_to_run {
+            server.is_stopped = true;
+            self.laboratory.end_instance(id);
+            self.record.see(Seen::StopReported { instance: id });
+        } else if self.laboratory.runs_on(id).is_empty() && self.laboratory.defect(&host).is_none() {
+            server.is_stopped = false;
+            self.laboratory.seed_instance(&host, server.domain.clone());
+        }
+    }
+
     pub(super) fn let_tenants_work(&self) {
         let now = self.laboratory.now();
         let database = &mut *self.database();
