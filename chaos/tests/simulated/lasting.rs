@@ -1,0 +1,36 @@
+//! The kept cases whose faults stay: what release 0.4.0 got wrong, and what is still known to fail.
+
+use std::fs;
+
+use quorumfence_chaos::liveness::known_failures;
+use quorumfence_chaos::world::sim::{Run, play, play_under};
+use quorumfence_machine::Version;
+
+fn cases(directory: &str) -> Vec<(String, Run)> {
+    let directory = std::env::current_dir().expect("tests run in their package").join("seeds").join(directory);
+    let mut cases = Vec::new();
+    for file in fs::read_dir(directory).unwrap() {
+        let path = file.unwrap().path();
+        cases.push((path.display().to_string(), serde_json::from_str(&fs::read_to_string(path).unwrap()).unwrap()));
+    }
+    assert!(!cases.is_empty());
+    cases
+}
+
+#[test]
+fn cluster_version_6_breaks_l6_in_every_kept_case() {
+    for (name, run) in cases("lasting") {
+        let broken = play_under(&run, Version(6)).unwrap().broken;
+        assert_eq!(broken.map(|broken| broken.promise), Some("L6"), "{name}");
+    }
+}
+
+/// A case that stops failing belongs with the others, in `seeds/lasting`.
+#[test]
+fn a_dead_host_that_is_never_fenced_is_named_and_counted_as_known() {
+    for (name, run) in cases("known") {
+        let ended = play(&run).unwrap();
+        assert_eq!(ended.broken, None, "{name}");
+        assert!(!known_failures(&ended.history).is_empty(), "{name}");
+    }
+}
