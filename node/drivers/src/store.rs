@@ -31,6 +31,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A start waits this long for the removal of locks. Ceph breaks them by itself after 30 s.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// One check of a data pool serves all images that are asked about within this time.
+const DATA_POOL_READING_LIFE: Duration = Duration::from_secs(15);
 /// Most Ceph pools that are checked in the background. Each has one or two processes.
 const POOLS_MAX: usize = 32;
 
@@ -73,6 +75,20 @@ impl Stores {
         }
         unlock(connections, &plan.network_disks, &plan.conditions.dead_clients).await;
         Ok(())
+    }
+
+    /// Returns why this host could not write to an RBD image whose data is in another pool than its header, as the rest of
+    /// a sentence about the host. The pool that a definition names has a background check of its own.
+    pub(crate) async fn objection_to_data_pool(&self, disk: &NetworkDisk) -> Option<String> {
+        let Store::Ceph(pool) = &disk.store else { return None };
+        // That check also says why a pool cannot be read.
+        let check = self.pool_check(&disk.store).filter(|check| check.last_failure().is_none())?;
+        let store = Store::Ceph(check.data_pool(pool, &*self.keys, &disk.image).await.ok()??);
+        let reading = match self.pool_check(&store)?.recent_reading(DATA_POOL_READING_LIFE) {
+            Some(reading) => reading,
+            None => self.check(&store).await,
+        };
+        StoreNeed { store, identity: String::new(), is_written: true }.objection(&reading)
     }
 
     /// Returns the objection to a Ceph pool whose last background check failed, without waiting for it again.
@@ -144,7 +160,10 @@ impl StorageAccess for Stores {
     }
 
     fn retain(&self, stores: &BTreeSet<Store>) {
-        lock(&self.pools).retain(|store, _| stores.contains(store));
+        let mut pools = lock(&self.pools);
+        let kept = pools.iter().filter(|(store, _)| stores.contains(store));
+        let data_pools = BTreeSet::from_iter(kept.flat_map(|(_, check)| check.data_pools()).map(Store::Ceph));
+        pools.retain(|store, _| stores.contains(store) || data_pools.contains(store));
     }
 
     fn heartbeats(&self, place: &HeartbeatStore, host: &HostId) -> Result<Arc<dyn HeartbeatDirectory>, String> {

@@ -37,6 +37,9 @@ const LOGIN_LIFE: Duration = Duration::from_secs(300);
 /// The same while there is only a warning, which an operator may be resolving or may live with.
 const LOGIN_REVIEW: Duration = Duration::from_secs(60);
 
+/// An image's data pool is looked up this often. It changes only when the image is migrated.
+const DATA_POOL_LIFE: Duration = Duration::from_secs(300);
+
 /// The source of Ceph keys.
 #[async_trait]
 pub(crate) trait Keys: Debug + Send + Sync {
@@ -50,11 +53,14 @@ pub(super) struct PoolCheck {
     last: Mutex<Option<LastCheck>>,
     /// Images have a session of their own, so that one which hangs does not fail the check of its pool.
     images: Mutex<Option<Connection>>,
+    /// The data pool of each image that was asked about, where that is another pool.
+    data_pools: Mutex<BTreeMap<String, (Instant, Option<CephPool>)>>,
 }
 
 #[derive(Debug, Clone)]
 struct LastCheck {
     logged_in: Instant,
+    checked: Instant,
     reading: StoreReading,
     connection: Option<Arc<tokio::sync::Mutex<Connection>>>,
 }
@@ -70,7 +76,34 @@ impl PoolCheck {
             Some(check) => check,
             None => LastCheck::log_in(pool, keys).await,
         };
-        lock(&self.last).insert(check).reading.clone()
+        lock(&self.last).insert(LastCheck { checked: Instant::now(), ..check }).reading.clone()
+    }
+
+    /// Returns the last reading, unless it is older than this.
+    pub(super) fn recent_reading(&self, age_max: Duration) -> Option<StoreReading> {
+        lock(&self.last).as_ref().filter(|last| last.checked.elapsed() < age_max).map(|last| last.reading.clone())
+    }
+
+    /// Returns the pool to which an image of this pool writes its data, if that is another one.
+    pub(super) async fn data_pool(
+        &self,
+        pool: &CephPool,
+        keys: &dyn Keys,
+        image: &str,
+    ) -> Result<Option<CephPool>, String> {
+        lock(&self.data_pools).retain(|_, (read, _)| read.elapsed() < DATA_POOL_LIFE);
+        if let Some((_, known)) = lock(&self.data_pools).get(image) {
+            return Ok(known.clone());
+        }
+        let mut connection = take_or_open(&self.images, pool, keys).await?;
+        let data_pool = connection.data_pool(image).await?.map(|name| CephPool { pool: name, ..pool.clone() });
+        *lock(&self.images) = Some(connection);
+        lock(&self.data_pools).insert(image.into(), (Instant::now(), data_pool.clone()));
+        Ok(data_pool)
+    }
+
+    pub(super) fn data_pools(&self) -> Vec<CephPool> {
+        lock(&self.data_pools).values().filter_map(|(_, pool)| pool.clone()).collect()
     }
 
     pub(super) async fn clients(
@@ -108,8 +141,10 @@ impl LastCheck {
             Ok((connection.examine().await?, connection))
         };
         match examined.await {
-            Ok((reading, connection)) => Self { logged_in, reading, connection: Some(Arc::new(connection.into())) },
-            Err(reading) => Self { logged_in, reading, connection: None },
+            Ok((reading, connection)) => {
+                Self { logged_in, checked: logged_in, reading, connection: Some(Arc::new(connection.into())) }
+            }
+            Err(reading) => Self { logged_in, checked: logged_in, reading, connection: None },
         }
     }
 

@@ -187,6 +187,39 @@ fn a_recovery_drill_waits_for_the_guests_write_and_brings_the_host_back() {
 
 #[test]
 #[ignore = "needs root, libvirt, QEMU and storage servers"]
+fn a_guest_whose_data_pool_takes_no_writes_is_stalled_and_has_no_target() {
+    let site = Site::armed();
+    let ceph = site.ceph();
+    let run = |line: &str| ceph.run("ceph", &Vec::from_iter(line.split(' '))).unwrap();
+    run("osd pool create data 8");
+    run("osd pool application enable data rbd");
+    ceph.run("ceph", &["auth", "caps", "client.libvirt", "mon", "profile rbd", "osd", "profile rbd"]).unwrap();
+    run("config set client rbd_default_data_pool data");
+    site.start_writer("db", &site.rbd_disk(&ceph, "db"));
+    has(&ceph.run("rbd", &["info", "vms/db"]).unwrap(), "data_pool: data");
+    site.forecasts("db", "ok", Some("host1"));
+
+    // The cluster has one OSD, so the pool's groups become inactive. The pool with the image's header goes on working.
+    run("osd pool set data size 2");
+    run("osd pool set data min_size 2");
+    until_within(Duration::from_secs(120), || site.show("db"), |row| row["state"] == "stalled");
+    let (code, said) = site.attempt("status --check");
+    has(&said, "has answered no request");
+    assert_eq!(code, 4);
+    until_within(
+        Duration::from_secs(120),
+        || site.show("db").to_string(),
+        |row| row.contains("for the data of the image"),
+    );
+    until_within(Duration::from_secs(60), || site.items("incident list"), |incidents| !incidents[0].is_null());
+
+    run("osd pool set data min_size 1");
+    site.turns_green();
+    site.writes(2, "db", '1');
+}
+
+#[test]
+#[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_guest_on_a_full_ceph_is_stalled_and_not_protected_until_there_is_room() {
     let site = Site::armed();
     let ceph = site.ceph();

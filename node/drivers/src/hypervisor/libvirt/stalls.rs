@@ -1,7 +1,9 @@
-//! Stall detection: finds protected guests whose QEMU does not answer, or has stopped them by itself.
+//! Stall detection: finds protected guests whose QEMU or disks do not answer, or whose QEMU has stopped them by itself.
 //!
-//! libvirt lists both kinds as active. Only QEMU's monitor tells more, and a call to a hung one never returns. So the
+//! libvirt lists all of them as active. Only QEMU's monitor tells more, and a call to a hung one never returns. So the
 //! probes have their own connection and threads, and an inventory reads what they have found.
+
+mod queues;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -14,6 +16,7 @@ use virt::domain::{DomainPausedReason, DomainState, DomainStateReason};
 use virt::error::ErrorNumber;
 use virt::sys;
 
+use self::queues::{BusyQueues, QueueWatch, STALL_TIME};
 use super::events::EventState;
 use super::session::ConnectionManager;
 use super::{Failure, lock, state};
@@ -52,12 +55,17 @@ struct Probe {
     silent_since: Option<Instant>,
     /// QEMU's run state, if the guest is paused and libvirt does not know why.
     paused_as: Option<String>,
+    queues: QueueWatch,
+    /// The disk or controller whose requests get no answer.
+    stalled_device: Option<String>,
 }
 
 /// The result of one probe.
 enum Answer {
     /// QEMU answers, or the guest is busy with something that libvirt knows of.
     Fine,
+    /// The guest runs, and these of its disk queues have unfinished requests.
+    Runs(BusyQueues),
     /// libvirt has given up waiting for an earlier call to QEMU.
     Blocked,
     /// The guest is paused in this run state.
@@ -159,7 +167,13 @@ impl Probe {
             return false;
         }
         self.silent_since.take_if(|_| !matches!(answer, Answer::Blocked));
-        self.paused_as = if let Answer::Paused(run_state) = answer { Some(run_state) } else { None };
+        let (paused_as, busy) = match answer {
+            Answer::Paused(run_state) => (Some(run_state), BusyQueues::new()),
+            Answer::Runs(busy) => (None, busy),
+            Answer::Fine | Answer::Blocked | Answer::Unknown => (None, BusyQueues::new()),
+        };
+        self.paused_as = paused_as;
+        self.stalled_device = self.queues.update(busy, Instant::now());
         before != self.stall(Instant::now())
     }
 
@@ -175,6 +189,12 @@ impl Probe {
     fn stall(&self, now: Instant) -> Option<String> {
         if self.is_silent(now) {
             return Some("its QEMU does not answer; check its storage, or stop it with --force and start it".into());
+        }
+        if let Some(device) = &self.stalled_device {
+            return Some(format!(
+                "its {device} has answered no request for over {} s; check its storage",
+                STALL_TIME.as_secs()
+            ));
         }
         let run_state = self.paused_as.as_ref()?;
         Some(format!(
@@ -212,16 +232,17 @@ fn is_paused_unexplained(guest: &virt::domain::Domain) -> Option<bool> {
 /// Blocks for as long as QEMU does.
 fn ask(connect: &Connect, instance: InstanceId) -> Option<Answer> {
     let guest = state::find(connect, instance).ok()??;
-    // A command of our own marks the domain as tainted in libvirt's log, so a running guest is asked for statistics.
+    let command = |text: &str| guest.qemu_monitor_command(text, 0);
     let answer = if is_paused_unexplained(&guest)? {
-        guest.qemu_monitor_command(r#"{"execute":"query-status"}"#, 0).map(|reply| run_state(&reply))
+        command(r#"{"execute":"query-status"}"#).map(|reply| run_state(&reply).map_or(Answer::Fine, Answer::Paused))
     } else {
-        guest.block_stats("").map(|_| None)
+        // The statistics show whether QEMU answers at all, also for a guest without a virtio disk.
+        guest.block_stats("").and_then(|_| queues::read(&guest.xml_desc(0)?, command)).map(Answer::Runs)
     };
     Some(match answer {
-        Ok(Some(run_state)) => Answer::Paused(run_state),
+        Ok(answer) => answer,
         Err(error) if error.code() == ErrorNumber::OperationTimeout.into() => Answer::Blocked,
-        Ok(None) | Err(_) => Answer::Fine,
+        Err(_) => Answer::Fine,
     })
 }
 

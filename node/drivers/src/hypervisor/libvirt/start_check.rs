@@ -6,6 +6,7 @@
 //! | `pretend` | libvirt prepares the start, and builds QEMU's command line. |
 //! | `cards` | Every network has its link and its filters, and leads where the owner's does. |
 //! | `listeners` | Every address and port that QEMU would bind is this host's, and is free. |
+//! | data pools | An RBD image whose data is in a pool of its own can be written there. |
 //!
 //! Invariant: a check starts nothing, runs no program that the record names, and opens none of its files.
 
@@ -19,6 +20,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::store::Stores;
 use async_trait::async_trait;
 use quorumfence_machine::{CanStart, GuestDetails, Uplink};
 use virt::connect::Connect;
@@ -75,6 +77,7 @@ pub struct TargetChecker {
     host: Arc<Host>,
     /// Each result comes with the fingerprint of its record.
     calls: SingleFlight<String, (u64, Check)>,
+    stores: Option<Arc<Stores>>,
 }
 
 #[derive(Debug)]
@@ -103,7 +106,23 @@ impl TargetChecker {
             capabilities: Mutex::default(),
             ports: Mutex::default(),
         };
-        Self { host: Arc::new(host), calls: SingleFlight::default() }
+        Self { host: Arc::new(host), calls: SingleFlight::default(), stores: None }
+    }
+
+    /// Also checks the pools to which RBD images write their data.
+    #[must_use]
+    pub fn with_stores(self, stores: Option<Arc<Stores>>) -> Self {
+        Self { stores, ..self }
+    }
+
+    async fn check_data_pools(&self, details: &GuestDetails) -> Check {
+        let Some(stores) = &self.stores else { return Ok(()) };
+        for disk in details.network_disks.iter().filter(|disk| disk.is_written) {
+            if let Some(objection) = stores.objection_to_data_pool(disk).await {
+                return no(format!("for the data of the image {}, it {objection}", disk.image));
+            }
+        }
+        Ok(())
     }
 
     /// Makes a check that may hang with `subject`. The outer error says that it does.
@@ -140,6 +159,7 @@ impl TargetChecker {
             format!("the storage pool {}", Vec::from_iter(pools).join(" or "))
         };
         results.push(self.call(subject, record, move |host| host.ask(&text, &uplinks)).await?);
+        results.push(self.check_data_pools(details).await);
         worst(results)
     }
 }

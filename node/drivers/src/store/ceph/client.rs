@@ -50,6 +50,7 @@ pub(super) enum Request {
     Ping,
     TryWrite,
     Clients { image: String },
+    DataPool { image: String },
     Unlock { image: String, addresses: BTreeSet<String> },
     Heartbeat { host: HostId, stamp: String, peers: Vec<HostId> },
 }
@@ -80,6 +81,9 @@ pub fn serve() -> io::Result<()> {
             Request::TryWrite => answer(&session.try_write()),
             Request::Clients { image } => {
                 answer(&session.clients(&image).map_err(|error| session.login.explain(error)))
+            }
+            Request::DataPool { image } => {
+                answer(&session.data_pool(&image).map_err(|error| session.login.explain(error)))
             }
             Request::Unlock { image, addresses } => {
                 answer(&session.unlock(&image, &addresses).map_err(|error| session.login.explain(error)))
@@ -250,6 +254,12 @@ impl Session {
             needs_no_lock,
         });
         Ok(clients.collect())
+    }
+
+    /// Returns the pool to which an image writes its data, unless that is this session's pool.
+    fn data_pool(&self, image: &str) -> Result<Option<String>, Errno> {
+        let id = self.pool.read_only_image(image)?.data_pool_id();
+        if id == self.pool.id() { Ok(None) } else { self.cluster.pool_name(id).map(Some) }
     }
 
     fn unlock(&self, image: &str, addresses: &BTreeSet<String>) -> Result<usize, Errno> {

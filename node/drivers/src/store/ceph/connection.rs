@@ -102,6 +102,10 @@ impl Connection {
         Ok(clients)
     }
 
+    pub(super) async fn data_pool(&mut self, image: &str) -> Result<Option<String>, String> {
+        self.ask(&Request::DataPool { image: image.into() }).await.map_err(|reading| reading.problem)
+    }
+
     /// Removes the locks that clients at these addresses hold on an image, and returns their number.
     pub(crate) async fn unlock(&mut self, image: &str, addresses: &BTreeSet<String>) -> Result<usize, String> {
         let request = Request::Unlock { image: image.into(), addresses: addresses.clone() };

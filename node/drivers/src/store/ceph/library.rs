@@ -68,6 +68,8 @@ functions! {
     rados_mon_command(Handle, *const Text, usize, Text, usize, *mut Buffer, Length, *mut Buffer, Length) -> c_int;
     rados_ioctx_create(Handle, Text, *mut Handle) -> c_int;
     rados_ioctx_set_namespace(Handle, Text) -> ();
+    rados_ioctx_get_id(Handle) -> i64;
+    rados_pool_reverse_lookup(Handle, i64, Buffer, usize) -> c_int;
     rados_read(Handle, Text, Buffer, usize, u64) -> c_int;
     rados_write_full(Handle, Text, Text, usize) -> c_int;
     rados_remove(Handle, Text) -> c_int;
@@ -78,6 +80,7 @@ functions! {
     rbd_watchers_list_cleanup(*mut Watcher, usize) -> ();
     rbd_get_features(Handle, *mut u64) -> c_int;
     rbd_close(Handle) -> c_int;
+    rbd_get_data_pool_id(Handle) -> i64;
     rbd_list_lockers(Handle, *mut c_int, Buffer, Length, Buffer, Length, Buffer, Length, Buffer, Length) -> isize;
     rbd_break_lock(Handle, Text, Text) -> c_int;
 }
@@ -192,6 +195,15 @@ impl Cluster {
         }
     }
 
+    pub(super) fn pool_name(self, id: i64) -> Result<String, Errno> {
+        let mut buffer = [0_u8; LIST_BYTES];
+        // SAFETY: the buffer has the given length.
+        checked(unsafe {
+            (self.library.rados_pool_reverse_lookup)(self.handle, id, buffer.as_mut_ptr().cast(), LIST_BYTES)
+        })?;
+        strings(&buffer).next().ok_or(Errno::INVAL)
+    }
+
     pub(super) fn pool(self, name: &str, namespace: &str) -> Result<Pool, Errno> {
         let mut handle = null_mut();
         // SAFETY: the strings outlive the calls, and the new handle is used only after a success.
@@ -204,6 +216,11 @@ impl Cluster {
 }
 
 impl Pool {
+    pub(super) fn id(self) -> i64 {
+        // SAFETY: the handle is valid.
+        unsafe { (self.library.rados_ioctx_get_id)(self.handle) }
+    }
+
     /// Reads the beginning of an object.
     pub(super) fn read(self, object: &str) -> Result<Vec<u8>, Errno> {
         let mut buffer = vec![0_u8; SMALL_BYTES];
@@ -253,6 +270,12 @@ impl Pool {
 }
 
 impl Image {
+    /// Returns the id of the pool that holds its data, which need not be the pool that holds its header.
+    pub(super) fn data_pool_id(&self) -> i64 {
+        // SAFETY: the image is open.
+        unsafe { (self.library.rbd_get_data_pool_id)(self.handle) }
+    }
+
     pub(super) fn has_exclusive_lock(&self) -> Result<bool, Errno> {
         let mut features = 0;
         // SAFETY: the image is open, and the number outlives the call.

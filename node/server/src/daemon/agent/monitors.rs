@@ -29,6 +29,10 @@ pub(super) fn configured(config: &config::Agent, hypervisor: &HostHypervisor, is
     let paths: BTreeSet<PathBuf> =
         config.storage_heartbeat_dirs.iter().map(|path| Path::new(path).components().collect()).collect();
     let files = |path: PathBuf| Arc::new(HeartbeatFiles::new(path.display().to_string(), config.host.clone())) as _;
+    let storage = match hypervisor {
+        HostHypervisor::Libvirt(libvirt) => Some(libvirt.stores()),
+        HostHypervisor::Laboratory(_) => None,
+    };
     Monitors {
         guests: config.hypervisor.starts_with("qemu").then(|| GuestChecks {
             probe: Arc::new(GuestAgents::new(&config.hypervisor)),
@@ -36,13 +40,13 @@ pub(super) fn configured(config: &config::Agent, hypervisor: &HostHypervisor, is
             threshold: config.instance_check_threshold.unwrap_or(CHECK_THRESHOLD),
             checks_all: config.check_all_instances,
         }),
-        starts: config.hypervisor.starts_with("qemu").then(|| Arc::new(TargetChecker::new(&config.hypervisor)) as _),
+        starts: config
+            .hypervisor
+            .starts_with("qemu")
+            .then(|| Arc::new(TargetChecker::new(&config.hypervisor).with_stores(storage.clone())) as _),
         services: (!groups.is_empty()).then(|| (Arc::new(Systemd::default()) as _, groups)),
         directories: paths.into_iter().map(files).collect(),
-        storage: match hypervisor {
-            HostHypervisor::Libvirt(libvirt) => Some(libvirt.stores()),
-            HostHypervisor::Laboratory(_) => None,
-        },
+        storage: storage.map(|stores| stores as _),
         state: super::guard_files(config).map(|files| Arc::new(files.state_client()) as _),
         // A simulated host has no watchdog, and must never arm that of the machine on which it runs.
         feeder: matches!(hypervisor, HostHypervisor::Libvirt(_))
