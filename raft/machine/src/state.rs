@@ -11,6 +11,7 @@ mod certificates;
 mod changes;
 mod check;
 mod cluster;
+pub(crate) mod desired;
 mod digest;
 mod facts;
 pub(crate) mod fallback;
@@ -74,6 +75,7 @@ pub use unlisted::UnlistedHosts;
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
 use crate::command::{Actor, Command};
+use crate::desired::DesiredState;
 use crate::event::{Event, EventRecord};
 use crate::findings::FindingRecord;
 use crate::guest::{StateCopy, StateFileId};
@@ -123,6 +125,7 @@ pub struct State {
     ended_logins: Table<Actor, EndedLogins>,
     key_rotation: Table<(), KeyRotation>,
     incidents: Indexed<u64, Incident, incidents::Group>,
+    desired: Indexed<InstanceId, DesiredState, desired::Group>,
     journal: journal::Journal,
 }
 

@@ -10,8 +10,9 @@ use std::collections::BTreeSet;
 
 use super::openstack::{evacuation, notification, restart, service};
 use super::{
-    EVENTS_MAX, JoinToken, REQUESTS_MAX, State, StoredReply, authority, certificates, cluster, fence, findings, guest,
-    host, incidents, integration, key_rotation, lifecycle, location, placement, recovery, segment, vote,
+    EVENTS_MAX, JoinToken, REQUESTS_MAX, State, StoredReply, authority, certificates, cluster, desired, fence,
+    findings, guest, host, incidents, integration, journal, key_rotation, lifecycle, location, placement, recovery,
+    segment, vote,
 };
 use crate::added::Added;
 use crate::command::{Actor, Change, Command};
@@ -37,6 +38,7 @@ pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Appli
     {
         return Applied { reply: stored.reply.clone(), events: Vec::new() };
     }
+    journal::begin_entry(state, command.wall);
     let (reply, events) = match dispatch(state, at, command) {
         Ok((reply, mut events)) => {
             events.extend(guest::protect_all::follow(state, at, &command.change));
@@ -47,6 +49,7 @@ pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Appli
         }
         Err(rejected) => (Err(rejected), Vec::new()),
     };
+    desired::follow(state, &events);
     notification::record_failure(state, at, command.wall, &events);
     let first_event = state.last_event() + 1;
     record_events(state, at, command, &events);
@@ -71,6 +74,8 @@ pub(super) fn apply_voters(state: &mut State, at: LogIndex, voters: &BTreeSet<Co
     let mut events = vec![Event::VotersChanged { voters: voters.iter().copied().collect() }];
     events.extend(vote::voters_changed(state, at));
     fence::voters_changed(state);
+    journal::begin_entry(state, incidents::estimated_wall(state));
+    desired::follow(state, &events);
     // A membership entry names no actor and no wall time, so its events are attributed to the first voter.
     let first = voters.first().copied().unwrap_or(ControllerId(0));
     let first_event = state.last_event() + 1;
@@ -172,6 +177,8 @@ fn dispatch(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::Finding(change) => findings::change(state, command, change),
         Change::StateCopy { host, upload } => guest::state_copy::store(state, at, command.wall, host, upload),
         Change::Placement(change) => placement::change(state, at, change),
+        Change::Reconcile(steps) => desired::steps::apply(state, at, steps),
+        Change::LastHeard(signs) => incidents::date_by_last_heartbeats(state, signs),
         Change::InstanceForget { instance } => guest::forget(state, at, *instance),
         Change::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
             segment::change_placement(state, segment, *overcommit_percent, shared_storage.as_ref())

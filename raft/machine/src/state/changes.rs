@@ -8,6 +8,7 @@ use super::{
     Notification, State, StoredReply, journal,
 };
 use crate::command::Actor;
+use crate::desired::DesiredState;
 use crate::event::EventRecord;
 use crate::findings::FindingRecord;
 use crate::guest::{StateCopy, StateFileId};
@@ -73,6 +74,8 @@ pub enum Record {
     KeyRotation(KeyRotation),
     /// An incident.
     Incident(Incident),
+    /// A guest's desired state.
+    DesiredState(DesiredState),
 }
 
 /// The key of a row.
@@ -124,6 +127,8 @@ pub enum RecordKey {
     KeyRotation,
     /// An incident, by its number.
     Incident(u64),
+    /// A guest's desired state.
+    DesiredState(InstanceId),
 }
 
 impl Record {
@@ -153,6 +158,7 @@ impl Record {
             Self::EndedLogins(row) => RecordKey::EndedLogins(row.user.clone()),
             Self::KeyRotation(_) => RecordKey::KeyRotation,
             Self::Incident(row) => RecordKey::Incident(row.number),
+            Self::DesiredState(row) => RecordKey::DesiredState(row.instance),
         }
     }
 }
@@ -184,6 +190,7 @@ impl State {
         records.extend(self.ended_logins.values().cloned().map(Record::EndedLogins));
         records.extend(self.key_rotation.values().cloned().map(Record::KeyRotation));
         records.extend(self.incidents.values().cloned().map(Record::Incident));
+        records.extend(self.desired.values().cloned().map(Record::DesiredState));
         records
     }
 
@@ -218,6 +225,7 @@ impl State {
                 Record::EndedLogins(row) => state.ended_logins.load(row.user.clone(), row),
                 Record::KeyRotation(row) => state.key_rotation.load((), row),
                 Record::Incident(row) => state.incidents.load(row.number, row),
+                Record::DesiredState(row) => state.desired.load(row.instance, row),
             }
         }
         journal::begin(&mut state);
@@ -257,6 +265,7 @@ impl State {
         take!(ended_logins, EndedLogins, RecordKey::EndedLogins);
         take!(key_rotation, KeyRotation, |()| RecordKey::KeyRotation);
         take!(incidents, Incident, RecordKey::Incident);
+        take!(desired, DesiredState, RecordKey::DesiredState);
         changes
     }
 }

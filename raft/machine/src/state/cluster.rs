@@ -307,6 +307,9 @@ pub(super) fn upgrade(state: &mut State, to: Version) -> Effect {
     if from < Version::RECORDS_INCIDENTS && to >= Version::RECORDS_INCIDENTS {
         super::incidents::adopt_earlier(state);
     }
+    if from < Version::KEEPS_DESIRED_STATES && to >= Version::KEEPS_DESIRED_STATES {
+        super::desired::derive_all(state);
+    }
     Ok((Reply::Done, vec![Event::ClusterUpgraded { version: to }]))
 }
 

@@ -72,6 +72,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.incidents.len() > 0 {
         feed!(incidents);
     }
+    if state.desired.len() > 0 {
+        feed!(desired);
+    }
     Digest(fnv.0)
 }
 

@@ -8,6 +8,7 @@
 //! | `request`, `migration` | requests to start, stop, tag or move a guest |
 //! | `record`, `targets` | the text that is started, and whether other hosts could start it |
 //! | `crash` | guests that fail on a healthy host |
+//! | `restarts`, `until_version_6` | how each cluster version restarts guests |
 //! | `boot`, `outage`, `copies` | guests of a host that reboots or returns from a fence |
 //! | `storage`, `segment_storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
 //! | `lost_settings`, `forgotten` | old definitions that turn up again |
@@ -28,6 +29,7 @@ mod presence;
 pub(super) mod protect_all;
 pub(super) mod record;
 pub(super) mod request;
+pub(super) mod restarts;
 mod restored;
 pub(super) mod segment_storage;
 pub(super) mod state_copy;
@@ -35,6 +37,7 @@ mod storable;
 pub(super) mod storage;
 pub(super) mod targets;
 mod unprotected;
+mod until_version_6;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,6 +49,7 @@ pub(super) use self::crash::{RESTART_WINDOW, evict_stalled, may_restart_on, reco
 pub use self::forgotten::{FORGOTTEN_MAX, ForgottenGuest};
 pub(crate) use self::outage::waits_for_owner;
 pub use self::presence::Presence;
+pub(crate) use self::record::RecordRules;
 pub(super) use self::request::{forget, request, request_by_operator};
 use super::{Host, HostState, Instance, State};
 use crate::command::{AgentReport, InstanceReport};
@@ -101,21 +105,21 @@ impl Instance {
     }
 
     /// Returns whether the definition and the details of a listing are stored already.
-    pub(crate) fn has_definition_of(&self, listing: &InstanceReport, version: Version) -> bool {
-        if *self.details != self.details_after(listing, version) {
+    pub(crate) fn has_definition_of(&self, listing: &InstanceReport, rules: RecordRules) -> bool {
+        if *self.details != self.details_after(listing, rules) {
             return false;
         }
-        if listing.omits_definition() || self.keeps_record(listing) {
+        if listing.omits_definition() || self.keeps_record(listing, rules) {
             return true;
         }
         !self.tracking.definition_outdated && *self.definition == *listing.definition
     }
 
     /// Stores the definition, the memory and the details that the guest's owner has listed.
-    pub(super) fn store_definition(&mut self, listing: &InstanceReport, version: Version) {
+    pub(super) fn store_definition(&mut self, listing: &InstanceReport, rules: RecordRules) {
         self.forget_refusals_after_edit(listing);
-        let details = self.details_after(listing, version);
-        if self.keeps_record(listing) {
+        let details = self.details_after(listing, rules);
+        if self.keeps_record(listing, rules) {
             *self.details = details;
             return;
         }
@@ -227,6 +231,7 @@ pub(super) fn update_requests_from_listing(
     newly_running: bool,
 ) -> Option<Event> {
     let details = listing.details.as_ref()?;
+    let restarts = state.restarts();
     let guest = state.instances.get_mut(&listing.id)?;
     let has_new_state = listing.state != guest.state;
 
@@ -244,20 +249,14 @@ pub(super) fn update_requests_from_listing(
     }
 
     if has_new_state && listing.state == InstanceState::Stopped {
-        // A guest that somebody has stopped stays down. A reset or an eviction remains open, because the agent itself
-        // stops the guest for those.
-        guest.tracking.requests.retain(|request| !matches!(request.action, GuestAction::AfterCrash(_)));
-        guest.tracking.crashes.is_parked = false;
+        restarts.listed_as_stopped(guest);
     }
 
     // The start guard defers a start on a host that is not admitted yet. The cluster then owes the guest that start.
     let was_deferred = guest.details.as_ref().is_some_and(|stored| stored.start_deferred);
     let is_newly_deferred = details.start_deferred && !was_deferred;
     let is_down = matches!(listing.state, InstanceState::Stopped | InstanceState::Crashed);
-    if is_newly_deferred && is_down && !guest.has_open_request(&GuestAction::Autostart) {
-        return Some(guest.open_request(at, GuestAction::Autostart));
-    }
-    None
+    if is_newly_deferred && is_down { restarts.start_deferred(state, at, listing.id) } else { None }
 }
 
 /// Applies the rest of a report, after its listings: the guests that it lacks, and the results of requests.
@@ -272,12 +271,7 @@ pub(super) fn apply_absences_and_results(
     let Some(details) = report.details.as_ref() else { return Vec::new() };
     let mut events = Vec::new();
     for result in &details.results {
-        // The action is read first, because applying the result may remove the request.
-        let action = request::action_answered_by_owner(state, host, result);
-        events.extend(request::apply_result(state, at, host, result));
-        if let Some(action) = action {
-            events.extend(crash::continue_after_result(state, at, &action, result));
-        }
+        events.extend(state.restarts().request_answered(state, at, host, result));
     }
     events
 }
@@ -291,6 +285,7 @@ fn update_undefined_flags(state: &mut State, host: &HostId, report: &AgentReport
         let is_persistent = guest.details.as_ref().is_some_and(|details| !details.transient);
         if guest.tracking.undefined && is_persistent {
             guest.tracking.requests.retain(|request| !request.action.is_automatic() && !request.action.is_remedy());
+            state.restarts().definition_vanished(state, id);
         }
     }
 }

@@ -29,8 +29,8 @@ pub use self::record::{CastVote, Host, HostState, Maintenance};
 use super::apply::Effect;
 use super::openstack::{evacuation, servers, service};
 use super::{
-    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, fallback, guest, instance, lifecycle,
-    monitor, recovery, vote,
+    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, desired, fallback, guest, instance,
+    lifecycle, monitor, recovery, vote,
 };
 use crate::command::{AgentReport, Verdict};
 use crate::event::Event;
@@ -138,8 +138,10 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     events.extend(monitor::record_new_failures(state, at, name, report, before.as_ref()));
     events.extend(guest::storage::change_events(state, name, before.as_ref()));
     events.extend(fallback::reported(state, name, before.as_ref()));
+    desired::host_reported(state, name, before.as_ref());
     if report.servers().is_some() {
         events.extend(servers::reported(state, name, before.as_ref()));
+        desired::servers::follow_host(state, name);
         events.extend(evacuation::retry_stranded(state));
     }
     if before.is_some_and(|before| before.boot == report.boot && !before.is_current()) {

@@ -7,6 +7,9 @@
 
 mod earlier;
 mod guests;
+mod outages;
+
+pub(super) use self::outages::date_by_last_heartbeats;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -180,7 +183,13 @@ fn open_for_host(state: &mut State, record: &EventRecord, now: WallMillis) {
     }
     let down_for = if cause == IncidentCause::LostStorage { stalled_for(state, name) } else { silence };
     let began = WallMillis(now.0.saturating_sub(down_for.unwrap_or_default().0));
-    insert(state, Incident { began, guests, ..Incident::new(record.sequence, name.clone(), cause, now) });
+    let incident = match outages::of_stalled_guests(state, name) {
+        Some(stall) if cause == IncidentCause::LostStorage => {
+            Incident { cause, guests: stall.guests.clone().into_iter().chain(guests).collect(), ..stall.clone() }
+        }
+        Some(_) | None => Incident { began, guests, ..Incident::new(record.sequence, name.clone(), cause, now) },
+    };
+    insert(state, incident);
 }
 
 /// Returns the time since a host reported the failure that its reaction is about.
@@ -218,9 +227,13 @@ fn guest_failure(state: &State, guest: &Instance, what: &GuestEvent) -> Option<I
 
 fn open_for_guest(state: &mut State, record: &EventRecord, first_event: u64, now: WallMillis) {
     let Event::InstanceChanged { instance, host, what } = &record.event else { return };
+    if matches!(what, GuestEvent::Down(_)) {
+        return outages::open(state, record.sequence, host, *instance, now);
+    }
     let Some(guest) = state.instance(instance) else { return };
     let Some(cause) = guest_failure(state, guest, what) else { return };
-    if state.incident_of_guest(guest.id).is_some() {
+    let affected = guests::affected(guest);
+    if state.incident_of_guest(*instance).is_some() || outages::reopen(state, host, *instance, cause, now) {
         return;
     }
     // Guests that fail in one report, as when their storage goes, share an incident.
@@ -229,7 +242,7 @@ fn open_for_guest(state: &mut State, record: &EventRecord, first_event: u64, now
     if cause == IncidentCause::GuestStall {
         incident.began = WallMillis(now.0.saturating_sub(stalled_for(state, host).unwrap_or_default().0));
     }
-    incident.guests.insert(guest.id, guests::affected(guest));
+    incident.guests.insert(*instance, affected);
     insert(state, incident);
 }
 
@@ -276,6 +289,10 @@ pub(super) fn announce(state: &mut State, news: &IncidentNews) -> bool {
     let mut is_new = false;
     for number in &news.incidents {
         let Some(incident) = state.incidents.get_mut(number) else { continue };
+        // The guest has failed again since the leader wrote this.
+        if news.phase == IncidentPhase::Ended && incident.ended.is_none() && incident.is_crash_loop() {
+            continue;
+        }
         let has_new_step = incident.announced == Some(news.phase) && !news.steps.is_subset(&incident.announced_steps);
         if incident.announced < Some(news.phase) || has_new_step {
             is_new = true;

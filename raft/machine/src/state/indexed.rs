@@ -88,6 +88,11 @@ impl<K: Ord + Clone, V: Grouped<G> + Clone, G: Ord + Clone> Indexed<K, V, G> {
         self.table.take_changed()
     }
 
+    /// Returns the keys of the rows that the present entry has written. A key may repeat.
+    pub(super) fn written(&self) -> impl Iterator<Item = &K> {
+        self.writes.keys.iter()
+    }
+
     /// Returns what was written since the last call.
     pub(super) fn take_writes(&mut self) -> Writes<K, G> {
         if let Some(lent) = self.lent.take() {

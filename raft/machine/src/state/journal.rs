@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::{State, instance};
 use crate::id::HostId;
+use crate::time::WallMillis;
 use crate::token::LogIndex;
 
 /// Readers come several times a second. One that has missed more than this looks at every host, which costs about as
@@ -19,6 +20,8 @@ pub(super) struct Journal {
     lines: VecDeque<(LogIndex, HostId)>,
     /// It has the lines of all entries after this one.
     complete_after: LogIndex,
+    /// The wall time of the entry that is being applied.
+    wall: WallMillis,
 }
 
 impl PartialEq for Journal {
@@ -35,6 +38,11 @@ impl State {
         self.cluster().map(|cluster| cluster.applied).unwrap_or_default()
     }
 
+    /// Returns the wall time of the entry that is being applied. It means nothing outside `apply`.
+    pub(super) fn entry_wall(&self) -> WallMillis {
+        self.journal.wall
+    }
+
     /// Returns the hosts that the entries after `as_of` have concerned, or `None` if that is not known.
     pub(super) fn hosts_changed_after(&self, as_of: Option<LogIndex>) -> Option<BTreeSet<&HostId>> {
         let as_of = as_of?;
@@ -49,7 +57,12 @@ impl State {
 /// Begins the journal of a state that was loaded.
 pub(super) fn begin(state: &mut State) {
     take_concerned_hosts(state);
-    state.journal = Journal { lines: VecDeque::new(), complete_after: state.last_entry() };
+    state.journal = Journal { lines: VecDeque::new(), complete_after: state.last_entry(), wall: WallMillis(0) };
+}
+
+/// Notes the wall time of the entry that is about to be applied.
+pub(super) fn begin_entry(state: &mut State, wall: WallMillis) {
+    state.journal.wall = wall;
 }
 
 /// Adds the entry that has just been applied.
@@ -72,6 +85,7 @@ fn take_concerned_hosts(state: &mut State) -> BTreeSet<HostId> {
     state.notifications.take_writes();
     state.rules.take_writes();
     state.incidents.take_writes();
+    state.desired.take_writes();
 
     let mut hosts = BTreeSet::from_iter(state.hosts.take_writes().keys);
     let guests = state.instances.take_writes();

@@ -352,7 +352,8 @@ fn check_removal(state: &State, host: &Host) -> Result<(), String> {
             ));
         }
         // The removal would forget the guest, and nothing would show that it is down.
-        if guest.owner == *name && guest.is_requested_to_run() && state.version() >= Version::KEEPS_WAITING_GUESTS {
+        let waits_to_start = guest.is_requested_to_run() || state.awaits_start(guest);
+        if guest.owner == *name && waits_to_start && state.version() >= Version::KEEPS_WAITING_GUESTS {
             let guest = &guest.name;
             return Err(format!(
                 "the protected guest {guest} waits to start on {name}; 'quorumfence instance show {guest}' says why. Drain \

@@ -35,7 +35,9 @@ pub(super) use self::locate::{is_boot_over, may_have_stale_inventory, stale_inve
 pub(super) use self::orders::work;
 use super::apply::Effect;
 use super::openstack::evacuation;
-use super::{Assignment, Fence, HostState, Instance, Recovery, RecoveryStage, Stage, State, guest, instance, reserve};
+use super::{
+    Assignment, Fence, HostState, Instance, Recovery, RecoveryStage, Stage, State, desired, guest, instance, reserve,
+};
 use crate::added::Added;
 use crate::command::{Destination, Move, Parking};
 use crate::event::Event;
@@ -43,7 +45,7 @@ use crate::id::{HostId, InstanceId};
 use crate::openstack::notification::Finding;
 use crate::outcome::{InstanceState, Outcome, Refusal};
 use crate::reply::{Rejected, Reply};
-use crate::time::ClusterTime;
+use crate::time::{ClusterTime, Millis};
 use crate::token::{LogIndex, Token};
 
 /// The pause after a refused start doubles at most this many times.
@@ -104,13 +106,19 @@ pub(super) fn plan(state: &mut State, at: LogIndex, fence: Token, moves: &[Move]
     }
     let moves = valid_moves(state, fence, moves)?;
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
-    let next_round = clock.after(state.settings().human_retry_pause);
     let mut events = Vec::new();
     for step in moves {
-        events.extend(apply_move(state, at, step, next_round));
+        let down_for = state.outage_of(step.instance).map(|outage| clock.since(outage.noticed));
+        let pause = state.settings().human_retry_pause.max(down_for.map(backed_off).unwrap_or_default());
+        events.extend(apply_move(state, at, step, clock.after(pause)));
     }
     events.extend(finished_event(state, fence));
     Ok((Reply::Done, events))
+}
+
+/// Returns the shortest pause between two rounds of a recovery. Each round has events, so it grows with the outage.
+fn backed_off(down_for: Millis) -> Millis {
+    if down_for < desired::GIVE_UP_AFTER { Millis::ZERO } else { desired::retry_pause(down_for) }
 }
 
 /// Returns whether a token stands for a proof that allows guests to start elsewhere (S2).

@@ -151,7 +151,7 @@ impl State {
         {
             return true;
         }
-        self.instances_of(&host.id).any(|guest| guest.ha_enabled && guest.state.dies_with_its_owner())
+        self.instances_of(&host.id).any(|guest| guest.ha_enabled && self.occupies_owner(guest))
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! | when | guest | result |
 //! | --- | --- | --- |
-//! | the fence is proven | It was requested to run. | It counts as crashed, so that it is recovered. |
-//! | the fence is proven | It was requested to stop. | It counts as stopped, and stays down. |
+//! | the fence is proven | It was to start. | It counts as crashed, so that it is recovered. |
+//! | the fence is proven | It was to stop. | It counts as stopped, and stays down. |
 //! | a new boot is admitted | It is down, and has autostart. | `Autostart` starts it, even while disarmed. |
 //! | a new boot is admitted | It is down, and was to run. | `Restart` starts it once the cluster is armed. |
 //!
@@ -13,12 +13,12 @@
 use std::sync::Arc;
 
 use crate::event::Event;
-use crate::guest::GuestAction;
+
 use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::{InstanceState, Refusal};
 use crate::state::fence::limits::needs_power;
 use crate::state::openstack::evacuation;
-use crate::state::{Cluster, Host, HostState, State, recovery};
+use crate::state::{Host, HostState, State, recovery};
 use crate::token::LogIndex;
 
 /// Returns whether a host that rebooted is admitted without a fence and keeps its guests: it announced the reboot, or
@@ -52,10 +52,12 @@ pub(in crate::state) fn resolve_requests_of_fenced_host(state: &mut State, host:
             // Only the target of that start knows whether it took effect, so the request waits for it.
             continue;
         }
-        if guest.is_requested_to_run() {
-            resolved.push((guest.id, InstanceState::Crashed));
-        } else if guest.is_requested_to_stop() {
-            resolved.push((guest.id, InstanceState::Stopped));
+        let is_to_run = guest.requested_power().unwrap_or(state.outlives_its_owner(guest));
+        // Without a request, only a desired state can differ from what the guest's state says.
+        let is_decided = guest.requested_power().is_some()
+            || (guest.recovery.is_none() && is_to_run != guest.state.dies_with_its_owner());
+        if is_decided {
+            resolved.push((guest.id, if is_to_run { InstanceState::Crashed } else { InstanceState::Stopped }));
         }
     }
     for (id, new_state) in resolved {
@@ -110,28 +112,17 @@ pub(in crate::state) fn restart_arrived_guest(state: &mut State, at: LogIndex, i
     event
 }
 
-/// Marks a guest as stopped by its owner's reboot, and requests its start if it is to run.
+/// Marks a guest as stopped by its owner's reboot. It is started again if it has autostart, or was to run.
 fn restart_after_reboot(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
-    let was_armed = state.cluster().is_some_and(Cluster::was_armed);
-    let guest = state.instances.get_mut(&id)?;
+    let guest = state.instance(&id)?;
     // An open request to start or stop the guest outweighs the state that it was in.
-    let was_to_run = guest.requested_power().unwrap_or(guest.state.dies_with_its_owner());
+    let was_to_run = guest.requested_power().unwrap_or(state.outlives_its_owner(guest));
+    let guest = state.instances.get_mut(&id)?;
     guest.drop_power_request();
     guest.state = InstanceState::Stopped;
-    let details = Arc::make_mut(guest.details.as_mut()?);
     // The flag is from the previous boot. A start that is deferred in this one must count as new.
-    details.start_deferred = false;
-
-    if !was_armed || !guest.ha_enabled {
-        return None;
-    }
-    if details.autostart && !guest.tracking.undefined {
-        Some(guest.open_request(at, GuestAction::Autostart))
-    } else if was_to_run {
-        Some(guest.open_request(at, GuestAction::Restart))
-    } else {
-        None
-    }
+    Arc::make_mut(guest.details.as_mut()?).start_deferred = false;
+    state.restarts().boot_ended(state, at, id, was_to_run)
 }
 
 /// Treats each recovery's order to start a guest on this host as refused, because the boot that it went to is over.

@@ -63,7 +63,7 @@ impl State {
     }
 
     /// Returns why a guest must not be started: another one writes one of its disks, or is about to.
-    pub(super) fn disk_conflict(&self, guest: &Instance) -> Option<String> {
+    pub(in crate::state) fn disk_conflict(&self, guest: &Instance) -> Option<String> {
         let own_claim = guest.start_claim()?;
         // A guest without exclusive disks needs no search through all guests.
         guest.exclusive_disks().next()?;

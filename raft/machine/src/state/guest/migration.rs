@@ -53,9 +53,16 @@ impl Instance {
     }
 
     /// Gives a stopped guest to the host that has just defined it.
-    pub(super) fn hand_over(&mut self, to: HostId, at: LogIndex) -> Event {
+    pub(super) fn hand_over(&mut self, to: HostId, at: LogIndex, awaits_start: bool) -> Event {
         let moved = Event::InstanceMoved { instance: self.id, from: self.owner.clone(), to: to.clone() };
+        let dead_sessions = self.tracking.dead_sessions.clone();
         self.set_owner(to, Token(at));
+        self.state = InstanceState::Stopped;
+        if awaits_start {
+            // The locks of its last run may still be on its images.
+            self.tracking.dead_sessions = dead_sessions;
+        }
+
         // The new owner may have a saved image from an earlier stay, which this marks as stale.
         self.tracking.ordered_elsewhere = true;
         // Its inventories from before this entry may show that stay's definition, and must be ignored.
@@ -125,9 +132,10 @@ fn check_against_state(state: &State, guest: &Instance, target: &Host, asked: &M
 }
 
 fn check_guest_may_leave(state: &State, guest: &Instance, asked: &Migration) -> Result<(), String> {
-    let needed_state = if *asked.is_offline { InstanceState::Stopped } else { InstanceState::Running };
+    let is_in_needed_state =
+        if *asked.is_offline { state.is_at_rest(guest) } else { guest.state == InstanceState::Running };
     let is_owner_up = state.host(&guest.owner).and_then(Host::up_boot).is_some();
-    if is_owner_up && guest.recovery.is_none() && guest.ha_enabled && guest.state == needed_state {
+    if is_owner_up && guest.recovery.is_none() && guest.ha_enabled && is_in_needed_state {
         return Ok(());
     }
     let verb = if *asked.is_offline { "is stopped" } else { "runs" };

@@ -20,6 +20,13 @@ use crate::state::{Instance, State};
 use crate::token::LogIndex;
 use crate::version::Version;
 
+/// What decides whether a listing replaces a guest's record, besides the guest and the listing.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RecordRules {
+    pub(super) version: Version,
+    awaits_start: bool,
+}
+
 impl Instance {
     /// Returns the facts about its record, if its agent reports them.
     pub fn record(&self) -> Option<&RecordFacts> {
@@ -27,7 +34,7 @@ impl Instance {
     }
 
     /// Returns whether the record from the guest's last run stays in force, although its owner lists it without a process.
-    pub(crate) fn keeps_record(&self, listing: &InstanceReport) -> bool {
+    pub(crate) fn keeps_record(&self, listing: &InstanceReport, rules: RecordRules) -> bool {
         let Some(stored) = self.record() else { return false };
         let Some(listed) = listing.details.as_deref().and_then(GuestDetails::record) else { return false };
         // If the text of that run never arrived, there is nothing to keep.
@@ -42,13 +49,19 @@ impl Instance {
             InstanceState::Running | InstanceState::Moving => false,
             InstanceState::Crashed | InstanceState::Migrated => true,
             // libvirt also lists a guest as stopped after a reboot, and in the middle of a reset.
-            InstanceState::Stopped => self.request_to_run().is_some_and(|start| start.action != GuestAction::Start),
+            InstanceState::Stopped => {
+                self.request_to_run().map_or(rules.awaits_start, |start| start.action != GuestAction::Start)
+            }
         }
     }
 
     /// Returns the details to store if the record stays: those of the record, with the listing's news about the process.
-    pub(super) fn details_with_kept_record(&self, listing: &InstanceReport) -> Option<GuestDetails> {
-        if !self.keeps_record(listing) {
+    pub(super) fn details_with_kept_record(
+        &self,
+        listing: &InstanceReport,
+        rules: RecordRules,
+    ) -> Option<GuestDetails> {
+        if !self.keeps_record(listing, rules) {
             return None;
         }
         let listed = listing.details.as_deref()?;
@@ -86,6 +99,10 @@ impl Instance {
 }
 
 impl State {
+    pub(crate) fn record_rules(&self, guest: &Instance) -> RecordRules {
+        RecordRules { version: self.version(), awaits_start: self.awaits_start(guest) }
+    }
+
     /// Returns whether the next start of a guest is to announce its addresses. That taints the domain, so a guest that
     /// stays on its host is left alone.
     pub(super) fn announces(&self, guest: &Instance) -> bool {

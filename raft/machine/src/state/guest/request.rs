@@ -10,7 +10,7 @@
 //! | asked | The guest is proven down. | It takes effect at once; a start opens a recovery. |
 //! | asked | A recovery is starting the guest. | A stop is open until the target answers. Others are rejected. |
 //! | open | The agent reports success. | It is closed, except after the first step of a migration. |
-//! | open | The agent reports a failure. | It is closed, except for an automatic start, which is retried. |
+//! | open | The agent reports a failure. | It is closed. The reconciler asks again if the guest should run. |
 //!
 //! Invariant: a guest has at most one open request about its tag, and at most one about its power or its migration.
 
@@ -26,13 +26,13 @@ use crate::outcome::InstanceState;
 use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::openstack::servers;
-use crate::state::{Host, HostState, Instance, State, may_run_on, placement, recovery};
+use crate::state::{Host, HostState, Instance, State, desired, may_run_on, placement, recovery};
 use crate::token::{LogIndex, Token};
 use crate::version::Version;
 
 impl Instance {
     /// Opens a request in place of the open one of the same kind. Two changes of the tag are merged.
-    pub(super) fn open_request(&mut self, at: LogIndex, mut action: GuestAction) -> Event {
+    pub(in crate::state) fn open_request(&mut self, at: LogIndex, mut action: GuestAction) -> Event {
         // The event shows what was asked for, so it is made before the merge.
         let event = self.event(GuestEvent::Requested(action.clone()));
         if action.wants_stopped() {
@@ -59,6 +59,12 @@ impl Instance {
 
 /// Accepts or rejects a request from an operator, a drain or a restore.
 pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction) -> Effect {
+    let effect = accept(state, at, id, action)?;
+    desired::requested(state, id, action);
+    Ok(effect)
+}
+
+fn accept(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction) -> Effect {
     check_action(action)?;
     let guest = known_guest(state, id)?;
     if *action == GuestAction::ConfirmDisks {
@@ -297,43 +303,55 @@ pub(in crate::state) fn end_cancelled_start(state: &mut State, id: InstanceId) -
     Some(events)
 }
 
-/// Returns the action of the open request that a result is about, if `host` owns the guest.
-pub(super) fn action_answered_by_owner(state: &State, host: &HostId, result: &RequestResult) -> Option<GuestAction> {
+/// Returns the position of the open request that a result is about, if that request waits for `host`.
+fn position_answered_by(guest: &Instance, host: &HostId, result: &RequestResult) -> Option<usize> {
+    guest.tracking.requests.iter().position(|open| open.token == result.token && guest.addressee(open) == host)
+}
+
+/// Returns the action of the open request that a result is about, if that request waits for `host`.
+pub(in crate::state) fn action_answered_by(
+    state: &State,
+    host: &HostId,
+    result: &RequestResult,
+) -> Option<GuestAction> {
     let guest = state.instance(&result.instance)?;
-    if guest.owner != *host {
-        return None;
-    }
-    let request = guest.tracking.requests.iter().find(|open| open.token == result.token)?;
-    Some(request.action.clone())
+    Some(guest.tracking.requests[position_answered_by(guest, host, result)?].action.clone())
 }
 
 /// Applies the result that a host reports for a request. It is ignored unless that request waits for this host.
-pub(super) fn apply_result(state: &mut State, at: LogIndex, host: &HostId, result: &RequestResult) -> Option<Event> {
-    let guest = state.instance(&result.instance)?;
-    let requests = &guest.tracking.requests;
-    let position = requests.iter().position(|open| open.token == result.token && guest.addressee(open) == host)?;
-    if !result.failure.is_empty() {
-        let action = requests[position].action.clone();
-        targets::remember_failed_request(state, host, &action, result);
-    }
-    let guest = state.instances.get_mut(&result.instance)?;
+pub(in crate::state) fn apply_result(
+    state: &mut State,
+    at: LogIndex,
+    host: &HostId,
+    result: &RequestResult,
+) -> Option<Event> {
+    let id = result.instance;
+    let guest = state.instance(&id)?;
+    let position = position_answered_by(guest, host, result)?;
     if result.failure.is_empty() {
-        apply_success(guest, position, host, at)
-    } else {
-        apply_failure(guest, position, &result.failure)
+        return apply_success(state, id, position, host, at);
     }
+    let action = guest.tracking.requests[position].action.clone();
+    targets::remember_failed_request(state, host, &action, result);
+    let guest = state.instances.get_mut(&id)?;
+    guest.tracking.requests.remove(position);
+    guest.tracking.failure.clone_from(&result.failure);
+    Some(guest.event(GuestEvent::Failed(result.failure.clone())))
 }
 
 /// Closes the request at `position`, or advances it if it is a migration with another step to go.
-fn apply_success(guest: &mut Instance, position: usize, host: &HostId, at: LogIndex) -> Option<Event> {
+fn apply_success(state: &mut State, id: InstanceId, position: usize, host: &HostId, at: LogIndex) -> Option<Event> {
+    let guest = state.instance(&id)?;
+    let (is_at_rest, awaits_start) = (state.is_at_rest(guest), state.awaits_start(guest));
+    let guest = state.instances.get_mut(&id)?;
     if let GuestAction::Migrate(migration) = &mut guest.tracking.requests[position].action {
         if *migration.is_released {
             // The target has defined the guest. It becomes the owner only if the guest has stayed stopped meanwhile.
             guest.drop_power_request();
-            if guest.recovery.is_some() || guest.state != InstanceState::Stopped {
+            if guest.recovery.is_some() || !is_at_rest {
                 return None;
             }
-            return Some(guest.hand_over(host.clone(), at));
+            return Some(guest.hand_over(host.clone(), at, awaits_start));
         }
         if *migration.is_offline {
             // The owner has released the stopped guest. The target defines it next.
@@ -351,23 +369,10 @@ fn apply_success(guest: &mut Instance, position: usize, host: &HostId, at: LogIn
     Some(guest.event(GuestEvent::Done(request.action)))
 }
 
-/// Records why the request at `position` failed, and closes it unless the agent is to retry it.
-fn apply_failure(guest: &mut Instance, position: usize, failure: &str) -> Option<Event> {
-    let is_retried = guest.tracking.requests[position].action.is_automatic();
-    let has_failed_before = !guest.tracking.failure.is_empty();
-    guest.tracking.failure = failure.into();
-    if !is_retried {
-        guest.tracking.requests.remove(position);
-    } else if has_failed_before {
-        // Only the first failure is an event. QEMU's messages contain the time, so each retry would look new.
-        return None;
-    }
-    Some(guest.event(GuestEvent::Failed(failure.into())))
-}
-
 /// Removes a guest that runs nowhere from the registry, or a server of Nova from the list of those that are down.
 pub(in crate::state) fn forget(state: &mut State, at: LogIndex, id: InstanceId) -> Effect {
     if let Some(event) = servers::dismiss(state, id) {
+        desired::servers::dismiss(state, id);
         return Ok((Reply::Done, vec![event]));
     }
     let guest = known_guest(state, id)?;

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::request;
 use crate::added::Added;
+use crate::desired::DesiredState;
 use crate::guest::{GuestAction, GuestEvent, Tracking, Unconfirmed};
 use crate::id::{HostId, InstanceId};
 use crate::lifecycle::HostLife;
@@ -34,7 +35,13 @@ impl State {
     /// If there are guests, that cluster MUST be at [`crate::Version::KEEPS_RESTORED_GUESTS`] or later.
     pub fn restored_hosts_and_guests(&self, at: LogIndex) -> Vec<Record> {
         let hosts = self.hosts().map(|host| Record::Host(self.restored_host(host, at)));
-        hosts.chain(self.instances().map(|guest| Record::Instance(restored_guest(guest)))).collect()
+        let mut records = Vec::from_iter(hosts);
+        for old in self.instances() {
+            let desired = self.desired_state(&old.id);
+            records.push(Record::Instance(restored_guest(old, desired)));
+            records.extend(desired.map(|desired| Record::DesiredState(self.restored_desired_state(desired))));
+        }
+        records
     }
 
     fn restored_host(&self, old: &Host, at: LogIndex) -> Host {
@@ -98,10 +105,13 @@ fn without_inventory(old: &AgentFacts, at: LogIndex) -> AgentFacts {
     }
 }
 
-fn restored_guest(old: &Instance) -> Instance {
+fn restored_guest(old: &Instance, desired: Option<&DesiredState>) -> Instance {
     let was_to_run = match *old.tracking.unconfirmed {
         Some(earlier) => earlier.is_to_run,
-        None => old.requested_power().unwrap_or(old.state != InstanceState::Stopped),
+        None => match desired {
+            Some(desired) => desired.should_run(),
+            None => old.requested_power().unwrap_or(old.state != InstanceState::Stopped),
+        },
     };
     let tracking = Tracking {
         // It may have run elsewhere since, which makes a saved image on its owner stale.

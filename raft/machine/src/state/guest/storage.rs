@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::RecordRules;
 use crate::command::InstanceReport;
 use crate::event::Event;
 use crate::guest::{GuestDetails, Placement};
@@ -45,12 +46,12 @@ impl Instance {
     ///
     /// A guest that does not run keeps the mounts that its files were on. Its host may have booted without them, and
     /// the same paths then lead to whatever lies below the mount points.
-    pub(super) fn details_after(&self, listing: &InstanceReport, version: Version) -> Option<Arc<GuestDetails>> {
+    pub(super) fn details_after(&self, listing: &InstanceReport, rules: RecordRules) -> Option<Arc<GuestDetails>> {
         let listed = listing.details.as_ref()?;
-        if let Some(kept) = self.details_with_kept_record(listing) {
+        if let Some(kept) = self.details_with_kept_record(listing, rules) {
             return Some(Arc::new(kept));
         }
-        if version >= Version::IDENTIFIES_STORAGE
+        if rules.version >= Version::IDENTIFIES_STORAGE
             && listing.state != InstanceState::Running
             && let Some(stored) = self.details.as_ref()
             && let Some(with_stored_mounts) = listed.with_mounts_of(stored)

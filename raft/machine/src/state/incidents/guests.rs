@@ -57,7 +57,8 @@ pub(super) fn update(state: &State, incident: &mut Incident, now: WallMillis, re
 /// Adds the guests that turn out to have died with the host, such as one that had just migrated there.
 fn add_latecomers(state: &State, incident: &mut Incident) {
     let Some(host) = state.host(&incident.host) else { return };
-    let recovering = state.instances_of(&host.id).filter(|guest| guest.recovery.is_some());
+    let recovering =
+        state.instances_of(&host.id).filter(|guest| guest.recovery.is_some() || state.outage_of(guest.id).is_some());
     let servers = host.service.servers.down.keys().copied().map(unlisted_server);
     for (id, guest) in recovering.map(|guest| (guest.id, affected(guest))).chain(servers) {
         if state.incident_of_guest(id).is_none() {
@@ -70,6 +71,14 @@ fn add_latecomers(state: &State, incident: &mut Incident) {
 fn outcome_of_guest(state: &State, guest: &Instance) -> Option<GuestOutcome> {
     if guest.recovery.is_some() || guest.is_unconfirmed() || guest.is_requested_to_run() {
         return None;
+    }
+    if let Some(desired) = state.desired_state(&guest.id) {
+        if desired.outage.is_some() {
+            return None;
+        }
+        if !desired.should_run() && guest.state != InstanceState::Running {
+            return Some(GuestOutcome::LeftStopped);
+        }
     }
     let is_owner_up = state.host(&guest.owner).is_some_and(is_in_service);
     match guest.state {

@@ -270,13 +270,13 @@ fn register(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &Insta
 }
 
 fn update_record(state: &mut State, at: LogIndex, listed: &InstanceReport, as_of: Option<LogIndex>) -> Vec<Event> {
-    let version = state.version();
     let events = guest::lost_settings::report_and_repair(state, at, listed);
+    let Some(rules) = state.instance(&listed.id).map(|guest| state.record_rules(guest)) else { return events };
     let Some(guest) = state.instances.get_mut(&listed.id) else { return events };
     guest.name.clone_from(&listed.name);
     guest.ha_enabled = listed.ha_enabled;
     guest.priority = listed.priority;
-    guest.store_definition(listed, version);
+    guest.store_definition(listed, rules);
     guest.state = guest.state_after(listed.state, as_of);
     guest::state_copy::drop_unwanted(state, listed.id);
     events

@@ -136,7 +136,7 @@ fn restart_ending(state: &State, host: &Host, guest: &Instance) -> Option<Restar
             RecoveryStage::Waiting | RecoveryStage::Assigned(_) | RecoveryStage::Refused { .. } => None,
         };
     }
-    if guest.is_requested_to_run() {
+    if guest.is_requested_to_run() || state.awaits_start(guest) {
         return None;
     }
     let runs = guest.state == InstanceState::Running && state.guest_fault(guest).is_none();

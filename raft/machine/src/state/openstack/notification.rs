@@ -107,7 +107,13 @@ pub(in crate::state) fn create(state: &mut State, at: LogIndex, wall: WallMillis
     let alike = state.notifications.group(&Group::by_content(notice));
     // A monitor's first report is no duplicate of the notification that a fence made.
     let is_reported = |row: &Notification| !state.fence_behind(row).is_some_and(|fence| made(fence, row));
-    if alike.chain(state.open_notifications()).any(|row| repeats(row, notice, crashed) && is_reported(row)) {
+    let is_of_earlier_run = |row: &Notification| {
+        row.settled.is_some()
+            && crashed.is_some_and(|id| state.has_run_between(id, row.notice.generated, notice.generated))
+    };
+    let is_duplicate_of =
+        |row: &Notification| repeats(row, notice, crashed) && is_reported(row) && !is_of_earlier_run(row);
+    if alike.chain(state.open_notifications()).any(is_duplicate_of) {
         return Err(Rejected::Conflict(format!("the same was reported of host {host} a short time ago")));
     }
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;

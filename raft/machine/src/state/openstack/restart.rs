@@ -108,6 +108,10 @@ pub(in crate::state) fn has_ended_since(state: &State, instance: InstanceId, as_
     restarts.any(|restart| restart.rebooted.is_some() && Some(restart.last_step) > as_of)
 }
 
+pub(in crate::state) fn is_open(state: &State, instance: InstanceId) -> bool {
+    state.notifications.group(&notification::Group::Restarting(instance)).any(|row| row.settled.is_none())
+}
+
 /// Returns the instance that a report had rebooted within the last hour.
 pub(in crate::state) fn counts_against(row: &Notification, clock: ClusterTime) -> Option<InstanceId> {
     let restart = row.restart.as_ref().filter(|_| clock.since(row.clock) < COUNTS_FOR)?;
@@ -126,6 +130,13 @@ fn open(state: &State) -> impl Iterator<Item = (&Notification, &Restart)> {
 }
 
 impl State {
+    /// Returns how the last restart of a server has ended, if it began at a time or later.
+    pub(crate) fn last_restart_ending(&self, instance: InstanceId, since: ClusterTime) -> Option<RestartEnding> {
+        let last = self.notifications.group(&notification::Group::Restarting(instance)).last()?;
+        let Finding::Instance { ending, .. } = last.settled.as_ref()?.finding else { return None };
+        if last.clock >= since { Some(ending) } else { None }
+    }
+
     /// Returns whether instances on a host may be restarted at this moment.
     pub fn restarts_on(&self, host: &HostId) -> bool {
         self.may_restart(host, false)

@@ -41,12 +41,11 @@ impl State {
             return self.host(&order.host);
         }
         if let Some(migration) = self.unexpired_migration(guest)
-            && !*migration.is_offline
+            && (!*migration.is_offline || self.awaits_start(guest))
         {
             return self.host(&migration.to);
         }
-        let runs =
-            guest.recovery.is_none() && guest.state.dies_with_its_owner() && self.presence(guest) != Presence::Down;
+        let runs = guest.recovery.is_none() && self.occupies_owner(guest) && self.presence(guest) != Presence::Down;
         if runs { self.host(&guest.owner) } else { None }
     }
 

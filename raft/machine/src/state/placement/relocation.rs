@@ -16,7 +16,7 @@
 //! if no protected guest runs on the host or is on its way there.
 
 use crate::event::Event;
-use crate::guest::GuestAction;
+use crate::guest::{GuestAction, Migration};
 use crate::id::{HostId, InstanceId};
 use crate::lifecycle::HostEvent;
 use crate::outcome::InstanceState;
@@ -228,7 +228,13 @@ fn migrate(
         deadline: state.clock().after(open.options.timeout),
         state: MoveState::UnderWay,
     };
-    let action = GuestAction::Migrate(Box::new(open.options.migration(to, &moving.copy_files)));
+    let migration = if state.awaits_start(guest) && state.is_at_rest(guest) {
+        moving.copy_files.clear();
+        Migration::offline(to.clone())
+    } else {
+        open.options.migration(to, &moving.copy_files)
+    };
+    let action = GuestAction::Migrate(Box::new(migration));
     let events = match guest::request(state, at, id, &action) {
         Ok((_, events)) => events,
         Err(why) => {

@@ -60,7 +60,7 @@ impl Room {
     pub(crate) fn of(state: &State, segment: &Segment, host: &Host, without: Option<InstanceId>) -> Self {
         let mut room = Self::of_empty(segment, host);
         let running =
-            state.instances_of(&host.id).filter(|guest| guest.recovery.is_none() && guest.state.dies_with_its_owner());
+            state.instances_of(&host.id).filter(|guest| guest.recovery.is_none() && state.occupies_owner(guest));
         for guest in running.chain(state.instances_arriving_at(&host.id)) {
             if Some(guest.id) != without {
                 room.take(Demand::of(guest, segment));

@@ -13,6 +13,7 @@
 //! deploy/docs/safety.md).
 
 use super::rules::Group;
+use crate::desired::OutageCause;
 use crate::event::Event;
 use crate::guest::{GuestAction, GuestEvent};
 use crate::id::{InstanceId, RuleId};
@@ -108,8 +109,7 @@ impl State {
         match guest.state {
             InstanceState::Stopped => {
                 // Nobody waits for a guest that was stopped on purpose.
-                let is_start_requested = guest.requested_power() == Some(true);
-                !is_start_requested
+                !guest.is_requested_to_run() && !self.awaits_start(guest)
             }
             InstanceState::Running => {
                 let guest_agent_answers = guest.details.as_ref().is_some_and(|details| *details.answers);
@@ -131,10 +131,13 @@ impl State {
         if guest.recovery.is_some() {
             return !guest.is_relocated();
         }
-        let mut actions = guest.tracking.requests.iter().map(|open| &open.action);
-        actions.any(|action| {
-            *action == GuestAction::Autostart || (*action == GuestAction::Restart && self.is_armed_for(&guest.owner))
-        })
+        let is_armed = self.is_armed_for(&guest.owner);
+        if let Some(request) = guest.request_to_run() {
+            return request.action == GuestAction::Autostart || (request.action == GuestAction::Restart && is_armed);
+        }
+        let cause = self.outage_of(guest.id).map(|outage| outage.cause);
+        cause == Some(OutageCause::Autostart)
+            || (matches!(cause, Some(OutageCause::HostBoot | OutageCause::Restart)) && is_armed)
     }
 }
 

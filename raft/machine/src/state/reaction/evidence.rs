@@ -48,7 +48,7 @@ impl Host {
         self.status_of(store) == Some(StoreStatus::Failed)
     }
 
-    fn status_of(&self, store: &Store) -> Option<StoreStatus> {
+    pub(in crate::state) fn status_of(&self, store: &Store) -> Option<StoreStatus> {
         Some(self.storage()?.stores.get(store)?.status)
     }
 
@@ -153,15 +153,19 @@ pub(super) fn guests_with_process(host: &Host) -> impl Iterator<Item = InstanceI
 /// The kernel keeps the writes to a file or a device after QEMU has ended, and sends them when the storage is back. They
 /// would then overwrite what the guest has written on its next host.
 pub(crate) fn needs_fence(guest: &Instance, host: &Host) -> bool {
+    // Without the start guard, nothing keeps the host from starting the guest again.
+    writes_through_kernel(guest) || !host.runs_start_guard()
+}
+
+/// Returns whether a guest writes to a file or a device that its next host would use too.
+pub(crate) fn writes_through_kernel(guest: &Instance) -> bool {
     let Some(details) = guest.details.as_ref() else { return true };
-    let writes_through_kernel = details.files.iter().any(|file| match file.kind {
+    details.files.iter().any(|file| match file.kind {
         StateKind::Disk => true,
         // The next host gets a copy of local state, so the old file does not matter.
         StateKind::Tpm | StateKind::Nvram => !details.copied_state.contains_key(&file.kind),
         StateKind::Media | StateKind::Device => false,
-    });
-    // Without the start guard, nothing keeps the host from starting the guest again.
-    writes_through_kernel || !host.runs_start_guard()
+    })
 }
 
 /// Returns another host that has the same failure at the same time.
@@ -213,7 +217,7 @@ pub(super) fn targets_among<'a>(
 }
 
 /// Returns whether a host says that it could run a guest now. Unlike the planner, this takes no silence for a yes.
-fn says_yes(state: &State, target: &Host, guest: &Instance) -> bool {
+pub(crate) fn says_yes(state: &State, target: &Host, guest: &Instance) -> bool {
     if target.can_start(guest) != Some(&CanStart::Yes) || target.id == guest.owner {
         return false;
     }

@@ -16,6 +16,9 @@ pub(crate) fn offline_obstacle(state: &State, segment: &Segment, guest: &Instanc
     if let Some(why) = why_owner_cannot_release(state, owner, guest) {
         return Some(why.into());
     }
+    if let Some(why) = state.why_kernel_may_hold_writes(guest) {
+        return Some(why);
+    }
     let mut local = details.files.iter().filter(|file| !segment.placement.is_shared(file));
     local.find_map(|file| why_file_stays(guest, details, file))
 }
@@ -36,10 +39,15 @@ fn why_owner_cannot_release(state: &State, owner: &Host, guest: &Instance) -> Op
     if !owner.runs_start_guard() {
         return Some("its host has no start guard, and could still start it; see 'quorumfence doctor'");
     }
-    if guest.tracking.undefined || !guest.is_newest_on(&owner.id) {
+    // A transient guest is undefined whenever it is down. If it is to run, the log's record is all that it needs.
+    let is_transient = guest.details.as_ref().is_some_and(|details| details.transient);
+    let lacks_definition = guest.tracking.undefined && !(is_transient && state.awaits_start(guest));
+    if lacks_definition || !guest.is_newest_on(&owner.id) {
         return Some("its host lacks its definition; start it first");
     }
-    if guest.is_requested_to_run() {
+    // The retries of a start that keeps failing must not keep an operator from moving the guest. If one succeeds after
+    // all, its owner does not release the guest.
+    if guest.is_requested_to_run() && !state.is_just_retried(guest) {
         return Some("it is being started");
     }
     None
