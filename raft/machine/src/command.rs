@@ -18,6 +18,7 @@ pub use self::report::{AgentReport, InstanceReport};
 pub(crate) use self::report::{moving_guests, postdates, predates, present_guests};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::added::Added;
+use crate::desired::ReconcileStep;
 use crate::device::Level;
 use crate::findings::FindingChange;
 use crate::guest::{GuestAction, StateUpload};
@@ -383,6 +384,10 @@ pub enum Change {
     Finding(FindingChange),
     /// Takes a step in the rotation of the cluster key.
     Key(KeyStep),
+    /// Takes the next steps for guests that should run and do not.
+    Reconcile(Vec<(InstanceId, ReconcileStep)>),
+    /// Dates the failure of hosts by the last heartbeats that a controller had before it stopped, by incident.
+    LastHeard(Vec<(u64, WallMillis)>),
 }
 
 /// Where a host belongs, how to probe it and how to fence it.

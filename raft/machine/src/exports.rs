@@ -5,6 +5,7 @@
 pub use crate::added::*;
 pub use crate::agent::*;
 pub use crate::command::*;
+pub use crate::desired::{Intent, OutageCause};
 pub use crate::device::*;
 pub use crate::drill::*;
 pub use crate::event::*;

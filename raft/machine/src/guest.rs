@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::migration::Migration;
 pub use self::record::{Correction, RecordFacts, RecordOrigin, Uplink};
-pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange};
+pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange, is_lock_conflict};
 pub use self::start_check::{CanStart, START_QUESTIONS_MAX, StartAnswer, StartChecks};
 pub use self::state_copy::{
     CopySummary, STATE_COPY_BYTES_MAX, StateCopy, StateData, StateDigest, StateFileId, StateRestore, StateUpload,
@@ -98,7 +98,7 @@ pub struct GuestDetails {
 /// Facts about a guest that keep it from seeming better or worse off than it is. An older agent reports the defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GuestNotes {
-    /// Somebody has suspended it.
+    /// Somebody has suspended it. If it has no process, its memory is saved.
     pub is_paused: bool,
     /// It is not protected, and has not opted out: it has no tag, or its tag cannot be followed.
     pub is_undecided: bool,

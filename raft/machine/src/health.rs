@@ -17,6 +17,7 @@
 
 pub(crate) mod assessment;
 mod checks;
+mod desired;
 mod digests;
 mod finding;
 mod guests;
@@ -35,6 +36,7 @@ mod triage;
 
 use std::collections::BTreeMap;
 
+pub use self::desired::DesiredStateReport;
 pub use self::digests::DigestComparison;
 pub use self::finding::{Finding, FindingKey, Subject, Urgency};
 pub(crate) use self::finding::{Findings, RESTART_GRACE, UNKNOWN_GRACE};

@@ -3,7 +3,7 @@
 //! | step | when | field |
 //! | --- | --- | --- |
 //! | It begins. | The host sends its last heartbeat. | `began` |
-//! | It is opened. | The host is lost, or it reports that a protected guest has failed. | `opened` |
+//! | It is opened. | The host is lost, or a protected guest is down on it. | `opened` |
 //! | The host is fenced. | The fence is decided, and later proven. | `decided`, `proven` |
 //! | A guest's downtime ends. | It runs again, or is to stay stopped. | [`AffectedGuest::end`] |
 //! | It ends. | The host is proven off or back, and no guest is down. | `ended` |
@@ -20,6 +20,11 @@ use crate::time::{Millis, WallMillis};
 
 /// The state keeps this many incidents, and more while they have not ended.
 pub const INCIDENTS_MAX: usize = 2000;
+/// A guest that fails again within this time of its restart is in a crash loop, which is one incident.
+pub const CRASH_LOOP_GAP: Millis = Millis(300_000);
+/// The item of [`Incident::announced_steps`] that marks a crash loop begins with this. The milliseconds for which the
+/// guest has run between its failures follow.
+const CRASH_LOOP: &str = "crash_loop=";
 
 /// One failure of a host, or of guests on it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -73,6 +78,12 @@ pub enum IncidentCause {
     GuestStall,
     /// The host was fenced, because it had lost the storage of its guests.
     LostStorage,
+    /// Guests that should run were not started there, or their starts failed.
+    FailedStart,
+    /// The host lost the uplink of its guests' networks.
+    LostUplink,
+    /// Guests went down there in a way that the cluster leaves to a person.
+    GuestDown,
 }
 
 /// One guest's part in an incident.
@@ -140,6 +151,9 @@ impl IncidentCause {
             Self::IoError => "io_error",
             Self::GuestStall => "guest_stall",
             Self::LostStorage => "lost_storage",
+            Self::FailedStart => "failed_start",
+            Self::LostUplink => "lost_uplink",
+            Self::GuestDown => "guest_down",
         }
     }
 
@@ -169,17 +183,39 @@ impl Incident {
         }
     }
 
+    /// Returns whether it was opened again because its guests keep failing.
+    pub fn is_crash_loop(&self) -> bool {
+        self.time_between_failures().is_some()
+    }
+
+    /// Returns how long the guest of a crash loop has run between its failures.
+    fn time_between_failures(&self) -> Option<Millis> {
+        self.announced_steps.iter().find_map(|step| step.strip_prefix(CRASH_LOOP)?.parse().ok()).map(Millis)
+    }
+
+    /// Records that its guest has failed again, after a run of this length.
+    pub(crate) fn note_run_before_failure(&mut self, run: Millis) {
+        let total = self.time_between_failures().unwrap_or_default() + run;
+        self.announced_steps.retain(|step| !step.starts_with(CRASH_LOOP));
+        self.announced_steps.insert(format!("{CRASH_LOOP}{}", total.0));
+    }
+
     /// Returns the time from its beginning until a moment.
     pub fn elapsed(&self, at: WallMillis) -> Millis {
         Millis(at.0.saturating_sub(self.began.0))
     }
 
+    /// Returns the same without the runs of a crash loop.
+    pub(crate) fn downtime_until(&self, at: WallMillis) -> Millis {
+        Millis(self.elapsed(at).0.saturating_sub(self.time_between_failures().unwrap_or_default().0))
+    }
+
     /// Returns how long a guest was down, or has been by now.
     pub fn downtime(&self, guest: &AffectedGuest, now: WallMillis) -> Millis {
         match &guest.end {
-            None => self.elapsed(now),
+            None => self.downtime_until(now),
             Some((_, GuestOutcome::KeptRunning)) => Millis::ZERO,
-            Some((at, GuestOutcome::Runs(_) | GuestOutcome::LeftStopped)) => self.elapsed(*at),
+            Some((at, GuestOutcome::Runs(_) | GuestOutcome::LeftStopped)) => self.downtime_until(*at),
         }
     }
 

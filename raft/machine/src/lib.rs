@@ -55,8 +55,8 @@
 //! 1. `state.rs`, `command.rs` and `state/apply.rs`: the data, the log's entries, and the handler of each entry.
 //! 2. `policy.rs`, and then the files of the table above, from top to bottom.
 //! 3. `agent.rs`: the checks that an [`Agent`] makes before it starts or stops a guest.
-//! 4. As needed, `state/guest.rs` for requests, crashes and migrations, and `state/lifecycle.rs` for planned stops,
-//!    power jobs and drills.
+//! 4. As needed, `state/desired.rs` and `policy/reconciler.rs` for guests that are down on a living host,
+//!    `state/guest.rs` for requests and migrations, and `state/lifecycle.rs` for planned stops, power jobs and drills.
 //! 5. `health.rs`: the verdict that operators see.
 //!
 //! The tests in `state/tests/fencing/` and `state/tests/recovery.rs` play these steps one command at a time.
@@ -64,6 +64,7 @@
 // The state layer.
 mod added;
 mod command;
+pub mod desired;
 mod device;
 mod drill;
 mod event;

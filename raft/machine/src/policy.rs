@@ -26,6 +26,7 @@ mod openstack;
 pub(crate) mod planner;
 mod quorum;
 mod reaction;
+pub(crate) mod reconciler;
 pub(crate) mod recovery;
 mod relocation;
 mod report;
@@ -45,6 +46,7 @@ pub use drain::{DrainStep, plan_drain, plan_move, plan_restore};
 pub use feasibility::check_feasible;
 pub use liveness::{changed_votes, judge, judge_changes, late_after, outage, suspects};
 pub use quorum::{lost_host_of, successors};
+pub use reconciler::ServerStanding;
 pub(crate) use recovery::loss::parked_reasons;
 pub use report::{Decision, Report};
 pub use storage::{STORAGE_SILENCE, StorageEvidence, WATCHED_MAX, storage_witnesses};
@@ -55,6 +57,7 @@ pub use what_if::{Loss, what_if, what_if_without};
 
 use self::quorum::SurvivingVoters;
 use crate::command::Change;
+use crate::id::InstanceId;
 use crate::lifecycle::HostStep;
 use crate::state::fence::limits::LimitCache;
 use crate::state::monitor::{self, StorageCensus};
@@ -65,6 +68,16 @@ use crate::time::Millis;
 ///
 /// `now` is on the clock of `view`. The same state and view give the same decision.
 pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
+    decide_with_servers(state, view, now, &|_| ServerStanding::Unknown)
+}
+
+/// Like [`decide`], for a leader that has a copy of Nova's list of servers.
+pub fn decide_with_servers(
+    state: &State,
+    view: &View,
+    now: Millis,
+    standing: &dyn Fn(InstanceId) -> ServerStanding,
+) -> Decision {
     let mut decision = Decision::default();
     let Some(cluster) = state.cluster() else { return decision };
     let clock = view.cluster_time(cluster.clock, now);
@@ -91,6 +104,7 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
         }
     }
     recovery::decide(state, &healthy, clock, &mut decision);
+    reconciler::decide(state, &healthy, standing, clock, &mut decision);
     // A controller that has just started has not heard from every host yet, so a drain could miss targets.
     if now - view.since > RECONNECT_TIME {
         reaction::decide(state, &view.hypervisors_down, clock, &mut decision);
@@ -110,6 +124,7 @@ impl State {
     pub fn may_need_planner(&self) -> bool {
         self.instances_in_recovery().any(|guest| guest.assignment().is_none())
             || self.relocating_hosts().next().is_some()
+            || self.may_give_up_a_guest()
             || self.hosts_with_partial_failures().next().is_some()
     }
 }

@@ -45,6 +45,7 @@
 //! | 6 | reactions to a lost uplink, lost storage and a frozen host |
 //! | 6 | segments that protect all their guests; hosts report their watchdog |
 //! | 6 | a second crash counts without a report of the run; a guest that waits to start prevents its host's removal |
+//! | 7 | guests' and servers' desired states, and the reconciler; every outage is an incident |
 
 mod change;
 mod guest;
@@ -75,7 +76,7 @@ impl Version {
     /// The version of a log that names none.
     pub const FIRST: Self = Self(1);
     /// The newest one that this release supports.
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
     /// From this one on definitions of instances are sealed in the log.
     pub const SEALS_DEFINITIONS: Self = Self(2);
     /// From this one on a vote says that its controller runs on the host.
@@ -170,6 +171,8 @@ impl Version {
     pub(crate) const COUNTS_SECOND_CRASHES: Self = Self(6);
     /// From this one on a host is not removed while a protected guest waits to start there.
     pub(crate) const KEEPS_WAITING_GUESTS: Self = Self(6);
+    /// From this one on each protected guest has a desired state, and the reconciler asks for its starts.
+    pub const KEEPS_DESIRED_STATES: Self = Self(7);
 }
 
 /// Returns the newest of the versions that the parts of a value need.
@@ -234,6 +237,7 @@ impl Event {
             Self::InstanceChanged { what, .. } => match what {
                 GuestEvent::ProtectionLost => Version::RECORDS_GUESTS,
                 GuestEvent::EvacuationFailed(_) | GuestEvent::MigrationAsked => Version::FOLLOWS_SERVERS,
+                GuestEvent::Down(_) => Version::KEEPS_DESIRED_STATES,
                 GuestEvent::StartedTwice => Version::NAMES_SECOND_STARTS,
                 GuestEvent::Done(GuestAction::ConfirmDisks) => Version::KEEPS_RESTORED_GUESTS,
                 GuestEvent::Done(GuestAction::Correct(_)) => Version::ASKS_TARGETS,

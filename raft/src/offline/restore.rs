@@ -189,6 +189,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         | Record::ApiToken(_)
         | Record::Host(_)
         | Record::Instance(_)
+        | Record::DesiredState(_)
         | Record::Fence(_)
         | Record::Request(_)
         | Record::Notification(_)

@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::added::Added;
+use crate::desired::OutageCause;
 use crate::guest::{Correction, Migration, StateKind};
 use crate::id::{InstanceId, RuleId};
 use crate::monitor::FaultKind;
@@ -26,9 +27,9 @@ pub struct GuestRequest {
 pub enum GuestAction {
     /// Start it, as an operator asked. Tried once.
     Start,
-    /// Start it in place of libvirt's autostart or of libvirt-guests. Retried until it runs.
+    /// Start it in place of libvirt's autostart or of libvirt-guests.
     Autostart,
-    /// Start it once the cluster is armed: its host rebooted while the cluster was disarmed. Retried until it runs.
+    /// Start it once the cluster is armed: it ended with its host's boot, or an earlier start has failed.
     Restart,
     /// Start it after this delay, because it crashed. Tried once.
     AfterCrash(Millis),
@@ -118,6 +119,8 @@ pub enum GuestEvent {
     WaitTimedOut(RuleId),
     /// It was started on this host while another host was running it.
     StartedTwice,
+    /// It should run, and is down for this reason.
+    Down(OutageCause),
 }
 
 impl GuestAction {
@@ -172,7 +175,7 @@ impl GuestAction {
         self.migration().is_some_and(|migration| *migration.is_offline)
     }
 
-    /// Returns whether this is a start that the cluster requests after a host's boot, and retries after a failure.
+    /// Returns whether this is a start that the cluster requests after a host's boot.
     pub fn is_automatic(&self) -> bool {
         matches!(self, Self::Autostart | Self::Restart)
     }
@@ -243,6 +246,12 @@ impl fmt::Display for GuestAction {
             Self::Tag(change) => f.write_str(&change.describe()),
         }
     }
+}
+
+/// Recognises the messages of QEMU's image locks and of virtlockd, for which libvirt has no common error code.
+pub fn is_lock_conflict(reason: &str) -> bool {
+    (reason.contains("Failed to get ") && reason.contains("\" lock"))
+        || (reason.contains("Lockspace resource") && reason.contains("is locked"))
 }
 
 #[cfg(test)]

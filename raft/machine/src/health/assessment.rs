@@ -116,14 +116,17 @@ pub fn assess_loss(state: &State, observations: &Observations, lost: &BTreeSet<H
 }
 
 /// Returns whether a libvirt guest is protected, and runs or should.
-fn is_assessed(guest: &Instance) -> bool {
-    let is_down = guest.state == InstanceState::Crashed || guest.tracking.crashes.is_parked || guest.tracking.left_down;
-    loss::is_recovered(guest) || (guest.ha_enabled && is_down)
+fn is_assessed(state: &State, guest: &Instance) -> bool {
+    let is_down = match state.desired_state(&guest.id) {
+        Some(desired) => desired.outage.is_some() && guest.state != InstanceState::Migrated && !guest.is_unconfirmed(),
+        None => guest.state == InstanceState::Crashed || guest.tracking.crashes.is_parked || guest.tracking.left_down,
+    };
+    loss::is_recovered(state, guest) || (guest.ha_enabled && is_down)
 }
 
 /// Returns the protected guests and servers of a host.
 fn protected_guests(state: &State, observations: &Observations, host: &Host) -> Vec<InstanceId> {
-    let guests = state.instances_of(&host.id).filter(|guest| is_assessed(guest));
+    let guests = state.instances_of(&host.id).filter(|guest| is_assessed(state, guest));
     let servers = observations.servers_of(host).iter().filter(|server| server.is_opted_in);
     guests.map(|guest| guest.id).chain(servers.map(|server| server.id)).collect()
 }
@@ -182,8 +185,8 @@ impl<'a> Assessor<'a> {
         if !self.state.platform(&host.id).is_nova() {
             for guest in self.state.instances_of(&host.id) {
                 let runs = guest.state.dies_with_its_owner();
-                if !is_assessed(guest) {
-                    self.result.not_opted_in += u32::from(runs);
+                if !is_assessed(self.state, guest) {
+                    self.result.not_opted_in += u32::from(runs && !guest.ha_enabled);
                 } else if guest.recovery.is_some() || !runs {
                     self.add_down_guest(guest.id, guest.name.clone(), &host.id);
                 } else {

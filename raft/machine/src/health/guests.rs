@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE};
+use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE, desired};
 use crate::command::Parking;
+use crate::desired::OutageCause;
 use crate::event::Event;
 use crate::guest::{GuestAction, GuestEvent};
 use crate::health::problems::{GuestProblem, ProblemKind};
@@ -94,6 +95,7 @@ pub(super) fn check(state: &State, problems: &[GuestProblem], assessment: &Asses
             }
         });
     }
+    desired::check_stopped_guests(state, findings);
     for guest in state.instances().filter(|guest| *guest.tracking.lost_protection && !guest.tracking.undefined) {
         let text =
             format!("{} is no longer protected: its definition on {} has no usable tag", guest.name, guest.owner);
@@ -153,7 +155,9 @@ fn runs_twice(finding: Finding, guest: Option<&Instance>) -> Finding {
 fn down(state: &State, finding: Finding, guest: Option<&Instance>) -> Finding {
     let Some(guest) = guest else {
         let events = format!("'openstack server event list {}' says more.", finding.subject.id());
-        return finding.advise("To leave it down, run {}.", [Op::ForgetGuest.plain()]).detail(&events);
+        let is_being_started = finding.subject.id().parse().is_ok_and(|id| is_starting_server(state, id));
+        let finding = finding.advise("To leave it down, run {}.", [Op::ForgetGuest.plain()]).detail(&events);
+        return if is_being_started { finding.after(UNKNOWN_GRACE) } else { finding };
     };
     if guest.is_unconfirmed() {
         let advice = "Once every host is back or proven off, run {}. To leave it down, run {}.";
@@ -163,7 +167,7 @@ fn down(state: &State, finding: Finding, guest: Option<&Instance>) -> Finding {
         // It has a process, or its host is not fenced yet. A start would change nothing.
         let finding = finding.advise("{} says more.", [Op::ShowGuest.plain()]);
         // Its host's finding about the uplink has this grace too.
-        let is_only_cut_off = state.why_not_working(guest).is_some_and(|why| Some(why) == state.why_cut_off(guest));
+        let is_only_cut_off = state.impairment(guest) == Some(OutageCause::LostUplink);
         return if is_only_cut_off { finding.after(RESTART_GRACE) } else { finding };
     }
     if let Some(recovery) = &guest.recovery
@@ -171,31 +175,38 @@ fn down(state: &State, finding: Finding, guest: Option<&Instance>) -> Finding {
     {
         return advise_on_parking(state, finding, guest, why);
     }
+    if let Some(outage) = state.outage_of(guest.id).filter(|_| guest.recovery.is_none()) {
+        return desired::advise(state, finding, guest, outage);
+    }
     let is_restart = guest.request_to_run().is_some_and(|start| start.action == GuestAction::Restart);
     if is_restart && state.cluster().is_some_and(|cluster| !cluster.armed) {
         let advice = "The cluster is disarmed, so it restarts nothing. Run {}, or {} for this guest alone.";
         return finding.advise(advice, [Op::Arm.with("--reason outage"), Op::StartGuest.plain()]);
     }
-    let finding = finding.advise("{} says more, and {} tries again.", [Op::ShowGuest.plain(), Op::StartGuest.plain()]);
+    let [show, start, stop] = [Op::ShowGuest.plain(), Op::StartGuest.plain(), Op::StopGuest.plain()];
+    let finding = finding.advise("{} says more, and {} tries again. To leave it down, run {}.", [show, start, stop]);
     if is_in_transit(state, guest) { finding.after(UNKNOWN_GRACE) } else { finding }
+}
+
+fn is_starting_server(state: &State, id: InstanceId) -> bool {
+    let host = state.desired_state(&id).and_then(|desired| state.host_of_server(desired));
+    host.is_some_and(|host| state.is_working_on_server(host, id))
 }
 
 fn advise_on_parking(state: &State, finding: Finding, guest: &Instance, why: Parking) -> Finding {
     let owner = Subject::Host(guest.owner.clone());
+    let stop = Op::StopGuest.plain();
     let is_back_in_maintenance =
         state.host(&guest.owner).is_some_and(|host| host.up_boot().is_some() && host.maintenance.is_some());
     match why {
         Parking::NoRoom | Parking::NoHost | Parking::NoEligibleHost if is_back_in_maintenance => finding.advise(
-            "Its own host is back, but in maintenance. Run {}; it then starts by itself.",
-            [Op::EndMaintenance.plain().on(owner)],
+            "Its own host is back, but in maintenance. Run {}; it then starts by itself. To leave it down, run {}.", [Op::EndMaintenance.plain().on(owner), stop],
         ),
         Parking::NoRoom => finding.advise(
-            "Stop a less important guest, or bring its host back with {}. It then starts by itself.",
-            [Op::PowerOn.plain().on(owner)],
+            "Stop a less important guest, or bring its host back with {}. It then starts by itself. To leave it down, run {}.", [Op::PowerOn.plain().on(owner), stop],
         ),
         Parking::NoHost => finding.advise(
-            "Bring a host back, for example with {}. It then starts by itself.",
-            [Op::PowerOn.plain().on(owner)],
+            "Bring a host back, for example with {}. It then starts by itself. To leave it down, run {}.", [Op::PowerOn.plain().on(owner), stop],
         ),
         Parking::MayStillWrite => finding
             .advise("Power its host off by hand, and run {}.", [Op::ConfirmDead.with("--reason checked").on(owner)]),
@@ -204,8 +215,8 @@ fn advise_on_parking(state: &State, finding: Finding, guest: &Instance, why: Par
             finding.advise("To recover it, run {}.", [Op::SetSegment.with("--evacuation on").on(segment)])
         }
         Parking::NoEligibleHost | Parking::Refused(_) => finding.advise(
-            "Mend that on another host, or bring its own back. It then starts by itself; {} has each host's answer.",
-            [Op::ShowGuest.plain()],
+            "Mend that on another host, or bring its own back. It then starts by itself; {} has each host's answer. To work on \
+             its disks, run {} first.", [Op::ShowGuest.plain(), stop],
         ),
     }
 }

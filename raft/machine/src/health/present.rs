@@ -171,7 +171,7 @@ impl<'a> Builder<'a> {
 
     fn of_host(&self, host: &Host, finding: &Finding) -> Outage {
         let incident = self.state.incident_of_host(&host.id);
-        let lasted = incident.map(|incident| incident.elapsed(self.inputs.observations.wall)).or(finding.lasted);
+        let lasted = incident.map(|incident| incident.downtime_until(self.inputs.observations.wall)).or(finding.lasted);
         let is_at_work = hosts::is_being_fenced(self.state, self.inputs, host) && lasted < Some(FENCE_TIME_MAX);
         let waits_for = if finding.accepted.is_some() {
             Party::Owner
@@ -223,7 +223,9 @@ impl<'a> Builder<'a> {
         if !is_down && !was_running {
             match guest {
                 Some(guest) if guest.tracking.undefined => {}
-                Some(guest) if guest.state == InstanceState::Crashed => self.present.crashed.push(name.into()),
+                Some(guest) if guest.state == InstanceState::Crashed && !guest.ha_enabled => {
+                    self.present.crashed.push(name.into())
+                }
                 Some(_) | None => self.present.stopped += 1,
             }
         } else if !is_proven && let Some(outage) = self.of_hosts.get_mut(host) {
@@ -238,7 +240,7 @@ impl<'a> Builder<'a> {
                 host: host.clone(),
                 incident: incident.map(|incident| incident.number),
                 guests: [(id, name.into())].into(),
-                lasted: incident.map(|incident| incident.elapsed(self.inputs.observations.wall)),
+                lasted: incident.map(|incident| incident.downtime_until(self.inputs.observations.wall)),
                 waits_for,
                 reason,
                 consequences: Vec::new(),
@@ -259,7 +261,7 @@ impl<'a> Builder<'a> {
             return (unprotected(self.state, subject, guest, host), Party::Owner);
         }
         let is_overdue = incident.is_some_and(|incident| {
-            let waited = incident.elapsed(self.inputs.observations.wall);
+            let waited = incident.downtime_until(self.inputs.observations.wall);
             waited - incident.elapsed(incident.proven.unwrap_or(incident.opened)) > START_TIME_MAX
         });
         let is_at_work = match guest {
@@ -271,6 +273,9 @@ impl<'a> Builder<'a> {
             Some(finding) if finding.accepted.is_some() => (finding.clone(), Party::Owner),
             Some(finding) if is_overdue || !is_at_work || finding.code == Code::RunsTwice => {
                 (finding.clone(), Party::Person)
+            }
+            Some(finding) if self.state.outage_of(id).is_some_and(|outage| outage.attempts.failing_since.is_some()) => {
+                (finding.clone(), Party::Cluster)
             }
             None if guest.is_none() && waits_for_nova(self.state, host) => {
                 let text = format!("{name} waits for Nova, which does not list the servers of {}", host.id);
@@ -302,7 +307,10 @@ fn is_being_started(state: &State, guest: &Instance) -> bool {
         Some(recovery) => !matches!(recovery.stage, RecoveryStage::Parked(_)),
         // A host that has rebooted is about to be fenced or admitted.
         None if guest.state == InstanceState::Running && state.presence(guest) == Presence::Down => true,
-        None => guest.is_requested_to_run() && state.is_armed_for(&guest.owner),
+        None => match state.outage_of(guest.id) {
+            Some(outage) => state.is_working_on(guest, outage),
+            None => guest.is_requested_to_run() && state.is_armed_for(&guest.owner),
+        },
     }
 }
 

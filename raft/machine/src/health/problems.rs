@@ -4,10 +4,12 @@
 
 mod disks;
 mod servers;
+mod until_version_6;
 
 use std::collections::BTreeMap;
 
 use crate::command::Parking;
+use crate::desired::OutageCause;
 use crate::id::{HostId, InstanceId};
 use crate::monitor::FaultKind;
 use crate::outcome::InstanceState;
@@ -175,76 +177,40 @@ impl State {
         if self.presence(guest) == Presence::Down {
             return Some(format!("{host} is off or has rebooted"));
         }
-        let why = match (guest.state, guest.request_to_run()) {
-            (InstanceState::Crashed, Some(start)) => format!("it crashed, and '{}' is pending on {host}", start.action),
-            (InstanceState::Stopped, Some(start)) => format!("'{}' is pending on {host}", start.action),
-            (InstanceState::Crashed | InstanceState::Stopped, None) if guest.tracking.crashes.is_parked => format!(
-                "it crashed on {host} again after {} restart(s), and is parked; find out why, and run 'quorumfence \
-                 instance start {}'",
-                guest.tracking.crashes.restarts, guest.id
-            ),
-            (InstanceState::Crashed, None) => format!("it crashed or failed to start on {host}"),
-            (InstanceState::Stopped, None) if guest.tracking.left_down => format!(
-                "it died with {host} while evacuation was off; run 'quorumfence instance start', or 'stop' to leave it down"
-            ),
-            // Somebody has stopped it on purpose.
-            (InstanceState::Stopped, None) => return None,
-            (InstanceState::Migrated, _) => format!("it left {host} by live migration, and no host reports it"),
-            (InstanceState::Running | InstanceState::Moving, _) => return None,
-        };
-        Some(why)
+        let Some(desired) = self.desired_state(&guest.id) else { return until_version_6::why_down_on_owner(guest) };
+        if let Some(outage) = desired.outage.as_ref().filter(|_| guest.state != InstanceState::Running) {
+            return Some(self.why_down_in(guest, outage));
+        }
+        let start = guest.request_to_run().filter(|_| self.is_at_rest(guest))?;
+        Some(format!("'{}' is pending on {host}", start.action))
     }
 
-    /// Explains a guest that is listed as running, and is stalled.
+    /// Explains a guest that is listed as running, and does not work.
     pub(crate) fn why_not_working(&self, guest: &Instance) -> Option<String> {
-        self.why_stalled(guest).or_else(|| self.why_without_storage(guest)).or_else(|| self.why_cut_off(guest))
-    }
-
-    /// Explains a running guest that has lost every network which leads to other hosts.
-    pub(crate) fn why_cut_off(&self, guest: &Instance) -> Option<String> {
+        let impairment = self.impairment(guest)?;
         let owner = self.host(&guest.owner)?;
-        let first = guest.uplinked_networks().next()?;
-        let is_cut_off = guest.uplinked_networks().all(|network| owner.has_lost_uplink(network));
-        if !is_cut_off || owner.up_boot().is_none() || guest.recovery.is_some() {
-            return None;
+        let host = &owner.id;
+        if let Some(kind) = self.guest_fault(guest) {
+            let advice = match kind {
+                FaultKind::IoError => "repair its storage, and run 'virsh resume' there",
+                _ if guest.requested_power().is_some() || self.awaits_start(guest) => "a request about it is pending",
+                FaultKind::Crashed | FaultKind::Hung => {
+                    "it is not restarted; look at its console, then stop and start it"
+                }
+            };
+            return Some(format!("is down: it {kind} on {host}; {advice}"));
         }
-        Some(format!("is cut off from the network: {} has no carrier on the uplink of the {first}", owner.id))
-    }
-
-    /// Explains a guest that has a process and yet does not run.
-    fn why_stalled(&self, guest: &Instance) -> Option<String> {
-        let host = &guest.owner;
-        let Some(kind) = self.guest_fault(guest) else {
-            let stall = guest.details.as_ref()?.stall.as_str();
-            if stall.is_empty() || guest.recovery.is_some() {
-                return None;
-            }
-            return Some(format!("is down on {host}: {stall}"));
-        };
-        let advice = match kind {
-            FaultKind::IoError => "repair its storage, and run 'virsh resume' there",
-            _ if guest.requested_power().is_some() => "a request about it is pending",
-            FaultKind::Crashed | FaultKind::Hung => "it is not restarted; look at its console, then stop and start it",
-        };
-        Some(format!("is down: it {kind} on {host}; {advice}"))
-    }
-
-    /// Explains a running guest that gets I/O errors, or whose owner cannot use a store that the guest writes to.
-    fn why_without_storage(&self, guest: &Instance) -> Option<String> {
-        let owner = self.host(&guest.owner)?;
-        if owner.up_boot().is_none() || guest.recovery.is_some() {
-            return None;
-        }
-        if let Some(disk) = owner.storage()?.io_errors.get(&guest.id) {
-            return Some(format!(
-                "gets I/O errors from its disk {disk} on {}; repair its storage, then check its file systems",
-                owner.id
-            ));
-        }
-        let mut needs = store_needs(guest, &self.segment_of(&owner.id)?.placement, Some(owner));
-        needs.retain(|need| need.is_written);
-        let obstacle = storage_obstacle(&needs, owner)?;
-        Some(format!("may be stalled: {} {obstacle}", owner.id))
+        Some(if impairment == OutageCause::Stall {
+            format!("is down on {host}: {}", *guest.details.as_ref()?.stall)
+        } else if impairment == OutageCause::IoError {
+            let disk = owner.storage()?.io_errors.get(&guest.id)?;
+            format!("gets I/O errors from its disk {disk} on {host}; repair its storage, then check its file systems")
+        } else if impairment == OutageCause::LostStorage {
+            format!("may be stalled: {host} {}", self.obstacle_to_writes(guest, owner)?)
+        } else {
+            let first = guest.uplinked_networks().next()?;
+            format!("is cut off from the network: {host} has no carrier on the uplink of the {first}")
+        })
     }
 
     /// Explains a protected guest whose local state or whose storage keeps it from running on another host.

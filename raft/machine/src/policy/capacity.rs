@@ -134,7 +134,7 @@ fn guests_to_recover<'a>(state: &'a State, segment: &Segment) -> Vec<Request<'a>
             if host.maintenance.is_some() && guest.recovery.is_none() {
                 continue;
             }
-            if loss::is_recovered(guest) {
+            if loss::is_recovered(state, guest) {
                 requests.push(loss::request(guest));
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! | plan | guests | targets |
 //! | --- | --- | --- |
-//! | *drain* | the running protected guests of a host | the other hosts of its segment |
+//! | *drain* | the protected guests of a host that run, or wait to start there | the other hosts of its segment |
 //! | *restore* | the guests that a drain or a recovery took from a host, their *home* | that host |
 //! | *move* | one guest, running or stopped | the other hosts of its segment |
 //!
@@ -60,7 +60,9 @@ pub(super) fn plan_drain_without<'a>(
     has_failed: &dyn Fn(&Instance) -> bool,
 ) -> Result<Vec<(&'a Instance, DrainStep)>, Rejected> {
     let segment = drainable(state, name)?;
-    let guests = state.instances_of(name).filter(|guest| guest.recovery.is_none() && !guest.tracking.undefined);
+    let guests = state
+        .instances_of(name)
+        .filter(|guest| guest.recovery.is_none() && (!guest.tracking.undefined || state.awaits_start(guest)));
     let mut plan = plan_all(&Moves { state, segment, excluded, home: None }, guests, has_failed);
     // The host is not empty while a recovery or a migration is still bringing a guest to it.
     let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
@@ -119,7 +121,7 @@ fn why_owner_cannot_send(state: &State, guest: &Instance, excluded: Exclusion<'_
     None
 }
 
-/// Returns the steps of a drain or a restore, by priority and then by size. Only running protected guests move.
+/// Returns the steps of a drain or a restore, by priority and then by size. Only protected guests move.
 fn plan_all<'a>(
     moves: &Moves<'a, '_>,
     guests: impl Iterator<Item = &'a Instance>,
@@ -132,7 +134,7 @@ fn plan_all<'a>(
             plan.push((guest, DrainStep::UnderWay(target.clone())));
         } else if guest.state == InstanceState::Migrated {
             // It has left already, and needs no step.
-        } else if guest.state != InstanceState::Running {
+        } else if guest.state != InstanceState::Running && !moves.takes_while_down(guest) {
             plan.push((guest, DrainStep::Stays("it is not running")));
         } else if !guest.ha_enabled {
             plan.push((guest, DrainStep::Stays("it is running, and is not protected")));
@@ -164,12 +166,14 @@ pub fn plan_move(
         return Ok(DrainStep::Blocked("it is not protected; protect it first, or move it with virsh".into()));
     }
     match guest.state {
-        InstanceState::Running | InstanceState::Stopped => {
+        InstanceState::Crashed if !state.is_at_rest(guest) => {
+            Ok(DrainStep::Blocked("it has crashed; start or stop it first".into()))
+        }
+        InstanceState::Running | InstanceState::Stopped | InstanceState::Crashed => {
             let moves = Moves { state, segment, excluded: &excluded, home: None };
             let (_, step) = moves.place(vec![guest]).pop().expect("every guest gets a step");
             Ok(step)
         }
-        InstanceState::Crashed => Ok(DrainStep::Blocked("it has crashed; start or stop it first".into())),
         InstanceState::Moving | InstanceState::Migrated => Ok(DrainStep::Blocked("it is between two hosts".into())),
     }
 }
@@ -203,6 +207,15 @@ struct Moves<'a, 'e> {
 }
 
 impl<'a> Moves<'a, '_> {
+    /// Returns whether a guest without a process moves too. A restore brings back only what runs, and the drain of a
+    /// reaction must not fail over a guest that its fence would recover.
+    fn takes_while_down(&self, guest: &Instance) -> bool {
+        let Some(owner) = self.state.host(&guest.owner) else { return false };
+        let is_of_reaction =
+            owner.open_relocation().is_some_and(|open| owner.reaction_behind_drain(open.began).is_some());
+        self.state.awaits_start(guest) && self.home.is_none() && !is_of_reaction
+    }
+
     /// Returns one step for each guest: its move, or the reason why it is blocked.
     fn place(&self, guests: Vec<&'a Instance>) -> Vec<(&'a Instance, DrainStep)> {
         let mut plan = Vec::new();
@@ -239,7 +252,7 @@ impl<'a> Moves<'a, '_> {
         if let Some(other) = other_copy(self.state, guest) {
             return Err(format!("{other} reports a copy of it; wait until that migration has ended"));
         }
-        if guest.state == InstanceState::Stopped {
+        if self.state.is_at_rest(guest) {
             return match offline_obstacle(self.state, self.segment, guest) {
                 Some(why) => Err(why),
                 None => Ok(Vec::new()),
@@ -260,7 +273,7 @@ impl<'a> Moves<'a, '_> {
             if is_target { (self.excluded)(&host.id) } else { Some("is not a target") }
         };
         let eligibility = move |guest: &Instance, host: &Host| {
-            if guest.state == InstanceState::Stopped {
+            if state.is_at_rest(guest) {
                 offline_target_obstacle(state, segment, guest, host)
             } else {
                 target_obstacle(state, segment, guest, host)

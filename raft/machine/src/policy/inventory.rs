@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use crate::command::{AgentReport, InstanceReport, moving_guests, postdates, predates, present_guests};
 use crate::id::{BootId, HostId, InstanceId, SystemUuid};
 use crate::outcome::InstanceState;
+use crate::state::guest::RecordRules;
 use crate::state::{AgentFacts, Host, HostState, Instance, State, definedness_changes};
 use crate::time::Millis;
 use crate::token::LogIndex;
-use crate::version::Version;
 
 /// Returns whether applying a host's report would change the state.
 pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
@@ -90,7 +90,7 @@ fn guest_differs(
         return false;
     }
     if known.owner == host.id {
-        return may_own && !is_up_to_date(known, listed, report.as_of, state.version());
+        return may_own && !is_up_to_date(known, listed, report.as_of, state.record_rules(known));
     }
     // The guest belongs to another host, and changes its owner if it has migrated here.
     runs_here
@@ -101,16 +101,16 @@ fn guest_differs(
 }
 
 /// Returns whether a guest's record has nothing to learn from what its owner lists.
-fn is_up_to_date(known: &Instance, listed: &InstanceReport, as_of: Option<LogIndex>, version: Version) -> bool {
+fn is_up_to_date(known: &Instance, listed: &InstanceReport, as_of: Option<LogIndex>, rules: RecordRules) -> bool {
     if known.is_newer_than(listed, as_of) {
         return true;
     }
     known.name == listed.name
         && known.ha_enabled == listed.ha_enabled
         && known.priority == listed.priority
-        && (known.memory_mib == listed.memory_mib || known.keeps_record(listed))
+        && (known.memory_mib == listed.memory_mib || known.keeps_record(listed, rules))
         && known.state == known.state_after(listed.state, as_of)
-        && known.has_definition_of(listed, version)
+        && known.has_definition_of(listed, rules)
 }
 
 /// Returns whether a report lacks one of its host's guests, which would then be marked as stopped.
@@ -126,8 +126,7 @@ fn answers_a_request(state: &State, host: &HostId, report: &AgentReport) -> bool
         let Some(guest) = state.instance(&result.instance) else { continue };
         let mut to_this_host = guest.tracking.requests.iter().filter(|request| guest.addressee(request) == host);
         let Some(request) = to_this_host.find(|request| request.token == result.token) else { continue };
-        // An automatic request stays open after a failure, because it is retried.
-        if result.failure.is_empty() || !request.action.is_automatic() {
+        if result.failure.is_empty() || !state.restarts().is_retried_by_agent(&request.action) {
             return true;
         }
     }

@@ -38,7 +38,7 @@ pub(crate) fn plan(
 ) -> Search {
     let mut by_segment: BTreeMap<&SegmentId, Vec<&Instance>> = BTreeMap::new();
     let is_lost = |host: &HostId| together.is_some_and(|lost| lost.contains(host));
-    for guest in state.instances().filter(|guest| loss::is_recovered(guest)) {
+    for guest in state.instances().filter(|guest| loss::is_recovered(state, guest)) {
         // A start that is under way needs no plan, unless its target fails.
         if guest.assignment().is_some_and(|order| !is_lost(&order.host)) {
             continue;

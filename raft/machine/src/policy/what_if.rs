@@ -65,7 +65,7 @@ fn loss_of<'a>(state: &'a State, host: &'a Host, lost: &BTreeSet<HostId>, plans:
     if state.platform(&host.id).is_nova() {
         return loss;
     }
-    for guest in state.instances_of(&host.id).filter(|guest| guest.state.dies_with_its_owner()) {
+    for guest in state.instances_of(&host.id).filter(|guest| state.occupies_owner(guest)) {
         let destination = if guest.ha_enabled { destination_of(state, guest, lost, plans) } else { None };
         loss.guests.push((guest, destination));
         if let Some(plan) = plans.get(&guest.id)

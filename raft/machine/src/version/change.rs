@@ -9,6 +9,7 @@
 
 use super::{Version, guest, host, if_set, newest, segment};
 use crate::command::{Change, Joiner, Role};
+use crate::desired::ReconcileStep;
 use crate::findings::FindingChange;
 use crate::guest::StateUpload;
 use crate::integration::{IntegrationChange, NotifyTarget, TargetKind};
@@ -65,6 +66,10 @@ impl Change {
             Self::Placement(change) => of_placement(change),
             Self::Finding(change) => of_finding(change),
             Self::Key(step) => of_key_step(step),
+            Self::LastHeard(_) => Version::KEEPS_DESIRED_STATES,
+            Self::Reconcile(steps) => {
+                steps.iter().map(|(_, step)| of_reconcile_step(step)).fold(Version::KEEPS_DESIRED_STATES, Version::max)
+            }
 
             Self::SegmentCreate { segment } => segment::of_segment(segment),
             Self::SegmentSet { segment: _, evacuation_enabled: _, label }
@@ -165,6 +170,18 @@ fn of_finding(change: &FindingChange) -> Version {
         | FindingChange::Ended { code: _, subjects: _ }
         | FindingChange::QuorumRegained { term: _, lasted: _ } => Version::RECORDS_FINDINGS,
         FindingChange::Incidents(_) => Version::RECORDS_INCIDENTS,
+    }
+}
+
+fn of_reconcile_step(step: &ReconcileStep) -> Version {
+    match step {
+        ReconcileStep::Start
+        | ReconcileStep::Evict
+        | ReconcileStep::Park
+        | ReconcileStep::GiveUp(_)
+        | ReconcileStep::Report
+        | ReconcileStep::ListServer(_)
+        | ReconcileStep::DismissServer => Version::KEEPS_DESIRED_STATES,
     }
 }
 

@@ -250,6 +250,7 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::EndedLogins(user) => format!("ended logins of {user}"),
         RecordKey::Authority => "authority".into(),
         RecordKey::Incident(number) => format!("incident {number}"),
+        RecordKey::DesiredState(id) => format!("desired state of {id}"),
         RecordKey::KeyRotation => "key rotation".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

@@ -253,7 +253,7 @@ fn left_over(state: &State, guest: &Instance, why: Parking, lack: &str) -> Findi
     }
     let text = format!("{name} would find no host that can start it if {owner} died: {lack}");
     let finding = Finding::new(Code::NoTarget, guest, text);
-    match guest.tracking.refusals.keys().find_map(|host| state.host(host)) {
+    match guest.tracking.refusals.keys().filter(|host| *host != owner).find_map(|host| state.host(host)) {
         Some(refuser) => finding.advise(
             "{} says what each host lacks. Once a host that has refused it is repaired, say so with {}.",
             [Op::ShowGuest.plain(), Op::EndMaintenance.with_reason().on(refuser)],

@@ -161,7 +161,7 @@ pub fn recovered_lines(incidents: &[&Incident]) -> Vec<String> {
                     (["stays stopped, after being down", "stay stopped, after being down"], guest.name.clone())
                 }
             };
-            by_outcome.entry(verbs).or_default().push((name, incident.elapsed(*at)));
+            by_outcome.entry(verbs).or_default().push((name, incident.downtime_until(*at)));
         }
     }
     let mut lines = Vec::new();

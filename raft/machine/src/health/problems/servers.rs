@@ -27,9 +27,11 @@ impl State {
         all.filter(|(_, id, server)| server.restart.is_none() || self.hosts_running(*id).next().is_none())
     }
 
-    /// Returns whether a server that is down is neither being evacuated nor next in turn for that.
+    /// Returns whether a server that is down is neither being evacuated or restarted, nor next in turn for that.
     pub fn is_server_parked(&self, host: &Host, id: InstanceId) -> bool {
-        !matches!(self.stage_of(host, id), Some(EvacuationStage::Waiting | EvacuationStage::Begun(_)))
+        let is_evacuating =
+            matches!(self.stage_of(host, id), Some(EvacuationStage::Waiting | EvacuationStage::Begun(_)));
+        !is_evacuating && !self.is_working_on_server(host, id)
     }
 
     fn stage_of(&self, host: &Host, id: InstanceId) -> Option<&EvacuationStage> {
@@ -54,6 +56,9 @@ impl State {
 
     /// Returns the rest of a sentence that begins with the name of a server that is down.
     pub fn why_server_is_down(&self, host: &Host, id: InstanceId, server: &DownServer) -> String {
+        if let Some(outage) = self.outage_of(id) {
+            return self.why_server_is_down_in(host, id, outage);
+        }
         if let Some(ending) = server.restart {
             return format!("is down on {}: it {ending}", host.id);
         }

@@ -211,6 +211,7 @@ codes! {
         "The cluster moves no running guest for the sake of a rule.";
     Misconfigured = "misconfigured", Guest, "guests are misconfigured",
         "It may not be recovered as its owner intends.";
+    StartsAtBoot = "starts_at_boot", Guest, "stopped guests start when their host boots", "A boot of its host starts it, and a fence does not.";
     HostOnlyNetwork = "host_only_network", Guest, "guests are on a network that ends at their host",
         "After a recovery it is on another host's network of that name, where its clients may not reach it.";
     NotifyFailing = "notify_failing", Target, "",

@@ -44,6 +44,8 @@ impl fmt::Display for Change {
             Self::CertificatesEnd { of, end: CertificatesEnd::Renewed } => write!(f, "renew the certificate of {of}"),
             Self::Authority(step) => step.fmt(f),
             Self::Key(step) => step.fmt(f),
+            Self::Reconcile(steps) => write!(f, "take {} step(s) for guests that should run", steps.len()),
+            Self::LastHeard(incidents) => write!(f, "record when {} failed host(s) were last heard", incidents.len()),
             Self::Join { id, joiner: Joiner::Controller { address }, .. } => {
                 write!(f, "let the controller at {address} join with token {id}")
             }

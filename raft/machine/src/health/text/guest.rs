@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::desired::OutageCause;
 use crate::guest::{CanStart, GuestEvent, START_QUESTIONS_MAX, StateKind};
 use crate::incident::IncidentCause;
 use crate::state::{Host, Instance, State};
@@ -20,6 +21,7 @@ impl fmt::Display for GuestEvent {
             Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
             Self::MigrationAsked => f.write_str("Nova is asked to live-migrate it away"),
             Self::StartedTwice => f.write_str("it was started there while another host was running it"),
+            Self::Down(cause) => write!(f, "it should run, and is down: {cause}"),
             Self::WaitTimedOut(rule) => {
                 write!(f, "its wait under rule {rule} has timed out, so it starts out of order")
             }
@@ -31,6 +33,29 @@ impl fmt::Display for GuestEvent {
                 write!(f, "recovered without the state of its former host ({})", StateKind::list(kinds))
             }
         }
+    }
+}
+
+impl fmt::Display for OutageCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Crash => "it crashed",
+            Self::Hang => "it hung",
+            Self::HostBoot | Self::Autostart => "it has not started since its host's boot",
+            Self::Restart | Self::Recovery => "it has not started yet",
+            Self::IoError => "it gets I/O errors",
+            Self::Stall => "its QEMU or its disks do not answer",
+            Self::LostStorage => "its host has lost its storage",
+            Self::LostUplink => "its host has lost the uplink of its networks",
+            Self::NotRestarted => "it failed while the cluster was not allowed to restart it",
+            Self::KeepsCrashing => "it has used up its restarts",
+            Self::NotRecovered => "it went down with its host while the cluster was not allowed to recover it",
+            Self::SavedOnLostHost => "somebody had saved it when its host failed or rebooted",
+            Self::Unexplained => "it has ended, and nothing says why",
+            Self::MigratedAway => "it left by live migration, and no host reports it",
+            Self::LostDefinition => "its host has booted without its definition",
+            Self::Unconfirmed => "its disks have not been confirmed since the restore",
+        })
     }
 }
 
@@ -79,6 +104,9 @@ impl IncidentCause {
             Self::GuestHang => format!("A guest hung on {hosts}"),
             Self::IoError => format!("A guest got I/O errors on {hosts}"),
             Self::GuestStall | Self::LostStorage => format!("{hosts} lost the storage of its guests"),
+            Self::FailedStart => format!("A guest did not start on {hosts}"),
+            Self::LostUplink => format!("{hosts} lost the uplink of its guests"),
+            Self::GuestDown => format!("A guest went down on {hosts}"),
         }
     }
 }

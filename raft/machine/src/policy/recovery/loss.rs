@@ -90,7 +90,7 @@ fn arrange<'a>(
 ) -> Arrangement<'a> {
     let mut requests = Vec::from_iter(waiting.iter().copied().map(request));
     for guest in silent.iter().flat_map(|host| state.instances_of(&host.id)) {
-        if guest.recovery.is_none() && is_recovered(guest) {
+        if guest.recovery.is_none() && is_recovered(state, guest) {
             requests.push(Request { is_anticipated: true, ..Request::of(guest) });
         }
     }
@@ -221,8 +221,8 @@ pub(crate) fn without_recovery(state: &State, guest: &Instance) -> Option<Parkin
 }
 
 /// Returns whether a guest would be recovered if the host that holds it died.
-pub(crate) fn is_recovered(guest: &Instance) -> bool {
-    guest.recovery.is_some() || (guest.ha_enabled && guest.state.dies_with_its_owner())
+pub(crate) fn is_recovered(state: &State, guest: &Instance) -> bool {
+    guest.recovery.is_some() || (guest.ha_enabled && state.outlives_its_owner(guest))
 }
 
 /// Returns the hosts that a recovery would pass over as unhealthy, as far as the log knows, each with the reason.

@@ -178,14 +178,16 @@ impl Fleet {
         self.admit(number);
     }
 
-    /// Applies the leader's plans and its steps of placement. Returns whether there were any.
+    /// Applies the leader's plans, and its steps of placement and of the reconciler. Returns whether there were any.
     pub(super) fn step(&mut self) -> bool {
         let mut view = View { leading: Some((NOW, ClusterTime(self.rig.clock))), ..View::default() };
         for number in self.numbers().filter(|number| !self.silent.contains(number)) {
             view.heard(&host(number), boot(self.boot_of(number)), NOW, Millis(2500));
         }
         let mut changes = decide(&self.rig.state, &view, NOW).changes;
-        changes.retain(|change| matches!(change, Change::RecoveryPlan { .. } | Change::Placement(_)));
+        changes.retain(|change| {
+            matches!(change, Change::RecoveryPlan { .. } | Change::Placement(_) | Change::Reconcile(_))
+        });
         for change in &changes {
             self.rig.ok(change.clone());
         }

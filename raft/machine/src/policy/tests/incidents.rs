@@ -71,6 +71,23 @@ fn an_incident_counts_from_the_last_heartbeat_and_lasts_while_an_unprotected_gue
 }
 
 #[test]
+fn after_a_power_cut_of_the_whole_site_an_incident_counts_from_the_latest_heartbeat_that_any_controller_had() {
+    let mut rig = Rig::green().upgraded();
+    let cut = rig.clock;
+    rig.clock += 3_600_000;
+    rig.ok(Change::AgentReport { host: host(1), report: Rig::list(11, &[]) });
+    let heard = |rig: &Rig, at| Change::LastHeard(vec![(last(rig).number, WallMillis(at))]);
+    assert_eq!(downtimes(&rig), [(false, 0)]);
+
+    rig.refused(heard(&rig, rig.clock + 1));
+    rig.ok(heard(&rig, cut));
+    assert_eq!(downtimes(&rig), [(false, 3_600_000)]);
+    rig.ok(heard(&rig, cut + 10_000));
+    rig.refused(heard(&rig, cut + 5000));
+    assert_eq!(downtimes(&rig), [(false, 3_590_000)]);
+}
+
+#[test]
 fn a_host_that_answers_again_has_cost_no_downtime() {
     let mut rig = Rig::green().upgraded();
     rig.lose(1);

@@ -1,7 +1,7 @@
 //! Guests with details: their definitions, targets, requests and copies.
 
 mod check_timing;
-mod crash;
+pub(super) mod desired;
 mod drain;
 mod offline;
 mod protect_all;
@@ -9,6 +9,7 @@ mod record;
 mod restored;
 mod state_copies;
 mod storage;
+mod until_version_6;
 
 use std::sync::Arc;
 
@@ -50,7 +51,12 @@ fn send(rig: &mut Rig, number: u8, mut report: AgentReport) {
 }
 
 fn site() -> Rig {
-    let mut rig = Rig::green().upgraded();
+    site_under(Version::NEWEST)
+}
+
+fn site_under(version: Version) -> Rig {
+    let mut rig = Rig::green();
+    rig.ok(Change::ClusterUpgrade { to: version });
     (1..=3).for_each(|number| send(&mut rig, number, running(number, &[number])));
     rig
 }

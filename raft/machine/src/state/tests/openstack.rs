@@ -1,6 +1,7 @@
 //! Nova's servers and compute services, and Masakari's notifications.
 
 pub(super) mod compute_service;
+mod desired;
 pub(super) mod evacuation;
 mod late_calls;
 mod masakari;

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use crate::command::{
     Actor, AgentReport, Change, Command, Enrolment, Evidence, InstanceReport, Joiner, OffSeen, Role, Verdict, Vote,
 };
+use crate::desired::ReconcileStep;
 use crate::device::{Device, Driver, Level};
 use crate::event::Event;
 use crate::id::{BootId, ClusterId, ControllerId, HostId, InstanceId, JoinTokenId};
 use crate::lifecycle::HostStep;
 use crate::outcome::{InstanceState, Outcome};
 use crate::policy::tests::shortcuts::Follower;
+use crate::policy::{Decision, ServerStanding, reconciler};
 use crate::reply::{Applied, Rejected, Reply};
 use crate::segment::Segment;
 use crate::state::{Settings, State};
@@ -228,6 +230,20 @@ impl Rig {
         assert_eq!(applied.events, Vec::<Event>::new(), "{change:?}");
         assert_eq!((hosts, work), (self.state.hosts().cloned().collect(), self.state.work()), "{change:?}");
         applied.reply.expect_err("the command should have been refused")
+    }
+
+    /// Applies the steps that the reconciler proposes at the rig's time, to which all hosts are healthy.
+    pub(crate) fn reconcile(&mut self) -> Vec<ReconcileStep> {
+        self.reconcile_servers(&ServerStanding::Unknown)
+    }
+
+    /// Like [`Self::reconcile`], where Nova's list says the same about every server.
+    pub(crate) fn reconcile_servers(&mut self, standing: &ServerStanding) -> Vec<ReconcileStep> {
+        let mut decision = Decision::default();
+        reconciler::decide(&self.state, &|_| true, &|_| standing.clone(), ClusterTime(self.clock), &mut decision);
+        let Some(Change::Reconcile(steps)) = decision.changes.pop() else { return Vec::new() };
+        self.ok(Change::Reconcile(steps.clone()));
+        steps.into_iter().map(|(_, step)| step).collect()
     }
 
     pub(crate) fn last_event(&self) -> Event {

@@ -26,7 +26,7 @@ fn restarting(max_restart_attempts: u32) -> Rig {
     rig
 }
 
-fn report(of: impl ToString, what: &str, generated: u64) -> Change {
+pub(super) fn report(of: impl ToString, what: &str, generated: u64) -> Change {
     let details = [("event", "LIFECYCLE"), ("vir_domain_event", what), ("instance_uuid", &of.to_string())];
     let details = details.map(|(name, value)| (name.into(), value.into())).into();
     let notice = Notice { host: host(1), kind: NoticeKind::Instance, generated: WallMillis(generated), details };
@@ -38,7 +38,7 @@ fn crash(rig: &mut Rig, of: impl ToString) -> Vec<String> {
     messages(rig, report(of, "STOPPED_FAILED", rig.clock))
 }
 
-fn work(rig: &Rig) -> Vec<RestartWork> {
+pub(super) fn work(rig: &Rig) -> Vec<RestartWork> {
     let restart = |work| if let Work::Restart(work) = work { Some(work) } else { None };
     rig.state.work().into_iter().filter_map(restart).collect()
 }
@@ -48,7 +48,7 @@ fn step(rig: &Rig, step: RestartStep) -> Change {
     Change::InstanceRestart { notification: work.notification, after: work.restart.last_step, step }
 }
 
-fn take(rig: &mut Rig, next: RestartStep) -> Vec<String> {
+pub(super) fn take(rig: &mut Rig, next: RestartStep) -> Vec<String> {
     messages(rig, step(rig, next))
 }
 

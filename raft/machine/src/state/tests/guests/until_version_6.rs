@@ -1,8 +1,8 @@
-//! Guests that crash on a healthy host.
+//! Guests that crash on a healthy host, under the last cluster version without desired states.
 
 use std::sync::Arc;
 
-use super::{first, list, request, running, send, site};
+use super::{first, list, request, running, send, site_under};
 use crate::agent::Location;
 use crate::command::Change;
 use crate::guest::{GuestAction, GuestDetails, RequestResult};
@@ -11,6 +11,11 @@ use crate::monitor::{FaultKind, GuestFault};
 use crate::outcome::InstanceState;
 use crate::state::tests::rig::{Rig, boot, host, instance};
 use crate::time::Millis;
+use crate::version::Version;
+
+fn site() -> Rig {
+    site_under(Version(6))
+}
 
 fn report(rig: &mut Rig, state: InstanceState) {
     send(rig, 1, list(1, &[1], state, &GuestDetails::default()));
