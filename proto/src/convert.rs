@@ -8,6 +8,7 @@ mod authority;
 mod cluster;
 mod command;
 mod custody;
+mod desired;
 mod device;
 mod evacuation;
 mod event;

@@ -106,6 +106,7 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::EndedLogins(_)
         | Record::KeyRotation(_)
         | Record::Incident(_)
+        | Record::DesiredState(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

@@ -7,6 +7,7 @@
 mod authorities;
 mod changes;
 mod crashes;
+mod desired;
 mod devices;
 mod evacuations;
 mod events;

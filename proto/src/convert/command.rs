@@ -127,6 +127,10 @@ impl From<Change> for pb::Change {
             Change::Policy(change) => Kind::Policy(change.into()),
             Change::Finding(change) => Kind::Finding(change.into()),
             Change::Key(step) => Kind::Key(step.into()),
+            Change::Reconcile(steps) => {
+                Kind::Reconcile(pb::Reconcile { steps: steps.into_iter().map(Into::into).collect() })
+            }
+            Change::LastHeard(heartbeats) => Kind::LastHeard(heartbeats.into()),
             Change::Integration(change) => Kind::Integration(change.into()),
             Change::Rearm => Kind::Rearm(pb::Unit {}),
             Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
@@ -300,6 +304,8 @@ impl TryFrom<pb::Change> for Change {
             Kind::Policy(change) => Self::Policy(required(Some(change), "policy")?),
             Kind::Finding(change) => Self::Finding(required(Some(change), "finding")?),
             Kind::Key(step) => Self::Key(required(Some(step), "key")?),
+            Kind::Reconcile(reconcile) => Self::Reconcile(list(reconcile.steps, "reconcile.steps")?),
+            Kind::LastHeard(heard) => Self::LastHeard(heard.into()),
             Kind::Integration(change) => Self::Integration(required(Some(change), "integration")?),
             Kind::Rearm(pb::Unit {}) => Self::Rearm,
             Kind::ReasonGive(pb::GivenReason { wish, reason }) => Self::ReasonGive { wish, reason },

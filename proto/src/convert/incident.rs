@@ -1,25 +1,16 @@
 //! Conversions of incidents, and of the words about the present.
 
+use std::collections::BTreeSet;
+
 use quorumfence_machine::health::Health;
 use quorumfence_machine::health::present::{Impact, Paragraph, Party, paragraphs};
 use quorumfence_machine::incident::{AffectedGuest, GuestOutcome, Incident, IncidentNews};
-use quorumfence_machine::{InstanceId, WallMillis};
+use quorumfence_machine::{IncidentCause, InstanceId, WallMillis};
 
-use super::{Error, each, name, number, plain_enum, sorted, sorted_map, uuid};
+use super::{Error, Problem, each, name, number, plain_enum, sorted, sorted_map, uuid};
 use crate::pb;
 use crate::pb::affected_guest::{End, Start};
 
-plain_enum!(IncidentCause {
-    PowerLoss,
-    Silence,
-    Reboot,
-    Order,
-    GuestCrash,
-    GuestHang,
-    IoError,
-    GuestStall,
-    LostStorage
-});
 plain_enum!(IncidentPhase { Working, Waiting, Ended });
 
 fn guest_message((id, guest): (InstanceId, AffectedGuest)) -> pb::AffectedGuest {
@@ -45,9 +36,54 @@ fn guest(message: pb::AffectedGuest) -> Result<(InstanceId, AffectedGuest), Erro
     Ok((id, AffectedGuest { name: message.name, is_protected: message.is_protected, end }))
 }
 
+/// The causes that clients of release 0.4.0 do not know. They travel as an item of `announced_steps`.
+const LATER_CAUSES: [IncidentCause; 3] =
+    [IncidentCause::FailedStart, IncidentCause::LostUplink, IncidentCause::GuestDown];
+
+fn cause_item(cause: IncidentCause) -> String {
+    format!("cause={}", cause.name())
+}
+
+impl From<IncidentCause> for pb::IncidentCause {
+    fn from(cause: IncidentCause) -> Self {
+        match cause {
+            IncidentCause::PowerLoss => Self::PowerLoss,
+            IncidentCause::Silence => Self::Silence,
+            IncidentCause::Reboot => Self::Reboot,
+            IncidentCause::Order => Self::Order,
+            IncidentCause::GuestCrash | IncidentCause::FailedStart | IncidentCause::GuestDown => Self::GuestCrash,
+            IncidentCause::GuestHang | IncidentCause::LostUplink => Self::GuestHang,
+            IncidentCause::IoError => Self::IoError,
+            IncidentCause::GuestStall => Self::GuestStall,
+            IncidentCause::LostStorage => Self::LostStorage,
+        }
+    }
+}
+
+impl TryFrom<pb::IncidentCause> for IncidentCause {
+    type Error = Error;
+
+    fn try_from(cause: pb::IncidentCause) -> Result<Self, Error> {
+        Ok(match cause {
+            pb::IncidentCause::Unspecified => return Err(Error::new("", Problem::UnknownNumber(0))),
+            pb::IncidentCause::PowerLoss => Self::PowerLoss,
+            pb::IncidentCause::Silence => Self::Silence,
+            pb::IncidentCause::Reboot => Self::Reboot,
+            pb::IncidentCause::Order => Self::Order,
+            pb::IncidentCause::GuestCrash => Self::GuestCrash,
+            pb::IncidentCause::GuestHang => Self::GuestHang,
+            pb::IncidentCause::IoError => Self::IoError,
+            pb::IncidentCause::GuestStall => Self::GuestStall,
+            pb::IncidentCause::LostStorage => Self::LostStorage,
+        })
+    }
+}
+
 impl From<Incident> for pb::Incident {
     fn from(incident: Incident) -> Self {
         let millis = |time: Option<WallMillis>| time.map(|time| time.0);
+        let mut steps = incident.announced_steps;
+        steps.extend(LATER_CAUSES.contains(&incident.cause).then(|| cause_item(incident.cause)));
         Self {
             number: incident.number,
             host: incident.host.into(),
@@ -61,7 +97,7 @@ impl From<Incident> for pb::Incident {
             survived_until_ms: millis(incident.survived_until),
             guests: incident.guests.into_iter().map(guest_message).collect(),
             announced: incident.announced.map(|phase| pb::IncidentPhase::from(phase).into()),
-            announced_steps: Vec::from_iter(incident.announced_steps),
+            announced_steps: Vec::from_iter(steps),
         }
     }
 }
@@ -70,10 +106,12 @@ impl TryFrom<pb::Incident> for Incident {
     type Error = Error;
 
     fn try_from(message: pb::Incident) -> Result<Self, Error> {
+        let mut steps = BTreeSet::from_iter(sorted(message.announced_steps, "announced_steps")?);
+        let later_cause = LATER_CAUSES.into_iter().find(|cause| steps.remove(&cause_item(*cause)));
         Ok(Self {
             number: message.number,
             host: name(message.host, "host")?,
-            cause: number::<pb::IncidentCause, _>(message.cause, "cause")?,
+            cause: later_cause.unwrap_or(number::<pb::IncidentCause, _>(message.cause, "cause")?),
             began: WallMillis(message.began_ms),
             opened: WallMillis(message.opened_ms),
             decided: message.decided_ms.map(WallMillis),
@@ -83,7 +121,7 @@ impl TryFrom<pb::Incident> for Incident {
             survived_until: message.survived_until_ms.map(WallMillis),
             guests: sorted_map(each(message.guests, "guests", guest)?, "guests")?,
             announced: message.announced.map(|phase| number::<pb::IncidentPhase, _>(phase, "announced")).transpose()?,
-            announced_steps: sorted(message.announced_steps, "announced_steps")?.into_iter().collect(),
+            announced_steps: steps,
         })
     }
 }

@@ -45,6 +45,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::EndedLogins(user) => (68, member_key(user)),
         RecordKey::Incident(number) => (70, number.to_be_bytes().into()),
         RecordKey::KeyRotation => (69, Vec::new()),
+        RecordKey::DesiredState(id) => (71, id.0.into()),
         RecordKey::StateCopy((id, kind)) => (64, [&id.0[..], &[pb::StateKind::from(*kind) as u8]].concat()),
     }
 }
@@ -84,6 +85,7 @@ impl From<Record> for pb::Record {
             Record::Finding(row) => Kind::Finding(row.into()),
             Record::EndedLogins(row) => Kind::EndedLogins(row.into()),
             Record::Incident(row) => Kind::Incident(row.into()),
+            Record::DesiredState(row) => Kind::DesiredState(row.into()),
             Record::KeyRotation(row) => Kind::KeyRotation(row.into()),
             Record::Forgotten(row) => Kind::Forgotten(row.into()),
         };
@@ -116,6 +118,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::Finding(row) => Self::Finding(required(Some(row), "finding")?),
             Kind::EndedLogins(row) => Self::EndedLogins(required(Some(row), "ended_logins")?),
             Kind::Incident(row) => Self::Incident(required(Some(row), "incident")?),
+            Kind::DesiredState(row) => Self::DesiredState(required(Some(row), "desired_state")?),
             Kind::KeyRotation(row) => Self::KeyRotation(required(Some(row), "key_rotation")?),
             Kind::Forgotten(row) => Self::Forgotten(required(Some(row), "forgotten")?),
         })

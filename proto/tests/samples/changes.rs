@@ -24,6 +24,8 @@ names!(Change, CHANGE_NAMES, change_name, {
     Integration => "integration",
     Finding => "finding",
     Key => "key",
+    Reconcile => "reconcile",
+    LastHeard => "last_heard",
     ClusterCreate => "cluster_create",
     ClusterUpgrade => "cluster_upgrade",
     ControllerRetire => "controller_retire",
@@ -134,6 +136,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::incidents::changes());
     changes.extend(super::unfinished::changes());
     changes.extend(super::reactions::changes());
+    changes.extend(super::desired::changes());
     named(changes, change_name)
 }
 

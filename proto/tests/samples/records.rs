@@ -34,6 +34,7 @@ names!(Record, RECORD_NAMES, record_name, {
     Finding => "finding",
     EndedLogins => "ended_logins",
     Incident => "incident",
+    DesiredState => "desired_state",
     KeyRotation => "key_rotation",
     StateCopy => "state_copy",
     Rule => "rule",
@@ -107,6 +108,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::crashes::records(&records));
     add_version_5(&mut records);
     add_version_6(&mut records);
+    records.extend(super::desired::records(&records));
     named(records, record_name)
 }
 
