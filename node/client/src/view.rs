@@ -8,6 +8,7 @@ pub mod authority;
 pub mod certificate;
 pub mod cluster_key;
 pub mod controller;
+pub mod desired;
 pub mod device;
 pub mod downtime;
 pub mod dry_run;

@@ -19,6 +19,7 @@ mod executor;
 mod failure_detector;
 mod follower_tasks;
 mod health;
+mod host_health;
 mod kdump;
 mod leader;
 pub mod listed_servers;
@@ -38,10 +39,9 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::FutureExt;
-use quorumfence_drivers::order::DeviceNotes;
+
 use quorumfence_machine::{
-    Added, BootId, Event, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Outcome, Power, Report,
-    Token, WallMillis,
+    Added, BootId, Event, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Report, Token,
 };
 use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
 use tokio::sync::{Notify, mpsc, watch};
@@ -52,6 +52,7 @@ pub use self::blocked::newly_blocked;
 pub use self::counters::{DURATION_BUCKETS, DurationHistogram, EventCounters, LocalCounters};
 pub use self::dry_run::DryRunResult;
 pub use self::health::{SelfReport, add_device_facts};
+pub use self::host_health::{DeviceCheck, HostHealth, Readiness};
 pub use self::local_state::LocalState;
 pub(crate) use self::local_state::{Disconnect, OrderKey, OutboundMessage};
 pub use self::phases::Phases;
@@ -88,70 +89,6 @@ pub struct Controller<E: Environment> {
 }
 
 type Task<E> = <<E as quorumfence_raft::Environment>::Runtime as Runtime>::JoinHandle<()>;
-
-/// One controller's view of a host's health, for display.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct HostHealth {
-    /// Age of the last heartbeat.
-    pub heartbeat_age: Option<Millis>,
-    /// What the agent said was left of its lease, in that heartbeat.
-    pub lease_left: Option<Millis>,
-    /// Whether its agent is connected to this controller.
-    pub connected: bool,
-    /// Whether the connected agent runs in laboratory mode.
-    pub laboratory: bool,
-    /// Opted-in instances that the host would start by itself when it boots, as that agent says.
-    pub autostarts: u32,
-    /// Whether its last heartbeat said that its hypervisor does not answer.
-    pub hypervisor_down: bool,
-    /// For how long it has said so.
-    pub hypervisor_down_for: Option<Millis>,
-    /// Whether it says so because its agent keeps dying.
-    pub crash_looping: bool,
-    /// The last result of each probe, by address.
-    pub probes: Vec<(String, Outcome<bool>)>,
-    /// Age of the last answer to a ping.
-    pub ping_age: Option<Millis>,
-    /// Age of the last answer of the health endpoint.
-    pub health_age: Option<Millis>,
-    /// Age and value of the last BMC power reading.
-    pub power: Option<(Millis, Power)>,
-    /// Result of the periodic check of its fencing devices.
-    pub readiness: Option<Readiness>,
-}
-
-/// Whether a host could be fenced, checked in advance.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Readiness {
-    /// Time of the last check.
-    pub at: WallMillis,
-    /// Each device's result, in level order.
-    pub devices: Vec<DeviceCheck>,
-    /// When every device of some level answered last.
-    pub fenceable_at: Option<WallMillis>,
-    /// Since when no level has answered.
-    pub unfenceable_since: Option<WallMillis>,
-}
-
-/// The last check of one fencing device.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeviceCheck {
-    /// Its address.
-    pub address: String,
-    /// What it switches, where one address serves several machines.
-    pub target: String,
-    /// Its reading, as far as its trust allows.
-    pub power: Outcome<Power>,
-    /// What its driver learnt.
-    pub notes: DeviceNotes,
-}
-
-impl Readiness {
-    /// Returns whether every device of some level answered when they were asked last.
-    pub fn is_fenceable(&self) -> bool {
-        self.fenceable_at == Some(self.at)
-    }
-}
 
 impl<E: Environment> Controller<E> {
     /// Starts the loops of a controller on the environment's runtime.
@@ -322,6 +259,13 @@ impl<E: Environment> Controller<E> {
         self.shared.local().host_health(host, self.shared.clock.now())
     }
 
+    /// Returns the boot and the age of each host's last heartbeat.
+    pub fn last_heartbeats(&self) -> Vec<(HostId, BootId, Millis)> {
+        let (local, now) = (self.shared.local(), self.shared.clock.now());
+        let heard = local.view.hosts.iter().filter_map(|(host, seen)| Some((host, seen.heartbeat?)));
+        heard.map(|(host, beat)| (host.clone(), beat.boot, now - beat.at)).collect()
+    }
+
     /// Has a host's fencing devices checked at once, also those that refused their password.
     pub fn recheck_devices(&self, host: &HostId) {
         self.shared.local().rechecks.insert(host.clone());
@@ -358,37 +302,6 @@ impl<E: Environment> Clone for Controller<E> {
 impl<E: Environment> fmt::Debug for Controller<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Controller").field("id", &self.shared.replica.id()).finish_non_exhaustive()
-    }
-}
-
-impl LocalState {
-    pub fn health_by_host(&self, now: Millis) -> BTreeMap<HostId, HostHealth> {
-        let seen =
-            self.view.hosts.keys().chain(self.readiness.keys()).chain(self.probes.keys()).chain(self.sessions.keys());
-        let seen: BTreeSet<&HostId> = seen.collect();
-        seen.into_iter().map(|host| (host.clone(), self.host_health(host, now))).collect()
-    }
-
-    fn host_health(&self, host: &HostId, now: Millis) -> HostHealth {
-        let observation = self.view.hosts.get(host);
-        let session = self.sessions.get(host);
-        HostHealth {
-            heartbeat_age: observation.and_then(|observation| observation.heartbeat).map(|beat| now - beat.at),
-            lease_left: session.map(|session| session.lease_left),
-            connected: session.is_some(),
-            laboratory: session.is_some_and(|session| session.laboratory),
-            autostarts: session.map_or(0, |session| session.autostarts),
-            hypervisor_down: self.view.hypervisors_down.contains(host),
-            hypervisor_down_for: self.hypervisor_down_since.get(host).map(|since| now - *since),
-            crash_looping: self.crash_looping.contains(host),
-            probes: self.probes.get(host).cloned().unwrap_or_default(),
-            ping_age: observation.and_then(|observation| observation.ping).map(|at| now - at),
-            health_age: observation.and_then(|observation| observation.health).map(|at| now - at),
-            power: observation
-                .and_then(|observation| observation.power)
-                .map(|reading| (now - reading.at, reading.power)),
-            readiness: self.readiness.get(host).cloned(),
-        }
     }
 }
 

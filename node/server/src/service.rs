@@ -16,6 +16,7 @@ pub mod certificates;
 pub mod cloud_access;
 pub mod cluster_key;
 mod compute_names;
+pub(crate) mod desired;
 pub mod diagnostics;
 pub mod dry_run;
 pub mod enrolment;

@@ -45,7 +45,8 @@ impl Move {
         let Status::Planned { to } = &row.status else {
             return Err(Failure::new(Exit::Conflict, row.status.sentence(name, &[])));
         };
-        let migration = if guest.state == InstanceState::Stopped {
+        // libvirt shows a guest whose start has failed as crashed.
+        let migration = if matches!(guest.state, InstanceState::Stopped | InstanceState::Crashed) {
             Migration::offline(to.clone())
         } else {
             self.options.migration(to, &row.copy_files)
@@ -86,7 +87,8 @@ impl Requested {
         let mut active_at = Instant::now();
         loop {
             let guest = Guest::Id(instance).find(client).await?;
-            let is_settled = guest.recovery.is_none() && (is_offline || guest.state == InstanceState::Running);
+            // A drain also moves guests that wait to start, so it cannot know whether a guest arrives running.
+            let is_settled = guest.recovery.is_none() && (is_offline || guest.state != InstanceState::Migrated);
             if guest.owner != from && is_settled {
                 return Ok(Status::Moved { to: guest.owner });
             }

@@ -28,6 +28,11 @@ impl<T> Column<T> {
         Self { name, visibility: Visibility::Wide, cell }
     }
 
+    /// Returns the same column for another kind of item.
+    pub(crate) const fn with_cell<U>(&self, cell: fn(&U) -> String) -> Column<U> {
+        Column { name: self.name, visibility: self.visibility, cell }
+    }
+
     /// Returns the heading, in capitals.
     pub fn name(&self) -> &'static str {
         self.name

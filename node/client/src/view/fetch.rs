@@ -5,7 +5,7 @@ use quorumfence_proto::pb::{ReadRequest, ServersRequest};
 use quorumfence_raft::{Clock, SystemClock};
 
 use super::integration::{ApiTokenView, NotifyTargetView};
-use super::{authority, certificate, host, instance, join_token, location, member, segment, server, status};
+use super::{authority, certificate, desired, host, instance, join_token, location, member, segment, server, status};
 use crate::client::{Client, from_proto};
 use crate::operation::read;
 use crate::{Failure, rpc};
@@ -91,6 +91,13 @@ impl Fetch for instance::InstanceView {
         all.extend(server::read(client, ServersRequest { local, ..ServersRequest::default() }).await?);
         read::add_forecasts(client, &mut all, local).await?;
         Ok(all)
+    }
+}
+
+impl Fetch for desired::GuestView {
+    async fn fetch(client: &mut Client, local: bool) -> Items<Self> {
+        let instances = instance::InstanceView::fetch(client, local).await?;
+        Self::of_all(client, instances, local).await
     }
 }
 

@@ -190,8 +190,12 @@ impl Listed for InstanceView {
 
 /// Returns one instance with all that is known.
 pub fn instance_facts(instance: &InstanceView) -> String {
+    facts(&instance_lines(instance))
+}
+
+pub(super) fn instance_lines(instance: &InstanceView) -> Vec<(&'static str, String)> {
     if let Some(server) = &instance.server {
-        return facts(&server.facts(instance));
+        return server.facts(instance);
     }
     let mut lines = vec![
         ("instance", instance.id.to_string()),
@@ -226,5 +230,5 @@ pub fn instance_facts(instance: &InstanceView) -> String {
         lines.extend(targets.waits.clone().map(|what| ("start order", what)));
         lines.extend(targets.facts());
     }
-    facts(&lines)
+    lines
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use quorumfence_drivers::fencing::agent::is_outlet;
 use quorumfence_drivers::fencing::identity::is_placeholder;
+use quorumfence_drivers::hypervisor::nova::inventory::Inventory;
 use quorumfence_machine::health::{ControllerChecks, HostChecks, Inputs, ProbeFailure};
 use quorumfence_machine::protection::{ControllerObservation, LossPlans, Observations};
 use quorumfence_machine::{ClusterTime, ControllerId, Host, Level, Millis, Settings, State};
@@ -55,6 +56,13 @@ impl<E: Environment> Controller<E> {
         let earlier = std::mem::replace(&mut local.plans, plans);
         // Freeing a large fleet's plans must not hold heartbeats up.
         drop(local);
+        drop(earlier);
+    }
+
+    /// Gives the reconciler this controller's copy of Nova's list of servers, or `None` if that is not current.
+    pub fn note_servers(&self, servers: Option<Arc<Inventory>>) {
+        let earlier = std::mem::replace(&mut self.shared.local().servers, servers);
+        // Freeing a large cloud's list must not hold heartbeats up, so the lock is released first.
         drop(earlier);
     }
 

@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use quorumfence_machine::inventory::differs;
 use quorumfence_machine::{
     Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, HostStep, Millis, PlacementChange,
-    Report, State, Work, decide, lost_host_of, successors,
+    Report, State, Work, decide_with_servers, lost_host_of, successors,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, ProposeError, Replica, Runtime, Term};
 use tokio::sync::watch::Receiver;
@@ -28,7 +28,7 @@ use self::proposals::{ProposalKey, ProposalResult, Proposals};
 use super::executor::{
     ExecutorRole, Tasks, blocklist, evacuate, fence, leader_work, power, restart, service, start, stop, watch,
 };
-use crate::controller::{LocalState, Shared, newly_blocked};
+use crate::controller::{LocalState, Shared, listed_servers, newly_blocked};
 use crate::environment::Environment;
 
 /// Interval between decisions when idle, and so the resolution of timers.
@@ -230,13 +230,15 @@ impl<E: Environment> LeaderTerm<E> {
         let me = shared.replica.id();
         let answering: BTreeSet<ControllerId> = shared.replica.answering().into_iter().chain([me]).collect();
         shared.local().view.answering.clone_from(&answering);
+        let servers = shared.local().servers.clone();
+        let standing = |id| listed_servers::standing(servers.as_deref(), id);
         let (decision, mut work, own_lost_host) = shared.replica.read(|state| {
             let decision = if state.may_need_planner() {
                 // A plan can take long, and heartbeats need the lock.
                 let view = shared.local().view.clone();
-                decide(state, &view, now)
+                decide_with_servers(state, &view, now, &standing)
             } else {
-                decide(state, &shared.local().view, now)
+                decide_with_servers(state, &shared.local().view, now, &standing)
             };
             let own_lost_host = shared.boot.and_then(|boot| lost_host_of(state, boot)).cloned();
             (decision, leader_work(state.work(), me), own_lost_host)

@@ -6,7 +6,7 @@ use quorumfence_drivers::hypervisor::nova::inventory::{Inventory, ListedServer, 
 use quorumfence_machine::protection::cloud::ServerException;
 use quorumfence_machine::protection::{Observations, ServerObservation};
 use quorumfence_machine::{
-    AgentsWord, DownServer, Evacuee, Host, HostId, HostState, InstanceId, NovaState, State, Stay,
+    AgentsWord, DownServer, Evacuee, Host, HostId, HostState, InstanceId, NovaState, ServerStanding, State, Stay,
 };
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::ServerState;
@@ -90,7 +90,7 @@ impl Server<'_> {
 
     /// Returns whether its tags and its segment's rules protect it.
     pub fn takes_part(&self) -> bool {
-        self.listed.is_none_or(|row| ![NovaState::OptedOut, NovaState::NotOptedIn].contains(&row.instance.state))
+        self.listed.is_none_or(takes_part)
     }
 
     /// Returns whether Nova has it in ERROR.
@@ -124,6 +124,27 @@ impl Server<'_> {
             is_stale,
         }
     }
+}
+
+/// Returns whether a server's tags and its segment's rules protect it.
+pub fn takes_part(listed: &ListedServer) -> bool {
+    ![NovaState::OptedOut, NovaState::NotOptedIn].contains(&listed.instance.state)
+}
+
+/// Returns what a list says about a server that its agent reports as down.
+pub(crate) fn standing(inventory: Option<&Inventory>, id: InstanceId) -> ServerStanding {
+    let Some(inventory) = inventory else { return ServerStanding::Unknown };
+    let Some(listed) = inventory.get(&id).filter(|listed| listed.instance.state != NovaState::Shelved) else {
+        return ServerStanding::Unlisted;
+    };
+    if !takes_part(listed) {
+        return ServerStanding::Unprotected;
+    }
+    if listed.status == ServerStatus::Moving {
+        return ServerStanding::Busy;
+    }
+    let is_in_error = listed.status == ServerStatus::Error;
+    ServerStanding::Protected { name: listed.instance.name.clone(), host: listed.host.clone(), is_in_error }
 }
 
 /// Returns all servers, sorted by id. Those of a host that is not enrolled yet are among the libvirt guests instead.

@@ -67,6 +67,8 @@ pub struct LocalState {
     /// The last plans, which say which guests each host is asked about, and how many came before them.
     pub(crate) plans: Arc<quorumfence_machine::protection::LossPlans>,
     pub(crate) plans_made: u64,
+    /// This controller's copy of Nova's list of servers, while that is current.
+    pub(crate) servers: Option<Arc<quorumfence_drivers::hypervisor::nova::inventory::Inventory>>,
     /// When this controller last offered the leadership because its own host was lost, and the pause before it does so
     /// again.
     pub(crate) handover: Option<(Millis, Millis)>,

@@ -129,6 +129,11 @@ fn protection_in_effect(
     if protection.enabled && protection.heartbeat && definition::agent_channel(live.unwrap_or(domain)).is_none() {
         problems.insert("a hang would go unnoticed: its heartbeat needs a channel to the QEMU guest agent".into());
     }
+    // libvirt 9.0 cannot encode the event of such a disk's I/O error, and drops the agent's connection at each one.
+    let mut disks = devices(live.unwrap_or(domain)).filter_map(|device| child(device, "source"));
+    if disks.any(|source| source.attribute("protocol") == Some("nbd") && source.attribute("name").is_none()) {
+        problems.insert("libvirt can hang on an I/O error of its NBD disk, because that names no export".into());
+    }
     (protection, stored)
 }
 

@@ -400,6 +400,8 @@ impl GuestControl for Libvirt {
                 Box::new(move |session, _| start.define_only(session))
             }
             Operation::DestroyIncomplete => Box::new(operations::destroy_incomplete),
+            // A start that libvirt has not answered has passed the start guard, and may still take effect.
+            Operation::Release if self.starting.resumes(instance).is_some() => return Outcome::Unknown(Doubt::Busy),
             Operation::Release => Box::new(operations::release),
             Operation::Ping => Box::new(|session, instance| state::find(session.connect(), instance).map(drop)),
             Operation::Shutdown => {

@@ -198,7 +198,8 @@ impl GuestControl for LaboratoryHypervisor {
         if world.hardware(&self.host).has_lost_uplink {
             signs.lost_uplinks.insert(BRIDGE.into());
         }
-        let libvirt_run = world.hardware(&self.host).libvirt_restarts;
+        // Run 0 would mean that the agent cannot tell.
+        let libvirt_run = 1 + world.hardware(&self.host).libvirt_restarts;
         HostDetails {
             failure_signs: Added(signs),
             start_checks: Added(Some(StartChecks { libvirt_run, ..StartChecks::default() })),

@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub mod embedded;
 mod error;
+mod last_heard;
 mod listeners;
 mod ports;
 mod validate;
@@ -228,7 +229,7 @@ async fn bind_kdump(config: &config::Controller) -> Result<Option<UdpSocket>, Er
     UdpSocket::bind(address).await.map(Some).map_err(|error| Error::Kdump(address.clone(), error))
 }
 
-/// Starts the notifier, the assessment and, where they are configured, the watchers of Nova, the receiver of kdump
+/// Starts the notifier, the assessment, the record of heartbeats and, where they are configured, the watchers of Nova, the receiver of kdump
 /// messages and the reports to the test harness.
 fn start_tasks<E: DaemonEnvironment>(
     node: &Arc<Node<E>>,
@@ -238,6 +239,7 @@ fn start_tasks<E: DaemonEnvironment>(
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(crate::notify::run(Arc::clone(node)));
+    tasks.spawn(last_heard::follow(Arc::clone(node), config.data_dir.join("last-heard.json")));
     tasks.spawn(crate::service::tolerance::follow(Arc::clone(node)));
     tasks.spawn(crate::service::protection::follow(Arc::clone(node)));
     if let Some(openstack) = &config.openstack {

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use quorumfence_machine::health::named;
 use quorumfence_machine::health::present::{Impact, Outage, Party, down_line, paragraphs, recovered_lines};
-use quorumfence_machine::incident::{Incident, IncidentCause, IncidentNews, IncidentPhase};
+use quorumfence_machine::incident::{
+    CRASH_LOOP_GAP, GuestOutcome, Incident, IncidentCause, IncidentNews, IncidentPhase,
+};
 use quorumfence_machine::protection::FindingChange;
-use quorumfence_machine::{Change, Millis, State, Version};
+use quorumfence_machine::{Change, Millis, State, Version, WallMillis};
 use quorumfence_node_client::view::present::OutageView;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
@@ -84,7 +86,8 @@ impl Batcher {
             let key = if status.incident.announced.is_none() { None } else { Some(status.phase) };
             batches.entry(key).or_default().push(status);
         }
-        let is_at_work = all.iter().any(|status| status.phase == IncidentPhase::Working);
+        let is_at_work =
+            all.iter().any(|status| status.phase == IncidentPhase::Working && status.incident.ended.is_none());
         batches.retain(|phase, batch| {
             let mut waits = batch.iter().map(|status| now - self.0[&status.incident.number]);
             let is_quiet = waits.clone().all(|waited| waited >= QUIET);
@@ -103,13 +106,24 @@ fn statuses(protection: &Protection) -> Vec<Status<'_>> {
     let mut outages = protection.health.present.by_incident();
     let mut all = Vec::new();
     for incident in protection.state.unannounced_incidents() {
-        let status = Status::of(incident, &outages.remove(&incident.number).unwrap_or_default());
+        let mut status = Status::of(incident, &outages.remove(&incident.number).unwrap_or_default());
+        if may_crash_again(incident, protection.observations.wall) {
+            status.phase = IncidentPhase::Working;
+        }
         let is_restarting_again = status.phase == IncidentPhase::Working && restarts(&protection.state, incident) > 1;
         if !is_restarting_again || incident.elapsed(protection.observations.wall) >= REPEAT_DELAY_MAX {
             all.push(status);
         }
     }
     all
+}
+
+/// Returns whether an incident is a crash loop that has ended too recently to announce that. Its next crash is no news.
+fn may_crash_again(incident: &Incident, now: WallMillis) -> bool {
+    let runs = incident.guests.values().any(|guest| matches!(guest.end, Some((_, GuestOutcome::Runs(_)))));
+    incident.is_crash_loop()
+        && runs
+        && incident.ended.is_some_and(|ended| Millis(now.0) - Millis(ended.0) < CRASH_LOOP_GAP)
 }
 
 /// Returns how often the failed guests of an incident have been restarted within the hour, at most.
@@ -246,7 +260,6 @@ pub(super) async fn run<E: Environment>(node: &Node<E>) {
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::WallMillis;
 
     use super::*;
 

@@ -124,6 +124,7 @@ impl Protection {
             inputs.observations.leader = None;
         }
         let listing = Listing::of(node);
+        node.controller.note_servers(listing.stale.is_none().then(|| Arc::clone(&listing.servers)));
         let digests = assessor.digests.get();
         let (replica, planner) = (node.controller.replica().clone(), assessor.plans.clone());
         let made = tokio::task::spawn_blocking(move || {

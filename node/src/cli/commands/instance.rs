@@ -13,7 +13,7 @@ mod start;
 mod stop;
 
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::instance::InstanceView;
+use quorumfence_node_client::view::desired::GuestView;
 
 pub(super) use self::migrate::LiveArgs;
 use crate::cli::{Globals, ListArgs};
@@ -50,7 +50,7 @@ impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Explain(args) => explain::run(args, globals).await,
-            Self::List(args) => args.print::<InstanceView>(globals).await,
+            Self::List(args) => args.print::<GuestView>(globals).await,
             Self::Show(args) => show::run(args, globals).await,
             Self::Start(args) => start::run(args, globals).await,
             Self::Stop(args) => stop::run(args, globals).await,

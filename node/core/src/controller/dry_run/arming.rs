@@ -85,7 +85,7 @@ fn recovered(state: &State, host: &Host) -> Vec<String> {
     };
     let is_to_run = |row: &Instance| {
         let requested = row.tracking.requests.iter().find_map(|open| open.action.power());
-        row.recovery.is_some() || requested.unwrap_or(row.state.dies_with_its_owner())
+        row.recovery.is_some() || requested.unwrap_or(state.outlives_its_owner(row))
     };
     let moves = |row: &&Instance| row.ha_enabled && is_to_run(row) && pinned(row, &segment.placement).is_none();
     state.instances_of(&host.id).filter(moves).map(|row| row.name.clone()).collect()

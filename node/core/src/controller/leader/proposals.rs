@@ -30,6 +30,7 @@ pub(super) enum ProposalKey {
     Lifecycle(HostId),
     Rearm,
     Queue,
+    Reconcile,
     Gates,
     /// One for all hosts: each step counts on room that another could take.
     Relocation,
@@ -130,6 +131,7 @@ fn about(change: &Change) -> Option<ProposalKey> {
         Change::Placement(PlacementChange::Gates(_)) => Some(ProposalKey::Gates),
         Change::Placement(_) => Some(ProposalKey::Relocation),
         Change::Rearm => Some(ProposalKey::Rearm),
+        Change::Reconcile(_) => Some(ProposalKey::Reconcile),
         Change::HostService { host, .. } => Some(ProposalKey::Reserve(host.clone())),
         _ => None,
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, InstanceId, InstanceState, Outcome, Token};
+use quorumfence_machine::{Doubt, InstanceId, InstanceState, Outcome, Token, is_lock_conflict};
 use tokio::time::{Instant, timeout};
 
 use super::start::Start;
@@ -78,12 +78,6 @@ impl Attempt {
         }
         result
     }
-}
-
-/// Recognises the messages of QEMU's image locks and of virtlockd, for which libvirt has no common error code.
-fn is_lock_conflict(reason: &str) -> bool {
-    (reason.contains("Failed to get ") && reason.contains("\" lock"))
-        || (reason.contains("Lockspace resource") && reason.contains("is locked"))
 }
 
 impl Libvirt {

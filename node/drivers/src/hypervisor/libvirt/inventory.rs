@@ -11,7 +11,7 @@ use virt::sys;
 use super::Failure;
 use super::records::RecordReader;
 use super::session::Fault;
-use super::state::{is_suspended, state, was_booted};
+use super::state::{is_saved, is_suspended, state, was_booted};
 use crate::hypervisor::definition::PRIORITY_DEFAULT;
 use crate::hypervisor::describe::{describe, one_line};
 use crate::hypervisor::needs::HostView;
@@ -23,6 +23,7 @@ pub(super) fn list(connect: &Connect, host: &HostView, records: Option<&RecordRe
     let guests = connect.list_all_domains(0)?;
     let transient = uuids(sys::VIR_CONNECT_LIST_DOMAINS_TRANSIENT)?;
     let autostart = uuids(sys::VIR_CONNECT_LIST_DOMAINS_AUTOSTART)?;
+    let saved = uuids(sys::VIR_CONNECT_LIST_DOMAINS_MANAGEDSAVE)?;
     let mut domains = Vec::new();
     for guest in guests {
         let uuid = guest.uuid()?;
@@ -36,6 +37,8 @@ pub(super) fn list(connect: &Connect, host: &HostView, records: Option<&RecordRe
             Err(failure) => return Err(failure),
         };
         (domain.autostart, domain.details.transient) = (autostart.contains(&uuid), transient.contains(&uuid));
+        let has_no_process = matches!(domain.state, InstanceState::Stopped | InstanceState::Crashed);
+        domain.details.notes.is_paused |= has_no_process && saved.contains(&uuid);
         domains.push(domain);
     }
     domains.sort_by_key(|domain| domain.instance);
@@ -78,6 +81,8 @@ pub(super) fn read(guest: &Guest, host: &HostView, records: Option<&RecordReader
         let (_, reason) = guest.state()?;
         domain.details.booted = was_booted(reason);
         domain.details.notes.is_paused = is_suspended(reason);
+    } else if state == InstanceState::Stopped {
+        domain.details.notes.is_paused = is_saved(guest.state()?.1);
     }
     Ok(domain)
 }

@@ -43,7 +43,8 @@ pub(super) fn shutdown(session: &Session, instance: InstanceId) -> Result<(), Fa
 
 /// Refuses to let go of a guest that runs, or whose memory is saved here.
 pub(super) fn release(session: &Session, instance: InstanceId) -> Result<(), Failure> {
-    let guest = defined(session, instance)?;
+    // A transient guest has no definition while it is down.
+    let Some(guest) = find(session.before_deadline()?, instance)? else { return Ok(()) };
     if runs(&guest)? {
         return Err(Failure::Refused("it is running again; repeat the command to move it live".into()));
     }

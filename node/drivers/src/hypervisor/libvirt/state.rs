@@ -121,6 +121,8 @@ pub(super) fn state(guest: &Guest) -> Result<InstanceState, Failure> {
         | DomainState::Shutdown
         | DomainState::PMSuspended => match process_state(guest)? {
             ProcessState::Unsettled => InstanceState::Moving,
+            // A start that has failed between the two calls must not pass for a run.
+            ProcessState::Absent if ProcessState::of_active(reason) == ProcessState::Unsettled => InstanceState::Moving,
             ProcessState::Settled | ProcessState::Absent => InstanceState::Running,
         },
         DomainState::Shutoff => after_shutoff(reason),
@@ -143,6 +145,11 @@ fn after_shutoff(reason: DomainStateReasonEnum) -> InstanceState {
         DomainShutoffReason::Migrated => InstanceState::Migrated,
         DomainShutoffReason::Crashed | DomainShutoffReason::Failed | DomainShutoffReason::Daemon => InstanceState::Crashed,
     }
+}
+
+/// Returns whether a guest has stopped because somebody saved its memory.
+pub(super) fn is_saved(reason: DomainStateReasonEnum) -> bool {
+    reason == DomainStateReason::Shutoff(DomainShutoffReason::Saved.into()).into()
 }
 
 /// Returns whether somebody has suspended a guest, or it has put itself to sleep.

@@ -47,6 +47,7 @@ impl Machine {
             if listed.iter().all(|row| row.instance != defined.instance) {
                 let mut row = Domain { state: InstanceState::Stopped, ..defined.clone() };
                 row.details.start_deferred = self.deferred.contains(&row.instance);
+                row.details.notes.is_paused = self.disk.images.contains(&row.instance);
                 listed.push(row);
             }
         }

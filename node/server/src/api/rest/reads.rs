@@ -6,13 +6,13 @@ use quorumfence_node_client::operation::drain::plan::Row;
 use quorumfence_node_client::operation::guest::Guest;
 use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::view::desired::GuestView;
 use quorumfence_node_client::view::device::DeviceView;
 use quorumfence_node_client::view::explanation::Explained;
 use quorumfence_node_client::view::fence::FenceView;
 use quorumfence_node_client::view::fetch::Fetch;
 use quorumfence_node_client::view::host_details::HostDetails;
 use quorumfence_node_client::view::incident::IncidentView;
-use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_node_client::view::power::{Reading, readings};
 use quorumfence_node_client::view::segment::{RecoveryRulesView, SegmentView};
 use quorumfence_node_client::view::settings::SettingsView;
@@ -162,10 +162,10 @@ pub(super) async fn segment(mut call: Call, _: Nothing) -> Items<SegmentView> {
     Ok(vec![read::segment(&mut call.client, &id).await?.into()])
 }
 
-pub(super) async fn instances(mut call: Call, InstanceQuery { local, host }: InstanceQuery) -> Items<InstanceView> {
+pub(super) async fn instances(mut call: Call, InstanceQuery { local, host }: InstanceQuery) -> Items<GuestView> {
     let host: Option<HostId> = host.map(|name| parse("host", &name)).transpose()?;
-    let mut instances = InstanceView::fetch(&mut call.client, local == Some(true)).await?;
-    instances.retain(|instance| host.as_ref().is_none_or(|host| instance.owner == *host));
+    let mut instances = GuestView::fetch(&mut call.client, local == Some(true)).await?;
+    instances.retain(|guest| host.as_ref().is_none_or(|host| guest.instance.owner == *host));
     Ok(instances)
 }
 
@@ -174,7 +174,7 @@ pub(super) async fn recovery(mut call: Call, _: Nothing) -> Items<RecoveryRulesV
     Ok(vec![read::segment(&mut call.client, &id).await?.into()])
 }
 
-pub(super) async fn instance(mut call: Call, how: Consistency) -> Items<InstanceView> {
+pub(super) async fn instance(mut call: Call, how: Consistency) -> Items<GuestView> {
     let guest = call.path("instance")?;
-    Ok(vec![read::instance_view(&mut call.client, &guest, how.local == Some(true)).await?])
+    GuestView::read(&mut call.client, &guest, how.local == Some(true)).await
 }

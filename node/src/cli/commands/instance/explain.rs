@@ -8,8 +8,8 @@ use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment};
 use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::operation::read;
 use quorumfence_node_client::output::facts;
+use quorumfence_node_client::view::desired::GuestView;
 use quorumfence_node_client::view::forecast::RecoveryForecast;
-use quorumfence_node_client::view::instance::instance_facts;
 use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output, rpc};
 use quorumfence_proto::pb;
@@ -17,7 +17,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::super::openstack::cloud_of;
-use super::{Guest, show};
+use super::Guest;
 use crate::cli::{Globals, paths};
 
 /// Arguments of `instance explain`.
@@ -46,8 +46,8 @@ impl output::Printed for Report {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let Guest::Id(server) = args.instance else {
-        let guest = show::view(&mut globals.client()?, &args.instance, false).await?;
-        return output::print(globals.output, &[guest], |shown| shown.iter().map(instance_facts).collect());
+        let guests = GuestView::read(&mut globals.client()?, &args.instance, false).await?;
+        return output::print(globals.output, &guests, |shown| shown.iter().map(GuestView::facts).collect());
     };
     let nova = cloud_of(&args.config)?.nova();
     let report = report(&nova, &mut globals.client()?, server).await?;

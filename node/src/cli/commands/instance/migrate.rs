@@ -1,12 +1,15 @@
 //! `quorumfence instance move`
 
 use quorumfence_machine::{HostId, Millis};
+use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::drain::plan::Status;
 use quorumfence_node_client::operation::migration::{DEFAULT_URI, LiveOptions, Move};
 use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::view::desired::GuestView;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure, duration};
 
+use super::Guest;
 use super::request::Request;
 use crate::cli::Globals;
 
@@ -54,10 +57,23 @@ pub(super) async fn run(Args { request, to, live }: Args, globals: &Globals) -> 
         return outcome.print(globals.output);
     };
     let name = guest.find(&mut context.client).await?.name;
-    let state = if requested.is_offline { "stopped" } else { "running" };
+    let is_offline = requested.is_offline;
     let progress = waiting("waiting for the guest's hosts");
     let status = requested.wait(&mut context.client).await?;
     drop(progress);
     let Status::Moved { to } = status else { return Err(Failure::new(Exit::Failed, status.sentence(&name, &[]))) };
+    let state = if !is_offline {
+        "running"
+    } else if should_run(&mut context.client, &guest).await {
+        "being started"
+    } else {
+        "stopped"
+    };
     print_change(globals.output, at, format!("{name} is {state} on {to}"))
+}
+
+/// The guest has moved either way, so a failure to read this changes only the words.
+async fn should_run(client: &mut Client, guest: &Guest) -> bool {
+    let Ok(views) = GuestView::read(client, guest, false).await else { return false };
+    views.iter().filter_map(|view| view.desired.as_ref()).any(|desired| desired.state == "running")
 }

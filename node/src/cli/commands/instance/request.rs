@@ -140,8 +140,13 @@ async fn wait(
     }
 }
 
-/// Says so if a guest that has just been protected would not be recovered.
+/// Says so if a guest that was to be started does not work, or one that has just been protected would not be recovered.
 async fn caveat(context: &mut Context, guest: &Instance, action: &GuestAction) -> Option<String> {
+    if *action == GuestAction::Start {
+        let state = read::instance_view(&mut context.client, &Guest::Id(guest.id), false).await.ok()?.state;
+        let is_held = state == "paused" || state == "stalled";
+        return is_held.then(|| format!(", but it is {state}; see 'quorumfence instance show {}'", guest.name));
+    }
     if !matches!(action, GuestAction::Tag(change) if change.enabled == Some(true)) {
         return None;
     }

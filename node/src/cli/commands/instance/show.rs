@@ -2,11 +2,10 @@
 
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
-use quorumfence_node_client::view::instance::instance_facts;
+use quorumfence_node_client::view::desired::GuestView;
 
 use super::Guest;
 use crate::cli::{Globals, WatchArgs};
-pub(super) use quorumfence_node_client::operation::read::instance_view as view;
 
 /// Arguments of `instance show`.
 #[derive(Debug, clap::Args)]
@@ -21,6 +20,6 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let fetch = async |client: &mut Client| Ok(vec![view(client, &args.instance, args.local).await?]);
-    args.display.print(globals, fetch, |shown| shown.iter().map(instance_facts).collect()).await
+    let fetch = async |client: &mut Client| GuestView::read(client, &args.instance, args.local).await;
+    args.display.print(globals, fetch, |shown| shown.iter().map(GuestView::facts).collect()).await
 }

@@ -243,6 +243,7 @@ pub(in crate::cli) fn rows(state: &State) -> BTreeMap<&'static str, u64> {
             Record::Finding(_) => "findings",
             Record::EndedLogins(_) => "ended logins",
             Record::Incident(_) => "incidents",
+            Record::DesiredState(_) => "desired states",
             Record::KeyRotation(_) => "key rotations",
             Record::Forgotten(_) => "forgotten guests",
             Record::Host(_) => "hosts",

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use quorumfence_machine::{HostId, Instance, InstanceId, ProblemKind};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::dash;
+use quorumfence_node_client::view::desired::DesiredStateView;
 use quorumfence_node_client::view::event_filter::instance_of;
 use quorumfence_node_client::view::instance::{InstanceView, RecoveryView};
 
 use super::{PageRequest, ROWS_MAX, events, findings, servers};
 use crate::api::console::page::{Action, ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text};
+use crate::service::desired;
 use crate::service::servers::Server;
 use crate::service::snapshot::Snapshot;
 
@@ -23,6 +25,9 @@ fn condition(snapshot: &Snapshot, row: &Instance) -> Cell {
     let tone = match state {
         "running" => Tone::Ok,
         "down" | "crashed" | "stalled" => Tone::Bad,
+        "stopped" if snapshot.state.desired_state(&row.id).is_some_and(|desired| desired.outage.is_some()) => {
+            return Tone::Bad.cell("down");
+        }
         "stopped" | "paused" => Tone::Idle,
         _ => Tone::Warn,
     };
@@ -35,6 +40,17 @@ fn protection(snapshot: &Snapshot, row: &Instance) -> Cell {
         None if row.ha_enabled => Tone::Ok.cell("protected"),
         None => Tone::Idle.cell("off"),
     }
+}
+
+/// Returns what a guest or a server should do, and its next step if it is down.
+pub(super) fn desired_facts(snapshot: &Snapshot, id: InstanceId) -> Vec<(&'static str, Cell)> {
+    let Some(desired) = desired::report(&snapshot.protection, id).map(DesiredStateView::from) else {
+        return Vec::new();
+    };
+    let mut facts = vec![("Should be", text(desired.description()))];
+    facts.extend(desired.down_since.as_ref().map(|since| ("Down since", Tone::Bad.cell(since))));
+    facts.extend(desired.next_step_text().map(|step| ("Next step", text(step))));
+    facts
 }
 
 /// A row of a list of instances.
@@ -205,6 +221,7 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
         ("Disk lock", text(dash(view.disk_lock))),
         ("UUID", text(row.id)),
     ];
+    facts.splice(1..1, desired_facts(snapshot, row.id));
     facts.extend(view.state_copies.iter().map(|copy| {
         (
             copy.title(),
@@ -241,7 +258,8 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
         actions.push(ActionKind::Form.to("Correct definition", format!("{path}/define")));
     }
     actions.push(power);
-    if view.state == "down" {
+    let should_run = snapshot.state.desired_state(&row.id).is_some_and(|desired| desired.should_run());
+    if view.state == "down" || (should_run && matches!(view.state, "stopped" | "crashed")) {
         actions.push(ActionKind::Danger.to("Leave down", format!("{path}/stop")));
     }
     actions.extend(

@@ -67,6 +67,7 @@ pub(super) fn show(snapshot: &Snapshot, server: &Server<'_>) -> Result<Page, Fai
         ("Memory", text(format!("{} MiB", view.memory_mib))),
         ("UUID", text(server.id)),
     ];
+    facts.splice(1..1, super::instances::desired_facts(snapshot, server.id));
     let fault = view.server.as_ref().and_then(|server| server.fault.as_ref());
     facts.extend(fault.map(|fault| ("Nova's fault", Tone::Bad.cell(fault))));
     let problem = view.problem.as_ref().map(|problem| {
