@@ -5,6 +5,7 @@
 mod acceptance;
 mod agents;
 mod ansible;
+mod desired;
 mod feeder;
 mod fleet;
 mod formats;

@@ -3,6 +3,7 @@
 pub(crate) mod arrival;
 mod commands;
 mod crash;
+mod desired;
 mod drain;
 mod fleet;
 mod guard;

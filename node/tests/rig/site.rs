@@ -189,6 +189,18 @@ impl Site {
         self.host(host).wait_for_libvirt().unwrap();
     }
 
+    /// Reboots a host after its agent has announced its stop. `first` is a script that the new boot runs before the agent.
+    pub(crate) fn reboot_in_order(&self, number: u8, first: &str) {
+        let host = self.host(number);
+        let command = std::fs::read_to_string(host.directory().join("command")).unwrap();
+        host.set_command("").unwrap();
+        self.sh(number, &format!("kill -TERM $(cat {}/command.pid)", host.directory().display()));
+        self.says("host list -o json", "agent_stopped");
+        host.set_command(&format!("{first}\n{command}")).unwrap();
+        host.reset().unwrap();
+        self.wait_for_admission(number);
+    }
+
     #[track_caller]
     pub(crate) fn wait_for_admission(&self, host: u8) {
         let boot = std::fs::read_to_string(self.host(host).boot_id_file()).unwrap();

@@ -9,7 +9,7 @@ use crate::site::has;
 
 type Case = (&'static str, fn(&Cloud));
 
-pub(crate) const ALL: [Case; 15] = [
+pub(crate) const ALL: [Case; 17] = [
     ("ordinary", ordinary_operations_set_nothing_off),
     ("doctor", doctor_claims_only_what_it_has_tested),
     ("list", operating::servers_are_shown_with_their_protection),
@@ -21,6 +21,8 @@ pub(crate) const ALL: [Case; 15] = [
     ("migration", unfinished::a_server_whose_live_migration_was_cut_off_is_recovered),
     ("queue", orders_that_were_sent_to_a_dead_host_do_no_harm),
     ("reset", servers_run_again_after_a_reset),
+    ("reboot", servers_run_again_after_an_orderly_reboot),
+    ("crash", a_crashed_server_is_down_until_it_runs_and_its_next_crash_is_no_duplicate),
     ("drill", a_recovery_drill_moves_a_server_and_sees_it_write),
     ("dark", a_server_leaves_a_host_that_is_only_blocklisted),
     ("cinder", an_evacuation_is_tried_again_when_its_cause_has_passed),
@@ -201,6 +203,42 @@ fn servers_run_again_after_a_reset(cloud: &Cloud) {
     cloud.is_green();
     assert_eq!((cloud.qemus(&stopped), cloud.boots(&stopped)), (vec![], 1));
     [db, stopped].iter().for_each(|server| cloud.delete(server));
+}
+
+fn servers_run_again_after_an_orderly_reboot(cloud: &Cloud) {
+    let db = cloud.create("db", 2, &Disk::Volume);
+    let stopped = cloud.create("stopped", 2, &Disk::Volume);
+    cloud.act(&cloud.tenant, &stopped, &json!({"os-stop": null}));
+    cloud.settles(&stopped, "SHUTOFF");
+    let fences = cloud.site.events("host2 fenced");
+    cloud.site.reboot_in_order(2, "");
+    cloud.says("status", "db is down since host2 shut down or rebooted");
+    assert_eq!(cloud.is_recovered(&db), 2);
+    cloud.is_green();
+    assert_eq!((cloud.qemus(&stopped), cloud.boots(&stopped)), (vec![], 1));
+    assert_eq!(cloud.site.events("host2 fenced"), fences);
+    [db, stopped].iter().for_each(|server| cloud.delete(server));
+}
+
+fn a_crashed_server_is_down_until_it_runs_and_its_next_crash_is_no_duplicate(cloud: &Cloud) {
+    let db = cloud.create("db", 2, &Disk::Volume);
+    cloud.forecasts(&db, "ok");
+    let crash = || cloud.site.sh(2, &format!("kill -KILL $(cat /run/libvirt/qemu/$(virsh domname {}).pid)", db.id));
+    crash();
+    cloud.says("status", "restart_instances is false");
+    eventually(|| cloud.site.attempt("status --check").0, |code| *code == 4);
+
+    cloud.site.run("segment recovery north --restart-instances on --process-all-instances on");
+    cloud.settles(&db, "SHUTOFF");
+    cloud.act(&cloud.tenant, &db, &json!({"os-start": null}));
+    assert_eq!(cloud.is_recovered(&db), 2);
+    cloud.is_green();
+    crash();
+    eventually(|| cloud.boots(&db), |boots| *boots == 3);
+    cloud.settles(&db, "ACTIVE");
+    cloud.is_green();
+    cloud.site.run("segment recovery north --restart-instances off --process-all-instances off");
+    cloud.delete(&db);
 }
 
 fn a_server_leaves_a_host_that_is_only_blocklisted(cloud: &Cloud) {
