@@ -182,7 +182,7 @@ fn the_kolla_example_registers_in_keystone_once() {
         "globals.yml",
         &format!(
             "kolla_internal_vip_address: 192.0.2.3\nvault_bmc_password: {PASSWORD}\nquorumfence_bmc_user: admin\n\
-         quorumfence_package_file: {package}\nquorumfence_openstack_clouds: clouds.yaml\n"
+         quorumfence_package_file: {package}\nquorumfence_openstack_clouds: clouds.yaml\ninstance_disks_are_shared: false\n"
         ),
     );
     let example = absolute("../deploy/ansible/examples/kolla").display().to_string();
@@ -195,6 +195,7 @@ fn the_kolla_example_registers_in_keystone_once() {
     let controller = fleet.host(3);
     let site = controller.must("quorumfence site export");
     assert!(site.contains("instances: nova\n") && site.contains("compute_name: host1.example\n"), "{site}");
+    assert!(site.contains("restart_instances: true"), "{site}");
     assert!(controller.must("quorumfence status --output json").contains("\"armed\": true"));
     controller.must("! grep -rs adm1n-secret /etc/quorumfence /tmp /var/tmp");
     let clouds = fs::read_to_string(control.path().join("clouds.yaml")).expect("it was written");

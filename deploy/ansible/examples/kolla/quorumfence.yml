@@ -9,6 +9,20 @@ quorumfence_openstack_cloud: kolla-admin-internal
 # Kolla's HAProxy has no frontend for this port while enable_masakari is off. Add one, or name a controller here.
 quorumfence_masakari_url: http://{{ kolla_internal_vip_address }}:15868
 
+# Set this to true if all compute hosts reach every server's disks, as with Ceph or NFS as Nova's backend.
+# With false, a server that does not boot from a volume is not recovered.
+# instance_disks_are_shared: true
+
+quorumfence_segments:
+  default:
+    instances: >-
+      {{ 'nova-shared-disks' if instance_disks_are_shared
+      | mandatory('Set instance_disks_are_shared: true if all compute hosts reach the disks of all servers, or else false.')
+      | bool else 'nova' }}
+    # As in Masakari, a crashed server is restarted if it has the metadata HA_Enabled=True.
+    rules:
+      restart_instances: true
+
 quorumfence_agent_as_root: true
 quorumfence_agent_config:
   services: [kolla]
