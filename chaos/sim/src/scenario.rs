@@ -41,11 +41,11 @@ pub const BLESS: &str = "QUORUMFENCE_BLESS";
 const UPGRADED_LOG: &str = "upgraded.expect";
 
 /// Rules in deploy/docs/safety.md.
-pub const RULES: u8 = 72;
+pub const RULES: u8 = 75;
 
 /// Promises in deploy/docs/safety.md.
-const PROMISES: [&str; 16] =
-    ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4", "L5"];
+const PROMISES: [&str; 17] =
+    ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4", "L5", "L6"];
 
 /// A scenario as its directory holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]

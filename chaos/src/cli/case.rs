@@ -225,5 +225,8 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Run> {
 /// Writes a case, so that it can be replayed.
 pub(crate) fn write(path: &Path, run: &Run) -> anyhow::Result<()> {
     let text = serde_json::to_string_pretty(run)? + "\n";
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder).with_context(|| format!("{} cannot be made", folder.display()))?;
+    }
     fs::write(path, text).with_context(|| format!("{} cannot be written", path.display()))
 }

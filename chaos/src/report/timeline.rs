@@ -217,13 +217,7 @@ impl Desk {
                 };
                 self.power_off(host, mark(kind));
             }
-            Seen::PowerOn { host, .. } => {
-                let track = self.hosts.entry(host.clone()).or_default();
-                track.begin(at, State::Power, String::new());
-                if at > Millis::ZERO {
-                    track.marks.push(mark(Kind::Power));
-                }
-            }
+            Seen::PowerOn { host, .. } => self.power_on(host, mark(Kind::Power)),
             Seen::OffTaken { host } => self.bmcs.entry(host.clone()).or_default().marks.push(mark(Kind::Off)),
             Seen::Started { instance, host, .. } => {
                 let number = self.number(host);
@@ -278,6 +272,14 @@ impl Desk {
             | Seen::Forecast { .. }
             | Seen::NeedlessAlarm { .. }
             | Seen::Convicted { .. } => {}
+        }
+    }
+
+    fn power_on(&mut self, host: &HostId, mark: Mark) {
+        let track = self.hosts.entry(host.clone()).or_default();
+        track.begin(mark.at, State::Power, String::new());
+        if mark.at > Millis::ZERO {
+            track.marks.push(mark);
         }
     }
 

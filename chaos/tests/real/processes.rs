@@ -303,6 +303,7 @@ mod gate {
         // Nor is one a libvirtd with a start guard; `node/tests/rig/guests` has real ones. Only these scenarios may need that.
         let need_defined_guests = [
             "dark/",
+            "desired/",
             "devices/",
             "forecast/",
             "guests/",

@@ -25,6 +25,13 @@ fn cluster_version_6_breaks_l6_in_every_kept_case() {
     }
 }
 
+#[test]
+fn the_newest_version_holds_in_every_kept_case() {
+    for (name, run) in cases("lasting") {
+        assert_eq!(play(&run).unwrap().broken, None, "{name}");
+    }
+}
+
 /// A case that stops failing belongs with the others, in `seeds/lasting`.
 #[test]
 fn a_dead_host_that_is_never_fenced_is_named_and_counted_as_known() {

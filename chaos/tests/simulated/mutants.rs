@@ -7,9 +7,9 @@ use std::process::Command;
 use quorumfence_chaos::mutants::{self, Mutant, Trial};
 
 /// The promises of the checker, and the four ways to break a run without one.
-const PROMISES: [&str; 20] = [
-    "S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4", "L5", "state", "panic",
-    "process", "story",
+const PROMISES: [&str; 21] = [
+    "S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4", "L5", "L6", "state",
+    "panic", "process", "story",
 ];
 
 fn place() -> PathBuf {

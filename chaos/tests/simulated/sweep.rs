@@ -79,6 +79,13 @@ fn every_promise_holds_with_reactions_to_partial_failures() {
     }
 }
 
+#[test]
+fn no_guest_is_forgotten_while_faults_last() {
+    sweep(LASTING_SEEDS, &["--lasting"]);
+    sweep(LASTING_SEEDS, &["--lasting", "--nova"]);
+}
+
+const LASTING_SEEDS: u64 = 5;
 const PARTIAL_SEEDS: u64 = 6;
 
 /// Seeds around what is known, the same in each run. Others: `--from`.
@@ -335,6 +342,8 @@ mod slow {
         forecasts_hold_without_a_needless_alarm(SEEDS / 6, &["--fresh"]);
         sweep(SEEDS / 3, &["--fresh", "--fallbacks"]);
         sweep(SEEDS / 3, &["--fresh", "--partial"]);
+        sweep(SEEDS / 6, &["--fresh", "--lasting"]);
+        sweep(SEEDS / 6, &["--fresh", "--lasting", "--nova"]);
         let said = sweep(SEEDS, &["--fresh", "--monitors"]);
         assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");
     }

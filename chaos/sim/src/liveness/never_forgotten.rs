@@ -37,6 +37,8 @@ pub struct NeverForgotten {
     fleet: Fleet,
     hosts: Hosts,
     is_nova: bool,
+    /// Nova's servers are restarted only where their segment's rules ask for that.
+    leaves_crashes_alone: bool,
     guests: BTreeMap<InstanceId, Guest>,
     names: BTreeMap<String, InstanceId>,
     /// When somebody last tried to start a guest without the cluster.
@@ -103,7 +105,10 @@ impl Promise for NeverForgotten {
             }
         }
         match &observation.seen {
-            Seen::Opened { segment, .. } => self.is_nova = segment.platform.is_nova(),
+            Seen::Opened { segment, .. } => {
+                self.is_nova = segment.platform.is_nova();
+                self.leaves_crashes_alone = self.is_nova && !segment.rules.restart_instances;
+            }
             Seen::Started { instance, host, .. } => return self.started(*instance, host, observation.at),
             Seen::Ended { instance, host } => self.ended(*instance, host),
             Seen::Changed { instance, host, change } => self.changed(*instance, host, *change),
@@ -173,7 +178,10 @@ impl NeverForgotten {
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "most changes say nothing about intent")]
     fn changed(&mut self, id: InstanceId, host: &HostId, change: GuestChange) {
-        let may_restart = self.fleet.is_armed() && !self.fleet.is_in_maintenance(host) && self.hosts.has_agent(host);
+        let may_restart = !self.leaves_crashes_alone
+            && self.fleet.is_armed()
+            && !self.fleet.is_in_maintenance(host)
+            && self.hosts.has_agent(host);
         let guest = self.guest(id);
         match change {
             GuestChange::OptedIn | GuestChange::OptedOut => guest.is_opted_out = change == GuestChange::OptedOut,
@@ -218,9 +226,10 @@ impl NeverForgotten {
             }
             Event::HostAdmitted { host, .. } => {
                 for guest in self.guests.values_mut().filter(|guest| guest.home.as_ref() == Some(host)) {
+                    // An operator's start that the end of a boot has left unanswered is tried until it works.
+                    guest.before_start = None;
                     if guest.has_autostart && guest.intent != Intent::Run {
                         guest.intent = Intent::Either;
-                        guest.before_start = None;
                     }
                 }
             }

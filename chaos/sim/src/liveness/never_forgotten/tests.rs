@@ -38,7 +38,7 @@ fn a_guest_stays_on_a_host_that_may_hold_its_writes_until_that_loses_its_power()
     let crashed = fault(site(), "host a loses-mount").ended(1, "a");
     assert_holds::<NeverForgotten>(&checked(&crashed, vec![instance(1)]));
     assert_violation::<NeverForgotten>(&crashed.clone().started(1, "b", None), "may still hold its writes");
-    assert_holds::<NeverForgotten>(&crashed.power_off("a", Cause::Outside).started(1, "b", None));
+    assert_holds::<NeverForgotten>(&checked(&crashed.power_off("a", Cause::Outside).started(1, "b", None), vec![]));
 }
 
 #[test]

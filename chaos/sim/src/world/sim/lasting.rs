@@ -27,7 +27,11 @@ impl Run {
             defined: !on_nova,
             monitors: on_nova || seed.is_multiple_of(3),
             versions: !on_nova && seed.is_multiple_of(2),
-            lifecycle: Some(Lifecycle { check_interval: None, storage_ping: false }),
+            // Only the default wait is long enough for a controller's pauses to matter.
+            lifecycle: Some(Lifecycle {
+                check_interval: (seed % 4 < 2).then(|| Segment::default().check_interval),
+                storage_ping: false,
+            }),
             profile: Profile::Default,
             outage: None,
             one_stays_off: false,

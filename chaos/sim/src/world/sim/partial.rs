@@ -26,18 +26,24 @@ impl Sim {
         self.propose(Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch })).await.map(drop)
     }
 
-    /// Tells the controllers which hosts to ask about each guest, as their servers do after each assessment.
+    /// Tells the controllers which hosts to ask about each guest, and what Nova lists, as their servers do after each assessment.
     pub(super) fn ask_targets(&mut self) {
         let now = self.laboratory().now();
         let has_targets = self.means.recover_after.is_some() || self.has_lasting_faults;
-        if !has_targets || now < self.next_plans {
+        if now < self.next_plans {
             return;
         }
         self.next_plans = now + PLAN_INTERVAL;
         for station in self.ids().into_iter().filter_map(|id| self.network.station(id)) {
             let Some(controller) = station.controller else { continue };
-            let plans = station.replica.read(|state| plan_losses(state, &BTreeSet::new()));
-            station.node.enter(|| controller.ask_targets(Arc::new(plans)));
+            if has_targets {
+                let plans = station.replica.read(|state| plan_losses(state, &BTreeSet::new()));
+                station.node.enter(|| controller.ask_targets(Arc::new(plans)));
+            }
+            if let Some(nova) = &self.nova {
+                let servers = station.replica.read(|state| nova.current_list(state));
+                station.node.enter(|| controller.note_servers(servers));
+            }
         }
     }
 

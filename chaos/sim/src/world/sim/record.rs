@@ -217,6 +217,9 @@ impl Inner {
     }
 
     fn take(&mut self, observation: Observation) {
+        if let Seen::Started { instance, .. } = &observation.seen {
+            self.shut_down.remove(instance);
+        }
         if self.broken.is_none() {
             self.broken = self.checker.see(&observation);
         }

@@ -77,6 +77,12 @@ impl Nova {
         }
     }
 
+    /// Returns the list that a controller would have now, or `None` while Nova does not answer.
+    pub(in crate::world::sim) fn current_list(&self, state: &State) -> Option<Arc<Inventory>> {
+        let answers = self.answer(|_| Outcome::Observed(())) == Some(Outcome::Observed(()));
+        answers.then(|| Arc::new(self.list(state).0))
+    }
+
     fn list(&self, state: &State) -> List {
         let mut inventory = Inventory::new();
         let mut details = ServerDetails::new();
