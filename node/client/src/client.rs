@@ -24,6 +24,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use self::delegation::OnBehalf;
+pub(crate) use self::delegation::{Connection, cluster_stub};
 pub use self::delegation::{DELEGATION_HEADER, Stub};
 use self::unknown_outcome::{is_outcome_unknown, status_to_report, was_not_sent};
 use super::{Exit, Failure};
@@ -140,6 +141,18 @@ impl Client {
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
     {
+        self.read_service(request, |connection, request| send(cluster_stub(connection), request)).await
+    }
+
+    /// Like [`Self::read`], for any of a controller's services.
+    pub(crate) async fn read_service<Q: Clone, A, F>(
+        &mut self,
+        request: Q,
+        send: impl Fn(Connection, Q) -> F,
+    ) -> Result<A, Failure>
+    where
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
         self.call(Purpose::Read, request, send).await
     }
 
@@ -149,10 +162,15 @@ impl Client {
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        self.call(Purpose::Change, request, send).await
+        self.call(Purpose::Change, request, |connection, request| send(cluster_stub(connection), request)).await
     }
 
-    async fn call<Q, A, F>(&mut self, purpose: Purpose, request: Q, send: impl Fn(Stub, Q) -> F) -> Result<A, Failure>
+    async fn call<Q, A, F>(
+        &mut self,
+        purpose: Purpose,
+        request: Q,
+        send: impl Fn(Connection, Q) -> F,
+    ) -> Result<A, Failure>
     where
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
@@ -222,7 +240,7 @@ impl Client {
         let Some(address) = self.context.controllers.get(&id).cloned() else {
             return Err(Failure::new(Exit::NotFound, format!("the address of {id} is not known")));
         };
-        Ok(self.attempt(&Target { id, address }, self.limit, send).await?)
+        Ok(self.attempt(&Target { id, address }, self.limit, |connection| send(cluster_stub(connection))).await?)
     }
 
     /// Calls all controllers concurrently and returns each one's answer.
@@ -320,7 +338,7 @@ impl Client {
         &mut self,
         target: &Target,
         left: Duration,
-        send: impl FnOnce(Stub) -> F,
+        send: impl FnOnce(Connection) -> F,
     ) -> Result<A, Status>
     where
         F: Future<Output = Result<Response<A>, Status>>,
@@ -335,7 +353,7 @@ impl Client {
                 channel
             }
         };
-        match timeout(left.min(self.attempt_limit), send(self.on_behalf.stub(channel))).await {
+        match timeout(left.min(self.attempt_limit), send(self.on_behalf.connection(channel))).await {
             Ok(answer) => {
                 let answer = answer?;
                 let wanted: Option<u64> =

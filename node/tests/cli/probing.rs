@@ -49,6 +49,7 @@ async fn members_are_told_health_and_services_and_others_nothing() {
     let expected = [
         "fencing.v1.Cluster",
         "fencing.v1.Digests",
+        "fencing.v1.Guests",
         "fencing.v1.Join",
         "fencing.v1.Raft",
         "fencing.v1.Renewal",

@@ -15,6 +15,9 @@ use super::{Client, Target};
 /// Holds a [`pb::Delegation`]. It counts only beside a controller's certificate.
 pub const DELEGATION_HEADER: &str = "quorumfence-on-behalf-of-bin";
 
+/// A connection to one controller, on which the client of any of its services can be made.
+pub(crate) type Connection = InterceptedService<Channel, OnBehalf>;
+
 /// The generated gRPC client for one controller.
 pub type Stub = ClusterClient<InterceptedService<Channel, OnBehalf>>;
 
@@ -28,11 +31,19 @@ impl OnBehalf {
         self.0.is_none()
     }
 
-    pub(super) fn stub(&self, channel: Channel) -> Stub {
-        ClusterClient::with_interceptor(channel, self.clone())
-            .max_decoding_message_size(CLUSTER_REPLY_BYTES_MAX)
-            .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
+    pub(super) fn connection(&self, channel: Channel) -> Connection {
+        InterceptedService::new(channel, self.clone())
     }
+
+    pub(super) fn stub(&self, channel: Channel) -> Stub {
+        cluster_stub(self.connection(channel))
+    }
+}
+
+pub(crate) fn cluster_stub(connection: Connection) -> Stub {
+    ClusterClient::new(connection)
+        .max_decoding_message_size(CLUSTER_REPLY_BYTES_MAX)
+        .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
 }
 
 impl Interceptor for OnBehalf {

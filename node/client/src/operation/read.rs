@@ -10,7 +10,7 @@ use quorumfence_proto::{convert, pb};
 use tonic::{Response, Status, Streaming};
 
 use super::guest::Guest;
-use crate::client::{Client, Stub, from_proto};
+use crate::client::{Client, Connection, Stub, cluster_stub, from_proto};
 use crate::view::device::DeviceView;
 use crate::view::dry_run::DryRunReport;
 use crate::view::explanation::Explained;
@@ -77,8 +77,20 @@ pub async fn stream<Q: Clone, T, F>(
 where
     F: Future<Output = Result<Response<Streaming<T>>, Status>>,
 {
-    let asked = client.read(request, |stub, request| {
-        send(stub, request).map(|answered| match answered {
+    stream_of_service(client, request, |connection, request| send(cluster_stub(connection), request)).await
+}
+
+/// The same for any of a controller's services.
+pub(crate) async fn stream_of_service<Q: Clone, T, F>(
+    client: &mut Client,
+    request: Q,
+    send: impl Fn(Connection, Q) -> F,
+) -> Result<Option<Vec<T>>, Failure>
+where
+    F: Future<Output = Result<Response<Streaming<T>>, Status>>,
+{
+    let asked = client.read_service(request, |connection, request| {
+        send(connection, request).map(|answered| match answered {
             Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Response::new(None)),
             answered => answered.map(|rows| rows.map(Some)),
         })

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::operation::guest::Guest;
 use quorumfence_drivers::calendar::instant;
 use quorumfence_machine::{Millis, WallMillis, span};
 use quorumfence_proto::pb;
+use quorumfence_proto::pb::guests_client::GuestsClient;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -13,6 +13,7 @@ use super::dash;
 use super::instance::{InstanceView, instance_lines};
 use crate::Failure;
 use crate::client::Client;
+use crate::operation::guest::Guest;
 use crate::operation::read;
 use crate::output::columns::{Column, Listed};
 use crate::output::{Printed, facts};
@@ -84,7 +85,8 @@ impl GuestView {
     pub async fn of_all(client: &mut Client, instances: Vec<InstanceView>, local: bool) -> Result<Vec<Self>, Failure> {
         let instance = if let [only] = &instances[..] { Some(only.id.0.into()) } else { None };
         let request = pb::DesiredStatesRequest { local, instance };
-        let rows = read::stream(client, request, async |mut stub, request| stub.desired_states(request).await).await?;
+        let send = async |connection, request| GuestsClient::new(connection).desired_states(request).await;
+        let rows = read::stream_of_service(client, request, send).await?;
         let mut reports = BTreeMap::from_iter(rows.into_iter().flatten().map(|row| (row.instance.clone(), row)));
         let view =
             |instance: InstanceView| Self { desired: reports.remove(&instance.id.0[..]).map(Into::into), instance };

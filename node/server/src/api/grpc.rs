@@ -6,6 +6,7 @@
 mod auth;
 mod cluster;
 mod error;
+mod guests;
 mod health;
 mod join;
 mod renewal;
@@ -23,6 +24,7 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::presented::PeerCredentials;
 use quorumfence_node_pki::revocation::RevocationCache;
 use quorumfence_proto::pb::cluster_server::ClusterServer;
+use quorumfence_proto::pb::guests_server::GuestsServer;
 use quorumfence_proto::pb::join_server::JoinServer;
 use quorumfence_proto::pb::renewal_server::RenewalServer;
 use quorumfence_proto::pb::timing_server::TimingServer;
@@ -70,6 +72,7 @@ impl GrpcServices {
             handler(InterceptedService::new(raft, with_certificates)),
             handler(InterceptedService::new(digest_service(node.controller.replica().clone()), with_certificates)),
             handler(cluster),
+            handler(GuestsServer::new(guests::GuestsService { node: Arc::clone(node) })),
             handler(join),
             handler(RenewalServer::new(renewal::RenewalService { node: Arc::clone(node) })),
             handler(TimingServer::new(timing::TimingService { node: Arc::clone(node) })),

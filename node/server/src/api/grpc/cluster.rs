@@ -8,9 +8,9 @@ use tonic::Request;
 
 use super::{Reply, ReplyStream, auth, respond, respond_stream};
 use crate::service::{
-    Node, api_tokens, arming, audit, authority, backup, certificates, cluster_key, desired, diagnostics, dry_run,
-    enrolment, events, explain, fences, hosts, incidents, instances, lifecycle, logins, members, notify_targets,
-    placement, protection, segments, servers, settings, status, tokens, upgrade, what_if,
+    Node, api_tokens, arming, audit, authority, backup, certificates, cluster_key, diagnostics, dry_run, enrolment,
+    events, explain, fences, hosts, incidents, instances, lifecycle, logins, members, notify_targets, placement,
+    protection, segments, servers, settings, status, tokens, upgrade, what_if,
 };
 
 #[derive(Debug)]
@@ -127,7 +127,6 @@ rpcs! {
         instance_list(ReadRequest) -> InstanceListStream<Instance> = instances::list;
         instance_targets(InstanceTargetsRequest) -> InstanceTargetsStream<InstanceTargetsReply> = instances::targets;
         forecasts(ForecastRequest) -> ForecastsStream<GuestForecast> = protection::forecasts;
-        desired_states(DesiredStatesRequest) -> DesiredStatesStream<DesiredStateReport> = desired::list;
         incident_list(IncidentRequest) -> IncidentListStream<IncidentReport> = incidents::list;
         finding_list(ReadRequest) -> FindingListStream<ProtectionFinding> = protection::list_findings;
         rule_list(ReadRequest) -> RuleListStream<RuleReport> = placement::list_rules;
