@@ -60,6 +60,11 @@ impl Record {
     /// Writes down what was just seen, after everything that the hardware did before.
     pub(super) fn see(&self, seen: Seen) {
         let now = self.laboratory.now();
+        self.catch_up().take(Observation { at: now, seen });
+    }
+
+    /// Tells the checkers what the hardware has done since they last heard of it.
+    fn catch_up(&self) -> MutexGuard<'_, Inner> {
         let facts = self.laboratory.facts_from(self.lock().facts);
         let mut inner = self.lock();
         inner.facts += facts.len();
@@ -68,7 +73,7 @@ impl Record {
             inner.follow_unreported_runs(fact.at, &seen);
             inner.take(Observation { at: fact.at, seen });
         }
-        inner.take(Observation { at: now, seen });
+        inner
     }
 
     /// Remembers the first state that contradicts itself. It breaks the run in the end, unless a promise did so before: the
@@ -111,7 +116,9 @@ impl Record {
     /// Notes which guests the log has as stopped, the first time that an entry is applied.
     fn read_stopped(&self, at: LogIndex, state: &State) {
         let now = self.laboratory.now();
-        let inner = &mut *self.lock();
+        // The checkers must hear of a guest's end before they hear that it was reported.
+        let awaits_report = !self.lock().shut_down.is_empty();
+        let inner = &mut *if awaits_report { self.catch_up() } else { self.lock() };
         if at > inner.clock.0 {
             inner.follow_shutdowns(now, state);
             let stopped = state.instances().filter(|guest| guest.state == InstanceState::Stopped);
