@@ -9,9 +9,12 @@ use quorumfence_machine::Version;
 fn cases(directory: &str) -> Vec<(String, Run)> {
     let directory = std::env::current_dir().expect("tests run in their package").join("seeds").join(directory);
     let mut cases = Vec::new();
-    for file in fs::read_dir(directory).unwrap() {
-        let path = file.unwrap().path();
-        cases.push((path.display().to_string(), serde_json::from_str(&fs::read_to_string(path).unwrap()).unwrap()));
+    for file in fs::read_dir(directory).expect("the cases are kept") {
+        let path = file.expect("it can be listed").path();
+        cases.push((
+            path.display().to_string(),
+            serde_json::from_str(&fs::read_to_string(path).expect("it can be read")).expect("a case"),
+        ));
     }
     assert!(!cases.is_empty());
     cases

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use quorumfence_machine::{HostId, InstanceId, Millis};
 use serde_json::Value;
 
-use super::{GUESTS, Run, World, pause, told};
+use super::{GUESTS, Run, World, pause, told, wall};
 use crate::fault::{GuestStep, HostAction, OperatorAction};
 use crate::lasting::{self, Site};
 use crate::observation::Seen;
@@ -34,7 +34,7 @@ impl Run {
 
 impl World {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`lacks` refuses the other actions")]
-    pub(super) fn act_on_host(&self, host: &HostId, action: HostAction) -> anyhow::Result<()> {
+    pub(super) fn act_on_host(&mut self, host: &HostId, action: HostAction) -> anyhow::Result<()> {
         let shared = self.cluster.rig().directory().join("shared");
         match action {
             // An empty file system hides the storage, as the mount point does when its mount has failed.
@@ -58,8 +58,8 @@ impl World {
     }
 
     /// Stops a host's agent as a service manager does, and resets the host.
-    fn reboot_in_order(&self, host: &HostId) -> anyhow::Result<()> {
-        let host = self.host(host)?;
+    fn reboot_in_order(&mut self, id: &HostId) -> anyhow::Result<()> {
+        let host = self.host(id)?;
         let command = fs::read_to_string(host.directory().join("command"))?;
         let agent = fs::read_to_string(host.directory().join("command.pid"))?;
         // Without its command, the host does not start the agent again.
@@ -67,7 +67,10 @@ impl World {
         host.inside("kill")?.args(["-TERM", agent.trim()]).status()?;
         pause(STOP_TIME);
         host.set_command(&command)?;
-        Ok(host.reset()?)
+        let from = wall();
+        let reset = host.reset();
+        self.facts.cut(id, from, wall());
+        Ok(reset?)
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "`lacks` refuses the other actions")]
@@ -84,7 +87,7 @@ impl World {
     /// Stops a guest with `virsh`, and waits until the log has heard of it.
     fn shut_down(&mut self, name: &str) -> anyhow::Result<()> {
         let instance = self.id_of(name)?;
-        let owner: HostId = self.shown(name)?["host"].as_str().context("it has no host")?.parse()?;
+        let owner: HostId = self.shown(name)?["owner"].as_str().context("it has no host")?.parse()?;
         let stopped = self.host(&owner)?.inside("virsh")?.args(["destroy", name]).output()?;
         ensure!(stopped.status.success(), "virsh did not stop {name}");
         for _ in 0..POLLS_MAX {
