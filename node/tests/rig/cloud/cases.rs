@@ -228,7 +228,7 @@ fn a_crashed_server_is_down_until_it_runs_and_its_next_crash_is_no_duplicate(clo
     cloud.says("status", "restart_instances is false");
     eventually(|| cloud.site.attempt("status --check").0, |code| *code == 4);
 
-    cloud.site.run("segment recovery north --restart-instances on --process-all-instances on");
+    cloud.site.run("segment recovery north --restart-instances true --process-all-instances true");
     cloud.settles(&db, "SHUTOFF");
     cloud.act(&cloud.tenant, &db, &json!({"os-start": null}));
     assert_eq!(cloud.is_recovered(&db), 2);
@@ -237,7 +237,7 @@ fn a_crashed_server_is_down_until_it_runs_and_its_next_crash_is_no_duplicate(clo
     eventually(|| cloud.boots(&db), |boots| *boots == 3);
     cloud.settles(&db, "ACTIVE");
     cloud.is_green();
-    cloud.site.run("segment recovery north --restart-instances off --process-all-instances off");
+    cloud.site.run("segment recovery north --restart-instances false --process-all-instances false");
     cloud.delete(&db);
 }
 
