@@ -179,9 +179,10 @@ impl State {
         match next_step(self, guest, outage, self.clock()) {
             NextStep::Person | NextStep::Park | NextStep::Wait(StartHold::Disarmed | StartHold::Maintenance) => false,
             NextStep::Wait(StartHold::Move(..)) => true,
-            _ if outage.attempts.failing_since.is_none() => true,
             // Its targets may need some seconds for their first answer.
-            _ => self.why_owner_keeps(guest, outage).is_none(),
+            NextStep::Recover | NextStep::Wait(_) | NextStep::Start(_) | NextStep::Evict => {
+                outage.attempts.failing_since.is_none() || self.why_owner_keeps(guest, outage).is_none()
+            }
         }
     }
 
@@ -272,7 +273,7 @@ pub(super) fn advise(state: &State, finding: Finding, guest: &Instance, outage: 
             [start, stop],
         ),
         _ if outage.attempts.failing_since.is_some() => advise_on_failed_starts(state, finding, guest, outage),
-        _ => {
+        NextStep::Recover | NextStep::Wait(_) | NextStep::Start(_) | NextStep::Evict => {
             let finding = finding.advise("{} has its next step. To work on its disks, run {} first.", [show, stop]);
             let is_failure = matches!(outage.cause, OutageCause::Crash | OutageCause::Hang);
             // An ordinary start is under way (rule 59).
