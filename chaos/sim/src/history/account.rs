@@ -1,14 +1,15 @@
 //! The history of a run, put together from the rig's facts and what the controllers' witnesses said.
 //!
 //! Everything runs on one machine, so its wall clock orders it. One thing is inferred and not seen: a start is given the token
-//! of the newest plan for its host, so one under an older token for the same host passes for a right one.
+//! of the newest plan for its host, so one under an older token for the same host passes for a right one. A start that the
+//! log has asked of a guest's owner has no token.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Destination, Event, HostId, InstanceId, Millis, Token, WallMillis};
+use quorumfence_machine::{Destination, Event, GuestEvent, HostId, InstanceId, Millis, Token, WallMillis};
 
 use crate::observation::{Observation, Seen};
 
@@ -27,15 +28,23 @@ type Plans = BTreeMap<Token, HostId>;
 pub fn history(mut facts: Vec<Fact>, since: WallMillis, orders_since: WallMillis) -> Vec<Observation> {
     facts.sort_by_key(|fact| (fact.at, rank(&fact.seen)));
     let mut plans: BTreeMap<InstanceId, Plans> = BTreeMap::new();
+    // The owner that was asked to start each instance. A retry is no event, so the request holds until the next plan.
+    let mut asked: BTreeMap<InstanceId, HostId> = BTreeMap::new();
     for Fact { at, seen } in &mut facts {
         if let Seen::Applied { events, .. } = seen {
             for event in events {
                 if let Event::RecoveryPlanned { instance, to: Destination::Host { host, .. }, token, .. } = event {
                     plans.entry(*instance).or_default().insert(*token, host.clone());
+                    asked.remove(instance);
+                } else if let Event::InstanceChanged { instance, host, what: GuestEvent::Requested(action) } = event
+                    && action.power() == Some(true)
+                {
+                    asked.insert(*instance, host.clone());
                 }
             }
         } else if let Seen::Started { instance, host, token } = seen
             && *at >= orders_since
+            && asked.get(instance) != Some(host)
         {
             *token = Some(order(plans.entry(*instance).or_default(), host));
         }
@@ -79,9 +88,9 @@ fn rank(seen: &Seen) -> u8 {
     }
 }
 
-/// Returns the token that a start must have had: nobody but the product starts a guest during a run, and it does so on a
-/// plan. That is the newest plan for this host, or else the newest for any; a start without any plan gets a token that
-/// nobody ever decided.
+/// Returns the token that a start must have had: nobody but the product starts a guest during a run, and without a
+/// request it does so on a plan. That is the newest plan for this host, or else the newest for any; a start without any
+/// plan gets a token that nobody ever decided.
 fn order(plans: &Plans, host: &HostId) -> Token {
     let newest = plans.iter().rfind(|(_, to)| *to == host).or(plans.last_key_value());
     newest.map_or(Token::default(), |(token, _)| *token)

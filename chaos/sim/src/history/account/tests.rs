@@ -1,4 +1,4 @@
-use quorumfence_machine::{ControllerId, LogIndex, Segment, Settings};
+use quorumfence_machine::{ControllerId, GuestAction, LogIndex, Segment, Settings};
 
 use super::*;
 use crate::invariants::sample::{
@@ -107,6 +107,20 @@ fn a_second_start_on_one_plan_is_detected() {
         &[recovery()],
         ["S9", "which started it on b"],
     );
+}
+
+#[test]
+fn a_start_that_the_log_asked_of_the_owner_needs_no_plan() {
+    let again = || vec![started(1500, "b"), fact(2000, Seen::Ended { instance: instance(1), host: host("b") })];
+    let asked_of = |name: &str| {
+        let what = GuestEvent::Requested(GuestAction::Restart);
+        let mut list = recovery();
+        list.push((2050, 12, Event::InstanceChanged { instance: instance(1), host: host(name), what }));
+        list
+    };
+    let facts = [vec![started(300, "a"), cut(1000)], again(), vec![started(2100, "b")]].concat();
+    assert_eq!(judged(facts, &[asked_of("b")]), None);
+    assert_violation([again(), vec![started(2100, "b")]].concat(), &[asked_of("c")], ["S9", "which started it on b"]);
 }
 
 #[test]
