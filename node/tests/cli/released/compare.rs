@@ -65,7 +65,18 @@ fn compare(then: &Value, now: &Value, path: &str, volatile: Option<&[&str]>, bre
                 }
             }
         }
-        (Value::Array(then), Value::Array(now)) if volatile.is_none() || keeps_rows(then, now) => {
+        // Such rows come in another order on another day, and only some of them have a key such as a deadline.
+        (Value::Array(then), Value::Array(now)) if volatile.is_none() => {
+            for (row, then) in then.iter().enumerate().take(now.len()) {
+                let against = |now| {
+                    let mut found = Vec::new();
+                    compare(then, now, &format!("{path}[{row}]"), None, &mut found);
+                    found
+                };
+                breaks.extend(now.iter().map(against).min_by_key(Vec::len).unwrap_or_default());
+            }
+        }
+        (Value::Array(then), Value::Array(now)) if keeps_rows(then, now) => {
             for (row, (then, now)) in then.iter().zip(now).enumerate() {
                 compare(then, now, &format!("{path}[{row}]"), volatile, breaks);
             }
@@ -95,4 +106,15 @@ fn additions_pass_and_each_loss_is_named() {
     assert_eq!(breaks(&votes(json!({"a": 1, "b": 2})), &votes(json!({"a": 7}))), ["host.votes[0].b is gone"]);
     assert_eq!(breaks(&json!({"list": [1, 2]}), &json!({"list": [1]})), ["list was [1,2] and is [1]"]);
     assert_eq!(breaks(&json!({"list": [1]}), &json!({})), ["list was [1] and is null"]);
+}
+
+#[test]
+fn rows_that_depend_on_the_moment_may_change_places_and_keep_their_keys() {
+    let status = |findings| json!({"status": {"findings": findings}});
+    let released = status(json!([{"code": "a", "deadlineMs": 1}, {"code": "b"}]));
+    assert_eq!(breaks(&released, &status(json!([{"code": "b"}, {"code": "a", "deadlineMs": 2}]))), [""; 0]);
+    assert_eq!(
+        breaks(&released, &status(json!([{"code": "b"}, {"code": "a"}]))),
+        ["status.findings[0].deadlineMs is gone"]
+    );
 }
